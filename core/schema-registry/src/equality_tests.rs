@@ -64,3 +64,13 @@ fn types_count_and_other_schemas_are_compared_byte_by_byte() {
     assert!(!are_equal(&schema(15, "{}"), &schema(15, "{ }")));
     assert!(are_equal(&schema(2, "{}"), &schema(2, "{ }")));
 }
+
+#[test]
+fn a_text_without_a_definition_is_the_same_however_a_client_writes_none() {
+    assert!(are_equal(&schema(1, ""), &schema(1, "null")));
+    assert!(!are_equal(&schema(1, ""), &schema(1, "{}")));
+    assert!(
+        !are_equal(&schema(6, ""), &schema(6, "null")),
+        "only a text's nothing has two ways of being written"
+    );
+}
