@@ -26,15 +26,6 @@ pub(crate) struct Active {
 /// it is active. Pulsar waits as long in any case.
 const ROLE_WAIT: Duration = Duration::from_secs(1);
 
-fn tell_role((session, consumer_id): Seat, active: Option<Seat>, turn: &mut Turn<'_>) {
-    let is_active = Some((session, consumer_id)) == active;
-    let letter = SessionLetter::ActiveConsumerChanged {
-        consumer_id,
-        is_active,
-    };
-    turn.tell(session, letter);
-}
-
 impl Subscription {
     /// The consumer that may get entries now.
     pub(crate) fn takes_now(&self) -> Option<&Consumer> {
@@ -99,13 +90,12 @@ impl Subscription {
 
     /// Some have not asked for messages for a while.
     pub(crate) fn tell_roles_when_due(&mut self, turn: &mut Turn<'_>) {
-        if self.active.tells_at.is_none_or(|at| at > turn.now.moment) {
-            return;
-        }
-        self.active.tells_at = None;
-        for consumer in self.consumers.iter_mut() {
-            if !std::mem::replace(&mut consumer.knows_role, true) {
-                tell_role(consumer.seat, self.active.seat, turn);
+        if self.active.tells_at.is_some_and(|at| at <= turn.now.moment) {
+            self.active.tells_at = None;
+            let waiting = self.consumers.iter().filter(|found| !found.knows_role);
+            let seats: Vec<Seat> = waiting.map(|found| found.seat).collect();
+            for seat in seats {
+                self.tell_whether_active(seat, turn);
             }
         }
     }
@@ -117,20 +107,29 @@ impl Subscription {
         }
     }
 
-    /// Who is alone (Exclusive, readers) is told nothing: there is nobody to change with.
+    /// Who is alone (Exclusive, readers) is told nothing: there is nobody to change with. Who was chosen hears of it when it
+    /// may begin, as the one before does: two that believe to be the active one would both act on it.
     fn tell_whether_active(&mut self, seat: Seat, turn: &mut Turn<'_>) {
-        if self.kind != Some(SubscriptionType::Failover) {
+        let is_active = Some(seat) == self.active.seat;
+        let is_early = is_active && self.active.allowed_at.is_some();
+        if self.kind != Some(SubscriptionType::Failover) || is_early {
             return;
         }
         let Some(consumer) = self.consumer(seat) else {
             return;
         };
-        consumer.knows_role |= consumer.totals.granted > 0;
+        // As long as nothing was granted it is dry since it came.
+        let at = consumer.dry_since.after(ROLE_WAIT);
+        consumer.knows_role |= consumer.totals.granted > 0 || at <= turn.now.moment;
         if consumer.knows_role {
-            tell_role(seat, self.active.seat, turn);
+            let (session, consumer_id) = seat;
+            let letter = SessionLetter::ActiveConsumerChanged {
+                consumer_id,
+                is_active,
+            };
+            turn.tell(session, letter);
         } else {
-            let at = turn.now.moment.after(ROLE_WAIT);
-            self.active.tells_at.get_or_insert(at);
+            self.active.tells_at = Moment::earliest(&[self.active.tells_at, Some(at)]);
         }
     }
 

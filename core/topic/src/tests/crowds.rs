@@ -44,6 +44,7 @@ fn when_many_leave_at_once_the_others_hear_of_the_outcome_only() {
             let mut add = subscribe(consumer_id, Failover);
             add.name = format!("{consumer_id:02}");
             world.subscribe(session, add);
+            world.flow(session, consumer_id, 1);
         }
     }
     world.heard();

@@ -172,3 +172,27 @@ fn delivery_goes_on_though_consumers_keep_coming() {
     let given: usize = (2..=20).map(|session| world.got(session).len()).sum();
     assert!(given > 0);
 }
+
+/// Joins without asking for messages.
+fn join_silently(world: &mut World, session: u64, name: &str) {
+    let mut add = subscribe(1, Failover);
+    add.name = name.to_owned();
+    world.subscribe(session, add);
+}
+
+#[test]
+fn each_hears_its_role_when_it_asks_for_messages_or_a_second_after_it_came() {
+    let mut world = partition(0);
+    join_silently(&mut world, 1, "a");
+    assert_eq!(told(&mut world), []);
+    world.advance(900);
+    join_silently(&mut world, 2, "b");
+    world.advance(100);
+    assert_eq!(told(&mut world), [(1, true)], "the other came later");
+    world.flow(2, 1, 1);
+    assert_eq!(told(&mut world), [(2, false)]);
+    world.flow(1, 1, 1);
+    world.flow(2, 1, 1);
+    world.advance(5000);
+    assert_eq!(told(&mut world), [], "once is enough");
+}
