@@ -35,7 +35,7 @@ impl Topic {
         self.create_subscription_at(name, self.cursor_at(position), turn)
     }
 
-    fn cursor_at(&self, position: InitialPosition) -> Cursor {
+    pub(crate) fn cursor_at(&self, position: InitialPosition) -> Cursor {
         Cursor::at(match position {
             // What a dead-letter topic has kept until now was kept for whoever comes first. Few say where to begin, and with "latest"
             // all of it would be gone before anybody had seen it.

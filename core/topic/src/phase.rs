@@ -105,6 +105,7 @@ impl Topic {
         }
         let given = properties.into_iter();
         self.properties = given.filter(|(key, _)| key != EPOCH_PROPERTY).collect();
+        self.restore_unclaimed();
         let (of_sequences, cursors): (Vec<_>, Vec<_>) = cursors
             .into_iter()
             .partition(|saved| saved.name == deduplication::CURSOR);

@@ -9,7 +9,8 @@ use letters::LogRequest;
 use std::time::Duration;
 use vocabulary::Position;
 
-/// The property of a topic to which the broker has brought dead letters although its name does not say so.
+/// A topic that has it is one for dead letters although its name may not say so: the broker has brought some. Its value:
+/// the place after which they are kept, once somebody has had those before and is gone (`7:3`); otherwise `true`.
 pub(crate) const DEAD_LETTERS_PROPERTY: &str = "hulse.dead-letters";
 
 impl Topic {
@@ -19,14 +20,36 @@ impl Topic {
         let is_known =
             is_for_failures(&self.name) || self.properties.contains_key(DEAD_LETTERS_PROPERTY);
         if !is_known && !self.only_passes() {
-            let kept = "true".to_owned();
-            self.properties
-                .insert(DEAD_LETTERS_PROPERTY.to_owned(), kept.clone());
-            let ticket = turn.ticket();
-            let changes = vec![(DEAD_LETTERS_PROPERTY.to_owned(), Some(kept))];
-            turn.ask(LogRequest::SetProperties { ticket, changes });
+            self.note_dead_letters("true".to_owned(), turn);
             self.trim_where_possible(turn);
         }
+    }
+
+    /// The last durable subscription is gone. What it had is nobody's any more; what comes from now on waits for the next one.
+    pub(crate) fn keep_letters_from_here(&mut self, turn: &mut Turn<'_>) {
+        let end = self.extent.end();
+        if self.unclaimed_after().is_some_and(|after| after < end) {
+            self.unclaimed_to = end;
+            self.note_dead_letters(end.to_string(), turn);
+        }
+    }
+
+    fn note_dead_letters(&mut self, value: String, turn: &mut Turn<'_>) {
+        self.properties
+            .insert(DEAD_LETTERS_PROPERTY.to_owned(), value.clone());
+        let ticket = turn.ticket();
+        let changes = vec![(DEAD_LETTERS_PROPERTY.to_owned(), Some(value))];
+        turn.ask(LogRequest::SetProperties { ticket, changes });
+    }
+
+    /// The log is open: from where on it keeps what nobody has had.
+    pub(crate) fn restore_unclaimed(&mut self) {
+        let place = self.properties.get(DEAD_LETTERS_PROPERTY);
+        let place = place.and_then(|value| value.split_once(':'));
+        let place = place.and_then(|(ledger, entry)| {
+            Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?))
+        });
+        self.unclaimed_to = place.unwrap_or(Position::EARLIEST);
     }
 
     /// Entries after this one are kept for whoever subscribes first; `None`: somebody has, or no one is waited for.

@@ -139,6 +139,9 @@ impl Topic {
         if let Some(seek) = gone.seek.take() {
             seek.refuse("the subscription is gone", turn);
         }
+        if gone.cursor.is_durable() {
+            self.keep_letters_from_here(turn);
+        }
         Some(*gone)
     }
 }

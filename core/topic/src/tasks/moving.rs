@@ -11,7 +11,8 @@ use crate::time_search::{Step, TimeSearch};
 use crate::turn::{Asker, Quest, Turn, refusal};
 use cursor::{AckRefusal, Cursor};
 use letters::{
-    Expiry, LogError, LogRequest, RefusalCode, SeekTarget, StoredEntry, TaskResult, TopicTask,
+    Expiry, InitialPosition, LogError, LogRequest, RefusalCode, SeekTarget, StoredEntry,
+    TaskResult, TopicTask,
 };
 use vocabulary::Position;
 
@@ -44,8 +45,9 @@ impl Topic {
         properties: Vec<(String, String)>,
         is_replicated: bool,
     ) -> Result<Cursor, AckRefusal> {
-        let mut cursor = Cursor::at(self.extent.end());
+        let mut cursor = self.cursor_at(InitialPosition::Latest);
         match start {
+            SeekTarget::Id(Position::LATEST, None) => {}
             SeekTarget::Id(position, remaining) => {
                 cursor.seek(&self.extent, *position, remaining.as_ref())?;
             }

@@ -4,7 +4,7 @@ use super::world::{World, add_producer, at, entry, subscribe};
 use crate::TopicSettings;
 use letters::InitialPosition::{Earliest, Latest};
 use letters::SubscriptionType::Shared;
-use letters::{BacklogQuota, BacklogQuotaPolicy, LogRequest, TopicLetter, TopicTask};
+use letters::{BacklogQuota, BacklogQuotaPolicy, LogRequest, SeekTarget, TopicLetter, TopicTask};
 use std::time::Duration;
 use vocabulary::Position;
 
@@ -81,6 +81,45 @@ fn once_somebody_has_subscribed_the_topic_is_like_any_other() {
     world.ack(1, 1, &all);
     world.advance(1000);
     assert_eq!(trimmed(&world), all.last().copied());
+}
+
+/// With retention the log still has them.
+#[test]
+fn what_somebody_has_had_does_not_come_again_when_he_subscribes_anew() {
+    for crashes in [false, true] {
+        let mut world = with_letters(NAME, |settings| settings.is_retained = true);
+        world.consumer(1, 1, Shared);
+        world.unsubscribe(1, false);
+        world.publish_many_more(1);
+        if crashes {
+            world.crash();
+        }
+        let mut add = subscribe(1, Shared);
+        add.initial_position = Latest;
+        world.subscribe(2, add);
+        world.flow(2, 1, 10);
+        assert_eq!(
+            world.got(2).len(),
+            1,
+            "only what came since; crashes: {crashes}"
+        );
+    }
+}
+
+#[test]
+fn a_subscription_made_by_hand_gets_them_too() {
+    let mut world = with_letters(NAME, |_| {});
+    let task = TopicTask::Subscribe {
+        subscription: subscribe(1, Shared).subscription,
+        start: SeekTarget::Id(Position::LATEST, None),
+        properties: Vec::new(),
+        is_replicated: false,
+    };
+    let (request_id, task) = (1, Box::new(task));
+    world.tell(8, TopicLetter::DoTask { request_id, task });
+    world.consumer(1, 1, Shared);
+    world.flow(1, 1, 10);
+    assert_eq!(world.got(1).len(), 6);
 }
 
 #[test]
