@@ -146,6 +146,13 @@ impl Cursor {
         if let Some(set) = self.partial.remove(&position) {
             self.partial_words -= set.words().len();
         }
+        // Most acks come in order, and need no set.
+        if extent.next_valid(self.mark) == Some(position) {
+            return Acked {
+                messages,
+                ..self.raise(extent, position)
+            };
+        }
         let run = Run {
             ledger: position.ledger,
             first: position.entry,
