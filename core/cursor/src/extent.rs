@@ -84,6 +84,11 @@ impl Extent {
         }
     }
 
+    /// It will be asked about its newest entries soon; see [`shelving::prefetch()`].
+    pub fn prefetch(&self) {
+        self.ledgers.back().into_iter().for_each(shelving::prefetch);
+    }
+
     /// The first entry.
     #[must_use]
     pub fn first(&self) -> Option<Position> {

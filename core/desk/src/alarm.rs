@@ -1,6 +1,6 @@
 //! When each topic wants to be woken: one moment a topic, the one it asked for last.
 
-use crate::shelves::Shelves;
+use shelving::Shelves;
 use std::collections::BTreeSet;
 use vocabulary::{Moment, TopicName};
 
@@ -38,7 +38,7 @@ impl Queue {
 #[derive(Default)]
 pub(crate) struct Alarm {
     queue: Queue,
-    by_topic: Shelves<Moment>,
+    by_topic: Shelves<TopicName, Moment>,
 }
 
 impl Alarm {

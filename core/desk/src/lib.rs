@@ -8,7 +8,6 @@ mod closing;
 mod hierarchy;
 pub mod recording;
 mod register;
-mod shelves;
 mod sleepers;
 
 pub use register::TopicFigures;
@@ -21,7 +20,7 @@ use letters::{
 };
 use register::Register;
 use serde::{Deserialize, Serialize};
-use shelves::Shelves;
+use shelving::Shelves;
 use sleepers::Sleepers;
 use std::sync::Arc;
 use topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
@@ -137,7 +136,7 @@ struct Awake {
 pub struct Desk {
     hierarchy: Hierarchy,
     names: Arc<NameSource>,
-    topics: Shelves<Awake>,
+    topics: Shelves<TopicName, Awake>,
     register: Register,
     /// Who wants to be woken.
     alarm: Queue,
@@ -251,6 +250,12 @@ impl Desk {
     #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
         self.topics.get(name).map(|awake| awake.topic.as_ref())
+    }
+
+    /// How many topics are in memory.
+    #[must_use]
+    pub fn awake(&self) -> usize {
+        self.topics.len()
     }
 
     /// True when no topic is in memory: after a shutdown, everything is saved.

@@ -17,7 +17,7 @@ use crate::turn::{Owner, Turn};
 use bytes::Bytes;
 use letters::log::{CursorRecord, Ticket};
 use letters::{LogError, LogReply};
-use std::collections::VecDeque;
+use shelving::SmallQueue;
 use std::sync::Arc;
 use vocabulary::TopicName;
 
@@ -45,7 +45,7 @@ pub(crate) struct CursorKeeper {
     /// There is no such cursor: its node says so, and `doubtful` is left of it; or nobody was told that it is made.
     is_removed: bool,
     work: Work,
-    wishes: VecDeque<Wish>,
+    wishes: SmallQueue<Wish>,
 }
 
 impl CursorKeeper {
@@ -163,7 +163,7 @@ impl CursorKeeper {
             broken: false,
             is_removed: false,
             work: Work::Idle,
-            wishes: VecDeque::new(),
+            wishes: SmallQueue::default(),
         }
     }
 

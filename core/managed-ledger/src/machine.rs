@@ -21,7 +21,8 @@ use crate::turn::{Effect, Owner, TRIES_MAX, Tags, Turn};
 use bytes::Bytes;
 use letters::log::{BucketId, CursorRecord, Ticket};
 use letters::{LogError, LogReply};
-use std::collections::{BTreeMap, VecDeque};
+use shelving::{SmallMap, prefetch};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use vocabulary::{Moment, Now, Position, TopicName};
 
@@ -118,8 +119,8 @@ pub struct ManagedLedger {
     pub(crate) consumed: Option<Position>,
     /// That is so because nobody has subscribed yet.
     pub(crate) no_subscription: bool,
-    /// Boxed: a tree makes room for eleven at once, and most logs have one.
-    pub(crate) cursors: BTreeMap<Arc<str>, Box<CursorKeeper>>,
+    /// Boxed: a tree makes room for eleven at once, and most logs have few.
+    pub(crate) cursors: SmallMap<Arc<str>, Box<CursorKeeper>>,
     pub(crate) buckets: Buckets,
     pub(crate) counts: Counts,
     /// It is closed in order to be deleted.
@@ -200,7 +201,7 @@ impl ManagedLedger {
             dropped: Dropped::default(),
             consumed: None,
             no_subscription: false,
-            cursors: BTreeMap::new(),
+            cursors: SmallMap::default(),
             buckets: Buckets::default(),
             counts: Counts::default(),
             doomed: false,
@@ -231,10 +232,10 @@ impl ManagedLedger {
         self.counts
     }
 
-    /// It has a ledger that takes entries.
+    /// The ledger that takes entries, if there is one.
     #[must_use]
-    pub fn has_open_ledger(&self) -> bool {
-        self.current.is_some()
+    pub fn open_ledger(&self) -> Option<i64> {
+        self.current.as_ref().map(|current| current.ledger)
     }
 
     /// The first run of confirmed entries at or after `from` and not after `until`.
@@ -372,9 +373,19 @@ impl ManagedLedger {
         }
     }
 
+    /// An append to this ledger will be answered soon; see [`shelving::prefetch()`].
+    pub fn prefetch_for_answer(&self, ledger: i64) {
+        self.list.ledgers.last().into_iter().for_each(prefetch);
+        if !self.is_current(ledger)
+            && let Some((name, keeper)) = self.cursors.first_key_value()
+        {
+            prefetch(&**name);
+            prefetch(&**keeper);
+        }
+    }
+
     fn is_current(&self, ledger: i64) -> bool {
-        let current = self.current.as_ref();
-        current.is_some_and(|current| current.ledger == ledger)
+        self.open_ledger() == Some(ledger)
     }
 
     /// When it wants to be told the time, as things are now.

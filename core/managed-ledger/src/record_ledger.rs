@@ -6,7 +6,7 @@ use crate::storage::Fault;
 use crate::turn::{Owner, Turn};
 use bytes::Bytes;
 use letters::log::Ticket;
-use std::collections::VecDeque;
+use shelving::SmallQueue;
 
 /// One cursor ledger that this owner writes.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) struct RecordLedger {
     bytes: u64,
     base: i64,
     /// Last entry of each record under way, and whom to tell.
-    waiting: VecDeque<(i64, Option<Ticket>)>,
+    waiting: SmallQueue<(i64, Option<Ticket>)>,
     failed: bool,
 }
 
@@ -30,7 +30,7 @@ impl RecordLedger {
             confirmed: -1,
             bytes: 0,
             base: 0,
-            waiting: VecDeque::new(),
+            waiting: SmallQueue::default(),
             failed: false,
         }
     }
@@ -91,9 +91,8 @@ impl RecordLedger {
             Ok(()) => Ok(Vec::new()),
             Err(fault) => {
                 self.failed = true;
-                let failed = self
-                    .waiting
-                    .drain(..)
+                let failed = std::mem::take(&mut self.waiting)
+                    .into_iter()
                     .filter_map(|(_, ticket)| ticket)
                     .collect();
                 Err((failed, fault))

@@ -4,7 +4,7 @@ use crate::settings::Settings;
 use crate::storage::Fault;
 use bytes::Bytes;
 use letters::log::Ticket;
-use std::collections::VecDeque;
+use shelving::SmallQueue;
 use std::time::Duration;
 use vocabulary::{Moment, Position};
 
@@ -35,7 +35,7 @@ pub(crate) struct CurrentLedger {
     /// The latest time that one of its entries names, if any does.
     delayed_until_ms: Option<u64>,
     /// Entries given and not answered: whom to tell, the sum of bytes up to there, and its messages.
-    waiting: VecDeque<(Ticket, u64, u32)>,
+    waiting: SmallQueue<(Ticket, u64, u32)>,
     /// Answers still to come (also after a failure, when nobody waits for them any more).
     unanswered: u64,
     /// It takes no more entries.
@@ -67,7 +67,7 @@ impl CurrentLedger {
             bytes_confirmed: 0,
             messages: 0,
             delayed_until_ms: None,
-            waiting: VecDeque::new(),
+            waiting: SmallQueue::default(),
             unanswered: 0,
             ending: false,
         }
@@ -99,8 +99,10 @@ impl CurrentLedger {
         match result {
             Err(fault) => {
                 self.ending = true;
-                let failed: Vec<Ticket> =
-                    self.waiting.drain(..).map(|(ticket, ..)| ticket).collect();
+                let failed: Vec<Ticket> = std::mem::take(&mut self.waiting)
+                    .into_iter()
+                    .map(|(ticket, ..)| ticket)
+                    .collect();
                 if failed.is_empty() {
                     Outcome::Nothing
                 } else {
@@ -128,7 +130,10 @@ impl CurrentLedger {
     /// Everything that waits, in order; for a log that is lost.
     pub(crate) fn give_up(&mut self) -> Vec<Ticket> {
         self.ending = true;
-        self.waiting.drain(..).map(|(ticket, ..)| ticket).collect()
+        std::mem::take(&mut self.waiting)
+            .into_iter()
+            .map(|(ticket, ..)| ticket)
+            .collect()
     }
 
     /// Takes no more entries from now on.

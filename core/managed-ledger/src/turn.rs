@@ -5,7 +5,7 @@ use crate::machine::ManagedLedger;
 use crate::storage::{Call, Tag};
 use bytes::Bytes;
 use letters::{LogError, LogReply};
-use std::collections::BTreeMap;
+use shelving::SmallMap;
 use std::sync::Arc;
 use vocabulary::Now;
 
@@ -37,20 +37,15 @@ pub(crate) enum Owner {
 #[derive(Debug, Default)]
 pub(crate) struct Tags {
     next: Tag,
-    owners: BTreeMap<Tag, Owner>,
+    owners: SmallMap<Tag, Owner>,
     /// Whose appends a ledger takes.
-    writers: BTreeMap<i64, Owner>,
+    writers: SmallMap<i64, Owner>,
 }
 
 impl Tags {
     /// Who waits for this answer; from now on nobody does.
     pub(crate) fn take(&mut self, tag: Tag) -> Option<Owner> {
-        let owner = self.owners.remove(&tag);
-        if self.owners.is_empty() {
-            // An emptied tree keeps room for eleven.
-            self.owners = BTreeMap::new();
-        }
-        owner
+        self.owners.remove(&tag)
     }
 
     /// Who writes to this ledger.

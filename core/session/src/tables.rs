@@ -2,6 +2,7 @@
 
 use crate::waiting::Ticket;
 use pulsar_wire::proto::base_command::Cmd;
+use shelving::SmallQueue;
 use std::collections::{BTreeMap, VecDeque};
 use vocabulary::{ConsumerId, Domain, Moment, ProducerId, TopicName};
 
@@ -33,7 +34,7 @@ pub(crate) struct Producer {
     /// Messages dropped here that its topic has not heard of yet.
     pub unsaid_drops: u64,
     /// SENDs without an answer, oldest first.
-    pub sends: VecDeque<PendingSend>,
+    pub sends: SmallQueue<PendingSend>,
 }
 
 /// A SEND without an answer.

@@ -23,7 +23,7 @@ impl Topic {
             "{}: somebody waits for exclusive access, and nobody has it",
             self.name
         );
-        for (seat, name) in &self.consumers {
+        for (seat, name) in self.consumers.iter() {
             let subscription = self.subscriptions.get(name);
             // Invariant: each consumer sits in its subscription.
             assert!(
@@ -69,7 +69,7 @@ impl Subscription {
     fn check(&self) {
         for consumer in self.consumers.iter() {
             consumer.check();
-            for (position, pending) in &consumer.pending {
+            for (position, pending) in consumer.pending.iter() {
                 // Invariant: what is acknowledged is held by nobody.
                 assert!(
                     !self.cursor.is_acked(*position),

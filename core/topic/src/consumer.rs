@@ -4,7 +4,7 @@ use crate::dispatch::permits::Price;
 use crate::per_entry::PerEntry;
 use crate::turn::Seat;
 use letters::{AddConsumer, Delivery, StoredEntry};
-use std::collections::BTreeMap;
+use shelving::SmallMap;
 use vocabulary::{Moment, Now, Position, WallTime};
 
 /// A consumer that was admitted. Lives as long as its seat: what it was granted dies with it.
@@ -38,7 +38,7 @@ pub(crate) struct Consumer {
     /// No more than that, or one entry.
     unwritten_bytes_max: u64,
     /// What it holds (Shared and Key_Shared).
-    pub pending: BTreeMap<Position, Pending>,
+    pub pending: SmallMap<Position, Pending>,
     /// Messages in `pending`.
     pub unacked: u64,
     pub totals: ConsumerTotals,
@@ -112,7 +112,7 @@ impl Consumer {
             blocked: false,
             unwritten_bytes: 0,
             unwritten_bytes_max,
-            pending: BTreeMap::new(),
+            pending: SmallMap::default(),
             unacked: 0,
             totals: ConsumerTotals::default(),
             last: LastTimes::default(),

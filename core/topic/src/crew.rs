@@ -2,6 +2,7 @@
 
 use crate::consumer::Consumer;
 use crate::turn::Seat;
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
@@ -11,7 +12,7 @@ pub(crate) struct Crew {
     consumers: Vec<Consumer>,
     /// Their seats, in the same order. Every command of a client looks for one: in so little memory a thousand are looked
     /// through in less time than a message takes otherwise.
-    seats: Vec<Seat>,
+    seats: SmallVec<[Seat; 1]>,
 }
 
 impl Crew {
@@ -20,6 +21,10 @@ impl Crew {
     }
 
     pub fn insert(&mut self, at: usize, consumer: Consumer) {
+        if self.consumers.is_empty() {
+            // Most subscriptions have one, and a list would make room for four.
+            self.consumers.reserve_exact(1);
+        }
         self.seats.insert(at, consumer.seat);
         self.consumers.insert(at, consumer);
     }

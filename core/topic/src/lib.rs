@@ -23,6 +23,7 @@ mod newcomers;
 mod old;
 mod phase;
 
+mod prefetch;
 mod producers;
 mod quota;
 mod rate;
@@ -66,6 +67,7 @@ pub use details::{SubscriptionDetails, TopicDetails};
 pub use dispatch::filtering::FilterTotals;
 pub use keepsake::Keepsake;
 pub use lag::Lag;
+pub use prefetch::Side;
 pub use properties::{expect_properties, is_told_by_broker};
 pub use settings::{DeduplicationSettings, KeySettings, NameSource, TopicSettings};
 pub use stats::{

@@ -329,7 +329,6 @@ impl Topic {
     /// Most topics are at rest most of the time, and an emptied tree keeps room for eleven.
     fn let_go_of_room(&mut self) {
         self.producers.let_go_of_room();
-        self.consumers = BTreeMap::new();
         self.finds = BTreeMap::new();
         self.newcomers = Newcomers::default();
     }

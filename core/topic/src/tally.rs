@@ -159,6 +159,11 @@ impl Span {
 }
 
 impl Tally {
+    /// An entry will be stored soon.
+    pub fn prefetch(&self) {
+        self.spans.back().into_iter().for_each(shelving::prefetch);
+    }
+
     /// Of ledgers that were filled before: the last entry of each, and the messages of all its entries where known.
     pub fn new(extent: &[(i64, i64)], messages: &[(i64, u64)]) -> Tally {
         let known = extent.iter().filter_map(|(ledger, last)| {

@@ -25,6 +25,7 @@ use crate::volume::Volume;
 use cursor::Extent;
 use letters::{Forward, Forwarded, LogReply, LogRequest, ToSession, TopicLetter};
 use serde::{Deserialize, Serialize};
+use shelving::SmallMap;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -99,10 +100,10 @@ pub struct Topic {
     pub(crate) max_read_position: Position,
     pub(crate) producers: Producers,
     pub(crate) deduplication: Deduplication,
-    /// Boxed: a tree makes room for eleven at once, and most topics have one.
-    pub(crate) subscriptions: BTreeMap<Arc<str>, Box<Subscription>>,
+    /// Boxed: a tree makes room for eleven at once, and most topics have few.
+    pub(crate) subscriptions: SmallMap<Arc<str>, Box<Subscription>>,
     /// The subscription of each consumer.
-    pub(crate) consumers: BTreeMap<Seat, Arc<str>>,
+    pub(crate) consumers: SmallMap<Seat, Arc<str>>,
     pub(crate) newcomers: Newcomers,
     pub(crate) finds: BTreeMap<u64, Find>,
     /// A non-persistent topic that somebody has made by hand.
@@ -190,8 +191,8 @@ impl Topic {
             max_read_position: Position::LATEST,
             producers,
             deduplication: Deduplication::default(),
-            subscriptions: BTreeMap::new(),
-            consumers: BTreeMap::new(),
+            subscriptions: SmallMap::default(),
+            consumers: SmallMap::default(),
             newcomers: Newcomers::default(),
             finds: BTreeMap::new(),
             is_made: false,

@@ -7,6 +7,7 @@ use crate::properties::Changes;
 use crate::rate::Throttle;
 use crate::tasks::Dating;
 use letters::{LogRequest, Refusal, RefusalCode, SessionLetter, ToSession};
+use shelving::SmallMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use vocabulary::{Moment, Now, Position, RequestId, SessionId};
@@ -19,7 +20,7 @@ pub(crate) type Seat = (SessionId, u64);
 pub(crate) struct Errands {
     next: u64,
     /// Reads under way: the subscription that asked. One per subscription.
-    pub readers: BTreeMap<u64, Arc<str>>,
+    pub readers: SmallMap<u64, Arc<str>>,
     /// Entries on their way to dead-letter topics: the subscription that gave each up.
     pub forwards: BTreeMap<u64, Arc<str>>,
     /// How long the closing of the log waits for them.
@@ -89,7 +90,7 @@ impl Errands {
     pub fn new(base: u64, dispatch: Throttle) -> Errands {
         Errands {
             next: base,
-            readers: BTreeMap::new(),
+            readers: SmallMap::default(),
             forwards: BTreeMap::new(),
             forwards_until: None,
             quests: BTreeMap::new(),

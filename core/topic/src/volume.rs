@@ -1,13 +1,13 @@
 //! How many bytes a topic holds, ledger by ledger, so that a backlog can be weighed without reading it.
 
 use cursor::Extent;
-use std::collections::BTreeMap;
+use shelving::SmallMap;
 use vocabulary::Position;
 
 /// Bytes of the entries in each ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Volume {
-    ledgers: BTreeMap<i64, u64>,
+    ledgers: SmallMap<i64, u64>,
 }
 
 impl Volume {
@@ -20,12 +20,13 @@ impl Volume {
 
     /// An entry was stored.
     pub fn stored(&mut self, position: Position, bytes: u64) {
-        *self.ledgers.entry(position.ledger).or_default() += bytes;
+        let before = self.ledgers.get(&position.ledger).copied().unwrap_or(0);
+        self.ledgers.insert(position.ledger, before + bytes);
     }
 
     /// The ledgers before this position's are gone.
     pub fn trimmed(&mut self, first: Position) {
-        self.ledgers = self.ledgers.split_off(&first.ledger);
+        self.ledgers.retain(|ledger, _| *ledger >= first.ledger);
     }
 
     /// All of them.

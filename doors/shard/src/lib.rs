@@ -11,6 +11,7 @@
 
 mod ask;
 mod errands;
+mod prefetch;
 mod round;
 mod schemas;
 mod terms;
@@ -167,6 +168,7 @@ impl Shard {
 
     /// Takes all of `inputs` (leaving it empty), decides, and adds what it says to `outputs`.
     pub fn turn(&mut self, now: Now, inputs: &mut Vec<ShardInput>, outputs: &mut ShardOutputs) {
+        self.prefetch(inputs);
         for input in inputs.drain(..) {
             match input {
                 ShardInput::Letter(letter) => self.letter_came(now, letter, outputs),

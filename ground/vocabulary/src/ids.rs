@@ -18,8 +18,11 @@ impl ShardId {
     /// their number stays.
     #[must_use]
     pub fn of(topic: &TopicName, shards: usize) -> ShardId {
+        if shards <= 1 {
+            return ShardId(0);
+        }
         let hash = murmur3_32(topic.as_str().as_bytes()) as usize;
-        ShardId((hash % shards.max(1)) as u32)
+        ShardId((hash % shards) as u32)
     }
 
     /// Its place in a list of all shards.

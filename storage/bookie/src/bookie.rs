@@ -1,12 +1,13 @@
 //! The writer's side: appends, commits, removal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use disk_log::{
     DiskLog, LogError, LogSettings, Record, RecoveredSegment, Recovery, Sealed, Segment, Spares,
 };
+use foldhash::fast::FixedState;
 use ledger_store::LedgerError;
 use world::Disk;
 
@@ -23,7 +24,7 @@ pub struct Bookie {
     pub(crate) space: Space,
     queued: Vec<Queued>,
     /// The entry after the last queued one, of ledgers that have entries queued.
-    next_entries: BTreeMap<i64, i64>,
+    next_entries: HashMap<i64, i64, FixedState>,
     report: Report,
 }
 
@@ -70,7 +71,7 @@ impl Bookie {
             segments: Usages::default(),
             space: Space::default(),
             queued: Vec::new(),
-            next_entries: BTreeMap::new(),
+            next_entries: HashMap::default(),
             report: Report {
                 scanned: recovery.scanned,
                 damaged: recovery.damaged,
@@ -127,8 +128,7 @@ impl Bookie {
             {
                 let is_first =
                     ledgers
-                        .entry(queued.ledger)
-                        .or_default()
+                        .get_or_default(queued.ledger)
                         .append(&segment, queued.entry, place);
                 self.segments.stored(&segment, place.bytes, is_first);
             }
@@ -158,9 +158,16 @@ impl Bookie {
         self.reader().last_entry(ledger)
     }
 
-    /// All ledgers that have entries here.
+    /// All ledgers that have entries here, sorted.
     pub fn ledgers(&self) -> Vec<i64> {
-        self.shelf.read().keys().copied().collect()
+        let mut all: Vec<i64> = self
+            .shelf
+            .read()
+            .iter()
+            .map(|(ledger, _)| *ledger)
+            .collect();
+        all.sort_unstable();
+        all
     }
 
     /// Drops a ledger. Segments that nobody else needs are reused or deleted. This is not made to last: after
@@ -287,7 +294,7 @@ impl Bookie {
             let mut written = Size::default();
             for (ledger, run) in runs(recovered) {
                 written += Size::of(&run);
-                ledgers.entry(ledger).or_default().insert(run);
+                ledgers.get_or_default(ledger).insert(run);
             }
             let number = segment.number();
             if is_partly_unread {

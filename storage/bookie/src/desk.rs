@@ -118,6 +118,7 @@ impl Bookie {
     /// Carries out requests that came together: first all appends with one sync, then the others in their
     /// order, so that each sees every append that was handed over before it.
     pub fn turn(&mut self, requests: Vec<BookieRequest>) -> Vec<BookieReply> {
+        self.prefetch(&requests);
         let mut others = Vec::new();
         for request in requests {
             match request {
@@ -143,6 +144,18 @@ impl Bookie {
                 .filter_map(|request| self.answer_other(request)),
         );
         replies
+    }
+
+    /// With thousands of ledgers in a group, each has gone cold since its last entry.
+    fn prefetch(&self, requests: &[BookieRequest]) {
+        let ledgers = self.shelf.read();
+        for request in requests {
+            if let BookieRequest::Append { ledger, .. } = request
+                && let Some(ledger) = ledgers.get(ledger)
+            {
+                ledger.prefetch();
+            }
+        }
     }
 
     fn answer_other(&mut self, request: BookieRequest) -> Option<BookieReply> {

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use disk_log::{Place, ReadFault, Segment};
+use shelving::Shelves;
 
 use crate::usage::Size;
 
 /// All ledgers.
-pub(crate) type Ledgers = BTreeMap<i64, Ledger>;
+pub(crate) type Ledgers = Shelves<i64, Ledger>;
 
 /// Where the places of a run are.
 #[derive(Debug, Clone)]
@@ -106,6 +107,11 @@ impl Ledger {
     /// The highest entry.
     pub(crate) fn last(&self) -> Option<i64> {
         self.runs.last().map(|run| run.end() - 1)
+    }
+
+    /// It will be appended to soon; see [`shelving::prefetch()`].
+    pub(crate) fn prefetch(&self) {
+        self.runs.last().into_iter().for_each(shelving::prefetch);
     }
 
     /// Where that lies.

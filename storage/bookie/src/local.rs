@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ledger_store::{LedgerError, LedgerReply, LedgerRequest, Ticket};
 use metadata_store::{MetadataError, MetadataReply, MetadataRequest};
+use shelving::Shelves;
 
 use crate::desk::{BookieReply, BookieRequest};
 use crate::metadata::LedgerMetadataFormat;
@@ -56,7 +57,7 @@ pub struct LocalLedgerStore {
     bookie_id: String,
     next_ticket: Ticket,
     ids: Ids,
-    writers: BTreeMap<i64, Writer>,
+    writers: Shelves<i64, Writer>,
     /// Ledgers whose writer in this process lost them.
     fenced: BTreeSet<i64>,
     steps: BTreeMap<Ticket, Step>,
@@ -116,7 +117,7 @@ impl LocalLedgerStore {
             bookie_id: bookie_id.to_owned(),
             next_ticket: OWN_TICKETS,
             ids: Ids::default(),
-            writers: BTreeMap::new(),
+            writers: Shelves::default(),
             fenced: BTreeSet::new(),
             steps: BTreeMap::new(),
             collection: None,

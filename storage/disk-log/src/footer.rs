@@ -17,9 +17,10 @@
 //! ```
 //! It is a copy of what a scan would find. A reader that finds it damaged scans.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io;
 
+use foldhash::fast::FixedState;
 use world::DiskFile;
 
 use crate::header::HEADER_BYTES;
@@ -53,63 +54,72 @@ pub struct Run {
 /// Collects what a footer will say while its segment fills.
 #[derive(Debug, Default)]
 pub struct FooterBuilder {
-    ledgers: BTreeMap<i64, Vec<(i64, Vec<Place>)>>,
-    runs: usize,
-    places: usize,
+    /// In the order in which they began; where their places will be listed is not known yet.
+    runs: Vec<Run>,
+    /// Each ledger's newest run, as an index of `runs`.
+    newest: HashMap<i64, u32, FixedState>,
+    /// With the run of each. One list for all: with thousands of ledgers, one for each would be cold whenever it is needed.
+    places: Vec<(u32, Place)>,
 }
 
 impl FooterBuilder {
     /// Adds an entry.
     pub fn add(&mut self, ledger: i64, entry: i64, place: Place) {
-        self.places += 1;
-        let runs = self.ledgers.entry(ledger).or_default();
-        if let Some((first, places)) = runs.last_mut()
-            && first.checked_add(places.len() as i64) == Some(entry)
-        {
-            places.push(place);
-            return;
+        let new = self.runs.len() as u32;
+        let at = self.newest.entry(ledger).or_insert(new);
+        match self.runs.get_mut(*at as usize) {
+            Some(run) if run.first.checked_add(i64::from(run.count)) == Some(entry) => {
+                run.count += 1;
+                run.bytes += place.bytes;
+            }
+            _ => {
+                *at = new;
+                self.runs.push(Run {
+                    ledger,
+                    first: entry,
+                    count: 1,
+                    places_at: 0,
+                    bytes: place.bytes,
+                });
+            }
         }
-        self.runs += 1;
-        if runs.is_empty() {
-            // Most ledgers have one run, and a list would make room for four.
-            runs.reserve_exact(1);
-        }
-        runs.push((entry, vec![place]));
+        self.places.push((*at, place));
     }
 
     /// Bytes of the footer, were it written after `more` further entries, each in a run of its own.
     pub fn bytes_with(&self, more: usize) -> usize {
-        (self.runs + more) * RUN_BYTES + (self.places + more) * PLACE_BYTES + TRAILER_BYTES
+        (self.runs.len() + more) * RUN_BYTES
+            + (self.places.len() + more) * PLACE_BYTES
+            + TRAILER_BYTES
     }
 
     /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
-        self.places == 0
+        self.places.is_empty()
     }
 
     /// The footer as it stands at `start`, and its runs.
-    pub fn encode(mut self, seed: &Seed, start: u32, records_end: u32) -> (Vec<u8>, Vec<Run>) {
+    pub fn encode(self, seed: &Seed, start: u32, records_end: u32) -> (Vec<u8>, Vec<Run>) {
         let mut bytes = Vec::with_capacity(self.bytes_with(0));
-        let mut listed = Vec::with_capacity(self.runs);
-        for (ledger, runs) in &mut self.ledgers {
-            runs.sort_by_key(|(first, _)| *first);
-            for (first, places) in runs {
-                bytes.extend_from_slice(&ledger.to_be_bytes());
-                bytes.extend_from_slice(&first.to_be_bytes());
-                bytes.extend_from_slice(&(places.len() as u32).to_be_bytes());
-                listed.push(Run {
-                    ledger: *ledger,
-                    first: *first,
-                    count: places.len() as u32,
-                    places_at: start + bytes.len() as u32,
-                    bytes: places.iter().map(|place| place.bytes).sum(),
-                });
-                for place in places {
-                    bytes.extend_from_slice(&place.offset.to_be_bytes());
-                    bytes.extend_from_slice(&place.bytes.to_be_bytes());
-                }
-            }
+        let mut sorted: Vec<(usize, Run)> = self.runs.into_iter().enumerate().collect();
+        sorted.sort_by_key(|(_, run)| (run.ledger, run.first));
+        // For each run, where in `bytes` its next place goes.
+        let mut next = vec![0; sorted.len()];
+        for (at, run) in &mut sorted {
+            bytes.extend_from_slice(&run.ledger.to_be_bytes());
+            bytes.extend_from_slice(&run.first.to_be_bytes());
+            bytes.extend_from_slice(&run.count.to_be_bytes());
+            run.places_at = start + bytes.len() as u32;
+            next[*at] = bytes.len();
+            bytes.resize(bytes.len() + run.count as usize * PLACE_BYTES, 0);
         }
+        for (run, place) in self.places {
+            let at = &mut next[run as usize];
+            let listed = [place.offset.to_be_bytes(), place.bytes.to_be_bytes()];
+            bytes[*at..*at + PLACE_BYTES].copy_from_slice(listed.as_flattened());
+            *at += PLACE_BYTES;
+        }
+        let listed: Vec<Run> = sorted.into_iter().map(|(_, run)| run).collect();
         let runs_crc = seed.crc(start, &[&bytes]);
         let mut trailer = Vec::with_capacity(TRAILER_BYTES);
         trailer.extend_from_slice(MAGIC);

@@ -6,6 +6,7 @@
 
 mod driving;
 mod finding;
+mod prefetch;
 mod reading;
 
 use crate::cache::TailCache;
@@ -16,12 +17,12 @@ use crate::retentions::{LogsOf, Retentions};
 use crate::settings::{Settings, Stats};
 use crate::translate;
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 use ledger_store::{LedgerReply, LedgerRequest};
 use letters::{LogError, LogReply, LogRequest, Retention};
 use managed_ledger::{Answer, Call, Input, ManagedLedger, Tag};
 use metadata_store::{MetadataReply, MetadataRequest};
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use shelving::{Shelves, SmallQueue};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use vocabulary::{Moment, Now, TopicName};
 
@@ -49,9 +50,9 @@ pub enum Effect {
 pub struct TopicLogs {
     retentions: Retentions,
     /// Never walked.
-    numbers: HashMap<TopicName, u32, FixedState>,
-    /// Boxed: a tree that grows at its end is half empty.
-    logs: BTreeMap<u32, Box<Log>>,
+    numbers: Shelves<TopicName, u32>,
+    /// Boxed: when a shelf grows, all that lies on it is moved.
+    logs: Shelves<u32, Box<Log>>,
     next_number: u32,
     /// Which log writes to a ledger. Never walked.
     writers: Writers,
@@ -72,7 +73,7 @@ struct Log {
     topic: TopicName,
     machine: ManagedLedger,
     /// Bodies of appends not yet answered, in order.
-    bodies: VecDeque<Bytes>,
+    bodies: SmallQueue<Bytes>,
     reads: BTreeMap<u32, Read>,
     next_read: u32,
     wake_at: Option<Moment>,
@@ -80,7 +81,7 @@ struct Log {
 }
 
 /// The log that writes to each ledger.
-type Writers = HashMap<i64, u32, FixedState>;
+type Writers = Shelves<i64, u32>;
 
 const READ_BIT: u32 = 1 << 31;
 
@@ -90,10 +91,10 @@ impl TopicLogs {
     pub fn new(settings: Settings) -> TopicLogs {
         TopicLogs {
             retentions: Retentions::new(settings.managed_ledger),
-            numbers: HashMap::with_hasher(FixedState::default()),
-            logs: BTreeMap::new(),
+            numbers: Shelves::default(),
+            logs: Shelves::default(),
             next_number: 1,
-            writers: HashMap::with_hasher(FixedState::default()),
+            writers: Shelves::default(),
             wakes: BTreeSet::new(),
             finds: BTreeMap::new(),
             next_find: 0,
@@ -140,7 +141,7 @@ impl TopicLogs {
         let meant = self.logs.iter().filter(|(_, log)| whose.has(&log.topic));
         let meant =
             meant.map(|(number, log)| (*number, Arc::clone(self.retentions.of(&log.topic))));
-        let meant: Vec<(u32, Arc<managed_ledger::Settings>)> = meant.collect();
+        let meant: BTreeMap<u32, Arc<managed_ledger::Settings>> = meant.collect();
         for (number, settings) in meant {
             self.drive(number, effects, |machine, out| {
                 machine.change_settings(now, settings, out);
@@ -235,7 +236,7 @@ impl TopicLogs {
         };
         for log in self.logs.values() {
             let counts = log.machine.counts();
-            stats.ledgers_open += u64::from(log.machine.has_open_ledger());
+            stats.ledgers_open += u64::from(log.machine.open_ledger().is_some());
             stats.rolls += counts.rolls;
             stats.trims += counts.trims;
         }
@@ -283,7 +284,7 @@ impl TopicLogs {
         let log = Log {
             topic: topic.clone(),
             machine,
-            bodies: VecDeque::new(),
+            bodies: SmallQueue::default(),
             reads: BTreeMap::new(),
             next_read: 0,
             wake_at: None,

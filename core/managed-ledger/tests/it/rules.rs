@@ -168,7 +168,7 @@ fn an_old_ledger_is_sealed_without_an_append() {
     world.pass(253 * 60 * 1000);
     world.settle();
     assert_eq!(world.owners[&owner].wake_at(), None);
-    assert!(!world.owners[&owner].has_open_ledger());
+    assert!(!world.owners[&owner].open_ledger().is_some());
     assert_eq!(world.stored_list().expect("a list").ledgers[0].entries, 1);
 }
 
@@ -228,7 +228,7 @@ fn where_room_is_needed_a_consumed_ledger_goes_although_it_is_open() {
     assert_eq!(world.storage.deleted, [1]);
     append(&mut world, owner, 3..4);
     world.settle();
-    assert!(world.owners[&owner].has_open_ledger());
+    assert!(world.owners[&owner].open_ledger().is_some());
 }
 
 #[test]

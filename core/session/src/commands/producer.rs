@@ -11,7 +11,7 @@ use crate::waiting::Waiter;
 use letters::{AccessMode, AddProducer, Refusal, RefusalCode, TopicLetter};
 use pulsar_wire::proto::base_command::Cmd;
 use pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, ProducerAccessMode};
-use std::collections::VecDeque;
+use shelving::SmallQueue;
 use vocabulary::TopicName;
 use vocabulary::name::NAME_BYTES_MAX;
 
@@ -48,7 +48,7 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, mut command: Comm
         is_lost: false,
         said_bytes: size_of_pairs(&command.metadata),
         unsaid_drops: 0,
-        sends: VecDeque::new(),
+        sends: SmallQueue::default(),
     };
     let forgotten = session.producers.insert(producer_id, producer);
     session.pressure.publishes.fall(forgotten);

@@ -4,7 +4,8 @@ use crate::TopicSettings;
 use crate::subscription::{Subscription, View};
 use crate::turn::Turn;
 use letters::{LogError, LogRequest, StoredEntry};
-use std::collections::{BTreeSet, VecDeque};
+use shelving::SmallQueue;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use vocabulary::{Moment, Position};
 
@@ -19,7 +20,7 @@ pub(crate) struct Reader {
     /// Entries up to here were read since the last rewind; each is delivered, acknowledged, held or to be replayed.
     pub read_to: Position,
     /// Read, in order, and waiting for somebody with permits. At most one read's worth.
-    pub held: VecDeque<StoredEntry>,
+    pub held: SmallQueue<StoredEntry>,
     /// The read under way.
     pub under_way: Option<Reading>,
     /// No read before this moment: the last one failed.
@@ -55,7 +56,7 @@ impl Reader {
     pub fn at(mark: Position) -> Reader {
         Reader {
             read_to: mark,
-            held: VecDeque::new(),
+            held: SmallQueue::default(),
             under_way: None,
             retry_at: None,
             failures: 0,

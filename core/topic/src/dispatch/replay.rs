@@ -2,7 +2,8 @@
 
 use crate::subscription::Subscription;
 use letters::StoredEntry;
-use std::collections::{BTreeMap, VecDeque};
+use shelving::SmallQueue;
+use std::collections::BTreeMap;
 use vocabulary::{Moment, Position};
 
 /// Positions to be delivered again. Bounded by what was delivered and not acknowledged.
@@ -11,7 +12,7 @@ pub(crate) struct Replay {
     /// Not read again yet, with the size of each entry.
     waiting: BTreeMap<Position, u32>,
     /// Read again and waiting for somebody with permits. At most one read's worth.
-    pub held: VecDeque<StoredEntry>,
+    pub held: SmallQueue<StoredEntry>,
     /// How often each was asked for again; kept in memory until it is acknowledged.
     counts: BTreeMap<Position, u32>,
 }

@@ -11,7 +11,8 @@ use exclusive::Exclusive;
 use held_back::HeldBack;
 use letters::{AccessMode, AddProducer, Rate};
 use publish::Appending;
-use std::collections::{BTreeMap, VecDeque};
+use shelving::{SmallMap, SmallQueue};
+use std::collections::VecDeque;
 use vocabulary::{RequestId, WallTime};
 
 /// A producer that was admitted.
@@ -68,11 +69,11 @@ impl Producer {
 /// All producers, by seat and by name, and what they have on its way to the log.
 #[derive(Debug)]
 pub(crate) struct Producers {
-    /// Boxed: a tree keeps room for eleven, also when all have left.
-    by_seat: BTreeMap<Seat, Box<Producer>>,
-    by_name: BTreeMap<String, Seat>,
+    /// Boxed: a tree makes room for eleven at once.
+    by_seat: SmallMap<Seat, Box<Producer>>,
+    by_name: SmallMap<String, Seat>,
     /// Appends the log has not answered, in order. Bounded by what each session may have pending.
-    pub appending: VecDeque<Appending>,
+    pub appending: SmallQueue<Appending>,
     /// Bytes of `appending`.
     pub appending_bytes: u64,
     /// An append failed: nobody publishes until the log has answered everything.
@@ -90,9 +91,9 @@ pub(crate) struct Producers {
 impl Producers {
     pub fn new(rate: Rate) -> Producers {
         Producers {
-            by_seat: BTreeMap::new(),
-            by_name: BTreeMap::new(),
-            appending: VecDeque::new(),
+            by_seat: SmallMap::default(),
+            by_name: SmallMap::default(),
+            appending: SmallQueue::default(),
             appending_bytes: 0,
             fenced: false,
             disk_is_full: false,
@@ -164,9 +165,7 @@ impl Producers {
 
     /// Nobody is here and nothing on its way.
     pub fn let_go_of_room(&mut self) {
-        self.by_seat = BTreeMap::new();
-        self.by_name = BTreeMap::new();
-        self.appending = VecDeque::new();
+        self.appending = SmallQueue::default();
         self.held_back = VecDeque::new();
     }
 
@@ -176,7 +175,7 @@ impl Producers {
             self.by_name.len() == self.by_seat.len(),
             "producers by name and by seat differ"
         );
-        for (name, seat) in &self.by_name {
+        for (name, seat) in self.by_name.iter() {
             assert!(
                 self.by_seat
                     .get(seat)

@@ -283,7 +283,7 @@ impl Topic {
         turn: &mut Turn<'_>,
     ) {
         self.drop_held_back(turn);
-        for appending in &mut self.producers.appending {
+        for appending in self.producers.appending.iter_mut() {
             if let Some((session, producer_id)) = appending.seat.take() {
                 turn.tell(session, SessionLetter::Dropped { producer_id });
             }

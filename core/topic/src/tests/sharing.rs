@@ -417,7 +417,16 @@ fn what_is_acknowledged_leaves_nothing_behind() {
     world.heard();
     world.ack(2, 1, &[at(0), at(1)]);
     assert_eq!(world.topic.stats().subscriptions[0].replay_entries, 0);
-    assert_eq!(world.topic.subscriptions["sub"].replay.count(at(0)), 0);
+    assert_eq!(
+        world
+            .topic
+            .subscriptions
+            .get("sub")
+            .unwrap()
+            .replay
+            .count(at(0)),
+        0
+    );
 }
 
 #[test]

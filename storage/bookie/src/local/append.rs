@@ -5,6 +5,12 @@ use ledger_store::{LedgerError, LedgerReply};
 use super::{LocalEffect, LocalLedgerStore};
 
 impl LocalLedgerStore {
+    /// Appends to these ledgers will be asked for, or answered, soon; see [`shelving::prefetch()`].
+    pub fn prefetch(&self, ledgers: impl Iterator<Item = i64>) {
+        let writers = ledgers.filter_map(|ledger| self.writers.get(&ledger));
+        writers.for_each(shelving::prefetch);
+    }
+
     pub(super) fn may_append(&self, ledger: i64) -> Result<(), LedgerError> {
         if self.fenced.contains(&ledger) {
             return Err(LedgerError::Fenced(ledger));

@@ -1,0 +1,46 @@
+//! Which parts of topics their next inputs will need, so that the processor fetches them side by side and not one after
+//! another. Only the first producer, subscription and consumer count: a topic with many has more to do than to wait for memory.
+
+use crate::Topic;
+use shelving::prefetch;
+
+/// Which side of a topic an input is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// A publish.
+    Producers,
+    /// What a consumer says.
+    Consumers,
+    /// An entry that is stored: it is confirmed and delivered.
+    Both,
+}
+
+impl Topic {
+    /// These topics will have an input soon. A hint: it changes nothing.
+    pub fn prefetch(topics: &[(&Topic, Side)]) {
+        // Each round follows the pointers that the one before has asked for.
+        topics.iter().for_each(|(topic, _)| prefetch(*topic));
+        for (topic, side) in topics {
+            if *side != Side::Consumers {
+                topic.producers.iter().take(1).for_each(prefetch);
+            }
+            if *side == Side::Both {
+                topic.tally.prefetch();
+            }
+            if *side != Side::Producers
+                && let Some((name, subscription)) = topic.subscriptions.first_key_value()
+            {
+                topic.extent.prefetch();
+                prefetch(&**name);
+                prefetch(&**subscription);
+            }
+        }
+        for (topic, side) in topics {
+            if *side != Side::Producers
+                && let Some((_, subscription)) = topic.subscriptions.first_key_value()
+            {
+                subscription.consumers.iter().take(1).for_each(prefetch);
+            }
+        }
+    }
+}

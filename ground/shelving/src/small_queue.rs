@@ -1,0 +1,85 @@
+//! A queue in which mostly one waits, or nobody.
+
+use std::collections::{VecDeque, vec_deque};
+use std::{iter, mem, option};
+
+/// A [`VecDeque`] whose front lies in the queue itself. Methods mean what they mean there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SmallQueue<T> {
+    /// `None` only if `rest` is empty.
+    front: Option<T>,
+    rest: VecDeque<T>,
+}
+
+impl<T> Default for SmallQueue<T> {
+    fn default() -> Self {
+        SmallQueue {
+            front: None,
+            rest: VecDeque::new(),
+        }
+    }
+}
+
+#[expect(missing_docs, reason = "named after the methods of `VecDeque`")]
+impl<T> SmallQueue<T> {
+    pub fn len(&self) -> usize {
+        usize::from(self.front.is_some()) + self.rest.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.front.is_none()
+    }
+
+    pub fn clear(&mut self) {
+        self.front = None;
+        self.rest.clear();
+    }
+
+    pub fn front(&self) -> Option<&T> {
+        self.front.as_ref()
+    }
+
+    pub fn push_back(&mut self, item: T) {
+        match self.front {
+            None => self.front = Some(item),
+            Some(_) => self.rest.push_back(item),
+        }
+    }
+
+    pub fn pop_front(&mut self) -> Option<T> {
+        mem::replace(&mut self.front, self.rest.pop_front())
+    }
+
+    pub fn pop_front_if(&mut self, is_meant: impl FnOnce(&mut T) -> bool) -> Option<T> {
+        is_meant(self.front.as_mut()?).then(|| self.pop_front())?
+    }
+
+    pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
+        let front = self.front.take().filter(&mut keep);
+        self.rest.retain(keep);
+        self.front = front.or_else(|| self.rest.pop_front());
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> + Clone {
+        self.front.iter().chain(&self.rest)
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.front.iter_mut().chain(&mut self.rest)
+    }
+}
+
+impl<T> Extend<T> for SmallQueue<T> {
+    fn extend<I: IntoIterator<Item = T>>(&mut self, items: I) {
+        items.into_iter().for_each(|item| self.push_back(item));
+    }
+}
+
+impl<T> IntoIterator for SmallQueue<T> {
+    type Item = T;
+    type IntoIter = iter::Chain<option::IntoIter<T>, vec_deque::IntoIter<T>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.front.into_iter().chain(self.rest)
+    }
+}
