@@ -1,4 +1,4 @@
-//! Shows on the release binary that each receipt leaves after the sync that covers it.
+//! Shows on the release binary that each receipt leaves after the sync that covers it, and that a failed sync is survived.
 //!
 //! A client with one message outstanding publishes some; strace records the broker's writes to
 //! segments, its syncs and its writes to the client's socket. Between the write of an entry to a
@@ -9,7 +9,8 @@ use crate::place::Place;
 use crate::report::Report;
 use crate::run::{is_there, must};
 use crate::sims;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -23,6 +24,9 @@ pub fn receipts_after_syncs(place: &Place, report: &mut Report) -> Result<()> {
     }
     sims::build(place)?;
     report.step("each receipt after its sync (strace)", || traced(place));
+    report.step("a failed sync costs no message (strace)", || {
+        survives_failed_sync(place)
+    });
     Ok(())
 }
 
@@ -40,9 +44,56 @@ fn traced(place: &Place) -> Result<()> {
         "-e",
         "trace=pwrite64,pwritev,pwritev2,fdatasync,fsync,write,writev,sendto,sendmsg",
     ]);
+    let broker = start_under(place, &mut command, &folder)?;
+    publish(place, &broker)?;
+    broker.stop()?;
+    let text = std::fs::read_to_string(&trace).context("strace wrote no trace")?;
+    let receipts = judge(&text)?;
+    if receipts < MESSAGES {
+        bail!("only {receipts} receipts were seen in the trace, {MESSAGES} were sent");
+    }
+    println!("{receipts} receipts, each after the fdatasync of its entry");
+    Ok(())
+}
+
+/// The system answers one sync of the first segment with EIO: the broker goes on, and has every message once, also after a restart.
+fn survives_failed_sync(place: &Place) -> Result<()> {
+    let folder = place.scratch("strace-failed-sync")?;
+    let (hulse, data) = (place.release("hulse"), folder.join("data"));
+    let first = data.join("log/segments/0000000000000001.seg");
+    let mut command = Command::new("strace");
+    command.args([
+        "-f",
+        "-e",
+        "trace=fdatasync,fsync",
+        "-e",
+        "inject=fdatasync,fsync:error=EIO:when=1",
+    ]);
+    command.arg("-P").arg(&first);
+    let broker = start_under(place, &mut command, &folder)?;
+    publish(place, &broker)?;
+    broker.stop()?;
+    let trace = std::fs::read_to_string(folder.join("trace"))?;
+    ensure!(trace.contains("INJECTED"), "no sync has failed:\n{trace}");
+    ensure!(!first.exists(), "{} is still there", first.display());
+    let broker = Broker::start(&hulse, &data)?;
+    let mut consume = Command::new(&hulse);
+    consume.args(["consume", "strace", "-s", "s", "-p", "earliest"]);
+    consume.args(["-n", &MESSAGES.to_string(), "--url", &broker.url]);
+    let came = must(&mut consume, Duration::from_secs(20))?;
+    let sent = (0..MESSAGES).map(|at| format!("message {at}"));
+    ensure!(
+        came.lines().eq(sent),
+        "other messages came than were sent:\n{came}"
+    );
+    broker.stop()
+}
+
+/// A broker under this strace, with its trace and its data in `folder`.
+fn start_under(place: &Place, command: &mut Command, folder: &Path) -> Result<Broker> {
     command
         .arg("-o")
-        .arg(&trace)
+        .arg(folder.join("trace"))
         .arg(place.release("hulse"))
         .arg("standalone");
     command.arg("--data-dir").arg(folder.join("data"));
@@ -54,7 +105,11 @@ fn traced(place: &Place) -> Result<()> {
     ] {
         command.args(["--set", setting]);
     }
-    let broker = Broker::start_under(&mut command)?;
+    Broker::start_under(command)
+}
+
+/// One message after the other.
+fn publish(place: &Place, broker: &Broker) -> Result<()> {
     for at in 0..MESSAGES {
         let mut produce = Command::new(place.release("hulse"));
         produce.args([
@@ -67,13 +122,6 @@ fn traced(place: &Place) -> Result<()> {
         ]);
         must(&mut produce, Duration::from_secs(20))?;
     }
-    broker.stop()?;
-    let text = std::fs::read_to_string(&trace).context("strace wrote no trace")?;
-    let receipts = judge(&text)?;
-    if receipts < MESSAGES {
-        bail!("only {receipts} receipts were seen in the trace, {MESSAGES} were sent");
-    }
-    println!("{receipts} receipts, each after the fdatasync of its entry");
     Ok(())
 }
 

@@ -140,7 +140,13 @@ impl Bookie {
         };
         let answers = self.queued.drain(..).map(answer).collect();
         drop(ledgers);
-        let has_sealed = !done.sealed.is_empty();
+        let has_sealed = !done.sealed.is_empty() || done.poisoned.is_some();
+        if let Some(segment) = done.poisoned {
+            let number = segment.number();
+            self.segments.poisoned(segment);
+            self.space.has_changed = true;
+            self.remove_if_unused(number);
+        }
         for sealed in done.sealed {
             self.sealed(&sealed);
         }

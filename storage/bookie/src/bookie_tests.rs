@@ -210,8 +210,68 @@ fn a_full_disk_refuses_entries_and_takes_them_again_later() {
     assert_eq!(bookie.last_entry(1), Ok((next + 4, length(1, next + 4))));
 }
 
+/// The next operation of this kind fails, and no other.
+fn fail_once(disk: &SimDisk, kind: OpKind) {
+    let mut error = Some(io::Error::other("a hiccup"));
+    disk.inject(Box::new(move |op| error.take_if(|_| op.kind == kind)));
+}
+
 #[test]
-fn a_failed_sync_ends_writing_for_good_and_reading_goes_on() {
+fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
+    for (kind, restarts) in [
+        (OpKind::Sync, false),
+        (OpKind::Sync, true),
+        (OpKind::Write, false),
+    ] {
+        let disk = SimDisk::new();
+        let mut bookie = open(&disk);
+        fill(&mut bookie, 1, 0..3);
+        let poisoned = format!("segments/{}", segments(&disk)[0]);
+        fail_once(&disk, kind);
+        fill(&mut bookie, 1, 3..4);
+        let left_as = disk.bytes_of(&poisoned);
+        fill(&mut bookie, 1, 4..6);
+        if restarts {
+            disk.kill();
+            bookie = open(&disk);
+        }
+        assert_eq!(
+            disk.bytes_of(&poisoned),
+            left_as,
+            "nothing more is written to it"
+        );
+        bookie.rewrite_now();
+        assert_eq!(disk.bytes_of(&poisoned), None);
+        assert_eq!(bookie.spares().ready(), 0, "its file does not serve again");
+
+        disk.kill();
+        let all = open(&disk).reader().read(1, 0, 9, usize::MAX).unwrap();
+        assert_eq!(all, Vec::from_iter((0..6).map(|at| entry(1, at))));
+        assert!(segments(&disk).iter().all(|name| name.ends_with(".seg")));
+    }
+}
+
+/// As where a file system learns of missing room only in a sync.
+#[test]
+fn a_failed_sync_on_a_full_disk_passes_when_there_is_room() {
+    let disk = SimDisk::new();
+    let mut bookie = open(&disk);
+    fill(&mut bookie, 1, 0..3);
+    disk.limit_bytes(Some(disk.used_bytes()));
+    fail_once(&disk, OpKind::Sync);
+    append(&mut bookie, 1, 3);
+    assert!(matches!(
+        bookie.commit()[0].result,
+        Err(LedgerError::Full(_))
+    ));
+    disk.limit_bytes(None);
+    fill(&mut bookie, 2, 0..3);
+    disk.kill();
+    assert_eq!(open(&disk).last_entry(1), Ok((2, length(1, 2))));
+}
+
+#[test]
+fn a_disk_whose_syncs_all_fail_ends_writing_for_good_and_reading_goes_on() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..3);

@@ -221,6 +221,11 @@ impl Rewriting {
     fn copy(&mut self, go_on: &mut dyn FnMut(usize) -> bool) -> Result<(), Stopped> {
         let mut ledgers = BTreeSet::new();
         for (number, segment) in &self.old {
+            if segment.is_poisoned() {
+                // No footer names its ledgers: all are asked.
+                ledgers.extend(self.shelf.read().iter().map(|(ledger, _)| *ledger));
+                continue;
+            }
             let runs = segment.runs();
             let runs = runs.map_err(|fault| Stopped::reading(*number, fault))?;
             ledgers.extend(runs.into_iter().map(|run| run.ledger));

@@ -119,6 +119,15 @@ impl Usages {
         }
     }
 
+    /// It takes no more entries, and no footer says what was written to it.
+    pub(crate) fn poisoned(&mut self, segment: Arc<Segment>) {
+        let number = segment.number();
+        self.insert(segment, None);
+        if let Some(usage) = self.segments.get_mut(&number) {
+            usage.written = Some(usage.live);
+        }
+    }
+
     /// A ledger lies in its segments.
     pub(crate) fn claim(&mut self, ledger: &Ledger) {
         for (number, size) in ledger.sizes() {
@@ -189,13 +198,16 @@ impl Usages {
     ///
     /// The files may take twice what lives in them, with a tenth of that for heads, footers and what is not full. Beyond that the emptiest go first, and only those that are at least
     /// half dead: so no more is written again than has died. One of a time when segments were larger goes in parts. Small segments, such as survivors of many, and what each
-    /// start leaves behind, are put together when there are enough of them.
+    /// start leaves behind, are put together when there are enough of them. A poisoned one goes before all others.
     pub(crate) fn worth_rewriting(&self, segment_bytes: u32) -> BTreeMap<u64, Arc<Segment>> {
         let closed = || {
             let can_be_read = |usage: &&Usage| !usage.is_damaged && !usage.is_unopened;
             let usages = self.segments.values().filter(can_be_read);
             usages.filter_map(|usage| Some((usage.written?, usage)))
         };
+        if let Some((_, usage)) = closed().find(|(_, usage)| usage.segment.is_poisoned()) {
+            return fitting(std::iter::once(usage), segment_bytes);
+        }
         let written: u64 = closed().map(|(written, _)| written.bytes).sum();
         let live: u64 = closed().map(|(_, usage)| usage.live.bytes).sum();
         if written * 10 > live * 18 {

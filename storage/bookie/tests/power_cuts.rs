@@ -52,7 +52,10 @@ const SYNCS: &[Line] = &[
         is_segments_directory(what) && is_start(what)
     }),
     ("names of segments that become spares", |what| {
-        is_segments_directory(what) && !is_start(what) && !is_survivors(what)
+        is_segments_directory(what) && !is_start(what) && !is_survivors(what) && !is_poison(what)
+    }),
+    ("mark of a poisoned segment", |what| {
+        is_segments_directory(what) && is_poison(what)
     }),
     ("survivors", |what| {
         what.kind == SyncKind::All && what.path.ends_with(".survivors")
@@ -94,11 +97,17 @@ fn is_survivors(what: &SyncWhat) -> bool {
     change.contains(".survivors to ")
 }
 
+/// A segment was marked just before.
+fn is_poison(what: &SyncWhat) -> bool {
+    let change = what.last_change.as_deref().unwrap_or_default();
+    change.contains(".poisoned-")
+}
+
 /// The first violation that some cut shows when a sync is left out.
 fn violation_without(is_it: fn(&SyncWhat) -> bool, seeds: u64) -> Option<String> {
     (0..seeds).find_map(|seed| {
         let operation = 1 + (seed * 7919) % operations_of(seed % 12);
-        let ending = ENDINGS[(seed % 4) as usize];
+        let ending = ENDINGS[seed as usize % ENDINGS.len()];
         violation_after_cut(seed % 12, operation, seed, ending, Some(is_it))
     })
 }
@@ -134,7 +143,7 @@ fn the_table_of_syncs_is_complete() {
             *seen.entry(lines[0]).or_insert(0) += 1;
             false
         };
-        let ending = ENDINGS[(seed % 4) as usize];
+        let ending = ENDINGS[seed as usize % ENDINGS.len()];
         assert_eq!(
             workload::violation_on(&disk, seed % 12, 40 + seed, seed, ending, Arc::new(watch)),
             None

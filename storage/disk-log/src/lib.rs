@@ -11,6 +11,7 @@
 //! segments/%016x.prep           a spare in the making; removed at the next start
 //! segments/%016x.survivors      a segment of survivors in the making; removed at the next start
 //! segments/%016x.unread         empty; the end of that segment could not be read yet
+//! segments/%016x.poisoned-%08x  empty; a write to that segment failed, and its confirmed records end at this offset
 //! ```
 //! A segment's number is its generation: it comes from a counter whose ceiling is made to last before any
 //! number below it is used, so no number is ever used twice, whatever was lost.
@@ -18,7 +19,8 @@
 //! # Why recovery is right
 //! **A group** is everything appended between two commits that lies in one segment: one vectored write, one
 //! sync. A commit is answered after that sync returned. The next group is written only after the sync of the
-//! one before it returned; a segment is started only after the one before it was closed by a synced footer.
+//! one before it returned; a segment is started only after the one before it was closed by a synced footer, or
+//! marked as poisoned.
 //!
 //! **Vouching.** Every record names the offset at which its group began. So a valid record vouches that
 //! everything before that offset in its segment, and every earlier segment, had been synced. A valid footer
@@ -40,6 +42,10 @@
 //! may lie there. The segment stays as it is, bears a mark, and later ones go on without it; at each start
 //! it is looked at anew as if it were the last one, until its end can be read (`unread_ends`).
 //!
+//! **A failed write or sync** says nothing about what the disk kept, and a later sync of that file does not mend it. But the group
+//! is still in memory. So the file is marked with the end of what was confirmed in it, and the group is written to a new one
+//! (`poisoned`). If that fails too, it is the disk and not the file, and the log takes no more.
+//!
 //! **Survivors** of segments that are mostly dead are written again into a segment of their own. It gets its name when it is
 //! whole and synced, so it needs nobody's word; it bears a number like others, but gives its word for nobody
 //! ([`survivors`]). Until the old segments are gone, entries lie in both places and either will do.
@@ -49,6 +55,7 @@
 //! `x`, records of a recycled file's former life and records copied elsewhere never pass. A client cannot
 //! forge one inside a message body without guessing the store's random id.
 
+mod active;
 pub mod error;
 pub mod footer;
 mod group;
@@ -57,6 +64,7 @@ pub mod log;
 pub mod manifest;
 pub mod names;
 mod open_files;
+mod poisoned;
 pub mod record;
 pub mod recover;
 mod scan;

@@ -3,25 +3,20 @@
 use std::io;
 use std::sync::Arc;
 
-use world::{Blocks, DiskFile, OpenHow};
+use world::{Blocks, OpenHow};
 
+use crate::active::Active;
 use crate::error::LogError;
 use crate::footer::{FooterBuilder, Run};
-use crate::group::Group;
 use crate::header::{HEADER_BYTES, Header};
 use crate::manifest::Manifest;
 use crate::names::{Named, SEGMENTS, path};
 use crate::open_files::OpenFiles;
-use crate::record::{HEAD_BYTES, Place, Record, Seed, align};
+use crate::poisoned;
+use crate::record::{Place, Record, Seed};
 use crate::segment::Segment;
 use crate::settings::LogSettings;
 use crate::spares::{Spare, Spares};
-
-/// Pages of the system's cache, bytes.
-const PAGE_BYTES: u64 = 4096;
-
-/// Longest padding behind a group.
-const ZEROS: [u8; PAGE_BYTES as usize + 8] = [0; PAGE_BYTES as usize + 8];
 
 /// Segment numbers set aside by one write of the manifest.
 const NUMBERS_AT_ONCE: u64 = 64;
@@ -43,17 +38,6 @@ pub struct DiskLog {
     poison: Option<String>,
 }
 
-/// The segment being written.
-struct Active {
-    segment: Arc<Segment>,
-    file: Arc<dyn DiskFile>,
-    /// How those of the file came to be.
-    blocks: Blocks,
-    size: u32,
-    end: u32,
-    footer: FooterBuilder,
-}
-
 /// What a commit made last.
 #[derive(Debug, Default)]
 pub struct Committed {
@@ -61,6 +45,8 @@ pub struct Committed {
     pub placed: Vec<(Arc<Segment>, Place)>,
     /// Segments closed on the way: their places are in their footers now.
     pub sealed: Vec<Sealed>,
+    /// A segment given up on the way: it takes no more entries, and has no footer.
+    pub poisoned: Option<Arc<Segment>>,
     /// Why the rest was not written. It may or may not show up after a restart.
     pub failed: Option<LogError>,
 }
@@ -120,7 +106,8 @@ impl DiskLog {
     }
 
     /// Writes and syncs everything queued. What is listed as placed survives a power cut. A failed write or
-    /// sync poisons the log for good; a full disk does not, it only leaves the rest unwritten.
+    /// sync poisons its file, and the rest goes to a new one; if that fails too, the log is poisoned for good. A full disk
+    /// only leaves the rest unwritten.
     pub fn commit(&mut self) -> Committed {
         let mut done = Committed::default();
         let queued = std::mem::take(&mut self.queued);
@@ -140,16 +127,8 @@ impl DiskLog {
     /// The disk said no; the log is poisoned then, and nothing confirmed is lost.
     pub fn seal(&mut self) -> Result<Option<Sealed>, LogError> {
         self.check_poison()?;
-        let Some(active) = self.active.take() else {
-            return Ok(None);
-        };
-        let (end, number) = (active.end, active.segment.number());
-        let sealed = write_footer_and_cut(active.segment, &*active.file, end, active.footer);
-        let sealed = sealed.map_err(|error| self.poisoned_by(error))?;
-        // Who writes needs more of the system for a file than who reads: readers open it anew.
-        self.files.forget(number);
-        self.predecessor = (number, end);
-        Ok(Some(sealed))
+        let sealed = self.close(Active::close_early);
+        sealed.map_err(|error| self.poisoned_by(error))
     }
 
     /// Takes a closed segment that nobody needs: its file becomes a spare or is deleted, once the last reader
@@ -234,15 +213,25 @@ impl DiskLog {
 
     fn write_queued(&mut self, queued: &[Record], done: &mut Committed) -> Result<(), LogError> {
         self.check_poison()?;
+        match self.write(queued, done) {
+            Err(LogError::Io(reason)) => {
+                self.give_up_file(reason, done)?;
+                self.write(&queued[done.placed.len()..], done)
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// A segment to which something could not be written stays the active one.
+    fn write(&mut self, mut rest: &[Record], done: &mut Committed) -> Result<(), LogError> {
         if self.has_better_file() {
             self.spares.leave_early();
-            done.sealed.extend(self.seal()?);
+            done.sealed.extend(self.close(Active::close_early)?);
         }
-        let mut rest = queued;
         while !rest.is_empty() {
-            let mut active = match self.active.take() {
-                Some(active) => active,
-                None => self.start_segment()?,
+            let Some(active) = &mut self.active else {
+                self.active = Some(self.start_segment()?);
+                continue;
             };
             let count = active.fitting(rest);
             if count > 0 {
@@ -258,13 +247,44 @@ impl DiskLog {
                 count > 0 || active.end > HEADER_BYTES,
                 "an entry does not fit into an empty segment"
             );
-            if rest.is_empty() {
-                self.active = Some(active);
-                return Ok(());
+            if !rest.is_empty() {
+                done.sealed.extend(self.close(Active::close_full)?);
             }
-            self.predecessor = (active.segment.number(), active.end);
-            done.sealed.push(active.close(&self.files)?);
         }
+        Ok(())
+    }
+
+    fn close(
+        &mut self,
+        how: fn(&mut Active) -> Result<Sealed, LogError>,
+    ) -> Result<Option<Sealed>, LogError> {
+        let sealed = self.active.as_mut().map(how).transpose()?;
+        self.leave();
+        Ok(sealed)
+    }
+
+    /// Nothing more is written to the active segment.
+    fn leave(&mut self) -> Option<Active> {
+        let active = self.active.take()?;
+        // Who writes needs more of the system for a file than who reads: readers open it anew.
+        self.files.forget(active.segment.number());
+        self.predecessor = (active.segment.number(), active.end);
+        Some(active)
+    }
+
+    /// A write failed. Without an active segment it was one for a new file, and there is nothing better to turn to.
+    fn give_up_file(&mut self, reason: String, done: &mut Committed) -> Result<(), LogError> {
+        let Some(Active { segment, end, .. }) = self.leave() else {
+            return Err(LogError::Io(reason));
+        };
+        poisoned::mark(self.files.disk(), &self.settings, segment.number(), end)
+            .map_err(|error| LogError::Io(format!("{reason}; then {error}")))?;
+        tracing::error!(
+            "{reason}. That file is poisoned and takes no more entries: those without a receipt are written to a new one, \
+             those that were confirmed are moved out of it, then it is deleted. Check the disk (errors in the system's log)"
+        );
+        segment.poison();
+        done.poisoned = Some(segment);
         Ok(())
     }
 
@@ -351,7 +371,7 @@ impl DiskLog {
         // One that cannot be opened can still be removed.
         let bytes = segment.file_bytes().ok();
         let is_whole = bytes == Some(u64::from(self.settings.segment_bytes));
-        if !is_whole || !has_room {
+        if !is_whole || !has_room || segment.is_poisoned() {
             // Or its file would be closed last here, which may take long.
             self.files.forget(segment.number());
             self.files.disk().remove(segment.path())?;
@@ -376,69 +396,4 @@ impl DiskLog {
         }
         error
     }
-}
-
-impl Active {
-    /// How many of the records fit before the footer that they would need.
-    fn fitting(&self, records: &[Record]) -> usize {
-        let mut end = u64::from(self.end);
-        let fits = |(position, record): &(usize, &Record)| {
-            end = align(end + (HEAD_BYTES + record.body.len()) as u64);
-            end + self.footer.bytes_with(position + 1) as u64 <= u64::from(self.size)
-        };
-        records.iter().enumerate().take_while(fits).count()
-    }
-
-    /// One vectored write and one sync.
-    fn write_group(&mut self, group: &[Record]) -> Result<Vec<Place>, LogError> {
-        let start = self.end;
-        let laid = Group::lay(group, self.segment.seed(), start, start);
-        // Up to the end of the page: a page that is written whole need not be read first.
-        let end = align(laid.end);
-        let page_end = end.next_multiple_of(PAGE_BYTES);
-        let padding = (page_end.min(u64::from(self.size)).max(end) - laid.end) as usize;
-        let slices = laid.slices(&ZEROS[..padding]);
-        let written = self
-            .file
-            .write_at(&slices, u64::from(start))
-            .and_then(|()| self.file.sync_data());
-        written.map_err(|error| LogError::Io(error.to_string()))?;
-        self.end = end as u32;
-        for (record, place) in group.iter().zip(&laid.places) {
-            self.footer.add(record.ledger, record.entry, *place);
-        }
-        Ok(laid.places)
-    }
-
-    /// Writes the footer at the end of the pre-written file and syncs it.
-    fn close(self, files: &OpenFiles) -> Result<Sealed, LogError> {
-        let start = self.size - self.footer.bytes_with(0) as u32;
-        let (bytes, runs) = self.footer.encode(self.segment.seed(), start, self.end);
-        let written = self
-            .file
-            .write_at(&[&bytes], u64::from(start))
-            .and_then(|()| self.file.sync_data());
-        written.map_err(|error| LogError::Io(error.to_string()))?;
-        files.forget(self.segment.number());
-        Ok(Sealed {
-            segment: self.segment,
-            runs,
-        })
-    }
-}
-
-/// Closes a segment that is not full: the footer follows the records and the rest of the file is given back.
-pub(crate) fn write_footer_and_cut(
-    segment: Arc<Segment>,
-    file: &dyn DiskFile,
-    end: u32,
-    footer: FooterBuilder,
-) -> Result<Sealed, LogError> {
-    let (bytes, runs) = footer.encode(segment.seed(), end, end);
-    let written = file
-        .write_at(&[&bytes], u64::from(end))
-        .and_then(|()| file.set_len(u64::from(end) + bytes.len() as u64))
-        .and_then(|()| file.sync_all());
-    written.map_err(|error| LogError::Io(format!("cannot close {}: {error}", segment.path())))?;
-    Ok(Sealed { segment, runs })
 }

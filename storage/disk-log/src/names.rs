@@ -19,6 +19,8 @@ pub enum Named {
     Survivors(u64),
     /// Says that the end of the segment of this number could not be read, so that later ones give no word for it.
     UnreadEnd(u64),
+    /// Says that a write to the segment of this number failed, and at which offset its confirmed records end.
+    Poisoned(u64, u32),
 }
 
 /// Reads a name; `None`: not one of ours.
@@ -36,7 +38,12 @@ pub fn parse(name: &str) -> Option<Named> {
         "prep" => Some(Named::Preparing(number)),
         "survivors" => Some(Named::Survivors(number)),
         "unread" => Some(Named::UnreadEnd(number)),
-        _ => None,
+        _ => {
+            let end = ending.strip_prefix("poisoned-")?;
+            let is_ours = end.len() == 8 && end.bytes().all(lower);
+            let end = u32::from_str_radix(end, 16).ok().filter(|_| is_ours)?;
+            Some(Named::Poisoned(number, end))
+        }
     }
 }
 
@@ -48,5 +55,6 @@ pub fn path(named: Named) -> String {
         Named::Preparing(number) => format!("{SEGMENTS}/{number:016x}.prep"),
         Named::Survivors(number) => format!("{SEGMENTS}/{number:016x}.survivors"),
         Named::UnreadEnd(number) => format!("{SEGMENTS}/{number:016x}.unread"),
+        Named::Poisoned(number, end) => format!("{SEGMENTS}/{number:016x}.poisoned-{end:08x}"),
     }
 }

@@ -1,17 +1,20 @@
 //! Opening a directory: reads footers, scans what has none, mends the tail, and says what was found.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use world::{Blocks, Disk, DiskFile, OpenHow};
 
+use crate::active::write_footer_and_cut;
 use crate::error::LogError;
 use crate::footer::{Footer, FooterBuilder, Run};
 use crate::header::{HEADER_BYTES, Header, SURVIVORS};
-use crate::log::{DiskLog, write_footer_and_cut};
+use crate::log::DiskLog;
 use crate::manifest::Manifest;
 use crate::names::{Named, SEGMENTS, parse, path};
 use crate::open_files::OpenFiles;
+use crate::poisoned;
 use crate::record::{Place, Seed};
 use crate::scan::{Scan, Vouch, scan};
 use crate::segment::Segment;
@@ -30,7 +33,7 @@ const NUMBERS_FORGOTTEN_MAX: u64 = 1 << 32;
 pub struct Recovery {
     /// Every segment that holds entries, the oldest first.
     pub segments: Vec<RecoveredSegment>,
-    /// Segments that had to be read through because they had no good footer.
+    /// Segments that had to be read through because they had no good footer; poisoned ones do not count.
     pub scanned: u32,
     /// Places where bytes were lost that had been synced. A power cut alone never leaves one.
     pub damaged: u32,
@@ -76,12 +79,15 @@ impl DiskLog {
         let names: Vec<Named> = names.iter().filter_map(|name| parse(name)).collect();
         let manifest = expect_newest(manifest, &names);
         let spares = open_spares(&disk, &settings, &names)?;
+        let poisoned = poisoned::ends(&*disk, &settings, &names)
+            .map_err(|error| LogError::from_disk("cannot remove a mark", &error))?;
         let files = OpenFiles::new(disk, settings.open_files_max);
         let opening = Opening {
             files: &files,
             settings: &settings,
             manifest: &manifest,
             unread_ends: UnreadEnds::among(&names),
+            poisoned,
             recovery: Recovery::default(),
         };
         let (recovery, predecessor) = opening.run(&names)?;
@@ -125,7 +131,7 @@ fn open_manifest(disk: &dyn Disk, settings: &LogSettings) -> Result<Manifest, Lo
 fn expect_newest(mut manifest: Manifest, names: &[Named]) -> Manifest {
     let numbers = names.iter().filter_map(|named| match named {
         Named::Segment(number) | Named::Survivors(number) => Some(*number),
-        Named::Spare(_) | Named::Preparing(_) | Named::UnreadEnd(_) => None,
+        Named::Spare(_) | Named::Preparing(_) | Named::UnreadEnd(_) | Named::Poisoned(..) => None,
     });
     if let Some(highest) = numbers.max().filter(|it| *it >= manifest.number_ceiling) {
         manifest.number_ceiling = highest.saturating_add(NUMBERS_FORGOTTEN_MAX);
@@ -145,13 +151,13 @@ fn open_spares(
     let failed = |error: io::Error| LogError::from_disk("cannot look through the spares", &error);
     let next = names.iter().map(|named| match named {
         Named::Spare(number) | Named::Preparing(number) => number + 1,
-        Named::Segment(_) | Named::Survivors(_) | Named::UnreadEnd(_) => 0,
+        Named::Segment(_) | Named::Survivors(_) | Named::UnreadEnd(_) | Named::Poisoned(..) => 0,
     });
     let spares = Spares::new(Arc::clone(disk), settings.clone(), next.max().unwrap_or(0));
     for named in names {
         let place = settings.path(&path(*named));
         match named {
-            Named::Segment(_) | Named::UnreadEnd(_) => {}
+            Named::Segment(_) | Named::UnreadEnd(_) | Named::Poisoned(..) => {}
             Named::Preparing(_) | Named::Survivors(_) => disk.remove(&place).map_err(failed)?,
             Named::Spare(number) => {
                 let file = disk.open(&place, OpenHow::Read).map_err(failed)?;
@@ -192,6 +198,8 @@ struct Opening<'a> {
     settings: &'a LogSettings,
     manifest: &'a Manifest,
     unread_ends: UnreadEnds,
+    /// Where the records of each end.
+    poisoned: BTreeMap<u64, u32>,
     recovery: Recovery,
 }
 
@@ -207,9 +215,11 @@ impl Opening<'_> {
         self.make_last_footer_last(&candidates)?;
         let mut predecessor = (0, 0);
         for position in 0..candidates.len() {
-            let vouch = match self.unread_ends.were_unread(candidates[position].number) {
-                true => Vouch::Nobody,
-                false => vouch_for(&candidates, position),
+            let number = candidates[position].number;
+            let vouch = match self.poisoned.get(&number) {
+                Some(end) => Vouch::UpTo(*end),
+                None if self.unread_ends.were_unread(number) => Vouch::Nobody,
+                None => vouch_for(&candidates, position),
             };
             let footer = candidates[position].footer.take();
             let candidate = &candidates[position];
@@ -269,12 +279,13 @@ impl Opening<'_> {
             self.recovery.damaged_headers += 1;
             tracing::warn!(segment = %place, "the header of a segment is damaged; its records are looked for all the same");
         }
+        // One that cannot be read is as good as a damaged one.
+        let footer = Footer::load(&*file, &self.seed(number)).unwrap_or(None);
         Ok(Candidate {
             number,
             place,
             header,
-            // One that cannot be read is as good as a damaged one.
-            footer: Footer::load(&*file, &self.seed(number)).unwrap_or(None),
+            footer: footer.filter(|_| !self.poisoned.contains_key(&number)),
         })
     }
 
@@ -309,7 +320,10 @@ impl Opening<'_> {
         let disk = self.files.disk();
         let file = disk.open(&candidate.place, OpenHow::ReadWrite)?;
         let segment = self.segment(candidate);
-        self.recovery.scanned += 1;
+        match self.poisoned.contains_key(&candidate.number) {
+            true => segment.poison(),
+            false => self.recovery.scanned += 1,
+        }
         let found = scan(&*file, segment.seed(), vouch)?;
         self.recovery.damaged += found.damaged;
         self.recovery.tail_cut |= found.tail_cut;

@@ -460,7 +460,7 @@ fn segments_beside_the_manifest_of_another_log_are_left_alone() {
     assert_holds(&open(&disk).1, 4);
 }
 
-/// The process ends when a sync fails. The system may show what it could not write, and forget it later.
+/// After a failed sync the system may show what it could not write, and forget it later.
 #[test]
 fn what_a_start_trusts_is_on_the_disk_though_a_sync_had_failed() {
     for (failing, seed) in (0..6).flat_map(|failing| (0..5).map(move |seed| (failing, seed))) {
@@ -474,14 +474,38 @@ fn what_a_start_trusts_is_on_the_disk_though_a_sync_had_failed() {
             is_meant.then(|| std::io::Error::other("not now"))
         }));
         (20..200).for_each(|entry| log.append(record(entry)).unwrap());
-        assert!(log.commit().failed.is_some());
+        let done = log.commit();
+        assert_ne!(done.failed.is_some(), done.poisoned.is_some());
         drop(log);
         disk.heal();
         disk.kill();
-        let found_first = found(&open(&disk).1);
+        let first = open(&disk).1;
+        let mut poisoned = first.segments.iter().filter(|it| it.segment.is_poisoned());
+        assert_eq!(poisoned.clone().count(), done.poisoned.iter().count());
+        assert!(poisoned.all(|it| it.runs.is_empty()), "a footer is trusted");
+        let found_first = found(&first);
         disk.restart(&mut SimDice::new(seed));
         let (_, recovery) = open(&disk);
         assert_eq!(recovery.scanned, 0, "sync {failing} had failed");
         assert_eq!(found(&recovery), found_first);
+    }
+}
+
+/// Whoever closes the log goes on in no other file, and leaves no mark.
+#[test]
+fn a_footer_whose_sync_failed_at_the_end_is_written_again() {
+    for seed in 0..10 {
+        let disk = SimDisk::new();
+        let (mut log, _) = open(&disk);
+        commit(&mut log, 0..20);
+        disk.inject(Box::new(|operation| {
+            (operation.kind == OpKind::Sync).then(|| std::io::Error::other("not now"))
+        }));
+        assert!(log.seal().is_err());
+        disk.heal();
+        disk.kill();
+        assert_holds(&open(&disk).1, 19);
+        disk.restart(&mut SimDice::new(seed));
+        assert_eq!(open(&disk).1.scanned, 0);
     }
 }

@@ -17,7 +17,7 @@ const PIECE_BYTES: usize = 4096;
 pub(crate) enum Vouch {
     /// Nothing: it is the last one.
     Nobody,
-    /// Its successor says where its records end.
+    /// Its successor, or its mark of poison, says where its records end.
     UpTo(u32),
     /// Later segments exist, but where its records end is not known.
     All,

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use world::DiskFile;
@@ -22,6 +23,7 @@ pub struct Segment {
     seed: Seed,
     path: String,
     files: Arc<OpenFiles>,
+    is_poisoned: AtomicBool,
 }
 
 impl std::fmt::Debug for Segment {
@@ -33,7 +35,12 @@ impl std::fmt::Debug for Segment {
 impl Segment {
     pub(crate) fn new(seed: Seed, path: String, files: &Arc<OpenFiles>) -> Arc<Segment> {
         let files = Arc::clone(files);
-        Arc::new(Segment { seed, path, files })
+        Arc::new(Segment {
+            seed,
+            path,
+            files,
+            is_poisoned: AtomicBool::new(false),
+        })
     }
 
     /// Its number: unique in the store, growing.
@@ -44,6 +51,15 @@ impl Segment {
     /// Its file's path, for messages.
     pub fn path(&self) -> &str {
         &self.path
+    }
+
+    /// A write to it failed. What was confirmed in it can be read, but it has no footer, and its file never serves again.
+    pub fn is_poisoned(&self) -> bool {
+        self.is_poisoned.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn poison(&self) {
+        self.is_poisoned.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn seed(&self) -> &Seed {

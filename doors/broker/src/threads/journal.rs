@@ -4,8 +4,8 @@
 //! All appends that wait are one turn of the bookie: one group commit, one sync, for everyone. Reads of old entries have
 //! threads of their own, so that a backlog never stands before a receipt.
 //!
-//! **A failed sync** says nothing about what is on the disk, and a later one that succeeds does not mend that. The bookie
-//! takes no more entries then, so the process ends: a start reads what is really there. A full disk is no such failure;
+//! **A failed sync** says nothing about what is on the disk, and a later one that succeeds does not mend that. The log gives that
+//! file up and goes on in another. If that fails too, it takes no more entries, and the process ends. A full disk is no such failure;
 //! it is answered to whoever publishes, and passes.
 
 use super::batch::Batch;

@@ -26,14 +26,17 @@ pub enum Ending {
     FailedSyncThenCut,
     /// The sync there fails, and the power goes while the next process recovers.
     FailedSyncThenCutInRecovery,
+    /// Only the sync there fails; the process goes on, and the power goes some operations later.
+    OneFailedSyncThenCut,
 }
 
 /// All of them.
-pub const ENDINGS: [Ending; 4] = [
+pub const ENDINGS: [Ending; 5] = [
     Ending::PowerCut,
     Ending::KillThenCut,
     Ending::FailedSyncThenCut,
     Ending::FailedSyncThenCutInRecovery,
+    Ending::OneFailedSyncThenCut,
 ];
 
 /// What the workload was told.
@@ -100,6 +103,12 @@ pub fn violation_on(
     if ending == Ending::PowerCut {
         disk.cut_at(operation);
         run(disk, seed, &mut told);
+    } else if ending == Ending::OneFailedSyncThenCut {
+        fail_from(disk, operation, ending);
+        disk.cut_at(operation + 1 + dice.below(60));
+        run(disk, seed, &mut told);
+        disk.heal();
+        disable(disk, &skip);
     } else {
         fail_from(disk, operation, ending);
         run(disk, seed, &mut told);
@@ -125,16 +134,18 @@ pub fn violation_on(
     check(disk, seed, &told)
 }
 
-/// From a certain operation on everything changing fails (a dying process), or syncs do (a dying disk).
+/// From a certain operation on everything changing fails (a dying process), or syncs do (a dying disk), or one sync does.
 fn fail_from(disk: &SimDisk, operation: u64, ending: Ending) {
-    let mut count = 0;
+    let (mut count, mut is_over) = (0, false);
     let fault = move |op: &DiskOp| {
         if matches!(op.kind, OpKind::Open | OpKind::Read) {
             return None;
         }
         count += 1;
         let is_hit = ending == Ending::KillThenCut || op.kind == OpKind::Sync;
-        (count >= operation && is_hit).then(|| io::Error::other("made to fail"))
+        let fails = count >= operation && is_hit && !is_over;
+        is_over |= fails && ending == Ending::OneFailedSyncThenCut;
+        fails.then(|| io::Error::other("made to fail"))
     };
     disk.inject(Box::new(fault));
 }
