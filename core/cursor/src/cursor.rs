@@ -9,6 +9,7 @@ use crate::ack::AckRefusal;
 use crate::ahead::{Ahead, Run};
 use crate::changes::Changes;
 use crate::extent::Extent;
+use crate::spans::{self, Span};
 
 /// Messages a batch can have here: larger ack sets are refused.
 pub const BATCH_MESSAGES_MAX: u32 = 1 << 20;
@@ -20,6 +21,8 @@ pub struct Cursor {
     pub(crate) mark: Position,
     /// All behind the mark.
     pub(crate) ahead: Ahead,
+    /// More of that, between [`Cursor::restore`] and [`Cursor::clamp`].
+    pub(crate) spans: Box<[Span]>,
     /// Never empty sets; all behind the mark and none in `ahead`.
     pub(crate) partial: BTreeMap<Position, AckSet>,
     /// The words of all these sets together.
@@ -53,6 +56,7 @@ impl Cursor {
         Cursor {
             mark,
             ahead: Ahead::default(),
+            spans: Box::default(),
             partial: BTreeMap::new(),
             partial_words: 0,
             properties: BTreeMap::new(),
@@ -177,6 +181,13 @@ impl Cursor {
     /// entry, or to the last that ever was if none is left; what is known of entries that do not exist is dropped.
     pub fn clamp(&mut self, extent: &Extent) {
         let end = extent.end();
+        for span in std::mem::take(&mut self.spans) {
+            spans::spell_out(&span, extent, &mut self.ahead);
+            // What followed it is lost: it must not pass for an ack of what is stored there next.
+            if *span.end() >= end.ledger {
+                self.snapshot_is_due();
+            }
+        }
         // Nothing was ever stored, as far as is known: then a mark is as good as another, unless it is behind
         // whatever will be stored.
         let known = end > Position::EARLIEST || self.mark.ledger == i64::MAX;
@@ -193,7 +204,7 @@ impl Cursor {
         let dropped = self.ahead.keep_existing(|ledger| extent.last_of(ledger));
         let sets = self.partial.len();
         self.partial
-            .retain(|position, _| extent.contains(*position));
+            .retain(|position, _| extent.contains(*position) && !self.ahead.contains(*position));
         self.count_words();
         self.changes.prune(self.mark);
         // What was saved of lost entries would pass for an ack of those that will be stored in their place,
@@ -208,6 +219,7 @@ impl Cursor {
     pub fn reset(&mut self, mark: Position) {
         self.mark = mark;
         self.ahead = Ahead::default();
+        self.spans = Box::default();
         self.partial.clear();
         self.partial_words = 0;
         self.snapshot_is_due();
@@ -288,6 +300,7 @@ impl Cursor {
         (
             self.mark,
             &self.ahead,
+            &self.spans,
             &self.partial,
             &self.properties,
             &self.string_properties,

@@ -89,10 +89,38 @@ fn a_delta_is_these_bytes() {
     );
     written.set_property("a", None);
     written.set_string_property("b", Some("x".to_owned()));
-    match written.take_record() {
+    match written.take_record(&extent) {
         Some(CursorRecord::Delta(bytes)) => assert_eq!(bytes, DELTA),
         other => panic!("a delta was expected, not {other:?}"),
     }
     let read = Cursor::restore(SNAPSHOT, &[DELTA.into()]);
     assert_eq!(read.as_ref().map(Cursor::state), Ok(written.state()));
+}
+
+#[rustfmt::skip]
+const SNAPSHOT_WITH_SPANS: &[u8] = &[
+    0x02,                                   // snapshot, version 2
+    1,                                      // sequence 1
+    6, 1,                                   // mark 3:-1
+    2, 10, 16, 20, 22,                      // spans: 5 to 8, 10 to 11
+    1,                                      // ledgers
+    24, 1, 0, 0,                            //   ledger 12, one part: entry 0
+    0, 0, 0,                                // no batches, no properties
+];
+
+#[test]
+fn a_span_takes_in_neither_an_untouched_ledger_nor_the_one_that_may_grow() {
+    let mut extent = Extent::new([3, 5, 7, 8, 9, 10, 11, 12].map(|ledger| (ledger, 0)).into());
+    let mut written = Cursor::at(at(3, -1));
+    for ledger in [5, 7, 8, 10, 11, 12] {
+        assert!(written.ack(&extent, at(ledger, 0), None, None).is_ok());
+    }
+    written.save_failed();
+    let expected = CursorRecord::Anew(SNAPSHOT_WITH_SPANS.into());
+    assert_eq!(written.take_record(&extent), Some(expected));
+    extent.stored(at(12, 1));
+    let mut read = Cursor::restore(SNAPSHOT_WITH_SPANS, &[]).unwrap();
+    read.clamp(&extent);
+    let holes = read.holes(&extent).map(|run| at(run.ledger, run.first));
+    assert_eq!(Vec::from_iter(holes), [at(3, 0), at(9, 0), at(12, 1)]);
 }

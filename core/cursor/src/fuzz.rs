@@ -34,7 +34,7 @@ pub fn fuzz_restore(data: &[u8]) {
     }
     let _ = cursor.ack_cumulative(&extent, Position::new(5, 2000), None, None);
     assert_fits(&cursor, &extent);
-    let _ = cursor.take_record();
+    let _ = cursor.take_record(&extent);
     assert!(!cursor.is_dirty());
 }
 

@@ -69,7 +69,7 @@ pub(crate) fn saved() -> (Bytes, Vec<Bytes>) {
         );
         cursor.set_property("sequence", Some(entry));
         cursor.set_string_property("colour", None);
-        match cursor.take_record() {
+        match cursor.take_record(&extent) {
             Some(CursorRecord::Delta(bytes)) => deltas.push(bytes),
             other => panic!("a delta was expected, not {other:?}"),
         }

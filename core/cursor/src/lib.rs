@@ -17,6 +17,7 @@ pub mod extent;
 pub mod fuzz;
 pub mod saving;
 pub mod snapshot;
+mod spans;
 mod together;
 
 pub use ack::{AckRefusal, Acked};

@@ -270,7 +270,7 @@ impl World {
             }
             Step::Take => {
                 let dirty = self.cursor.is_dirty();
-                let record = self.cursor.take_record();
+                let record = self.cursor.take_record(&self.extent);
                 assert_eq!(record.is_some(), dirty);
                 assert!(!self.cursor.is_dirty());
                 if let Some(record) = record {

@@ -8,7 +8,8 @@ use letters::log::CursorRecord;
 use crate::changes::Changes;
 use crate::codec::CursorError;
 use crate::cursor::Cursor;
-use crate::{delta, snapshot};
+use crate::extent::Extent;
+use crate::{delta, snapshot, spans};
 
 /// Deltas of this size in sum are kept before a snapshot replaces them, or of the last snapshot's size if
 /// that is larger: so the bytes written are at most twice those of the changes.
@@ -48,7 +49,7 @@ impl Cursor {
 
     /// All that changed since the last record was taken; `None` if nothing did. Mostly a delta; a snapshot
     /// where the deltas have outgrown the last one; the state anew after a save that failed, and after a seek.
-    pub fn take_record(&mut self) -> Option<CursorRecord> {
+    pub fn take_record(&mut self, extent: &Extent) -> Option<CursorRecord> {
         if !self.is_dirty() {
             return None;
         }
@@ -63,7 +64,15 @@ impl Cursor {
                 return Some(CursorRecord::Delta(bytes));
             }
         }
-        let bytes = snapshot::encode(self, sequence);
+        // Invariant: a restored cursor is clamped before anything else, or its spans would be lost here.
+        assert!(
+            self.spans.is_empty(),
+            "a cursor is saved before it was clamped"
+        );
+        let spans = spans::find(&self.ahead, extent);
+        let bytes = snapshot::encode(self, sequence, &spans, |ledger| {
+            !spans::cover(&spans, ledger)
+        });
         let takes_back = std::mem::take(&mut self.saving.snapshot_due);
         self.saving.snapshot_bytes = bytes.len();
         self.saving.deltas_bytes = 0;
@@ -82,7 +91,7 @@ impl Cursor {
     /// The whole state, to create the saved cursor with. Later records count from here.
     #[must_use]
     pub fn snapshot_bytes(&self) -> Bytes {
-        snapshot::encode(self, self.saving.sequence)
+        snapshot::encode(self, self.saving.sequence, &self.spans, |_| true)
     }
 
     /// The properties that clients set with their acks, and the broker for itself.

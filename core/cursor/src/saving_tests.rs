@@ -21,14 +21,14 @@ fn ack(cursor: &mut Cursor, position: Position) {
 }
 
 fn delta(cursor: &mut Cursor) -> Bytes {
-    match cursor.take_record() {
+    match cursor.take_record(&extent()) {
         Some(CursorRecord::Delta(bytes)) => bytes,
         other => panic!("a delta was expected, not {other:?}"),
     }
 }
 
 fn snapshot(cursor: &mut Cursor) -> Bytes {
-    match cursor.take_record() {
+    match cursor.take_record(&extent()) {
         Some(CursorRecord::Anew(bytes)) => bytes,
         other => panic!("the state anew was expected, not {other:?}"),
     }
@@ -38,7 +38,7 @@ fn snapshot(cursor: &mut Cursor) -> Bytes {
 fn only_changes_leave_something_to_save() {
     let mut cursor = Cursor::at(at(3, -1));
     assert!(!cursor.is_dirty());
-    assert_eq!(cursor.take_record(), None);
+    assert_eq!(cursor.take_record(&extent()), None);
     ack(&mut cursor, at(3, 4));
     assert!(cursor.is_dirty());
     delta(&mut cursor);
@@ -64,7 +64,7 @@ fn a_cursor_that_is_not_durable_has_nothing_to_save() {
     cursor.reset(at(3, -1));
     cursor.save_failed();
     assert!(!cursor.is_dirty());
-    assert_eq!(cursor.take_record(), None);
+    assert_eq!(cursor.take_record(&extent()), None);
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn deltas_that_outgrow_the_snapshot_become_one() {
     let (mut since, mut snapshots, mut size) = (0, 0, 0);
     for entry in (1..40_000).step_by(3) {
         ack(&mut cursor, at(5, entry));
-        match cursor.take_record() {
+        match cursor.take_record(&extent()) {
             Some(CursorRecord::Delta(bytes)) => {
                 since += bytes.len();
                 assert!(
@@ -195,13 +195,13 @@ fn replaced_properties_are_set_and_removed() {
 fn a_form_of_a_newer_version_is_refused_by_name() {
     let (first, deltas) = saved();
     let mut newer = first.to_vec();
-    newer[0] = 0x02;
+    newer[0] = 0x03;
     let refused = Cursor::restore(&newer, &[]).map(|cursor| cursor.mark());
     assert_eq!(
         refused,
         Err(CursorError::Version {
-            found: 0x02,
-            known: 0x01
+            found: 0x03,
+            known: 0x02
         })
     );
     let mut newer = deltas[0].to_vec();

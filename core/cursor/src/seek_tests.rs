@@ -20,7 +20,7 @@ fn busy() -> Cursor {
     cursor
         .ack(&extent(), at(8, 1), Some(&half), Some(2))
         .unwrap();
-    cursor.take_record();
+    cursor.take_record(&extent());
     cursor
 }
 
@@ -72,7 +72,7 @@ fn a_seek_is_saved_whole() {
     let half = AckSet::from_wire(&[6]);
     let mut cursor = busy();
     cursor.seek(&extent(), at(5, 1), Some(&half)).unwrap();
-    let Some(CursorRecord::Anew(bytes)) = cursor.take_record() else {
+    let Some(CursorRecord::Anew(bytes)) = cursor.take_record(&extent()) else {
         panic!("the state anew");
     };
     let restored = Cursor::restore(&bytes, &[]).unwrap();

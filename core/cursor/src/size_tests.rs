@@ -113,6 +113,37 @@ fn all_acked_but_ten_entries_is_small() {
     assert!(stored < 1024, "{stored} bytes");
 }
 
+/// Fifty million entries in ledgers of Pulsar's size, between whose ids lie those of other topics.
+#[test]
+fn all_acked_but_a_few_holes_is_tiny_in_a_thousand_ledgers_too() {
+    let id = |number: i64| 5_000_000 + number * 37;
+    let extent = Extent::new((0..1000).map(|number| (id(number), 49_999)).collect());
+    let mut cursor = Cursor::at(extent.start());
+    for number in 0..1000 {
+        let (ledger, hole) = (id(number), i64::from(number % 100 == 0));
+        for (first, last) in [(0, 30_999), (31_000 + hole, 49_999)] {
+            cursor.ahead.insert(crate::Run {
+                ledger,
+                first,
+                last,
+            });
+        }
+    }
+    cursor.clamp(&extent);
+    cursor.save_failed();
+    let Some(CursorRecord::Anew(stored)) = cursor.take_record(&extent) else {
+        panic!("a snapshot is due");
+    };
+    println!("{} bytes", stored.len());
+    assert!(stored.len() < 1000, "{} bytes", stored.len());
+    let mut again = Cursor::restore(&stored, &[]).unwrap();
+    again.clamp(&extent);
+    assert_eq!(
+        (again.state(), again.backlog(&extent)),
+        (cursor.state(), 10)
+    );
+}
+
 #[test]
 fn what_is_written_stays_in_proportion_to_the_acks() {
     let extent = Extent::new(vec![(7, 4 * HOLES)]);
@@ -120,7 +151,7 @@ fn what_is_written_stays_in_proportion_to_the_acks() {
     let (mut deltas, mut snapshots, mut largest) = (0, 0, 0);
     for tooth in 0..20_000 {
         acked(&mut cursor, &extent, tooth * 4 + 1);
-        match cursor.take_record() {
+        match cursor.take_record(&extent) {
             Some(CursorRecord::Delta(bytes)) => {
                 largest = largest.max(bytes.len());
                 deltas += bytes.len();

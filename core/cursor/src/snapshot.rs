@@ -1,9 +1,10 @@
 //! The whole state of a cursor as bytes.
 //!
 //! ```text
-//! byte     0x01
+//! byte     0x01, or 0x02 if there are spans
 //! number   sequence: deltas up to this one are contained
 //! position mark
+//! number   spans, each:     signed first id, signed last id (only in 0x02; wholly acknowledged ledgers, see `spans`)
 //! number   ledgers, each:   signed id, entry set (acknowledged ahead of the mark)
 //! number   batches, each:   position, ack set (messages that remain)
 //! number   properties, each: text name, signed value
@@ -18,17 +19,40 @@ use crate::codec::{
     CursorError, Reader, put_ack_set, put_entry_set, put_number, put_position, put_signed, put_text,
 };
 use crate::cursor::Cursor;
+use crate::spans::Span;
 
-/// The form written, and the only one read so far.
-pub const VERSION: u8 = 0x01;
+/// The newest form.
+pub const VERSION: u8 = 0x02;
 
-pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
+/// The form before it, written where it says all: older versions read it.
+const WITHOUT_SPANS: u8 = 0x01;
+
+/// `listed`: which ledgers are told one by one, beside `spans`.
+pub(crate) fn encode(
+    cursor: &Cursor,
+    sequence: u64,
+    spans: &[Span],
+    listed: impl Fn(i64) -> bool,
+) -> Bytes {
     let mut out = BytesMut::new();
-    out.put_u8(VERSION);
+    out.put_u8(if spans.is_empty() {
+        WITHOUT_SPANS
+    } else {
+        VERSION
+    });
     put_number(&mut out, sequence);
     put_position(&mut out, cursor.mark);
-    put_number(&mut out, cursor.ahead.ledgers().len() as u64);
-    for (ledger, set) in cursor.ahead.ledgers() {
+    if !spans.is_empty() {
+        put_number(&mut out, spans.len() as u64);
+        for span in spans {
+            put_signed(&mut out, *span.start());
+            put_signed(&mut out, *span.end());
+        }
+    }
+    let ledgers = cursor.ahead.ledgers().iter();
+    let ledgers = ledgers.filter(|(ledger, _)| listed(**ledger));
+    put_number(&mut out, ledgers.clone().count() as u64);
+    for (ledger, set) in ledgers {
         put_signed(&mut out, *ledger);
         put_entry_set(&mut out, set);
     }
@@ -53,7 +77,7 @@ pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     let mut reader = Reader::new(bytes);
     let found = reader.byte("version")?;
-    if found != VERSION {
+    if found != VERSION && found != WITHOUT_SPANS {
         return Err(CursorError::Version {
             found,
             known: VERSION,
@@ -62,6 +86,11 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     let sequence = reader.number("sequence")?;
     let mut cursor = Cursor::at(reader.position("mark")?);
     cursor.saving.sequence = sequence;
+    if found == VERSION {
+        let count = reader.number("spans")?;
+        let span = |_| Ok(reader.signed("span")?..=reader.signed("span")?);
+        cursor.spans = (0..count).map(span).collect::<Result<_, CursorError>>()?;
+    }
     for _ in 0..reader.number("ledgers")? {
         let ledger = reader.signed("ledger")?;
         cursor

@@ -214,7 +214,7 @@ impl Subscription {
         if due_at > soon && saving.waiting.is_empty() && !saving.flushing {
             return;
         }
-        let Some(record) = self.cursor.take_record() else {
+        let Some(record) = self.cursor.take_record(view.extent) else {
             return;
         };
         let ticket = turn.ticket();

@@ -248,7 +248,7 @@ impl Subscription {
         if let Err(error) = self.cursor.seek(view.extent, *target, remaining.as_ref()) {
             return self.end_seek(Err(error.to_string()), view, turn);
         }
-        let Some(record) = self.cursor.take_record() else {
+        let Some(record) = self.cursor.take_record(view.extent) else {
             // A reader's: there is nothing to save.
             return self.end_seek(Ok(()), view, turn);
         };
