@@ -10,8 +10,14 @@ use std::time::Duration;
 
 /// As `hulse why TOPIC` hears it.
 fn why(world: &mut World) -> Vec<Why> {
+    let all = explain(world, None).into_iter();
+    all.filter(|why| why.about.starts_with("producer"))
+        .collect()
+}
+
+fn explain(world: &mut World, subscription: Option<String>) -> Vec<Why> {
     let task = Box::new(TopicTask::Explain {
-        subscription: None,
+        subscription,
         message: None,
     });
     let request_id = 5;
@@ -26,8 +32,7 @@ fn why(world: &mut World) -> Vec<Why> {
     else {
         panic!("{heard:?}");
     };
-    let of_producers = all.iter().filter(|why| why.about.starts_with("producer"));
-    of_producers.cloned().collect()
+    all.clone()
 }
 
 fn come(world: &mut World, change: impl FnOnce(&mut AddProducer)) {
@@ -52,6 +57,7 @@ fn too_fast() -> World {
 /// A producer with so many publishes that storage has not answered.
 fn storing(publishes: u64) -> World {
     let mut world = World::new();
+    world.consumer(3, 1, SubscriptionType::Shared);
     world.producer(1, 1, Some("first"));
     world.prompt_log = false;
     for sequence_id in 0..publishes {
@@ -234,4 +240,14 @@ fn who_does_not_wait_has_no_reason() {
     world.consumer(1, 1, SubscriptionType::Shared);
     world.publish_many(3);
     assert_eq!(why(&mut world), []);
+}
+
+#[test]
+fn who_asks_about_a_subscription_hears_that_its_topic_is_fenced() {
+    let reasons = |mut world: World| {
+        let all = explain(&mut world, Some("sub".to_owned()));
+        Vec::from_iter(all.into_iter().map(|why| why.reason))
+    };
+    assert_eq!(reasons(storing(2)), ["caught-up"]);
+    assert_eq!(reasons(fenced()), ["caught-up", "fenced"]);
 }

@@ -54,6 +54,17 @@ impl Topic {
                 }
             }
         }
+        // Who asks about one subscription does not hear of producers, and this is why nothing new comes to it.
+        if let (Some(name), Some((reason, text))) = (subscription, self.why_fenced())
+            && !all.is_empty()
+        {
+            all.push(Why {
+                about: format!("subscription '{name}'"),
+                position: None,
+                reason: reason.to_owned(),
+                text: format!("the topic is fenced: {text}"),
+            });
+        }
         asker.end_task(Ok(TaskResult::Why(all)), turn);
     }
 

@@ -66,7 +66,7 @@ impl Topic {
         Some(("storing", text))
     }
 
-    fn why_fenced(&self) -> Option<Said> {
+    pub(super) fn why_fenced(&self) -> Option<Said> {
         let text =
             "an entry could not be stored; nobody publishes until storage has answered the others";
         let is_fenced = self.producers.fenced;
