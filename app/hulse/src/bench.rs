@@ -11,6 +11,7 @@ mod load;
 mod loads;
 mod metronome;
 mod pulse;
+mod relay;
 mod report;
 mod storm;
 mod usage;

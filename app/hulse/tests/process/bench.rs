@@ -16,6 +16,7 @@ fn it_measures_a_broker_of_its_own_and_leaves_nothing_behind() {
     assert!(of("start to first receipt") > 0.0);
     assert!(of("memory at rest") > 1.0);
     assert!(of("loopback, one way") > 1.0);
+    assert!(of("bare relay, p50") > 0.0);
     assert!(of("steady rate") > 1.0);
     assert!(of("producer to consumer, p99") >= of("producer to consumer, p50"));
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);

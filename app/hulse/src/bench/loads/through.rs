@@ -3,8 +3,9 @@
 use super::super::BenchError;
 use super::super::broker::Broker;
 use super::super::load::{Consumer, Pace, Producer};
+use super::super::relay;
 use super::super::report::Latencies;
-use super::{Bench, With, one_thread, sending};
+use super::{Bench, MESSAGE_BYTES, With, one_thread, sending};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,9 +22,9 @@ const WITH_RESTS: Pace = Pace {
 };
 
 impl Bench {
-    /// Single messages, one each 0.2 ms: without an end, then with rests.
+    /// Single messages, one each 0.2 ms: without an end, then with rests; then both without a broker.
     pub(super) fn through(&self, with: &mut With<'_>) -> Result<(), BenchError> {
-        let With { report, .. } = with;
+        let With { report, probe, .. } = with;
         let runtime = one_thread()?;
         report.heading("from producer to consumer, 5 000 single messages a second");
         let broker = self.broker("through")?;
@@ -37,8 +38,17 @@ impl Bench {
             ] {
                 report.add_latency(name, &mut self.carried(&broker, name, pace).await?);
             }
-            Ok(())
-        })
+            Ok::<(), BenchError>(())
+        })?;
+        for (name, pace) in [
+            ("bare relay", Pace::steady(INTERVAL)),
+            ("bare relay, with rests", WITH_RESTS),
+        ] {
+            let carried = relay::carried(&runtime, probe, MESSAGE_BYTES, pace, self.each);
+            let failed = |error| BenchError::File("127.0.0.1".to_owned(), error);
+            report.add_latency(name, &mut carried.map_err(failed)?);
+        }
+        Ok(())
     }
 
     /// How long after it was due each message came to a consumer.
