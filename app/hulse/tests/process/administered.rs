@@ -5,6 +5,7 @@ use crate::support::{Broker, hulse, run};
 use answers::call::call;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
+use vocabulary::hash::consistent_hash_slot;
 
 /// Status and body of a call.
 fn said(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, String) {
@@ -381,4 +382,50 @@ fn a_topic_is_made_with_its_properties_or_not_at_all() {
     assert_eq!(said(&broker, "PUT", place, copied).0, 204);
     let kept = shown(&broker, &format!("{place}/properties"));
     assert_eq!(kept, json!({"a": "b"}));
+}
+
+#[test]
+fn statistics_show_whose_keys_are_whose_and_which_still_drain() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let join = |name: &str| {
+        let mut consumer = Peer::connected(&broker);
+        consumer.say(&format!(
+            r#"SUBSCRIBE topic="t" subscription="s" subType=Key_Shared consumer_id=1 request_id=1 consumer_name="{name}""#
+        ));
+        assert_eq!(consumer.hears(), "SUCCESS request_id=1");
+        consumer
+    };
+    let mut first = join("first");
+    first.say("FLOW consumer_id=1 messagePermits=100");
+    let keys = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    for key in keys {
+        run(&mut hulse(&[
+            "produce",
+            "t",
+            "-k",
+            key,
+            "-m",
+            "m",
+            "--url",
+            &broker.url,
+        ]));
+        assert!(first.hears().starts_with("MESSAGE"));
+    }
+    let _second = join("second");
+
+    let stats = shown(&broker, "persistent/public/default/t/stats");
+    let consumers = &stats["subscriptions"]["s"]["consumers"];
+    let ranges: Vec<[u32; 2]> =
+        serde_json::from_value(consumers[1]["keyHashRangeArrays"].clone()).unwrap();
+    let mut moved = Vec::from(keys.map(|key| consistent_hash_slot(key.as_bytes())));
+    moved.retain(|hash| ranges.iter().any(|[from, to]| (from..=to).contains(&hash)));
+    moved.sort_unstable();
+    assert!((1..keys.len()).contains(&moved.len()), "{moved:?}");
+    let draining = moved
+        .iter()
+        .map(|hash| json!({"hash": hash, "unackMsgs": 1, "blockedAttempts": 0}));
+    assert_eq!(consumers[0]["drainingHashes"], Value::from_iter(draining));
+    assert_eq!(consumers[0]["drainingHashesCount"], moved.len());
+    assert_eq!(consumers[1]["drainingHashes"], json!([]));
 }

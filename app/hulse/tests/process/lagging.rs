@@ -59,3 +59,48 @@ fn each_partition_is_as_far_behind_as_it_is() {
         "persistent://public/default/p-partition-1, subscription 's': everything is acknowledged";
     assert_eq!(said[1], done);
 }
+
+/// Whatever the pace of this machine: for each message that comes while it is measured, five are acknowledged.
+#[test]
+fn rates_are_those_at_which_messages_come_and_go() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let fill = [
+        "produce",
+        "t",
+        "-m",
+        "m",
+        "-n",
+        "20000",
+        "--url",
+        &broker.url,
+    ];
+    text(run(&mut hulse(&fill)));
+    let take_five = || broker.consume("t", 5, &["-s", "s", "-p", "earliest"]);
+    take_five();
+    let measure = || {
+        std::thread::scope(|scope| {
+            let asked = scope.spawn(|| broker.get("/hulse/lag/persistent/public/default/t"));
+            let mut rounds = 0.0;
+            while !asked.is_finished() {
+                broker.produce("t", &["m"]);
+                take_five();
+                rounds += 1.0;
+            }
+            let all: Value = serde_json::from_str(&asked.join().unwrap().1).unwrap();
+            (all[0].clone(), rounds)
+        })
+    };
+    // A machine that stood still for that second shows nothing.
+    let mut tries = std::iter::repeat_with(measure).take(30);
+    let found = tries.find(|(lag, _)| lag["publishRate"].as_f64() > Some(2.0));
+    let (lag, rounds) = found.expect("messages came");
+    let [came, went, behind, seconds] = ["publishRate", "drainRate", "messages", "secondsToDrain"]
+        .map(|name| lag[name].as_f64().unwrap());
+    assert!(came <= rounds, "{rounds} rounds: {lag}");
+    assert!(
+        (went - 5.0 * came).abs() <= 5.0,
+        "a round may be cut: {lag}"
+    );
+    assert!((seconds * (went - came) - behind).abs() < 1.0, "{lag}");
+}
