@@ -19,7 +19,7 @@ use anyhow::{Context, Result, ensure};
 use figures::Figures;
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use watch::Watch;
 
 /// For one run of a client.
@@ -34,6 +34,10 @@ const OF_BENCH: [(&[&str], &[&str]); 2] = [
             "producer to consumer, p99",
             "producer to consumer, with rests, p50",
             "producer to consumer, with rests, p99",
+            "bare relay, p50",
+            "bare relay, p99",
+            "bare relay, with rests, p50",
+            "bare relay, with rests, p99",
         ],
     ),
     (
@@ -175,12 +179,12 @@ fn perf(
     ];
     for (name, task) in [("publish", &produce[..]), ("consume + ack", &consume[..])] {
         let mut command = pulsar.perf(&side.url, &side.web);
-        let (watch, began) = (Watch::start(side.pid), Instant::now());
+        let watch = Watch::start(side.pid);
         let said = must(command.args(task).args(both), LONG);
         let seen = watch.end();
-        // A short run may end before it has said any rate; then its own start counts too.
-        let whole = messages as f64 / began.elapsed().as_secs_f64();
-        let rate = rate_of(&said?).unwrap_or(whole);
+        said?;
+        // Not the rate that it says itself: it looks only every ten seconds whether it is done, and counts the wait.
+        let rate = messages as f64 * seen.share_per_second;
         let mut add = |what: &str, value: f64, unit: &str| {
             found.push((format!("pulsar-perf, {name}{what}"), value, unit.to_owned()));
         };
@@ -191,15 +195,6 @@ fn perf(
         add(", of that the broker", seen.of_server * 100.0, "%");
     }
     Ok(())
-}
-
-/// The rate of the whole run is in the last line of its log. It ends at once after that line, and sometimes before it is
-/// out: then the last rate on the way counts.
-fn rate_of(said: &str) -> Option<f64> {
-    let last = |text: &str| said.lines().rfind(|line| line.contains(text));
-    let line = last("Aggregated throughput stats").or_else(|| last("Throughput "))?;
-    let before = line.split("msg/s").next()?;
-    before.split_whitespace().last()?.parse().ok()
 }
 
 /// The clients of `hulse bench`.
@@ -222,19 +217,4 @@ fn bench(place: &Place, tool: &PathBuf, side: &Side, found: &mut Vec<Found>) -> 
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::rate_of;
-
-    #[test]
-    fn the_rate_of_a_whole_run_is_in_its_last_line() {
-        let said = "10:00 INFO - Throughput produced: 5 msg --- 7.0 msg/s --- 8 Mbit/s\n\
-            10:01 INFO - Aggregated throughput stats --- 2000000 records sent --- 130000.5 msg/s --- 1 Mbit/s\n";
-        assert_eq!(rate_of(said), Some(130_000.5));
-        let cut = said.lines().next().unwrap_or_default();
-        assert_eq!(rate_of(cut), Some(7.0));
-        assert_eq!(rate_of("nothing"), None);
-    }
 }

@@ -70,8 +70,6 @@ impl Pulsar {
     pub fn perf(&self, url: &str, web: &str) -> Command {
         let mut command = kit(&self.kit, "perf", &self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
-        // The results are lines of its log.
-        command.env("LOG_LEVEL", "info");
         command
     }
 }
