@@ -98,8 +98,7 @@ fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
         target: place.target.clone(),
     };
     let target = place.target.to_string_lossy().into_owned();
-    // Branches that are never taken are not worth a warning.
-    let environment = [("CARGO_TARGET_DIR", &*target), ("RUSTFLAGS", "-Awarnings")];
+    let environment = [("CARGO_TARGET_DIR", &*target)];
     cargo_shown(&there, &["build", "--package", "city"], &environment)?;
     // Others build a city, too.
     let city = place.scratch("mutants")?.join("city");

@@ -53,6 +53,9 @@ pub fn plant_all(place: &Place, mutants: &[Mutant]) -> Result<PathBuf> {
         if let Some(mutants) = by_file.get(file) {
             bytes = planted(String::from_utf8(bytes)?, mutants)?.into_bytes();
         }
+        if file == "Cargo.toml" {
+            bytes = manifest_of_copy(String::from_utf8(bytes)?)?.into_bytes();
+        }
         let to = copy.join(file);
         // What did not change keeps its time, and need not be built again.
         if std::fs::read(&to).is_ok_and(|before| before == bytes) {
@@ -64,6 +67,28 @@ pub fn plant_all(place: &Place, mutants: &[Mutant]) -> Result<PathBuf> {
         std::fs::write(&to, bytes).with_context(|| to.display().to_string())?;
     }
     Ok(copy)
+}
+
+/// What is said here, and not in RUSTFLAGS, leaves the dependencies as they are built already.
+fn manifest_of_copy(mut text: String) -> Result<String> {
+    for (find, put) in [
+        // Branches that are never taken are not worth a warning.
+        (
+            "[workspace.lints.rust]",
+            "[workspace.lints.rust]\nwarnings = \"allow\"",
+        ),
+        // With another profile cargo keeps the crates of the copy apart from those of the house.
+        (
+            "[profile.dev]\ndebug = \"line-tables-only\"",
+            "[profile.dev]\ndebug = false",
+        ),
+    ] {
+        if !text.contains(find) {
+            bail!("Cargo.toml has no {find:?} any more");
+        }
+        text = text.replace(find, put);
+    }
+    Ok(text)
 }
 
 fn planted(mut text: String, mutants: &[&Mutant]) -> Result<String> {
