@@ -25,12 +25,11 @@ impl Topic {
         }
     }
 
-    /// The last durable subscription is gone. What it had is nobody's any more; what comes from now on waits for the next one.
-    pub(crate) fn keep_letters_from_here(&mut self, turn: &mut Turn<'_>) {
-        let end = self.extent.end();
-        if self.unclaimed_after().is_some_and(|after| after < end) {
-            self.unclaimed_to = end;
-            self.note_dead_letters(end.to_string(), turn);
+    /// The last durable subscription is gone. What lies up to its mark is nobody's any more; the rest waits for the next one.
+    pub(crate) fn keep_letters_after(&mut self, mark: Position, turn: &mut Turn<'_>) {
+        if self.unclaimed_after().is_some_and(|after| after < mark) {
+            self.unclaimed_to = mark;
+            self.note_dead_letters(mark.to_string(), turn);
         }
     }
 

@@ -140,7 +140,7 @@ impl Topic {
             seek.refuse("the subscription is gone", turn);
         }
         if gone.cursor.is_durable() {
-            self.keep_letters_from_here(turn);
+            self.keep_letters_after(gone.cursor.mark(), turn);
         }
         Some(*gone)
     }

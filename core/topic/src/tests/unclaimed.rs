@@ -85,10 +85,12 @@ fn once_somebody_has_subscribed_the_topic_is_like_any_other() {
 
 /// With retention the log still has them.
 #[test]
-fn what_somebody_has_had_does_not_come_again_when_he_subscribes_anew() {
+fn the_next_subscription_gets_what_the_last_one_has_not_acknowledged() {
     for crashes in [false, true] {
         let mut world = with_letters(NAME, |settings| settings.is_retained = true);
         world.consumer(1, 1, Shared);
+        world.flow(1, 1, 10);
+        world.ack(1, 1, &[at(0), at(1)]);
         world.unsubscribe(1, false);
         world.publish_many_more(1);
         if crashes {
@@ -100,8 +102,8 @@ fn what_somebody_has_had_does_not_come_again_when_he_subscribes_anew() {
         world.flow(2, 1, 10);
         assert_eq!(
             world.got(2).len(),
-            1,
-            "only what came since; crashes: {crashes}"
+            5,
+            "four that were left, one that came since; crashes: {crashes}"
         );
     }
 }
