@@ -38,8 +38,9 @@ impl Broker {
 
     /// Starts one under a program that looks on, such as strace. Signals to that program never reach the broker, so the
     /// broker gets them, and the other one ends with it.
-    pub fn start_under(command: &mut Command) -> Result<Broker> {
-        let mut broker = Broker::start_command(command)?;
+    pub fn start_under(command: &mut Command, log: &Path) -> Result<Broker> {
+        let log = std::fs::File::create(log).with_context(|| log.display().to_string())?;
+        let mut broker = Broker::spawn(command.stderr(log))?;
         let children = format!("/proc/{0}/task/{0}/children", broker.pid);
         let children = std::fs::read_to_string(&children)
             .with_context(|| format!("{children} cannot be read"))?;
@@ -50,10 +51,13 @@ impl Broker {
 
     /// Starts one with a command that runs it.
     pub fn start_command(command: &mut Command) -> Result<Broker> {
+        Broker::spawn(command.stderr(Stdio::null()))
+    }
+
+    fn spawn(command: &mut Command) -> Result<Broker> {
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
             .spawn()
             .with_context(|| {
                 format!(

@@ -75,7 +75,11 @@ fn survives_failed_sync(place: &Place) -> Result<()> {
     broker.stop()?;
     let trace = std::fs::read_to_string(folder.join("trace"))?;
     ensure!(trace.contains("INJECTED"), "no sync has failed:\n{trace}");
-    ensure!(!first.exists(), "{} is still there", first.display());
+    let said = std::fs::read_to_string(folder.join("said"))?;
+    ensure!(
+        said.contains("1.seg is poisoned") && said.contains("written to a new file"),
+        "the broker did not say what it did:\n{said}"
+    );
     let broker = Broker::start(&hulse, &data)?;
     let mut consume = Command::new(&hulse);
     consume.args(["consume", "strace", "-s", "s", "-p", "earliest"]);
@@ -105,7 +109,7 @@ fn start_under(place: &Place, command: &mut Command, folder: &Path) -> Result<Br
     ] {
         command.args(["--set", setting]);
     }
-    Broker::start_under(command)
+    Broker::start_under(command, &folder.join("said"))
 }
 
 /// One message after the other.

@@ -251,6 +251,26 @@ fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
     }
 }
 
+#[test]
+fn a_damaged_entry_keeps_no_other_in_a_poisoned_file() {
+    let disk = SimDisk::new();
+    let mut bookie = open(&disk);
+    fill(&mut bookie, 1, 0..3);
+    let poisoned = format!("segments/{}", segments(&disk)[0]);
+    let (bytes, second) = (disk.bytes_of(&poisoned).unwrap(), body(1, 1));
+    let at = bytes.windows(second.len()).position(|some| some == second);
+    disk.flip(&poisoned, at.unwrap() as u64, 1);
+    fail_once(&disk, OpKind::Sync);
+    fill(&mut bookie, 1, 3..4);
+    bookie.rewrite_now();
+    disk.spoil(&poisoned, 0..u64::from(SEGMENT_BYTES));
+    let read = |at| bookie.reader().read(1, at, at, usize::MAX).ok();
+    assert_eq!(read(1), None);
+    for at in [0, 2, 3] {
+        assert_eq!(read(at), Some(vec![entry(1, at)]));
+    }
+}
+
 /// As where a file system learns of missing room only in a sync.
 #[test]
 fn a_failed_sync_on_a_full_disk_passes_when_there_is_room() {

@@ -260,9 +260,12 @@ impl Rewriting {
         let (mut next, mut rest) = (first, places.as_slice());
         while !rest.is_empty() {
             let (found, fault) = segment.read(ledger, next, rest, PIECE_BYTES);
-            if let Some(fault) = fault {
-                return Err(unreadable(fault));
-            }
+            let passed_over = match fault {
+                None => 0,
+                // A failed write may have spoiled the entry before it. That stays, and must not keep the others in this file.
+                Some(ReadFault::Damaged(_) | ReadFault::Io(_)) if segment.is_poisoned() => 1,
+                Some(fault) => return Err(unreadable(fault)),
+            };
             let record = |stored: disk_log::Stored| Record {
                 ledger,
                 entry: stored.entry,
@@ -274,11 +277,11 @@ impl Rewriting {
             let fitting = self.survivors.fitting(&records);
             let is_full = fitting < records.len();
             records.truncate(fitting);
-            if records.is_empty() && self.survivors.is_empty() {
+            if is_full && records.is_empty() && self.survivors.is_empty() {
                 return Err(Stopped::TooLarge(number));
             }
-            next += records.len() as i64;
-            rest = rest.get(records.len()..).unwrap_or_default();
+            next += (records.len() + passed_over) as i64;
+            rest = rest.get(records.len() + passed_over..).unwrap_or_default();
             self.survivors.write(&records).map_err(Stopped::Unwritten)?;
             let bytes = records.iter().map(|record| record.body.len()).sum();
             if !go_on(bytes) {

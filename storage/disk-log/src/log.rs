@@ -280,8 +280,10 @@ impl DiskLog {
         poisoned::mark(self.files.disk(), &self.settings, segment.number(), end)
             .map_err(|error| LogError::Io(format!("{reason}; then {error}")))?;
         tracing::error!(
-            "{reason}. That file is poisoned and takes no more entries: those without a receipt are written to a new one, \
-             those that were confirmed are moved out of it, then it is deleted. Check the disk (errors in the system's log)"
+            reason,
+            "{} is poisoned, since a write to it failed: entries without a receipt are written to a new file, \
+             those that were confirmed are moved out of it, then it is deleted. Check the disk (errors in the system's log)",
+            segment.path()
         );
         segment.poison();
         done.poisoned = Some(segment);
