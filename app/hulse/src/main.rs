@@ -173,7 +173,7 @@ pub struct BenchArguments {
     /// Where to write; has to be on the disk that is to be measured
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// How long each load runs; twice the highest rate, 20 times as long
+    /// How long each load runs; the overload, 20 times as long
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u64).range(..=bench::SECONDS_MAX))]
     seconds: u64,
     /// How many messages the load `delayed` publishes

@@ -50,7 +50,11 @@ pub fn forget_cached(directory: &Path) -> Result<(), BenchError> {
             forget_cached(&entry.path())?;
             continue;
         }
-        let file = File::open(entry.path()).map_err(failed)?;
+        let file = match File::open(entry.path()) {
+            // The broker has removed it meanwhile.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            opened => opened.map_err(failed)?,
+        };
         // What is not on disk yet cannot be forgotten.
         file.sync_all().map_err(failed)?;
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)

@@ -1,8 +1,9 @@
-//! Very many topics, each with a subscription and one message that waits for it.
+//! Very many topics, each with a subscription and one message of 1 KiB that waits for it.
 
 use super::BenchError;
 use super::load::expect_calm;
 use crate::link::Link;
+use bytes::Bytes;
 use client_session::{ClientAsk, ClientEvent, CreateProducer, OutMessage, Subscribe};
 use pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 
@@ -22,7 +23,10 @@ pub async fn fill(url: &str, count: u64) -> Result<(), BenchError> {
             link.ask(ClientAsk::Send {
                 producer_id,
                 token: 0,
-                messages: vec![OutMessage::default()],
+                messages: vec![OutMessage {
+                    payload: Bytes::from_static(&[7; 1024]),
+                    ..OutMessage::default()
+                }],
                 batch: false,
             });
         }

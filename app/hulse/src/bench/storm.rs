@@ -43,6 +43,9 @@ const CALM_AGAIN_MAX: f64 = 5.0;
 /// What the broker takes of memory at most, whatever happens to it, MiB: 100 000 topics take most of that.
 const MEMORY_MAX: f64 = 320.0;
 
+/// By how much its memory may grow while the same trouble goes on, MiB: what the allocator keeps varies by less.
+const GROWTH_MAX: f64 = 32.0;
+
 /// Before and after each trouble.
 const CALM: Duration = Duration::from_secs(8);
 
@@ -143,18 +146,38 @@ async fn overload(broker: &Broker, each: Duration, report: &mut Report) -> Resul
     let highest = publishing(broker, WINDOW, each).await? as f64 / each.as_secs_f64();
     report.add("overload: usual rate", highest, "messages/s");
     let lasts = each * OVERLOADS;
-    let mut stored = 0;
+    let (mut stored, mut growth) = (0, 0.0);
     let trouble = async {
-        stored = publishing(broker, TOO_MANY, lasts).await?;
+        let (sent, grown) = tokio::join!(
+            publishing(broker, TOO_MANY, lasts),
+            growth_during(broker, lasts)
+        );
+        (stored, growth) = (sent?, grown);
         Ok(())
     };
     beside(broker, "overload", report, trouble).await?;
     let rate = stored as f64 / lasts.as_secs_f64();
     report.add("overload: stored meanwhile", rate, "messages/s");
+    report.add_at_most("overload: memory grew by", growth, "MiB", GROWTH_MAX);
     Ok(())
 }
 
-/// Producers that cost next to nothing send as much as the broker takes; how many messages it stored.
+/// How much more memory the broker has on average in the last fifth of this time than in the second, MiB. In the first its
+/// queues fill.
+async fn growth_during(broker: &Broker, lasts: Duration) -> f64 {
+    const LOOKS: u32 = 20;
+    let mut fifths = [0.0; 5];
+    for mean in &mut fifths {
+        for _ in 0..LOOKS {
+            *mean += broker.usage().resident as f64 / MIB / f64::from(LOOKS);
+            sleep(lasts / 5 / LOOKS).await;
+        }
+    }
+    (fifths[4] - fifths[1]).max(0.0)
+}
+
+/// Producers that cost next to nothing send as much as the broker takes, as clients do that fall ever further behind twice its
+/// rate; how many messages it stored.
 async fn publishing(broker: &Broker, window: usize, lasts: Duration) -> Result<u64, BenchError> {
     let mut all = JoinSet::new();
     let until = Instant::now() + lasts;
@@ -183,14 +206,19 @@ async fn returns(broker: &Broker, report: &mut Report) -> Result<(), BenchError>
     report
         .heading("5 000 clients, each with a producer and a consumer, that go and come back at once, three times");
     let mut clients = come(broker).await?;
+    let mut resident = [0; RETURNS];
     let trouble = async {
-        for _ in 0..RETURNS {
+        for resident in &mut resident {
             clients.clear();
             clients = come(broker).await?;
+            *resident = broker.usage().resident;
         }
         Ok(())
     };
-    beside(broker, "reconnect storm", report, trouble).await
+    beside(broker, "reconnect storm", report, trouble).await?;
+    let growth = resident[RETURNS - 1].saturating_sub(resident[0]) as f64 / MIB;
+    report.add_at_most("reconnect storm: memory grew by", growth, "MiB", GROWTH_MAX);
+    Ok(())
 }
 
 /// All clients at once.

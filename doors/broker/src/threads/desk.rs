@@ -169,13 +169,13 @@ impl DeskPremises {
                     break;
                 }
             }
+            self.hand_out(outputs);
             // Of a long one only the work counts: on a busy machine others had the processor meanwhile.
             let took = match began.elapsed() {
                 took if took > TURN_MAX => thread_worked().saturating_sub(worked_before),
                 took => took,
             };
             self.counters.desk_turn.record(took);
-            self.hand_out(outputs);
             if waiting.len() == 0 {
                 return;
             }

@@ -158,16 +158,23 @@ async fn receipted(
     all: &[MessageId],
     left: &[MessageId],
 ) -> Result<[(f64, f64); 2], BenchError> {
+    // All over the holes: to close the first one would only move the mark.
+    let apart = left.len() / ((TURNS + 1) * RECEIPTED);
+    let scattered: Vec<MessageId> = left.iter().copied().step_by(apart).collect();
     let mut links = [
         (open(broker, topic, "none", 1).await?, all),
-        (open(broker, topic, "holes", 1).await?, left),
+        (open(broker, topic, "holes", 1).await?, &scattered[..]),
     ];
     let mut sums = [(Duration::ZERO, 0); 2];
-    for turn in 0..TURNS {
+    for turn in 0..=TURNS {
         for ((link, ids), sum) in links.iter_mut().zip(&mut sums) {
             let before = broker.usage();
             for id in ids.iter().skip(turn * RECEIPTED).take(RECEIPTED) {
                 ack(link, std::slice::from_ref(id)).await?;
+            }
+            // The first turn also pays for what a start leaves to do.
+            if turn == 0 {
+                continue;
             }
             let after = broker.usage();
             sum.0 += after.processor.saturating_sub(before.processor);

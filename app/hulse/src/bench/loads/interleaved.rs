@@ -34,8 +34,8 @@ impl Bench {
             weave(&broker.url, &together, ENTRIES, BATCH).await
         })?;
         drop(broker);
-        let alone = self.read_old("alone", with)?;
-        let together = self.read_old("together", with)?;
+        let alone = self.read_old("alone", READ, with)?;
+        let together = self.read_old("together", TOGETHER, with)?;
         let report = &mut with.report;
         report.add("one that was written alone", alone, "messages/s");
         report.add("one among 1 000 others", together, "messages/s");
@@ -44,13 +44,14 @@ impl Bench {
     }
 
     /// Messages a second, from the first that comes.
-    fn read_old(&self, names: &str, with: &mut With<'_>) -> Result<f64, BenchError> {
-        forget_cached(&self.directory.join("interleaved"))?;
+    fn read_old(&self, names: &str, of: usize, with: &mut With<'_>) -> Result<f64, BenchError> {
         let broker = self.broker("interleaved")?;
         let messages = (ENTRIES * BATCH) as u64;
         let took = with.runtime.block_on(async {
             let mut took = Duration::ZERO;
-            for number in 0..READ {
+            // Neighbours share pages, here and in whatever lies below this disk.
+            for number in (0..of).step_by(of / READ).take(READ) {
+                forget_cached(&self.directory.join("interleaved"))?;
                 let topic = broker.topic(&format!("{names}-{number}"));
                 let consumer = Consumer::open(&broker.url, &topic).await?;
                 let began = Instant::now();
