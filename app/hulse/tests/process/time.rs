@@ -1,7 +1,9 @@
 //! A process that is stopped for a while, as a laptop that sleeps or a machine that is moved.
 
+use crate::peer::Peer;
 use crate::support::{Broker, hulse, text};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 fn signal(broker: &Broker, name: &str) {
     let pid = broker.pid().to_string();
@@ -35,4 +37,19 @@ fn a_process_that_was_stopped_goes_on_where_it_was() {
         "before\nafter\n",
         "who was connected all the time"
     );
+}
+
+#[test]
+fn nobody_is_taken_for_dead_because_the_broker_slept() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &["keepAliveIntervalSeconds=2"]);
+    let mut peer = Peer::connected(&broker);
+    signal(&broker, "-STOP");
+    // Not waiting for anything: this is the sleep, longer than a PING and its PONG may take.
+    std::thread::sleep(Duration::from_secs(5));
+    signal(&broker, "-CONT");
+    for _ in 0..2 {
+        peer.say("PING");
+        assert_eq!(peer.hears(), "PONG");
+    }
 }
