@@ -34,9 +34,9 @@ impl Shard {
                 _ => {}
             }
         }
+        visits.iter().for_each(|(name, _)| name.prefetch());
         let told = self.logs.prefetch_for_answers(&answered);
         visits.extend(told.map(|name| (name, Side::Both)));
-        visits.iter().for_each(|(name, _)| name.prefetch());
         let awake = |(name, side)| Some((self.desk.topic(name)?, side));
         let topics: Vec<(&Topic, Side)> = visits.into_iter().filter_map(awake).collect();
         let to_be_written = self.logs.prefetch_for_appends(&appending);

@@ -27,13 +27,13 @@ pub struct NamespaceName {
 /// A topic (or one partition of one) by its full name, `domain://tenant/namespace/local`. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct TopicName {
-    /// Of the full name: names are looked up more often than made, and their parts have gone cold meanwhile.
-    hash: u64,
     parts: Arc<Parts>,
 }
 
 #[derive(Debug)]
 struct Parts {
+    /// Of `full`: names are looked up more often than made, and in memory that has gone cold meanwhile.
+    hash: u64,
     full: String,
     domain: Domain,
     namespace: NamespaceName,
@@ -233,8 +233,8 @@ impl TopicName {
         let local_at = full.len() - local.len();
         let partition = partition_of(local).map(|(index, mark)| (index, local_at + mark));
         Ok(TopicName {
-            hash: hash_of(&full),
             parts: Arc::new(Parts {
+                hash: hash_of(&full),
                 full,
                 domain,
                 namespace,
@@ -250,7 +250,7 @@ impl TopicName {
         &self.parts.full
     }
 
-    /// It will be cloned, dropped or compared soon; see [`shelving::prefetch()`].
+    /// It will be looked up soon; see [`shelving::prefetch()`].
     #[inline]
     pub fn prefetch(&self) {
         shelving::prefetch(&*self.parts);
@@ -369,8 +369,7 @@ fn hash_of(text: &str) -> u64 {
 impl PartialEq for TopicName {
     #[inline]
     fn eq(&self, other: &TopicName) -> bool {
-        Arc::ptr_eq(&self.parts, &other.parts)
-            || (self.hash == other.hash && self.parts.full == other.parts.full)
+        Arc::ptr_eq(&self.parts, &other.parts) || self.parts.full == other.parts.full
     }
 }
 
@@ -390,7 +389,7 @@ impl Ord for TopicName {
 
 impl Hash for TopicName {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.hash);
+        state.write_u64(self.parts.hash);
     }
 }
 

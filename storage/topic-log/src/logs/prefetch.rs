@@ -17,6 +17,9 @@ impl TopicLogs {
         let logs = self.prefetch(ledgers.iter().filter_map(|ledger| self.writers.get(ledger)));
         for (log, ledger) in logs.iter().zip(ledgers) {
             log.machine.prefetch_for_answer(*ledger);
+            log.topic.prefetch();
+        }
+        for log in &logs {
             // The topic will read the entry.
             self.numbers.get(&log.topic).into_iter().for_each(prefetch);
         }
