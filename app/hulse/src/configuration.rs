@@ -85,7 +85,11 @@ fn memory_of_each(budgets: &[Budget]) -> String {
 
 fn line(budget: &Budget) -> String {
     let key = budget.key.map_or(String::new(), |key| format!(" ({key})"));
-    format!("{:>6} MB  {}{key}\n", budget.bytes >> 20, budget.what)
+    let (size, unit) = match budget.bytes {
+        1..0x10_0000 => (budget.bytes >> 10, "kB"),
+        _ => (budget.bytes >> 20, "MB"),
+    };
+    format!("{size:>6} {unit}  {}{key}\n", budget.what)
 }
 
 /// How many files a broker may open; `None`: any number.

@@ -1,6 +1,7 @@
 //! The memory that queues and caches may take, added up. Each of them has a limit, and a full one pushes back. And the files
 //! that the log keeps open.
 
+use crate::connection::CONNECTION_READ_BYTES_MAX;
 use crate::http::{BODIES_BYTES_MAX, MESSAGES_BYTES_MAX};
 use crate::listener::Files;
 use crate::memory_room::{ARRIVING_BYTES_MAX, LEAVING_BYTES_MAX};
@@ -96,7 +97,7 @@ const REMEMBERED_BYTES: u64 = 48;
 /// What it remembers of a producer's name, bytes.
 const NAME_BYTES: u64 = 150;
 
-/// What single topics and subscriptions may remember of messages and clients: estimates, and no part of [`budgets`], since
+/// What single topics, subscriptions and connections may remember of messages and clients: estimates, and no part of [`budgets`], since
 /// there may be any number of them.
 #[must_use]
 pub fn budgets_of_each(settings: &BrokerSettings) -> Vec<Budget> {
@@ -131,5 +132,25 @@ pub fn budgets_of_each(settings: &BrokerSettings) -> Vec<Budget> {
             NAME_BYTES,
             "brokerDeduplicationMaxNumberOfProducers",
         ),
+        budget(
+            "messages of a Key_Shared subscription that wait for their consumers",
+            match topics.keys.ahead_per_subscription_max {
+                0 => unacked,
+                most => most as u64,
+            },
+            REMEMBERED_BYTES,
+            "keySharedLookAheadMsgInReplayThresholdPerSubscription",
+        ),
+        budget(
+            "entries that a subscription has read and nobody takes yet",
+            topics.read_bytes_max as u64,
+            1,
+            "dispatcherMaxReadSizeBytes",
+        ),
+        Budget {
+            what: "what a busy connection reads at once",
+            bytes: CONNECTION_READ_BYTES_MAX as u64,
+            key: None,
+        },
     ]
 }

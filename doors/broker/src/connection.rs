@@ -17,6 +17,7 @@ use crate::memory_room::Waiting;
 use crate::registry::{Batch, Letterbox};
 use crate::visits::end_of_visit;
 pub use farewell::linger;
+pub use inbound::READ_BYTES_MAX as CONNECTION_READ_BYTES_MAX;
 use inbound::{Inbound, Read};
 use letters::SessionLetter;
 use memory::may_write;

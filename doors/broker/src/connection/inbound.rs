@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 const READ_BYTES_MIN: usize = 4 * 1024;
 
 /// Room for one read of a busy connection, bytes: a batch of 128 KiB, as clients fill them, and what stands before it.
-const READ_BYTES_MAX: usize = 136 * 1024;
+pub const READ_BYTES_MAX: usize = 136 * 1024;
 
 /// A frame from this size on gets a buffer that ends with it. Its entry is kept for those who read along, and would keep
 /// the rest of a larger buffer too.
