@@ -76,7 +76,7 @@ fn rates_are_those_at_which_messages_come_and_go() {
         &broker.url,
     ];
     text(run(&mut hulse(&fill)));
-    let take_five = || broker.consume("t", 5, &["-s", "s", "-p", "earliest"]);
+    let take_five = || broker.consume("t", 5, &["-s", "s"]);
     take_five();
     let measure = || {
         std::thread::scope(|scope| {

@@ -303,7 +303,7 @@ fn metadata_from_a_copy_costs_no_message_before_the_next_start() {
     let mut broker = Broker::begin(command.stderr(Stdio::piped()));
     let mut said = broker.stderr();
     broker.produce("third", &["three"]);
-    assert!(broker.consume("third", 1, &[])[0].contains("three"));
+    assert!(broker.consume("third", 1, &["-s", "s"])[0].contains("three"));
     broker.signal("TERM");
     let mut log = String::new();
     said.read_to_string(&mut log).unwrap();
@@ -314,5 +314,5 @@ fn metadata_from_a_copy_costs_no_message_before_the_next_start() {
 
     std::fs::rename(&newer, &store).unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    assert!(broker.consume("new", 1, &[])[0].contains("two"));
+    assert!(broker.consume("new", 1, &["-s", "s"])[0].contains("two"));
 }

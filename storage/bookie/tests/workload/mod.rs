@@ -22,7 +22,7 @@ pub enum Ending {
     PowerCut,
     /// The process dies there, starts again, shows what it found, and then the power goes.
     KillThenCut,
-    /// The sync there fails (or the next one after), then as before.
+    /// The sync there fails (or the next one after), and not even the mark of poison can be made; then as before.
     FailedSyncThenCut,
     /// The sync there fails, and the power goes while the next process recovers.
     FailedSyncThenCutInRecovery,
@@ -142,7 +142,9 @@ fn fail_from(disk: &SimDisk, operation: u64, ending: Ending) {
             return None;
         }
         count += 1;
-        let is_hit = ending == Ending::KillThenCut || op.kind == OpKind::Sync;
+        let is_hit = ending == Ending::KillThenCut
+            || op.kind == OpKind::Sync
+            || (ending == Ending::FailedSyncThenCut && op.path.contains(".poisoned"));
         let fails = count >= operation && is_hit && !is_over;
         is_over |= fails && ending == Ending::OneFailedSyncThenCut;
         fails.then(|| io::Error::other("made to fail"))
