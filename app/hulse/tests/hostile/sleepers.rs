@@ -2,12 +2,14 @@
 //!
 //! Each of them may have one entry on its way, which is more than the program may take for all of them together.
 
-use crate::house::{MIB, await_peace};
+use crate::house::{MIB, assert_grew_less, await_peace, resident};
 use crate::neighbour::{Neighbour, entry};
 use crate::peer::Peer;
 use crate::support::Broker;
 use pulsar_wire::proto::CommandSend;
 use pulsar_wire::proto::base_command::Cmd;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -72,6 +74,33 @@ fn consumers_that_never_read_take_no_memory_from_others() {
     drop(sleepers);
     let _neighbour = Neighbour::at(&broker);
     await_peace(&broker);
+}
+
+#[test]
+fn who_has_looked_at_a_large_message_over_http_and_stays_keeps_nothing_of_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let mut producer = Peer::connected(&broker);
+    producer.say(r#"PRODUCER topic="large" producer_id=1 request_id=1"#);
+    assert!(matches!(producer.hear(), Some(Cmd::ProducerSuccess(_))));
+    let send = CommandSend {
+        producer_id: Some(1),
+        sequence_id: Some(0),
+        ..CommandSend::default()
+    };
+    producer.publish(send, &entry(&vec![7; MESSAGE_BYTES]));
+    assert!(matches!(producer.hear(), Some(Cmd::SendReceipt(_))));
+    let before = resident(&broker);
+    let look = |_| {
+        let mut socket = TcpStream::connect(&broker.web).unwrap();
+        let path =
+            "/admin/v2/persistent/public/default/large/examinemessage?initialPosition=earliest";
+        write!(socket, "GET {path} HTTP/1.1\r\nHost: h\r\n\r\n").unwrap();
+        socket.read_exact(&mut vec![0; MESSAGE_BYTES]).unwrap();
+        socket
+    };
+    let _staying: Vec<TcpStream> = (0..30).map(look).collect();
+    assert_grew_less(&broker, before, 64 * MIB);
 }
 
 /// Subscribes, asks for a thousand messages, and is never heard of again.

@@ -167,11 +167,24 @@ impl<Io: AsyncRead + Unpin> AsyncRead for Visitor<Io> {
 
 impl<Io: AsyncWrite + Unpin> AsyncWrite for Visitor<Io> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let attempt = Pin::new(&mut self.socket).poll_write(context, bytes);
+        self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
+    }
+
+    /// Otherwise hyper copies each body into a buffer that the connection keeps, and that no budget counts.
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let attempt = Pin::new(&mut self.socket).poll_write_vectored(context, slices);
         self.asks_since = None;
         self.heard(context, attempt)
     }
