@@ -429,3 +429,34 @@ fn statistics_show_whose_keys_are_whose_and_which_still_drain() {
     assert_eq!(consumers[0]["drainingHashesCount"], moved.len());
     assert_eq!(consumers[1]["drainingHashes"], json!([]));
 }
+
+#[test]
+fn subscriptions_are_looked_after_as_long_as_one_partition_is_left() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    for (method, path, body, status) in [
+        ("PUT", "p/partitions", "2", 204),
+        ("PUT", "p/subscription/s", "", 204),
+        ("DELETE", "p-partition-0", "", 204),
+        ("GET", "p/subscription/s/properties", "", 200),
+        (
+            "GET",
+            "p/subscription/s/replicatedSubscriptionStatus",
+            "",
+            200,
+        ),
+        ("POST", "p/subscription/s/skip_all", "", 204),
+        ("DELETE", "p/subscription/s", "", 204),
+        ("DELETE", "p-partition-1", "", 204),
+        ("POST", "p/subscription/s/skip_all", "", 404),
+        ("DELETE", "p/subscription/s", "", 404),
+    ] {
+        let answer = said(
+            &broker,
+            method,
+            &format!("persistent/public/default/{path}"),
+            body,
+        );
+        assert_eq!(answer.0, status, "{method} {path}: {}", answer.1);
+    }
+}

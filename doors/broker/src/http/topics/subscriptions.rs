@@ -183,7 +183,7 @@ impl Pages {
     ) -> Result<Answer, Answer> {
         let parts = self.parts_of(topic, false).await?;
         let is_partitioned = parts.is_some();
-        let (mut is_missing, mut refused) = (false, None);
+        let (mut is_deleted, mut is_missing, mut refused) = (false, false, None);
         // All are asked, also behind one that refuses or has it no more: nothing may be left that cannot be deleted.
         for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
             let task = TopicTask::Unsubscribe {
@@ -191,7 +191,8 @@ impl Pages {
                 force,
             };
             match self.finder.task(&part, task).await {
-                Ok(_) => {}
+                Ok(_) => is_deleted = true,
+                Err(no) if is_partitioned && no.is_missing_topic() => {}
                 Err(no) if is_partitioned && no.code == RefusalCode::SubscriptionNotFound => {
                     is_missing = true;
                 }
@@ -200,7 +201,9 @@ impl Pages {
         }
         match refused {
             Some(answer) => Err(answer),
-            None if is_missing => Err(Answer::refused(404, "Subscription not found")),
+            None if is_missing || !is_deleted => {
+                Err(Answer::refused(404, "Subscription not found"))
+            }
             None => Ok(Answer::nothing(204)),
         }
     }
@@ -217,24 +220,29 @@ impl Pages {
             return Ok(Answer::nothing(204));
         };
         // Not something done to some and then an error, where it can be known before.
-        let mut there = Vec::new();
-        for part in parts {
-            let subscription = name.to_owned();
-            match self
-                .finder
-                .task(&part, TopicTask::Properties { subscription })
-                .await
-            {
-                Ok(_) => there.push(part),
-                // Somebody has deleted this partition alone.
-                Err(no) if no.is_missing_topic() => {}
-                Err(no) => return Err(Answer::of_topic(&part, &no)),
-            }
-        }
-        for part in there {
+        for (part, _) in self.properties_in(parts, name).await? {
             self.task(&part, task.clone()).await?;
         }
         Ok(Answer::nothing(204))
+    }
+
+    /// What each of these topics says of a subscription. Somebody may have deleted some partitions alone, but one has to be there.
+    async fn properties_in(
+        &self,
+        parts: Vec<TopicName>,
+        name: &str,
+    ) -> Result<Vec<(TopicName, TaskResult)>, Answer> {
+        let (mut there, mut missing) = (Vec::new(), None);
+        for part in parts {
+            let subscription = name.to_owned();
+            let task = TopicTask::Properties { subscription };
+            match self.finder.task(&part, task).await {
+                Ok(said) => there.push((part, said)),
+                Err(no) if no.is_missing_topic() => missing = Some(Answer::of_topic(&part, &no)),
+                Err(no) => return Err(Answer::of_topic(&part, &no)),
+            }
+        }
+        missing.filter(|_| there.is_empty()).map_or(Ok(there), Err)
     }
 
     async fn skip(&self, topic: &TopicName, name: &str, count: u64) -> Result<Answer, Answer> {
@@ -406,10 +414,9 @@ impl Pages {
     async fn properties(&self, topic: &TopicName, name: &str) -> Result<Answer, Answer> {
         let parts = self.parts_of(topic, false).await?;
         let mut all = Map::new();
-        for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
-            let subscription = name.to_owned();
-            let task = TopicTask::Properties { subscription };
-            if let TaskResult::Properties { properties, .. } = self.task(&part, task).await? {
+        let parts = parts.unwrap_or_else(|| vec![topic.clone()]);
+        for (_, said) in self.properties_in(parts, name).await? {
+            if let TaskResult::Properties { properties, .. } = said {
                 let pairs = properties.into_iter();
                 all.extend(pairs.map(|(key, value)| (key, Value::from(value))));
             }
@@ -420,10 +427,9 @@ impl Pages {
     async fn replicated(&self, topic: &TopicName, name: &str) -> Result<Answer, Answer> {
         let parts = self.parts_of(topic, false).await?;
         let mut all = Map::new();
-        for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
-            let subscription = name.to_owned();
-            let task = TopicTask::Properties { subscription };
-            if let TaskResult::Properties { is_replicated, .. } = self.task(&part, task).await? {
+        let parts = parts.unwrap_or_else(|| vec![topic.clone()]);
+        for (part, said) in self.properties_in(parts, name).await? {
+            if let TaskResult::Properties { is_replicated, .. } = said {
                 all.insert(part.to_string(), json!(is_replicated));
             }
         }
