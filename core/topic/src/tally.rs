@@ -13,7 +13,7 @@ use vocabulary::Position;
 /// Entries that were stored within so long are taken together, milliseconds.
 const SPAN_MS: u64 = 1000;
 
-/// Spans that are kept; of more, older neighbours become one. As many take 40 KB.
+/// Spans that are kept; of more, older neighbours become one. As many take 48 KB.
 const SPANS_MAX: usize = 512;
 
 /// Entries whose own number of messages is remembered, where it is not that of their neighbours.
@@ -45,6 +45,8 @@ struct Span {
     since_ms: Option<u64>,
     /// When the last ones of them were, to a second.
     until_ms: Option<u64>,
+    /// All of them were stored by then for certain, which the two above are not once a span was told apart; 0: not known.
+    by_ms: u64,
     messages: u64,
     each: Each,
 }
@@ -103,6 +105,7 @@ impl Span {
         }
         self.last = next.last;
         self.until_ms = next.until_ms;
+        self.by_ms = next.by_ms;
         self.messages += next.messages;
     }
 
@@ -178,6 +181,7 @@ impl Tally {
                 last: *last,
                 since_ms: None,
                 until_ms: None,
+                by_ms: 0,
                 messages,
                 each: match messages == entries {
                     true => Each::Alike,
@@ -208,6 +212,7 @@ impl Tally {
                 last: position.entry,
                 since_ms: Some(now_ms),
                 until_ms: Some(now_ms),
+                by_ms: now_ms + SPAN_MS,
                 messages: u64::from(messages),
                 each: Each::Alike,
             });
@@ -326,8 +331,7 @@ impl Tally {
 
     /// By when an entry was stored, milliseconds since 1970, if that is known.
     pub fn stored_by(&self, position: Position) -> Option<u64> {
-        let until_ms = self.span_of(position)?.until_ms?;
-        Some(until_ms + SPAN_MS)
+        Some(self.span_of(position)?.by_ms).filter(|by_ms| *by_ms > 0)
     }
 
     /// When an entry was stored, milliseconds since 1970, if it is known; by less than a second too early.

@@ -114,3 +114,16 @@ fn the_time_of_an_old_entry_is_not_that_of_the_first_one_beside_it() {
         "whoever wants to know reads it"
     );
 }
+
+/// Messages expire by this time.
+#[test]
+fn counting_makes_no_entry_older_than_it_is() {
+    const HOUR_MS: u64 = 3_600_000;
+    let mut tally = Tally::default();
+    tally.stored(Position::new(1, 0), 2, HOUR_MS);
+    (1..10).for_each(|entry| tally.stored(Position::new(1, entry), 3, 2 * HOUR_MS));
+    let later = tally.spans.pop_back().unwrap();
+    tally.spans[0].join(&later);
+    tally.learned(Position::new(1, 0), vec![2, 3, 3]);
+    assert!(tally.stored_by(Position::new(1, 2)) >= Some(2 * HOUR_MS));
+}

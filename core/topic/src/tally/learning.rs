@@ -58,6 +58,7 @@ impl Tally {
                 return;
             }
             learned.since_ms = span.since_ms;
+            learned.by_ms = span.by_ms;
             learned.until_ms = span.about_ms(learned.last);
             match span.last == learned.last {
                 true => drop(self.spans.remove(at)),
@@ -92,6 +93,7 @@ impl Span {
             last: first.entry + more,
             since_ms: None,
             until_ms: None,
+            by_ms: 0,
             messages: each.iter().map(|messages| u64::from(*messages)).sum(),
             each: match each.iter().all(|messages| *messages == one) {
                 true => Each::Alike,
@@ -130,6 +132,7 @@ impl Span {
             self.each = Each::Known(both.concat());
         }
         self.last = next.last;
+        self.by_ms = next.by_ms;
         self.messages += next.messages;
     }
 }
