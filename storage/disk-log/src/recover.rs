@@ -106,14 +106,15 @@ fn open_manifest(disk: &dyn Disk, settings: &LogSettings) -> Result<Manifest, Lo
             "{segments} holds segments, but the MANIFEST beside it is gone; restore it from a backup"
         )));
     }
-    // The process that made these directories may have died before it synced them. The innermost one is
-    // synced with the manifest, which is stored again before the first segment of this process.
+    // The process that made these directories may have died before it synced them.
     let mut below = settings.directory.as_str();
     while !below.is_empty() {
         below = below.rsplit_once('/').map_or("", |(above, _)| above);
         disk.sync_dir(below).map_err(failed)?;
     }
     if let Some(manifest) = found {
+        // Or before it synced the manifest's name. A spare that outlived it would keep the next start from going on.
+        disk.sync_dir(&settings.directory).map_err(failed)?;
         return Ok(manifest);
     }
     let manifest = Manifest {

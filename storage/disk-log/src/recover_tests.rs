@@ -509,3 +509,23 @@ fn a_footer_whose_sync_failed_at_the_end_is_written_again() {
         assert_eq!(open(&disk).1.scanned, 0);
     }
 }
+
+#[test]
+fn a_first_start_that_was_killed_at_any_point_keeps_no_later_one_from_opening() {
+    for (operation, seed) in (1..12).flat_map(|at| (0..20).map(move |seed| (at, seed))) {
+        let disk = SimDisk::new();
+        disk.cut_at(operation);
+        drop(DiskLog::open(Arc::new(disk.clone()), settings()));
+        if !disk.is_off() {
+            return;
+        }
+        disk.kill();
+        open(&disk)
+            .0
+            .spares()
+            .prepare(world::Blocks::Written)
+            .unwrap();
+        disk.restart(&mut SimDice::new(seed));
+        open(&disk);
+    }
+}
