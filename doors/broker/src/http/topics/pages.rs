@@ -93,7 +93,7 @@ impl Pages {
     }
 
     /// A topic's refusal in Pulsar's words: of a namespace that is not there no topic is spoken.
-    async fn refusal_of(&self, topic: &TopicName, no: &Refusal) -> Answer {
+    pub(super) async fn refusal_of(&self, topic: &TopicName, no: &Refusal) -> Answer {
         if no.is_missing_topic() {
             let namespace = topic.namespace().clone();
             let policies = self.house.clerk.ask(Question::Policies { namespace }).await;

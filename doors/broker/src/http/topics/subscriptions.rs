@@ -238,8 +238,10 @@ impl Pages {
             let task = TopicTask::Properties { subscription };
             match self.finder.task(&part, task).await {
                 Ok(said) => there.push((part, said)),
-                Err(no) if no.is_missing_topic() => missing = Some(Answer::of_topic(&part, &no)),
-                Err(no) => return Err(Answer::of_topic(&part, &no)),
+                Err(no) if no.is_missing_topic() => {
+                    missing = Some(self.refusal_of(&part, &no).await)
+                }
+                Err(no) => return Err(self.refusal_of(&part, &no).await),
             }
         }
         missing.filter(|_| there.is_empty()).map_or(Ok(there), Err)
