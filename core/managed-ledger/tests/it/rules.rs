@@ -168,7 +168,7 @@ fn an_old_ledger_is_sealed_without_an_append() {
     world.pass(253 * 60 * 1000);
     world.settle();
     assert_eq!(world.owners[&owner].wake_at(), None);
-    assert!(!world.owners[&owner].open_ledger().is_some());
+    assert!(world.owners[&owner].open_ledger().is_none());
     assert_eq!(world.stored_list().expect("a list").ledgers[0].entries, 1);
 }
 

@@ -22,7 +22,7 @@ pub enum Ending {
     PowerCut,
     /// The process dies there, starts again, shows what it found, and then the power goes.
     KillThenCut,
-    /// The sync there fails (or the next one after), and not even the mark of poison can be made; then as before.
+    /// The sync there fails (or the next one after), then as before.
     FailedSyncThenCut,
     /// The sync there fails, and the power goes while the next process recovers.
     FailedSyncThenCutInRecovery,
@@ -137,6 +137,8 @@ pub fn violation_on(
 /// From a certain operation on everything changing fails (a dying process), or syncs do (a dying disk), or one sync does.
 fn fail_from(disk: &SimDisk, operation: u64, ending: Ending) {
     let (mut count, mut is_over) = (0, false);
+    // Two dying disks of three do not even take the mark of a poisoned segment.
+    let refuses_marks = ending != Ending::OneFailedSyncThenCut && !operation.is_multiple_of(3);
     let fault = move |op: &DiskOp| {
         if matches!(op.kind, OpKind::Open | OpKind::Read) {
             return None;
@@ -144,7 +146,7 @@ fn fail_from(disk: &SimDisk, operation: u64, ending: Ending) {
         count += 1;
         let is_hit = ending == Ending::KillThenCut
             || op.kind == OpKind::Sync
-            || (ending == Ending::FailedSyncThenCut && op.path.contains(".poisoned"));
+            || (refuses_marks && op.path.contains(".poisoned"));
         let fails = count >= operation && is_hit && !is_over;
         is_over |= fails && ending == Ending::OneFailedSyncThenCut;
         fails.then(|| io::Error::other("made to fail"))
