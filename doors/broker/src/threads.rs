@@ -15,7 +15,6 @@ pub mod desk;
 pub mod desk_inbox;
 pub mod journal;
 pub mod metadata;
-mod pauses;
 pub mod queue;
 mod reports;
 mod rewriter;
@@ -25,8 +24,6 @@ mod segments;
 mod desk_inbox_tests;
 #[cfg(test)]
 mod journal_tests;
-#[cfg(test)]
-mod pauses_tests;
 #[cfg(test)]
 mod queue_tests;
 #[cfg(test)]

@@ -11,14 +11,6 @@ pub fn thread_worked() -> Duration {
     Duration::try_from(time).unwrap_or_default()
 }
 
-/// From now on the sleeps of the calling thread end when they should. Linux lets others go on for another 50 µs, to wake several
-/// threads at once.
-pub fn wake_on_time() {
-    // Where a sandbox forbids it they end later.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
-}
-
 /// Both clocks of this machine; monotonic time counts from when this value was made.
 #[derive(Clone, Debug)]
 pub struct OsClock {

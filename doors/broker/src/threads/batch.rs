@@ -41,8 +41,8 @@ impl Batch {
         self.requests.extend(requests);
     }
 
-    /// The bookie answers all appends in their order, then all others in theirs. `at_leisure`: nothing has to be written just
-    /// now.
+    /// The bookie answers all appends in their order, then all others in theirs. `at_leisure`: little or nothing waits
+    /// to be written.
     pub fn hand_back(&self, replies: Vec<BookieReply>, at_leisure: impl Fn() -> bool) {
         // Invariant: one reply for each request, or a desk would wait for good.
         assert_eq!(

@@ -10,7 +10,6 @@
 
 use super::batch::Batch;
 use super::desk_inbox::DeskInbox;
-use super::pauses::Pauses;
 use super::queue::{Queue, Taken};
 use super::rewriter::rewrite;
 use super::segments::prepare_segments;
@@ -31,6 +30,10 @@ const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Ledgers of a rewritten segment that one turn of the journal takes over.
 const LEDGERS_AT_ONCE: usize = 500;
+
+/// While fewer bytes than this wait, the journal itself hands out what it has just written before it writes them. To wake two
+/// threads for that would take longer, and they would take the processor from it just when the disk answers.
+const FEW_BYTES: u64 = 8 * 1024;
 
 /// What waits for the journal.
 enum Work {
@@ -116,7 +119,6 @@ impl Journal {
             fate: fate.clone(),
             tidied: Instant::now(),
             has_many_spares: false,
-            pauses: Pauses::default(),
         };
         threads.push(fate.spawn("hulse-journal", move || thread.work())?);
         Ok(Journal {
@@ -194,16 +196,13 @@ struct JournalThread {
     fate: Fate,
     tidied: Instant,
     has_many_spares: bool,
-    pauses: Pauses,
 }
 
 impl JournalThread {
     fn work(mut self) {
         let mut waiting = Vec::new();
-        os_world::clock::wake_on_time();
         self.call_for_spare();
         while self.door.work.take(&mut waiting, self.finish_at()) == Taken::Open {
-            self.wait_for_company(&mut waiting);
             if self.tidied.elapsed() >= TIDY_INTERVAL {
                 self.tidied = Instant::now();
                 self.bookie.finish();
@@ -217,17 +216,6 @@ impl JournalThread {
                 "the log could not be closed: {error}. What was confirmed is safe; the next start takes a little longer"
             ),
         }
-    }
-
-    /// What comes within a moment shares the sync of what waits, where that is worth it.
-    fn wait_for_company(&mut self, waiting: &mut Vec<Work>) {
-        let before = waiting.len();
-        if let Some(pause) = self.pauses.before_group(Instant::now()) {
-            std::thread::sleep(pause);
-            self.door.work.take(waiting, Some(Instant::now()));
-        }
-        let has_company = waiting.len() > before;
-        self.pauses.group_begins(Instant::now(), has_company);
     }
 
     /// On a full disk nobody publishes, and what would make room must not wait for somebody who does.
@@ -253,11 +241,7 @@ impl JournalThread {
             self.door
                 .backlog_bytes
                 .fetch_sub(batch.bytes, Ordering::Relaxed);
-            let has_more = || !self.door.work.is_empty();
-            self.pauses.group_ends(has_more());
-            batch.hand_back(replies, || {
-                !has_more() || self.pauses.has_time(Instant::now())
-            });
+            batch.hand_back(replies, || self.door.backlog_bytes() < FEW_BYTES);
         }
         if let Some(work) = self.bookie.rewriting() {
             self.rewritings.push(work);
