@@ -23,17 +23,17 @@ const EXCUSED_SEEDS: u64 = 50;
 /// Seeds that missed a sync which most do not miss: tried first, as the others take minutes. One that has changed its mind
 /// costs those minutes and no more; the table then shows the one to write here.
 const KNOWN: [(&str, u64); 7] = [
-    ("sync_dir log/segments while opening", 268),
+    ("sync_dir log/segments while opening", 370),
     ("sync_data log/segments/*.seg (entries) while opening", 74),
     ("sync_data metadata.redb.new", 155),
-    ("sync_dir log/segments (remove log/segments/*.seg)", 36),
+    ("sync_dir log/segments (remove log/segments/*.seg)", 10),
     (
         "sync_dir log/segments (rename log/segments/*.survivors to log/segments/*.seg)",
-        21,
+        7,
     ),
     (
         "sync_dir log/segments (rename log/segments/*.seg to log/segments/*.spare)",
-        222,
+        45,
     ),
     (
         "sync_dir of the root (rename metadata.redb.new to metadata.redb)",
