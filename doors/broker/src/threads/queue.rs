@@ -85,11 +85,6 @@ impl<T> Queue<T> {
         if ended { Taken::Ended } else { Taken::Open }
     }
 
-    /// Whether nothing waits just now.
-    pub fn is_empty(&self) -> bool {
-        self.lock().waiting.is_empty()
-    }
-
     /// Lets nothing more in; the thread takes what is there and then hears that it has ended.
     pub fn close(&self) {
         self.lock().closed = true;
