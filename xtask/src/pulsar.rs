@@ -70,6 +70,8 @@ impl Pulsar {
     pub fn perf(&self, url: &str, web: &str) -> Command {
         let mut command = kit(&self.kit, "perf", &self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
+        // Its histograms and what four producers have under way do not always fit into the kit's 512 MB.
+        command.env("HEAP", "2g");
         command
     }
 }
