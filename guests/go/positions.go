@@ -65,13 +65,13 @@ func tableView(place *place) {
 	text := pulsar.NewStringSchema(nil)
 	producer := must(client.CreateProducer(pulsar.ProducerOptions{Topic: name, Schema: text}))
 	put := func(key, value string) {
-		must(producer.Send(context.Background(), &pulsar.ProducerMessage{Key: key, Value: &value}))
+		must(producer.Send(context.Background(), &pulsar.ProducerMessage{Key: key, Value: value}))
 	}
 	put("a", "1")
 	put("b", "2")
 	put("a", "3")
 	view := must(client.CreateTableView(pulsar.TableViewOptions{
-		Topic: name, Schema: text, SchemaValueType: reflect.TypeOf(""),
+		Topic: name, Schema: text, SchemaValueType: reflect.TypeOf(new(string)),
 	}))
 	get := func(key string) string {
 		if value, isText := view.Get(key).(*string); isText {

@@ -807,6 +807,8 @@ def readers(place):
 
 
 def table_view(place):
+    if pulsar.__version__ == "3.5.0":
+        raise Gap("version 3.5.0 of the Python client has no table views")
     client = place.client()
     name = topic("table")
     # Beside clients of other languages, which describe texts in another way.
