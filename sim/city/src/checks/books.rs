@@ -182,11 +182,14 @@ impl Books {
             | SessionLetter::Unsubscribed { consumer_id, .. } => self.left((session, *consumer_id)),
             SessionLetter::ActiveConsumerChanged {
                 consumer_id,
-                is_active: true,
+                is_active,
             } => {
                 let seat = (session, *consumer_id);
-                if let Some(backlog) = self.backlog_of(seat) {
-                    backlog.activated(seat);
+                match self.backlog_of(seat) {
+                    Some(backlog) if *is_active => backlog.activated(seat),
+                    // The next one hears of it only when it asks for messages.
+                    Some(backlog) if backlog.active == Some(seat) => backlog.active = None,
+                    _ => {}
                 }
             }
             SessionLetter::SeekDone { request_id, .. }
