@@ -1,8 +1,9 @@
 //! Owns: the real world: files below one directory, the lock on it, the clocks, the randomness of the system, its limits.
-//! Never: decides anything; needs no `unsafe` but for what [`memory`] and [`unsent`] tell the system.
+//! Never: decides anything; needs no `unsafe` but for what [`memory`] and [`unsent`] tell the system, and `cached` asks it.
 //! Told: file operations. Says: what the operating system said, with the path in the message.
 //! Read first: [`disk`].
 
+mod cached;
 pub mod clock;
 pub mod dice;
 pub mod disk;

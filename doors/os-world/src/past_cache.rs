@@ -6,12 +6,12 @@
 //!
 //! The disk takes only whole blocks, from memory that begins with one.
 
+use crate::cached::is_cached;
 use crate::large_pages::{PIECE_BYTES, Piece};
 use bytes::Bytes;
 use rustix::fs::{OFlags, fstatfs};
-use rustix::io::{ReadWriteFlags, preadv2};
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSliceMut};
+use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -151,9 +151,9 @@ pub(crate) fn read(plain: &File, offset: u64, bytes: usize) -> Option<Bytes> {
     let mut piece = Piece::take_if_any()?;
     let at = offset - lead as u64;
     let whole = &mut piece.bytes()[..wanted.next_multiple_of(BLOCK_BYTES).min(PIECE_BYTES)];
-    let mut slices = [IoSliceMut::new(&mut whole[..wanted])];
-    let is_cached = preadv2(plain, &mut slices, at, ReadWriteFlags::NOWAIT) == Ok(wanted);
-    if !is_cached {
+    if is_cached(plain, at, wanted) {
+        plain.read_exact_at(&mut whole[..wanted], at).ok()?;
+    } else {
         let file = open_again(plain, OpenOptions::new().read(true))?;
         let read = file.read_at(whole, at).ok()?;
         if read < wanted {

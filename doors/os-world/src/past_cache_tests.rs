@@ -132,3 +132,23 @@ fn a_file_system_in_memory_takes_it_too() {
     file.read_at(&mut read, 0).unwrap();
     assert_eq!(read, bytes(0, 8192));
 }
+
+#[test]
+fn much_that_is_read_does_not_come_into_the_cache() {
+    use crate::cached::is_cached;
+    let directory = tempfile::tempdir().unwrap();
+    let place = directory.path().join("log");
+    std::fs::write(&place, bytes(0, 2 << 20)).unwrap();
+    let plain = std::fs::File::open(&place).unwrap();
+    plain.sync_all().unwrap();
+    rustix::fs::fadvise(&plain, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    if PastCache::of(&plain).is_none() {
+        // This file system may have no way past its cache.
+        return;
+    }
+    let piece = crate::past_cache::read(&plain, 5000, 500_000);
+    assert!(piece.is_none_or(|piece| piece == bytes(5000, 500_000)));
+    assert!(!is_cached(&plain, 5000, 1));
+    std::fs::read(&place).unwrap();
+    assert!(is_cached(&plain, 5000, 500_000));
+}
