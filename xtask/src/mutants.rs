@@ -119,6 +119,10 @@ fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
         let Ok(message) = serde_json::from_str::<serde_json::Value>(line) else {
             continue;
         };
+        // Examples are built, too, and fail for reasons of their own.
+        if message["profile"]["test"] != true {
+            continue;
+        }
         let package = message["package_id"].as_str().unwrap_or_default();
         let package = package
             .rsplit(['/', '#'])
