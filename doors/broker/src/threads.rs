@@ -16,6 +16,7 @@ pub mod desk_inbox;
 pub mod journal;
 pub mod metadata;
 pub mod queue;
+mod reader;
 mod reports;
 mod rewriter;
 mod segments;
@@ -26,5 +27,7 @@ mod desk_inbox_tests;
 mod journal_tests;
 #[cfg(test)]
 mod queue_tests;
+#[cfg(test)]
+mod reader_tests;
 #[cfg(test)]
 mod reports_tests;

@@ -1,4 +1,4 @@
-//! The thread of the journal, the threads that read old entries, and the start of those beside it: one prepares segments,
+//! The thread of the journal, and the start of those beside it: some read old entries, one prepares segments,
 //! one writes again what is left of dead ones.
 //!
 //! All appends that wait are one turn of the bookie: one group commit, one sync, for everyone. Reads of old entries have
@@ -11,13 +11,13 @@
 use super::batch::Batch;
 use super::desk_inbox::DeskInbox;
 use super::queue::{Queue, Taken};
+use super::reader::{ReadWork, read};
 use super::rewriter::rewrite;
 use super::segments::prepare_segments;
 use crate::counters::Counters;
 use crate::fate::Fate;
-use bookie::{Bookie, BookieReader, BookieReply, BookieRequest, Rewriting, Rewritten};
+use bookie::{Bookie, BookieRequest, Rewriting, Rewritten};
 use disk_log::Spares;
-use shard::ShardInput;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -45,9 +45,6 @@ enum Work {
     Ping(oneshot::Sender<()>),
 }
 
-/// A read, and the desk that wants it.
-type ReadWork = (BookieRequest, Arc<DeskInbox>);
-
 /// The running threads.
 pub struct Journal {
     door: JournalDoor,
@@ -73,6 +70,8 @@ pub struct JournalDoor {
     work: Arc<Queue<Work>>,
     reads: Arc<[Queue<ReadWork>]>,
     backlog_bytes: Arc<AtomicU64>,
+    /// Since the start.
+    appended_bytes: Arc<AtomicU64>,
 }
 
 impl Journal {
@@ -90,12 +89,17 @@ impl Journal {
                 .map(|_| Queue::default())
                 .collect(),
             backlog_bytes: Arc::default(),
+            appended_bytes: Arc::default(),
         };
         let spare_calls = Arc::new(Queue::default());
         let mut threads = Vec::new();
         for number in 0..door.reads.len() {
-            let (reader, reads) = (bookie.reader(), Arc::clone(&door.reads));
-            let work = move || reads.get(number).map_or((), |queue| read(&reader, queue));
+            let (reader, door) = (bookie.reader(), door.clone());
+            let work = move || {
+                if let Some(queue) = door.reads.get(number) {
+                    read(&reader, queue, &door.appended_bytes);
+                }
+            };
             threads.push(fate.spawn(&format!("hulse-reader-{number}"), work)?);
         }
         let (spares, calls) = (bookie.spares(), Arc::clone(&spare_calls));
@@ -170,6 +174,7 @@ impl JournalDoor {
         if !own.is_empty() {
             desk.entered_journal(bytes);
             self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.work.push(Work::Requests(own, bytes, Arc::clone(desk)));
         }
     }
@@ -271,17 +276,6 @@ impl JournalThread {
         // The thread that makes spares is also the one that gives them back.
         if self.spares.ready() == 0 || (self.has_many_spares && !had_many) {
             self.spare_calls.push(());
-        }
-    }
-}
-
-fn read(reader: &BookieReader, queue: &Queue<ReadWork>) {
-    let mut waiting = Vec::new();
-    while queue.take(&mut waiting, None) == Taken::Open {
-        for (request, desk) in waiting.drain(..) {
-            let answer = reader.answer(&request);
-            let bytes = answer.as_ref().map_or(0, BookieReply::entry_bytes);
-            desk.reply_read(answer.map(ShardInput::Bookie), bytes);
         }
     }
 }
