@@ -16,12 +16,19 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 /// What every disk takes. None wants more.
 const BLOCK_BYTES: usize = 4096;
 
 /// From so many bytes on it is worth it.
 pub(crate) const MUCH: usize = 256 * 1024;
+
+/// A log that is in a hurry writes past the cache from so many bytes on: pages for all of it would make each group wait.
+const MUCH_IN_A_HURRY: usize = 64 * 1024;
+
+/// It is in a hurry if a write of that size begins so soon after the last one: 32 MB a second at least.
+const HURRY: Duration = Duration::from_millis(2);
 
 /// Linux's numbers of file systems (ext4, XFS) that drop what somebody reads into the cache while it is written past it. Others
 /// may go on showing the old bytes, or call the file damaged.
@@ -33,7 +40,23 @@ pub(crate) struct PastCache {
     /// Opened for that.
     file: File,
     last: Mutex<LastBlock>,
+    hurry: Mutex<Hurry>,
     is_refused: AtomicBool,
+}
+
+/// When the last write began that was not small.
+#[derive(Debug, Default)]
+pub(crate) struct Hurry(Option<Instant>);
+
+impl Hurry {
+    /// Notes a write, and says whether it is worth going past the cache.
+    pub fn is_much(&mut self, bytes: usize, now: Instant) -> bool {
+        if bytes < MUCH_IN_A_HURRY {
+            return false;
+        }
+        let before = self.0.replace(now);
+        bytes >= MUCH || before.is_some_and(|before| now < before + HURRY)
+    }
 }
 
 /// The block in which the last write ended: the next one mostly begins there.
@@ -68,6 +91,7 @@ impl PastCache {
                 at: u64::MAX,
                 bytes: [0; BLOCK_BYTES],
             }),
+            hurry: Mutex::default(),
             is_refused: AtomicBool::new(false),
         })
     }
@@ -77,7 +101,8 @@ impl PastCache {
     pub fn write(&self, slices: &[&[u8]], offset: u64, plain: &File) -> io::Result<bool> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let end = offset + bytes as u64;
-        let is_meant = bytes >= MUCH && end.is_multiple_of(BLOCK_BYTES as u64);
+        let is_meant =
+            self.hurry().is_much(bytes, Instant::now()) && end.is_multiple_of(BLOCK_BYTES as u64);
         if !is_meant || self.is_refused.load(Ordering::Relaxed) || end > plain.metadata()?.len() {
             return Ok(false);
         }
@@ -132,6 +157,10 @@ impl PastCache {
             last.at = at + block as u64;
         }
         Ok(())
+    }
+
+    fn hurry(&self) -> MutexGuard<'_, Hurry> {
+        self.hurry.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn last(&self) -> MutexGuard<'_, LastBlock> {

@@ -1,5 +1,6 @@
 use crate::OsDisk;
-use crate::past_cache::PastCache;
+use crate::past_cache::{Hurry, PastCache};
+use std::time::{Duration, Instant};
 use world::{Blocks, Disk, OpenHow};
 
 /// Bytes that tell where they belong.
@@ -151,4 +152,21 @@ fn much_that_is_read_does_not_come_into_the_cache() {
     assert!(!is_cached(&plain, 5000, 1));
     std::fs::read(&place).unwrap();
     assert!(is_cached(&plain, 5000, 500_000));
+}
+
+#[test]
+fn groups_of_middle_size_go_past_the_cache_only_in_a_hurry() {
+    let (mut hurry, begin) = (Hurry::default(), Instant::now());
+    // Millisecond, KiB, past the cache.
+    for (at, kib, is_much) in [
+        (0, 128, false),
+        (1, 128, true),
+        (1, 4, false),
+        (10, 4, false),
+        (10, 128, false),
+        (20, 256, true),
+    ] {
+        let now = begin + Duration::from_millis(at);
+        assert_eq!(hurry.is_much(kib * 1024, now), is_much, "{kib} KiB at {at}");
+    }
 }
