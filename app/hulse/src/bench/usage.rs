@@ -34,6 +34,17 @@ impl Usage {
     }
 }
 
+/// For how long the host of a virtual machine has kept its processors from running, all together; zero on a real one.
+pub fn stolen() -> Duration {
+    stolen_of(&std::fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
+}
+
+/// The eighth number of the first line.
+fn stolen_of(stat: &str) -> Option<Duration> {
+    let ticks: f64 = stat.split_whitespace().nth(8)?.parse().ok()?;
+    Duration::try_from_secs_f64(ticks / TICKS).ok()
+}
+
 /// The 14th and 15th field; the second is a name in parentheses that may hold anything.
 fn processor_of(stat: &str) -> Option<Duration> {
     let (_, rest) = stat.rsplit_once(')')?;
@@ -51,8 +62,14 @@ fn number_of(text: &str, name: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{number_of, processor_of};
+    use super::{number_of, processor_of, stolen_of};
     use std::time::Duration;
+
+    #[test]
+    fn stolen_time_is_that_of_all_processors() {
+        let stat = "cpu  1 2 3 4 5 6 7 150 0 0\ncpu0 1 2 3 4 5 6 7 50 0 0\n";
+        assert_eq!(stolen_of(stat), Some(Duration::from_millis(1500)));
+    }
 
     #[test]
     fn names_of_processes_may_hold_anything() {

@@ -3,7 +3,7 @@
 use super::super::BenchError;
 use super::super::broker::Broker;
 use super::super::load::{Pace, Producer};
-use super::{BATCH, Bench, MESSAGE_BYTES, With, one_thread, sending};
+use super::{BATCH, Bench, MESSAGE_BYTES, With, one_thread, report_latencies, sending};
 use tokio::time::Instant;
 
 impl Bench {
@@ -48,17 +48,15 @@ impl Bench {
         let interval = self.each * 2 / u32::try_from(entries.max(1)).unwrap_or(u32::MAX);
         let mut raw = probe.paced(BATCH * MESSAGE_BYTES, interval, self.each);
         let steady = sending(broker, "steady", BATCH, usize::MAX);
-        let mut sent = runtime.block_on(async {
-            Producer::open(&steady)
-                .await?
-                .paced(Pace::steady(interval), self.each)
-                .await
+        let pace = Pace::steady(interval);
+        let rate = f64::from(pace.within(self.each)) * BATCH as f64 / self.each.as_secs_f64();
+        report.add("steady rate", rate, "messages/s");
+        report_latencies(report, "steady, to the receipt", || {
+            let producer = runtime.block_on(Producer::open(&steady))?;
+            Ok(runtime.block_on(producer.paced(pace, self.each))?.receipts)
         })?;
         raw.join(probe.paced(BATCH * MESSAGE_BYTES, interval, self.each));
-        let rate = sent.messages as f64 / self.each.as_secs_f64();
-        report.add("steady rate", rate, "messages/s");
         report.add_latency("raw disk at that rate", &mut raw);
-        report.add_latency("steady, to the receipt", &mut sent.receipts);
         // The bar: three times as long as the disk alone, and a millisecond for the way there and back.
         let bar = 3.0 * report.get("raw disk at that rate, p99") + 1.0;
         let beside = report.get("steady, to the receipt, p99") / bar;

@@ -5,7 +5,7 @@ use super::super::broker::Broker;
 use super::super::load::{Consumer, Pace, Producer};
 use super::super::relay;
 use super::super::report::Latencies;
-use super::{Bench, MESSAGE_BYTES, With, one_thread, sending};
+use super::{Bench, MESSAGE_BYTES, With, one_thread, report_latencies, sending};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -31,22 +31,24 @@ impl Bench {
         runtime.block_on(async {
             // A broker that has just started writes its first file before its first receipt: that is `start`'s figure.
             let first = Producer::open(&sending(&broker, "first", 1, 1)).await?;
-            first.flat_out(Instant::now() + self.each, 1).await?;
-            for (name, pace) in [
-                ("producer to consumer", Pace::steady(INTERVAL)),
-                ("producer to consumer, with rests", WITH_RESTS),
-            ] {
-                report.add_latency(name, &mut self.carried(&broker, name, pace).await?);
-            }
-            Ok::<(), BenchError>(())
+            first.flat_out(Instant::now() + self.each, 1).await
         })?;
+        for (name, pace) in [
+            ("producer to consumer", Pace::steady(INTERVAL)),
+            ("producer to consumer, with rests", WITH_RESTS),
+        ] {
+            report_latencies(report, name, || {
+                runtime.block_on(self.carried(&broker, name, pace))
+            })?;
+        }
         for (name, pace) in [
             ("bare relay", Pace::steady(INTERVAL)),
             ("bare relay, with rests", WITH_RESTS),
         ] {
-            let carried = relay::carried(&runtime, probe, MESSAGE_BYTES, pace, self.each);
             let failed = |error| BenchError::File("127.0.0.1".to_owned(), error);
-            report.add_latency(name, &mut carried.map_err(failed)?);
+            report_latencies(report, name, || {
+                relay::carried(&runtime, probe, MESSAGE_BYTES, pace, self.each).map_err(failed)
+            })?;
         }
         Ok(())
     }
