@@ -5,7 +5,9 @@ use super::super::broker::Broker;
 use super::super::disk::forget_cached;
 use super::super::load::{Consumer, Pace, Producer};
 use super::super::report::Latencies;
-use super::{BATCH, Bench, MESSAGE_BYTES, MIB, WINDOW, With, one_thread, sending};
+use super::{
+    BATCH, Bench, MESSAGE_BYTES, MIB, WINDOW, With, one_thread, report_latencies, sending,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -43,11 +45,15 @@ impl Bench {
         forget_cached(&self.directory.join("cold"))?;
         let broker = self.broker("cold")?;
         let mut alone = self.steady(&broker, "before")?;
-        let (mut beside, read) = self.beside_readers(&broker, with.runtime)?;
+        let mut read = 0.0;
+        report_latencies(with.report, "four read old data", || {
+            let beside;
+            (beside, read) = self.beside_readers(&broker, with.runtime)?;
+            Ok(beside)
+        })?;
         alone.join(self.steady(&broker, "after")?);
         let report = &mut with.report;
         report.add_latency("nobody reads", &mut alone);
-        report.add_latency("four read old data", &mut beside);
         let ratio = report.get("four read old data, p99") / report.get("nobody reads, p99");
         report.add("the second p99 beside the first", ratio, "");
         report.add("read meanwhile", read, "MiB/s");
