@@ -20,7 +20,7 @@ const ACKS: usize = 1000;
 /// A client keeps no more entries without a receipt. What is due beyond that is sent late, and counts from when it was due.
 const UNCONFIRMED_MAX: u32 = 1000;
 
-/// What a client that is late packs before it sends again. Fresh memory makes packing slower than a quick pace: it would go on
+/// What a client that is late packs before it sees to its link again. Fresh memory makes packing slower than a quick pace: it would go on
 /// until all of [`UNCONFIRMED_MAX`] is packed, for half a second, and call that the broker's.
 const PACKED_BYTES_MAX: usize = 256 * 1024;
 

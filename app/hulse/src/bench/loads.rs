@@ -19,8 +19,7 @@ use super::BenchError;
 use super::broker::{Broker, Running};
 use super::disk::Probe;
 use super::load::Sending;
-use super::report::{Latencies, Report};
-use super::usage::stolen;
+use super::report::Report;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -157,19 +156,6 @@ fn one_thread() -> Result<Runtime, BenchError> {
         .enable_all()
         .build()
         .map_err(|error| BenchError::File("the client's thread".to_owned(), error))
-}
-
-/// Measures latencies, and reports with them for how long the machine itself stood still: a hundredth of the time decides a p99.
-fn report_latencies(
-    report: &mut Report,
-    name: &str,
-    measure: impl FnOnce() -> Result<Latencies, BenchError>,
-) -> Result<(), BenchError> {
-    let before = stolen();
-    report.add_latency(name, &mut measure()?);
-    let stolen = millis(stolen().saturating_sub(before));
-    report.add(&format!("{name}, host stole"), stolen, "ms");
-    Ok(())
 }
 
 fn sending(broker: &Broker, topic: &str, batch: usize, window: usize) -> Sending {

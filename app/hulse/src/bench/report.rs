@@ -1,6 +1,7 @@
 //! Figures: shown as they come, or kept as JSON.
 
 use super::BenchError;
+use super::usage::stolen;
 use crate::exit;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
@@ -9,9 +10,22 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
     micros: Vec<u32>,
+    /// See [`Latencies::watched`].
+    stolen: Option<Duration>,
 }
 
 impl Latencies {
+    /// Measures, and notes for how long the host of a virtual machine kept processors from running meanwhile (their sum): a
+    /// hundredth of the time decides a p99.
+    pub fn watched(
+        measure: impl FnOnce() -> Result<Latencies, BenchError>,
+    ) -> Result<Latencies, BenchError> {
+        let before = stolen();
+        let mut latencies = measure()?;
+        latencies.stolen = Some(stolen().saturating_sub(before));
+        Ok(latencies)
+    }
+
     /// One more.
     pub fn add(&mut self, took: Duration) {
         self.micros
@@ -26,6 +40,7 @@ impl Latencies {
     /// Those of others too.
     pub fn join(&mut self, others: Latencies) {
         self.micros.extend(others.micros);
+        self.stolen = self.stolen.zip(others.stolen).map(|(a, b)| a + b);
     }
 
     /// The time within which so many of a thousand were done, milliseconds.
@@ -97,6 +112,13 @@ impl Report {
             self.add(
                 &format!("{name}, {share}"),
                 latencies.within(thousandths),
+                "ms",
+            );
+        }
+        if let Some(stolen) = latencies.stolen {
+            self.add(
+                &format!("{name}, host stole"),
+                stolen.as_secs_f64() * 1000.0,
                 "ms",
             );
         }

@@ -5,9 +5,7 @@ use super::super::broker::Broker;
 use super::super::disk::forget_cached;
 use super::super::load::{Consumer, Pace, Producer};
 use super::super::report::Latencies;
-use super::{
-    BATCH, Bench, MESSAGE_BYTES, MIB, WINDOW, With, one_thread, report_latencies, sending,
-};
+use super::{BATCH, Bench, MESSAGE_BYTES, MIB, WINDOW, With, one_thread, sending};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -45,15 +43,11 @@ impl Bench {
         forget_cached(&self.directory.join("cold"))?;
         let broker = self.broker("cold")?;
         let mut alone = self.steady(&broker, "before")?;
-        let mut read = 0.0;
-        report_latencies(with.report, "four read old data", || {
-            let beside;
-            (beside, read) = self.beside_readers(&broker, with.runtime)?;
-            Ok(beside)
-        })?;
+        let (mut beside, read) = self.beside_readers(&broker, with.runtime)?;
         alone.join(self.steady(&broker, "after")?);
         let report = &mut with.report;
         report.add_latency("nobody reads", &mut alone);
+        report.add_latency("four read old data", &mut beside);
         let ratio = report.get("four read old data, p99") / report.get("nobody reads, p99");
         report.add("the second p99 beside the first", ratio, "");
         report.add("read meanwhile", read, "MiB/s");
@@ -62,11 +56,10 @@ impl Bench {
 
     fn steady(&self, broker: &Broker, topic: &str) -> Result<Latencies, BenchError> {
         let new = sending(broker, topic, 1, usize::MAX);
-        let sent = one_thread()?.block_on(async {
-            let producer = Producer::open(&new).await?;
-            producer.paced(Pace::steady(INTERVAL), self.each).await
-        })?;
-        Ok(sent.receipts)
+        let runtime = one_thread()?;
+        let producer = runtime.block_on(Producer::open(&new))?;
+        let sent = producer.paced(Pace::steady(INTERVAL), self.each);
+        Latencies::watched(|| Ok(runtime.block_on(sent)?.receipts))
     }
 
     /// Also what the readers took, MiB a second.

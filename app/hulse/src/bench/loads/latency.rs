@@ -3,7 +3,8 @@
 use super::super::BenchError;
 use super::super::broker::Broker;
 use super::super::load::{Pace, Producer};
-use super::{BATCH, Bench, MESSAGE_BYTES, With, one_thread, report_latencies, sending};
+use super::super::report::Latencies;
+use super::{BATCH, Bench, MESSAGE_BYTES, With, one_thread, sending};
 use tokio::time::Instant;
 
 impl Bench {
@@ -46,17 +47,17 @@ impl Bench {
         let highest = several.block_on(self.publish_flat_out(broker, 0))?;
         let entries = highest / BATCH as u64;
         let interval = self.each * 2 / u32::try_from(entries.max(1)).unwrap_or(u32::MAX);
-        let mut raw = probe.paced(BATCH * MESSAGE_BYTES, interval, self.each);
+        let mut disk_alone = || Ok(probe.paced(BATCH * MESSAGE_BYTES, interval, self.each));
+        let mut raw = Latencies::watched(&mut disk_alone)?;
         let steady = sending(broker, "steady", BATCH, usize::MAX);
-        let pace = Pace::steady(interval);
-        let rate = f64::from(pace.within(self.each)) * BATCH as f64 / self.each.as_secs_f64();
+        let producer = runtime.block_on(Producer::open(&steady))?;
+        let sent = producer.paced(Pace::steady(interval), self.each);
+        let mut receipts = Latencies::watched(|| Ok(runtime.block_on(sent)?.receipts))?;
+        raw.join(Latencies::watched(disk_alone)?);
+        let rate = BATCH as f64 / interval.as_secs_f64();
         report.add("steady rate", rate, "messages/s");
-        report_latencies(report, "steady, to the receipt", || {
-            let producer = runtime.block_on(Producer::open(&steady))?;
-            Ok(runtime.block_on(producer.paced(pace, self.each))?.receipts)
-        })?;
-        raw.join(probe.paced(BATCH * MESSAGE_BYTES, interval, self.each));
         report.add_latency("raw disk at that rate", &mut raw);
+        report.add_latency("steady, to the receipt", &mut receipts);
         // The bar: three times as long as the disk alone, and a millisecond for the way there and back.
         let bar = 3.0 * report.get("raw disk at that rate, p99") + 1.0;
         let beside = report.get("steady, to the receipt, p99") / bar;

@@ -5,7 +5,7 @@ use super::super::broker::Broker;
 use super::super::load::{Consumer, Pace, Producer};
 use super::super::relay;
 use super::super::report::Latencies;
-use super::{Bench, MESSAGE_BYTES, With, one_thread, report_latencies, sending};
+use super::{Bench, MESSAGE_BYTES, With, one_thread, sending};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -37,18 +37,19 @@ impl Bench {
             ("producer to consumer", Pace::steady(INTERVAL)),
             ("producer to consumer, with rests", WITH_RESTS),
         ] {
-            report_latencies(report, name, || {
-                runtime.block_on(self.carried(&broker, name, pace))
-            })?;
+            let mut carried =
+                Latencies::watched(|| runtime.block_on(self.carried(&broker, name, pace)))?;
+            report.add_latency(name, &mut carried);
         }
         for (name, pace) in [
             ("bare relay", Pace::steady(INTERVAL)),
             ("bare relay, with rests", WITH_RESTS),
         ] {
             let failed = |error| BenchError::File("127.0.0.1".to_owned(), error);
-            report_latencies(report, name, || {
+            let mut carried = Latencies::watched(|| {
                 relay::carried(&runtime, probe, MESSAGE_BYTES, pace, self.each).map_err(failed)
             })?;
+            report.add_latency(name, &mut carried);
         }
         Ok(())
     }
