@@ -1,31 +1,58 @@
-use super::reader::rest_after;
-use std::time::Duration;
+use super::reader::Rests;
+use std::time::{Duration, Instant};
 
 const MIB: u64 = 1 << 20;
 const QUICK: Duration = Duration::from_micros(500);
 
+/// The rests among a hundred reads, one after another; `written` says what is written beside each.
+fn rests(took: Duration, read: u64, written: impl Fn(u32) -> u64) -> Vec<Duration> {
+    let (mut rests, begin, mut appended) = (Rests::default(), Instant::now(), 0);
+    rests.after(begin..begin, 0, 0);
+    let rest = |number| {
+        appended += written(number);
+        let began = begin + took * number;
+        rests.after(began..began + took, read, appended)
+    };
+    (0..100).filter_map(rest).collect()
+}
+
 #[test]
 fn a_backlog_gives_way_to_single_messages() {
-    assert_eq!(rest_after(QUICK, MIB, 1024), Some(2 * QUICK));
+    assert_eq!(rests(QUICK, MIB, |_| 1024), [2 * QUICK; 100]);
 }
 
 #[test]
 fn a_backlog_has_the_disk_while_nobody_writes() {
-    assert_eq!(rest_after(QUICK, MIB, 0), None);
+    assert_eq!(rests(QUICK, MIB, |_| 0), []);
 }
 
 #[test]
 fn who_has_to_catch_up_with_producers_is_not_held_back() {
-    assert_eq!(rest_after(QUICK, MIB, MIB / 32), None);
+    assert_eq!(rests(QUICK, MIB, |_| MIB / 32), []);
+    let in_bursts = |number: u32| if number.is_multiple_of(32) { MIB } else { 1024 };
+    assert_eq!(rests(QUICK, MIB, in_bursts), []);
+}
+
+#[test]
+fn what_was_written_while_nobody_read_earns_nothing() {
+    let (mut rests, begin) = (Rests::default(), Instant::now());
+    rests.after(begin..begin, 0, 0);
+    let later = begin + Duration::from_secs(60);
+    rests.after(later..later, MIB, 100 * MIB);
+    assert!(
+        rests
+            .after(later..later + QUICK, MIB, 100 * MIB + 1)
+            .is_some()
+    );
 }
 
 #[test]
 fn a_redelivery_is_in_no_way() {
-    assert_eq!(rest_after(QUICK, 64 * 1024, 100), None);
+    assert_eq!(rests(QUICK, 64 * 1024, |_| 100), []);
 }
 
 #[test]
 fn a_stall_of_the_disk_is_not_made_much_longer() {
-    let rest = rest_after(Duration::from_secs(1), MIB, 1024);
-    assert_eq!(rest, Some(Duration::from_millis(2)));
+    let rests = rests(Duration::from_secs(1), MIB, |_| 1024);
+    assert_eq!(rests, [Duration::from_millis(2); 100]);
 }
