@@ -5,7 +5,8 @@
 
 use std::fs::File;
 
-/// Whether all of these bytes are in the system's cache just now. Reads nothing. False where the system does not say.
+/// Whether all of these bytes are in the system's cache just now. Reads nothing. False where the system does not say;
+/// of a file that this process neither owns nor may write, Linux always says yes.
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code)]
 pub(crate) fn is_cached(file: &File, offset: u64, bytes: usize) -> bool {

@@ -148,7 +148,7 @@ fn much_that_is_read_does_not_come_into_the_cache() {
         return;
     }
     let piece = crate::past_cache::read(&plain, 5000, 500_000);
-    assert!(piece.is_none_or(|piece| piece == bytes(5000, 500_000)));
+    assert!(piece.is_some_and(|piece| piece == bytes(5000, 500_000)));
     assert!(!is_cached(&plain, 5000, 1));
     std::fs::read(&place).unwrap();
     assert!(is_cached(&plain, 5000, 500_000));
