@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// What the program may take at its peak, whatever a thousand of them do.
-const RESIDENT_MAX: u64 = 256 * MIB;
+const RESIDENT_MAX: u64 = 256_000_000;
 
 /// Nearly the largest message that is taken.
 const MESSAGE_BYTES: usize = 5 * 1024 * 1024 - 1024;
