@@ -20,10 +20,6 @@ const ACKS: usize = 1000;
 /// A client keeps no more entries without a receipt. What is due beyond that is sent late, and counts from when it was due.
 const UNCONFIRMED_MAX: u32 = 1000;
 
-/// What a client that is late packs before it sees to its link again. Fresh memory makes packing slower than a quick pace: it would go on
-/// until all of [`UNCONFIRMED_MAX`] is packed, for half a second, and call that the broker's.
-const PACKED_BYTES_MAX: usize = 256 * 1024;
-
 /// How often a consumer that gets nothing looks whether it is to go on.
 const LOOK_UP: Duration = Duration::from_millis(50);
 
@@ -163,11 +159,8 @@ impl Producer {
         let clock = Metronome::start(pace.interval).map_err(no_clock)?;
         let (mut asked, mut answered) = (0u32, 0u32);
         let count = pace.within(each);
-        let entry_bytes = (self.sending.size * self.sending.batch).max(1);
-        let at_once = (PACKED_BYTES_MAX / entry_bytes).max(2) as u32;
         while answered < count {
-            let until = count.min(asked.saturating_add(at_once));
-            while asked < until
+            while asked < count
                 && asked - answered < UNCONFIRMED_MAX
                 && pace.due(asked) <= began.elapsed()
             {

@@ -2,7 +2,9 @@
 //! processors for the broker, and the figure is the broker's.
 
 use super::BenchError;
-use super::load::Sending;
+use super::load::{Pace, Sending};
+use super::metronome::Metronome;
+use super::report::Latencies;
 use crate::link::{LinkError, address_of, connect};
 use bytes::{Buf, Bytes, BytesMut};
 use pulsar_wire::batch::BatchBuilder;
@@ -13,6 +15,7 @@ use pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandLookupTopic, CommandProducer, CommandSend, MessageMetadata,
     SingleMessageMetadata,
 };
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -77,8 +80,42 @@ impl Volley {
             if stored == sent {
                 return Ok(stored * self.batch as u64);
             }
+            self.receipt().await?;
+            stored += 1;
+        }
+    }
+
+    /// An entry whenever the pace says so, whatever the broker does; from when each was to be sent to its receipt.
+    pub async fn paced(mut self, pace: Pace, each: Duration) -> Result<Latencies, BenchError> {
+        let no_clock = |error| BenchError::File("the client's clock".to_owned(), error);
+        let began = Instant::now();
+        let clock = Metronome::start(pace.interval).map_err(no_clock)?;
+        let (mut sent, mut stored, count) = (0, 0, pace.within(each));
+        let mut receipts = Latencies::default();
+        while stored < count {
+            let is_due = sent < count && pace.due(sent) <= began.elapsed();
+            tokio::select! {
+                biased;
+                receipt = self.receipt() => {
+                    receipt?;
+                    receipts.add(began.elapsed().saturating_sub(pace.due(stored)));
+                    stored += 1;
+                }
+                () = std::future::ready(()), if is_due => {
+                    self.send(sent.into()).await?;
+                    sent += 1;
+                }
+                beat = clock.beat() => beat.map_err(no_clock)?,
+            }
+        }
+        Ok(receipts)
+    }
+
+    /// Waits for the next one. May be dropped and called again.
+    async fn receipt(&mut self) -> Result<(), BenchError> {
+        loop {
             match self.hear().await? {
-                Cmd::SendReceipt(_) => stored += 1,
+                Cmd::SendReceipt(_) => return Ok(()),
                 Cmd::Ping(_) => {}
                 other => return Err(BenchError::Refused(format!("{other:?}"))),
             }

@@ -4,6 +4,7 @@ use super::super::BenchError;
 use super::super::broker::Broker;
 use super::super::load::{Pace, Producer};
 use super::super::report::Latencies;
+use super::super::volley::Volley;
 use super::{BATCH, Bench, MESSAGE_BYTES, With, one_thread, sending};
 use tokio::time::Instant;
 
@@ -50,9 +51,9 @@ impl Bench {
         let mut disk_alone = || Ok(probe.paced(BATCH * MESSAGE_BYTES, interval, self.each));
         let mut raw = Latencies::watched(&mut disk_alone)?;
         let steady = sending(broker, "steady", BATCH, usize::MAX);
-        let producer = runtime.block_on(Producer::open(&steady))?;
+        let producer = runtime.block_on(Volley::open(&steady))?;
         let sent = producer.paced(Pace::steady(interval), self.each);
-        let mut receipts = Latencies::watched(|| Ok(runtime.block_on(sent)?.receipts))?;
+        let mut receipts = Latencies::watched(|| runtime.block_on(sent))?;
         raw.join(Latencies::watched(disk_alone)?);
         let rate = BATCH as f64 / interval.as_secs_f64();
         report.add("steady rate", rate, "messages/s");
