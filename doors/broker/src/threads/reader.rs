@@ -39,16 +39,14 @@ pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &At
     let mut waiting = Vec::new();
     let mut rests = Rests::default();
     while queue.take(&mut waiting, None) == Taken::Open {
-        let mut patience = PATIENCE;
+        rests.begin_round();
         for (request, desk) in waiting.drain(..) {
             let began = Instant::now();
             let answer = reader.answer(&request);
             let time = began..Instant::now();
             let bytes = answer.as_ref().map_or(0, BookieReply::entry_bytes);
             desk.reply_read(answer.map(ShardInput::Bookie), bytes);
-            let rest = rests.after(time, bytes as u64, appended.load(Ordering::Relaxed));
-            if let Some(rest) = rest.filter(|rest| *rest <= patience) {
-                patience -= rest;
+            if let Some(rest) = rests.after(time, bytes as u64, appended.load(Ordering::Relaxed)) {
                 std::thread::sleep(rest);
             }
         }
@@ -62,9 +60,16 @@ pub(super) struct Rests {
     last: Option<(Instant, u64)>,
     /// Bytes that may still be read for what was written.
     credit: u64,
+    /// In this round.
+    rested: Duration,
 }
 
 impl Rests {
+    /// The reads that follow have waited together.
+    pub fn begin_round(&mut self) {
+        self.rested = Duration::ZERO;
+    }
+
     /// The rest after a read of so many bytes in this time; `appended` is the journal's count at its end.
     pub fn after(&mut self, time: Range<Instant>, read: u64, appended: u64) -> Option<Duration> {
         let last = self.last.replace((time.end, appended));
@@ -77,6 +82,11 @@ impl Rests {
         let credit = self.credit.saturating_add(earned).min(CREDIT_MAX);
         self.credit = credit.saturating_sub(read);
         let gives_way = written > 0 && read >= LARGE_BYTES && read > credit;
-        gives_way.then(|| ((time.end - time.start) * 2).min(REST_MAX))
+        let rest = ((time.end - time.start) * 2).min(REST_MAX);
+        if !gives_way || self.rested + rest > PATIENCE {
+            return None;
+        }
+        self.rested += rest;
+        Some(rest)
     }
 }

@@ -9,6 +9,7 @@ fn rests(took: Duration, read: u64, written: impl Fn(u32) -> u64) -> Vec<Duratio
     let (mut rests, begin, mut appended) = (Rests::default(), Instant::now(), 0);
     rests.after(begin..begin, 0, 0);
     let rest = |number| {
+        rests.begin_round();
         appended += written(number);
         let began = begin + took * number;
         rests.after(began..began + took, read, appended)
@@ -55,4 +56,11 @@ fn a_redelivery_is_in_no_way() {
 fn a_stall_of_the_disk_is_not_made_much_longer() {
     let rests = rests(Duration::from_secs(1), MIB, |_| 1024);
     assert_eq!(rests, [Duration::from_millis(2); 100]);
+}
+
+#[test]
+fn the_last_of_many_reads_does_not_wait_for_a_rest_after_each() {
+    let (mut rests, begin) = (Rests::default(), Instant::now());
+    let all = (0..100).filter_map(|appended| rests.after(begin..begin + QUICK, MIB, appended));
+    assert_eq!(all.sum::<Duration>(), Duration::from_millis(20));
 }
