@@ -166,7 +166,8 @@ fn perf(
         (path.clone(), ""),
         (format!("{path}/subscription/s"), "\"earliest\""),
     ] {
-        let said = answers::call::call(&side.web, "PUT", &format!("/admin/v2/{path}"), body)?;
+        let said =
+            hulse_admin_compare::call::call(&side.web, "PUT", &format!("/admin/v2/{path}"), body)?;
         ensure!(said.status < 300, "{path}: {}, {}", said.status, said.body);
     }
     let messages_text = messages.to_string();

@@ -43,7 +43,7 @@ pub fn all(place: &Place, report: &mut Report) {
 
 /// The floors, bottom to top: a crate may use its own floor and those below.
 const FLOORS: [&str; 10] = [
-    "ground", "wire", "core", "storage", "client", "cluster", "doors", "sim", "tools", "app",
+    "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "tools", "app",
 ];
 
 /// No crate depends on a floor above its own (dev-dependencies may: tests bring a made-up world).

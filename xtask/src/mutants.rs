@@ -99,10 +99,14 @@ fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
     };
     let target = place.target.to_string_lossy().into_owned();
     let environment = [("CARGO_TARGET_DIR", &*target)];
-    cargo_shown(&there, &["build", "--package", "city"], &environment)?;
+    cargo_shown(
+        &there,
+        &["build", "--package", "hulse-simulator"],
+        &environment,
+    )?;
     // Others build a city, too.
-    let city = place.scratch("mutants")?.join("city");
-    std::fs::copy(place.target.join("debug/city"), &city).context("the city")?;
+    let city = place.scratch("mutants")?.join("hulse-simulator");
+    std::fs::copy(place.target.join("debug/hulse-simulator"), &city).context("the city")?;
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
     let mut command = Command::new(cargo());
     command.args(["test", "--no-run", "--message-format", "json"]);
@@ -125,7 +129,7 @@ fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
         }
         let package = message["package_id"].as_str().unwrap_or_default();
         let package = package
-            .rsplit(['/', '#'])
+            .rsplit(['/', '#', '@'])
             .find(|part| !part.starts_with("0."));
         let manifest = message["manifest_path"].as_str().map(Path::new);
         if let (Some(package), Some(program)) = (package, message["executable"].as_str()) {

@@ -17,7 +17,7 @@ pub fn build(place: &Place) -> Result<()> {
             "--package",
             "hulse",
             "--package",
-            "city",
+            "hulse-simulator",
         ],
         &[],
     )
@@ -86,7 +86,7 @@ pub fn seed(place: &Place, seed: u64, report: &mut Report) -> Result<()> {
 }
 
 fn city_program(place: &Place, arguments: &[&str]) -> Result<()> {
-    let status = Command::new(place.release("city"))
+    let status = Command::new(place.release("hulse-simulator"))
         .args(arguments)
         .status()?;
     if !status.success() {

@@ -4,7 +4,7 @@ use crate::config::{
     ConfigError, ConfigErrors, Extent, Given, Origin, Row, as_json, as_text, check, rows,
 };
 use crate::{ConfigArguments, ConfigurationArguments, exit};
-use broker::Budget;
+use hulse_broker::Budget;
 use serde_json::json;
 use std::io::Write;
 use std::process::ExitCode;
@@ -26,7 +26,10 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let budgets = budgets.filter(|_| extent != Extent::Changed);
     let budgets = budgets.map(|checked| {
         let settings = &checked.settings;
-        (broker::budgets(settings), broker::budgets_of_each(settings))
+        (
+            hulse_broker::budgets(settings),
+            hulse_broker::budgets_of_each(settings),
+        )
     });
     let text = match arguments.json {
         true => for_programs(&rows, budgets),
@@ -58,7 +61,7 @@ fn for_programs(rows: &[Row], budgets: Option<(Vec<Budget>, Vec<Budget>)>) -> St
         all["memory"] = together.iter().map(budget).collect();
         all["memoryOfEach"] = each.iter().map(budget).collect();
         let most = files_max();
-        all["openFiles"] = json!({"segments": broker::segment_files(), "all": most});
+        all["openFiles"] = json!({"segments": hulse_broker::segment_files(), "all": most});
     }
     format!("{all:#}\n")
 }
@@ -69,7 +72,7 @@ fn memory(budgets: &[Budget]) -> String {
     text.extend(budgets.iter().map(line));
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
     text.push_str(&format!("{:>6} MB  together", sum >> 20));
-    let limit = os_world::memory::limit();
+    let limit = hulse_os_io::memory::limit();
     text.push_str(&limit.map_or(String::new(), |limit| {
         format!(", of {} MB that this process may have", limit >> 20)
     }));
@@ -95,8 +98,8 @@ fn line(budget: &Budget) -> String {
 /// How many files a broker may open; `None`: any number.
 fn files_max() -> Option<u64> {
     // As a broker does at its start. Where it fails, the old number holds here and there.
-    let _ = os_world::limits::raise_open_files();
-    os_world::limits::open_files()
+    let _ = hulse_os_io::limits::raise_open_files();
+    hulse_os_io::limits::open_files()
 }
 
 /// Who may open how many files, for people.
@@ -105,7 +108,7 @@ fn open_files() -> String {
     format!(
         "\nOPEN FILES, at most\n{:>9}  old segments of the log, however many there are\n{:>9}  together; connections take most \
          of them\n",
-        broker::segment_files(),
+        hulse_broker::segment_files(),
         most.map_or("any".to_owned(), |most| most.to_string()),
     )
 }

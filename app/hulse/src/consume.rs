@@ -4,10 +4,11 @@ use crate::link::{Link, LinkError};
 use crate::printer::Printer;
 use crate::show::{self, ShowError};
 use crate::{ConsumeArguments, Position, SubscriptionKind, exit};
-use client_session::{
+use hulse_client_core::{
     Ack, ClientAsk, ClientError, ClientEvent, InitialPosition, MessageId, Received, SubType,
     Subscribe,
 };
+use hulse_model::{ConsumerId, NameError, TopicName};
 use std::collections::VecDeque;
 use std::io;
 use std::process::ExitCode;
@@ -15,7 +16,6 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, interval_at, sleep};
-use vocabulary::{ConsumerId, NameError, TopicName};
 
 /// Of a topic without partitions. Those of partitions have the numbers after it.
 const CONSUMER: ConsumerId = 1;
@@ -42,7 +42,7 @@ enum ConsumeError {
     #[error("the broker let no consumer into subscription {0} of {1}: {2}")]
     Refused(String, String, ClientError),
     #[error("{0} was left unacknowledged: {1}")]
-    Unshown(vocabulary::Position, ShowError),
+    Unshown(hulse_model::Position, ShowError),
     #[error("cannot write the messages: {0}")]
     Output(io::Error),
     #[error("cannot listen for signals: {0}")]

@@ -2,9 +2,9 @@
 
 use crate::LagArguments;
 use crate::pages::{self, PageError};
+use hulse_model::TopicName;
 use serde_json::Value;
 use std::process::ExitCode;
-use vocabulary::TopicName;
 
 /// Prints a line for each subscription, and partition.
 pub fn run(arguments: &LagArguments) -> ExitCode {
@@ -75,8 +75,8 @@ fn span(seconds: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::line;
+    use hulse_model::TopicName;
     use serde_json::json;
-    use vocabulary::TopicName;
 
     #[test]
     fn a_line_says_how_much_how_old_and_how_long() {

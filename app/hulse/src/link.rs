@@ -2,11 +2,13 @@
 
 pub use crate::address::address_of;
 use bytes::{BufMut, BytesMut};
-use client_session::{
+use hulse_client_core::{
     Client, ClientAsk, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientSettings,
 };
-use os_world::OsClock;
-use pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
+use hulse_io::Clock;
+use hulse_model::{Moment, Now, WallTime};
+use hulse_os_io::OsClock;
+use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
 use std::collections::VecDeque;
 use std::io;
 use std::time::Duration;
@@ -14,8 +16,6 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
-use vocabulary::{Moment, Now, WallTime};
-use world::Clock;
 
 /// How long one attempt to connect may take.
 const CONNECT_WAIT: Duration = Duration::from_secs(10);

@@ -1,14 +1,14 @@
 //! What the terminal asks the pages of a running broker about a topic.
 
 use crate::exit;
+use hulse_model::name::url_encode;
+use hulse_model::{NameError, TopicName};
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::Duration;
 use thiserror::Error;
-use vocabulary::name::url_encode;
-use vocabulary::{NameError, TopicName};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

@@ -4,15 +4,15 @@ mod source;
 
 use crate::link::{Link, LinkError};
 use crate::{ProduceArguments, exit};
-use client_session::{ClientAsk, ClientError, ClientEvent, CreateProducer, OutMessage};
+use hulse_client_core::{ClientAsk, ClientError, ClientEvent, CreateProducer, OutMessage};
+use hulse_model::hash::java_string_hash;
+use hulse_model::{NameError, Position, ProducerId, TopicName};
 use source::Draft;
 use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitCode;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
-use vocabulary::hash::java_string_hash;
-use vocabulary::{NameError, Position, ProducerId, TopicName};
 
 /// Of a topic without partitions. Those of partitions have the numbers after it.
 const PRODUCER: ProducerId = 1;

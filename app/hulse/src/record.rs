@@ -1,7 +1,7 @@
 //! `hulse record`: a proxy that writes down what clients and a broker say.
 
 use crate::{RecordArguments, exit, log};
-use lens::{RecordError, RecordSettings, Recorded, Recorder};
+use hulse_lens::{RecordError, RecordSettings, Recorded, Recorder};
 use std::fs::OpenOptions;
 use std::io::{BufWriter, Write, stdout};
 use std::process::ExitCode;

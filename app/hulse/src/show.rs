@@ -1,10 +1,10 @@
 //! A message as lines for the terminal.
 
 use bytes::Bytes;
-use client_session::Received;
-use compression::{DecompressError, decompress};
-use pulsar_wire::batch::BatchWalk;
-use pulsar_wire::proto::{CompressionType, KeyValue};
+use hulse_client_core::Received;
+use hulse_compression::{DecompressError, decompress};
+use hulse_pulsar_wire::batch::BatchWalk;
+use hulse_pulsar_wire::proto::{CompressionType, KeyValue};
 use thiserror::Error;
 
 /// Why a message cannot be shown. It is not acknowledged then.

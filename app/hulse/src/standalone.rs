@@ -2,7 +2,7 @@
 
 use crate::config::{Checked, check, values};
 use crate::{ConfigurationArguments, configuration, exit, log};
-use broker::{Broker, BrokerSettings, Stopped};
+use hulse_broker::{Broker, BrokerSettings, Stopped};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -37,10 +37,10 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     for notice in notices {
         tracing::warn!("{notice}");
     }
-    if let Err(error) = os_world::limits::raise_open_files() {
+    if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
-    os_world::memory::keep_large_apart();
+    hulse_os_io::memory::keep_large_apart();
     weigh(&settings);
     let runtime = match runtime() {
         Ok(runtime) => runtime,
@@ -54,9 +54,9 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
 
 /// Says what queues and caches may take of the memory there is.
 fn weigh(settings: &BrokerSettings) {
-    let budgets = broker::budgets(settings);
+    let budgets = hulse_broker::budgets(settings);
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
-    let Some(limit) = os_world::memory::limit() else {
+    let Some(limit) = hulse_os_io::memory::limit() else {
         return;
     };
     let (sum_mb, limit_mb) = (sum >> 20, limit >> 20);
@@ -110,8 +110,8 @@ async fn serve(settings: BrokerSettings, began: Instant) -> ExitCode {
     };
     announce(&format!(
         "hulse is ready: {} {} (data in {data}, started in {} ms)",
-        broker::url("pulsar", &host, broker.binary_address().port()),
-        broker::url("http", &host, broker.web_address().port()),
+        hulse_broker::url("pulsar", &host, broker.binary_address().port()),
+        hulse_broker::url("http", &host, broker.web_address().port()),
         began.elapsed().as_millis(),
     ));
     let name = tokio::select! {

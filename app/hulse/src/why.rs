@@ -2,9 +2,9 @@
 
 use crate::WhyArguments;
 use crate::pages::{self, PageError};
+use hulse_model::TopicName;
 use serde_json::Value;
 use std::process::ExitCode;
-use vocabulary::TopicName;
 
 /// Prints a line for each reason.
 pub fn run(arguments: &WhyArguments) -> ExitCode {

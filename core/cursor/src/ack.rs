@@ -1,6 +1,6 @@
 //! Acknowledging: what an ack changed, or why it was refused. No ack is ever taken back.
 
-use vocabulary::{AckSet, Position};
+use hulse_model::{AckSet, Position};
 
 use crate::ahead::Run;
 use crate::cursor::{BATCH_MESSAGES_MAX, Cursor};

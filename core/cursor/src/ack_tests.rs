@@ -1,4 +1,4 @@
-use vocabulary::{AckSet, Position};
+use hulse_model::{AckSet, Position};
 
 use crate::{AckRefusal, Acked, Cursor, Extent, Run};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use vocabulary::Position;
+use hulse_model::Position;
 
 use crate::entry_set::EntrySet;
 

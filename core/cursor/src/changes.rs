@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use vocabulary::Position;
+use hulse_model::Position;
 
 use crate::ahead::Ahead;
 

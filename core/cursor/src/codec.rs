@@ -14,7 +14,7 @@
 //! ```
 
 use bytes::{BufMut, BytesMut};
-use vocabulary::{AckSet, Position, number};
+use hulse_model::{AckSet, Position, number};
 
 use crate::block::Block;
 use crate::entry_set::{EntrySet, Part};

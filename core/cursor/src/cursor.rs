@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use vocabulary::{AckSet, Position};
+use hulse_model::{AckSet, Position};
 
 use crate::ack::AckRefusal;
 use crate::ahead::{Ahead, Run};

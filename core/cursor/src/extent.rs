@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// A ledger that holds the entries 0..=`last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,10 @@ impl Extent {
 
     /// It will be asked about its newest entries soon; see [`shelving::prefetch()`].
     pub fn prefetch(&self) {
-        self.ledgers.back().into_iter().for_each(shelving::prefetch);
+        self.ledgers
+            .back()
+            .into_iter()
+            .for_each(hulse_collections::prefetch);
     }
 
     /// The first entry.

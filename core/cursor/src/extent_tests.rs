@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
+use hulse_model::Position;
 use proptest::prelude::*;
-use vocabulary::Position;
 
 use crate::Extent;
 

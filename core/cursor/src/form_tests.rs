@@ -1,7 +1,7 @@
 //! The stored forms byte by byte: what a released version has written must be read for ever.
 
-use letters::log::CursorRecord;
-use vocabulary::{AckSet, Position};
+use hulse_events::log::CursorRecord;
+use hulse_model::{AckSet, Position};
 
 use crate::{Cursor, Extent};
 

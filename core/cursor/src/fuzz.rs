@@ -1,7 +1,7 @@
 //! Any bytes as a saved cursor: refused or restored, never a panic. Driven by a bounded test here.
 
 use bytes::Bytes;
-use vocabulary::{AckSet, Position};
+use hulse_model::{AckSet, Position};
 
 use crate::cursor::Cursor;
 use crate::extent::Extent;

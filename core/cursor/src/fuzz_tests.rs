@@ -1,6 +1,6 @@
 use bytes::{BufMut, Bytes, BytesMut};
-use letters::log::CursorRecord;
-use vocabulary::{AckSet, Position};
+use hulse_events::log::CursorRecord;
+use hulse_model::{AckSet, Position};
 
 use crate::fuzz::fuzz_restore;
 use crate::{Cursor, Extent};

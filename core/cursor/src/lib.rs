@@ -1,7 +1,7 @@
 //! Owns: what is acknowledged of a topic by one subscription - the mark, the acks ahead of it, batch bits - and its saved form.
 //! Never: delivers, reads entries, or knows a read position, a consumer, a file or a clock.
 //! Told: which entries exist ([`Extent`]), which are acknowledged, what was saved before.
-//! Says: what an ack changed, what is still to be delivered, and the record to save ([`letters::log::CursorRecord`]).
+//! Says: what an ack changed, what is still to be delivered, and the record to save ([`hulse_events::log::CursorRecord`]).
 //! Read first: [`extent`], then [`cursor`], [`ack`], then [`entry_set`] and the stored forms [`snapshot`] and [`delta`].
 
 pub mod ack;

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use letters::log::CursorRecord;
+use hulse_events::log::CursorRecord;
+use hulse_model::{AckSet, Position};
 use proptest::prelude::*;
-use vocabulary::{AckSet, Position};
 
 use crate::{Acked, Cursor, Extent};
 

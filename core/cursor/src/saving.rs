@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use letters::log::CursorRecord;
+use hulse_events::log::CursorRecord;
 
 use crate::changes::Changes;
 use crate::codec::CursorError;

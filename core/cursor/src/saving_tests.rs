@@ -1,8 +1,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use letters::log::CursorRecord;
-use vocabulary::{AckSet, Position};
+use hulse_events::log::CursorRecord;
+use hulse_model::{AckSet, Position};
 
 use crate::fuzz_tests::saved;
 use crate::saving::DELTAS_BYTES_MIN;

@@ -1,8 +1,8 @@
-use vocabulary::{AckSet, Position};
+use hulse_model::{AckSet, Position};
 
 use crate::cursor::BATCH_MESSAGES_MAX;
 use crate::{AckRefusal, Cursor, Extent};
-use letters::log::CursorRecord;
+use hulse_events::log::CursorRecord;
 
 fn at(ledger: i64, entry: i64) -> Position {
     Position::new(ledger, entry)

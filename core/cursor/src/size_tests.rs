@@ -2,8 +2,8 @@
 
 use std::sync::LazyLock;
 
-use letters::log::CursorRecord;
-use vocabulary::Position;
+use hulse_events::log::CursorRecord;
+use hulse_model::Position;
 
 use crate::entry_set::steps;
 use crate::{Cursor, Extent};

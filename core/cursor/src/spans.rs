@@ -5,7 +5,7 @@
 
 use std::ops::RangeInclusive;
 
-use vocabulary::Position;
+use hulse_model::Position;
 
 use crate::ahead::{Ahead, Run};
 use crate::extent::Extent;

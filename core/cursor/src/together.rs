@@ -5,7 +5,7 @@ use crate::block::{BLOCK, Block};
 use crate::codec::{CursorError, Reader, put_entry_set, put_number, put_signed};
 use crate::entry_set::{EntrySet, Part};
 use bytes::{Bytes, BytesMut};
-use vocabulary::Position;
+use hulse_model::Position;
 
 impl Ahead {
     /// Adds all entries of another set.

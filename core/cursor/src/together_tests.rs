@@ -2,9 +2,9 @@
 
 use crate::ahead::{Ahead, Run};
 use bytes::BytesMut;
+use hulse_model::Position;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
-use vocabulary::Position;
 
 /// Runs of two ledgers; where `step` is more than 1 only each such entry of a run.
 fn runs() -> impl Strategy<Value = Vec<(i64, i64, i64, i64)>> {

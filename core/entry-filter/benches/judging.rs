@@ -1,10 +1,10 @@
 //! What a filter costs: nanoseconds for a message. `cargo bench -p entry-filter`.
 
 use bytes::Bytes;
-use entry_filter::{Filter, choose};
-use pulsar_wire::batch::BatchBuilder;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
+use hulse_entry_filter::{Filter, choose};
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
 use std::hint::black_box;
 use std::time::Instant;
 

@@ -3,12 +3,12 @@
 use crate::Filter;
 use crate::tree::{Failed, Scene, Work};
 use bytes::Bytes;
-use compression::decompress;
-use pulsar_wire::described::{Described, Saying, singles};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::{MetadataPeek, peek};
+use hulse_compression::decompress;
+use hulse_model::AckSet;
+use hulse_pulsar_wire::described::{Described, Saying, singles};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::borrow::Cow;
-use vocabulary::AckSet;
 
 /// What judging one entry may cost: about a millisecond. Messages that are left then count as chosen.
 const WORK_MAX: usize = 1 << 20;
@@ -94,7 +94,7 @@ fn plain<'a>(metadata: &MetadataPeek<'_>, payload: &'a [u8], work: &Work) -> Opt
     let size = metadata.uncompressed_size as usize;
     match metadata.known_compression()? {
         _ if metadata.encrypted => None,
-        pulsar_wire::proto::CompressionType::None => Some(payload.into()),
+        hulse_pulsar_wire::proto::CompressionType::None => Some(payload.into()),
         _ if size > BATCH_BYTES_MAX => None,
         codec => {
             work.spend(size / 2).ok()?;

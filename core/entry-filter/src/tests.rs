@@ -1,9 +1,9 @@
 use crate::{Choice, Filter, FilterError, TEXT_BYTES_MAX, choose};
 use bytes::Bytes;
-use pulsar_wire::batch::BatchBuilder;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
-use vocabulary::AckSet;
+use hulse_model::AckSet;
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
 
 mod oracle;
 
@@ -191,7 +191,7 @@ fn messages_of_a_batch_are_judged_one_by_one() {
 fn a_batch_that_cannot_be_looked_into_is_never_lost() {
     let us = filter("properties.region == 'us'");
     let encrypted = batch("region", &["eu", "eu"], |metadata, payload| {
-        metadata.encryption_keys = vec![pulsar_wire::proto::EncryptionKeys {
+        metadata.encryption_keys = vec![hulse_pulsar_wire::proto::EncryptionKeys {
             key: Some("k".to_owned()),
             value: Some(Bytes::from_static(b"v")),
             metadata: Vec::new(),

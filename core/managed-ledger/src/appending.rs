@@ -4,8 +4,8 @@ use crate::machine::{ManagedLedger, Phase};
 use crate::roll::{CurrentLedger, Given, Outcome};
 use crate::storage::Fault;
 use crate::turn::{Effect, Owner, Turn};
-use letters::{LogError, LogReply};
-use vocabulary::Now;
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 
 impl ManagedLedger {
     pub(crate) fn append(&mut self, now: Now, given: Given, effects: &mut Vec<Effect>) {

@@ -9,10 +9,10 @@ use crate::machine::{ManagedLedger, Phase};
 use crate::storage::{Answer, Call, Fault, Tag};
 use crate::turn::{Effect, Owner, TRIES_MAX, Turn};
 use bytes::Bytes;
-use letters::log::{BucketId, Ticket};
-use letters::{LogError, LogReply};
+use hulse_events::log::{BucketId, Ticket};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vocabulary::Now;
 
 /// The property of the list that names the ledgers of buckets: `ledger:blocks`, with spaces between.
 pub(crate) const PROPERTY: &str = "hulse.buckets";

@@ -4,9 +4,9 @@
 use crate::cursor_keeper::{Fate, Wish};
 use crate::machine::{ManagedLedger, Phase};
 use crate::turn::{Effect, Turn};
-use letters::{LogError, LogReply};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 use std::sync::Arc;
-use vocabulary::Now;
 
 impl ManagedLedger {
     /// Seals everything, once what is under way is done.

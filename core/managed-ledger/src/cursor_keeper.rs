@@ -15,11 +15,11 @@ use crate::settings::Settings;
 use crate::storage::{Answer, Call, Tag};
 use crate::turn::{Owner, Turn};
 use bytes::Bytes;
-use letters::log::{CursorRecord, Ticket};
-use letters::{LogError, LogReply};
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_events::log::{CursorRecord, Ticket};
+use hulse_events::{LogError, LogReply};
+use hulse_model::TopicName;
 use std::sync::Arc;
-use vocabulary::TopicName;
 
 /// One cursor of an open log.
 #[derive(Debug)]

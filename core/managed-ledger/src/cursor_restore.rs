@@ -6,7 +6,7 @@ use crate::record::{self, Kind, Part, State};
 use crate::storage::{Answer, Call, Fault, Tag};
 use crate::turn::{Owner, TRIES_MAX, Turn};
 use bytes::Bytes;
-use letters::LogError;
+use hulse_events::LogError;
 
 /// How much of a cursor ledger is read at a time.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;

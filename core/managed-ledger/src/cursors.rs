@@ -4,10 +4,10 @@ use crate::cursor_keeper::{CursorKeeper, Fate, Wish};
 use crate::machine::{ManagedLedger, Phase};
 use crate::storage::Answer;
 use crate::turn::{Effect, Turn};
-use letters::{LogError, LogReply};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
+use hulse_model::name::url_encode;
 use std::sync::Arc;
-use vocabulary::Now;
-use vocabulary::name::url_encode;
 
 impl ManagedLedger {
     pub(crate) fn wish(&mut self, now: Now, name: &str, wish: Wish, effects: &mut Vec<Effect>) {

@@ -12,8 +12,8 @@ use crate::machine::{ManagedLedger, Phase};
 use crate::node_write::{NodeWrite, Progress};
 use crate::storage::{Answer, Call, Fault, Tag};
 use crate::turn::{Effect, Owner, TRIES_MAX, Turn};
-use letters::{LogError, LogReply};
-use vocabulary::Now;
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 
 /// The property of a list whose log is being deleted.
 pub(crate) const MARK: &str = "hulse.deleting";

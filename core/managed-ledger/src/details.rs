@@ -2,7 +2,7 @@
 
 use crate::machine::ManagedLedger;
 use crate::roll::CurrentLedger;
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// A log seen closely.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

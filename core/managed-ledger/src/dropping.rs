@@ -9,7 +9,7 @@
 use crate::forms::ledger_list::LedgerList;
 use crate::machine::ManagedLedger;
 use crate::turn::{Effect, Turn};
-use vocabulary::Now;
+use hulse_model::Now;
 
 /// The property of the list that names them, with spaces between.
 pub(crate) const PROPERTY: &str = "hulse.dropped";

@@ -10,8 +10,8 @@ use crate::node_write::{NodeWrite, Progress};
 use crate::roll::CurrentLedger;
 use crate::storage::{Answer, Call, Fault, Tag};
 use crate::turn::{Effect, Owner, TRIES_MAX, Turn};
-use letters::{LogError, LogReply};
-use vocabulary::{Now, Position};
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Now, Position};
 
 /// The step under way.
 #[derive(Debug)]

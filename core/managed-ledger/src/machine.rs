@@ -19,14 +19,14 @@ use crate::terminating::Termination;
 use crate::trimming::AskedTrim;
 use crate::turn::{Effect, Owner, TRIES_MAX, Tags, Turn};
 use bytes::Bytes;
-use letters::log::{BucketId, CursorRecord, Ticket};
-use letters::{LogError, LogReply};
-use shelving::{SmallMap, prefetch};
+use hulse_collections::{SmallMap, prefetch};
+use hulse_events::log::{BucketId, CursorRecord, Ticket};
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Moment, Now, Position, TopicName};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use vocabulary::{Moment, Now, Position, TopicName};
 
-/// What a topic asks of its log; the text of [`letters::LogRequest`] says how it is answered.
+/// What a topic asks of its log; the text of [`hulse_events::LogRequest`] says how it is answered.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     missing_docs,

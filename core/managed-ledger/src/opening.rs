@@ -19,12 +19,12 @@ use crate::properties::is_own;
 use crate::storage::{Answer, Call, Fault, Tag};
 use crate::turn::{Effect, Owner, TRIES_MAX, Turn};
 use bytes::Bytes;
-use letters::log::{SavedBucket, SavedCursor};
-use letters::{LogError, LogReply};
+use hulse_events::log::{SavedBucket, SavedCursor};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
+use hulse_model::name::url_encode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::Now;
-use vocabulary::name::url_encode;
 
 /// How often opening begins again because somebody else wrote the node.
 const RESTARTS_MAX: u32 = 10;

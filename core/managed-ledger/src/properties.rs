@@ -6,9 +6,9 @@
 use crate::machine::{ManagedLedger, Phase};
 use crate::turn::Effect;
 use crate::{buckets, deleting, dropping};
-use letters::log::Ticket;
-use letters::{LogError, LogReply};
-use vocabulary::Now;
+use hulse_events::log::Ticket;
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 
 /// The names that only the log itself writes: that it is being deleted, where its buckets are, what is to go. Others that begin
 /// in the same way are the topic's.

@@ -1,7 +1,7 @@
 //! Where the entries of a log lie.
 
 use crate::forms::ledger_list::ListedLedger;
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// Entries of one ledger, `first..=last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

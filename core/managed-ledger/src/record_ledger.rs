@@ -5,8 +5,8 @@ use crate::settings::Settings;
 use crate::storage::Fault;
 use crate::turn::{Owner, Turn};
 use bytes::Bytes;
-use letters::log::Ticket;
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_events::log::Ticket;
 
 /// One cursor ledger that this owner writes.
 #[derive(Debug)]

@@ -3,10 +3,10 @@
 use crate::settings::Settings;
 use crate::storage::Fault;
 use bytes::Bytes;
-use letters::log::Ticket;
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_events::log::Ticket;
+use hulse_model::{Moment, Position};
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 /// An entry to be stored.
 #[derive(Debug)]

@@ -2,8 +2,8 @@ use crate::roll::{CurrentLedger, Given, Outcome};
 use crate::settings::Settings;
 use crate::storage::Fault;
 use bytes::Bytes;
+use hulse_model::{Moment, Position};
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

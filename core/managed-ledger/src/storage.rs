@@ -4,7 +4,7 @@
 //! appends are answered in the order of their entries within one ledger.
 
 use bytes::Bytes;
-use letters::LogError;
+use hulse_events::LogError;
 
 /// Numbers the calls of one log.
 pub type Tag = u32;

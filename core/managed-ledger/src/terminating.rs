@@ -2,8 +2,8 @@
 
 use crate::machine::{ManagedLedger, Phase};
 use crate::turn::Effect;
-use letters::{LogError, LogReply};
-use vocabulary::{Now, Position};
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Now, Position};
 
 /// How far the end is.
 #[derive(Debug, Default)]

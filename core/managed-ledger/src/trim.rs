@@ -2,8 +2,8 @@
 
 use crate::forms::ledger_list::ListedLedger;
 use crate::settings::Settings;
+use hulse_model::{Position, WallTime};
 use std::time::Duration;
-use vocabulary::{Position, WallTime};
 
 /// A verdict on the oldest ledgers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

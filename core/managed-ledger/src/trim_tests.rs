@@ -2,8 +2,8 @@ use crate::forms::ledger_list::ListedLedger;
 use crate::settings::Settings;
 use crate::trim::{Trim, decide};
 use crate::trimming::for_those_to_come;
+use hulse_model::{Position, WallTime};
 use std::time::Duration;
-use vocabulary::{Position, WallTime};
 
 /// Ledgers 1, 2, 3 of ten entries and 100 bytes each, closed at 1000, 2000, 3000.
 fn sealed() -> Vec<ListedLedger> {

@@ -5,10 +5,10 @@ use crate::roll::CurrentLedger;
 use crate::settings::Settings;
 use crate::trim::{self, Trim};
 use crate::turn::Effect;
-use letters::log::Ticket;
-use letters::{LogError, LogReply};
+use hulse_events::log::Ticket;
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Now, Position};
 use std::time::Duration;
-use vocabulary::{Now, Position};
 
 /// A trim that somebody waits for.
 #[derive(Debug)]

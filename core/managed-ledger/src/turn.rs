@@ -4,10 +4,10 @@
 use crate::machine::ManagedLedger;
 use crate::storage::{Call, Tag};
 use bytes::Bytes;
-use letters::{LogError, LogReply};
-use shelving::SmallMap;
+use hulse_collections::SmallMap;
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
 use std::sync::Arc;
-use vocabulary::Now;
 
 /// What a log wants done.
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +28,7 @@ pub(crate) enum Owner {
     /// The bucket that is being written.
     Bucket,
     /// Who reads a block with this ticket.
-    Block(letters::log::Ticket),
+    Block(hulse_events::log::Ticket),
     /// Nobody but the broom: a ledger that is no longer listed is being deleted.
     Broom { ledger: i64, tries: u32 },
 }
@@ -127,7 +127,7 @@ impl Turn<'_> {
     /// Tells the topic that a cursor is kept or is not.
     pub(crate) fn cursor_saved(
         &mut self,
-        ticket: letters::log::Ticket,
+        ticket: hulse_events::log::Ticket,
         name: &str,
         result: Result<(), LogError>,
     ) {

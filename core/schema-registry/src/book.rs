@@ -8,10 +8,10 @@ use crate::forms::{Locator, Place, Stored};
 use crate::kinds::kind_name;
 use crate::registry::Turn;
 use bytes::Bytes;
-use letters::{Refusal, RefusalCode, SchemaAsk, SchemaFound, SchemaText};
-use managed_ledger::{Answer, Call, Fault};
+use hulse_events::{Refusal, RefusalCode, SchemaAsk, SchemaFound, SchemaText};
+use hulse_managed_ledger::{Answer, Call, Fault};
+use hulse_model::{RequestId, SessionId};
 use std::collections::VecDeque;
-use vocabulary::{RequestId, SessionId};
 
 /// How often storage may fail in a row before those who ask hear of it.
 const TRIES_MAX: u32 = 3;

@@ -6,7 +6,7 @@
 
 use crate::avro::is_primitive;
 use crate::kinds::{STRING, is_avro};
-use letters::SchemaText;
+use hulse_events::SchemaText;
 use serde_json::{Map, Value, json};
 
 /// Whether both are one schema.

@@ -1,6 +1,6 @@
 use crate::equality::are_equal;
 use bytes::Bytes;
-use letters::SchemaText;
+use hulse_events::SchemaText;
 
 fn schema(kind: i32, data: &str) -> SchemaText {
     SchemaText {

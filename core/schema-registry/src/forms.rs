@@ -7,7 +7,7 @@
 
 use crate::sha256::sha256;
 use bytes::Bytes;
-use letters::{SchemaFound, SchemaText};
+use hulse_events::{SchemaFound, SchemaText};
 use prost::Message;
 
 /// Why stored bytes could not be read.

@@ -1,7 +1,7 @@
 //! The types of schemas, and what the definition of each may look like.
 
 use crate::avro;
-use letters::{Refusal, RefusalCode, SchemaText};
+use hulse_events::{Refusal, RefusalCode, SchemaText};
 use serde_json::Value;
 
 /// The protocol's number for "no schema".

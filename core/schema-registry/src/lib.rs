@@ -1,6 +1,6 @@
 //! Owns: the schemas of topics: which two are equal, which version each has, and how versions are kept.
 //! Never: judges whether one schema can read what another wrote: whatever is not equal is incompatible, for now.
-//! Told: questions ([`letters::SchemaAsk`]) and answers of storage. Says: answers and calls to storage ([`Effect`]).
+//! Told: questions ([`hulse_events::SchemaAsk`]) and answers of storage. Says: answers and calls to storage ([`Effect`]).
 //! Read first: [`registry`], then [`equality`]; [`forms`] are the stored bytes, which are Pulsar's.
 #![cfg_attr(
     not(test),

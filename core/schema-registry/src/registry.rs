@@ -4,11 +4,11 @@
 //! that come meanwhile are answered from the same reading, in the order they came.
 
 use crate::book::{Book, Question};
-use letters::{Refusal, SchemaAsk, SchemaFound};
-use managed_ledger::{Answer, Call, Tag};
+use hulse_events::{Refusal, SchemaAsk, SchemaFound};
+use hulse_managed_ledger::{Answer, Call, Tag};
+use hulse_model::name::url_encode;
+use hulse_model::{Now, RequestId, SessionId, TopicName};
 use std::collections::BTreeMap;
-use vocabulary::name::url_encode;
-use vocabulary::{Now, RequestId, SessionId, TopicName};
 
 /// What the registry wants done.
 #[derive(Clone, Debug, PartialEq)]
@@ -126,7 +126,7 @@ impl Turn<'_> {
 }
 
 /// The name of a topic's schemas: `tenant/namespace/url-encoded local name`, the same for all its partitions. `home`
-/// is what [`letters::schema_home`] makes of the topic.
+/// is what [`hulse_events::schema_home`] makes of the topic.
 #[must_use]
 pub fn schema_id(home: &TopicName) -> String {
     format!("{}/{}", home.namespace(), url_encode(home.local()))

@@ -2,10 +2,10 @@
 
 use crate::registry::{Effect, Registry};
 use bytes::Bytes;
-use letters::{RefusalCode, SchemaAsk, SchemaText, schema_home};
-use managed_ledger::{Answer, Call, Fault};
+use hulse_events::{RefusalCode, SchemaAsk, SchemaText, schema_home};
+use hulse_managed_ledger::{Answer, Call, Fault};
+use hulse_model::{Now, SessionId, TopicName};
 use std::collections::{BTreeMap, VecDeque};
-use vocabulary::{Now, SessionId, TopicName};
 
 #[derive(Default)]
 struct World {
@@ -354,7 +354,7 @@ fn who_is_beaten_by_another_writer_decides_again() {
 fn garbage_is_an_error_that_names_the_place() {
     let mut world = World::default();
     for value in [&b"\xff\xff"[..], b"", b"\x12\x02\x08\x01"] {
-        let path = "/schemas/public/default/t".to_owned();
+        let path = "schemas/public/default/t".to_owned();
         world.nodes.insert(path, (Bytes::copy_from_slice(value), 0));
         world.put(1, text(4, INT));
         let heard = world.settle();

@@ -2,10 +2,10 @@
 //! for no other.
 
 use crate::face::{OutFrame, WriteToken};
-use letters::{Refusal, RefusalCode};
-use pulsar_wire::Message;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_events::{Refusal, RefusalCode};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     command_lookup_topic_response, command_partitioned_topic_metadata_response, *,
 };
 

@@ -1,13 +1,13 @@
 //! What a session is told, and what it says.
 
 use bytes::Bytes;
-use letters::{SessionLetter, ToTopic, TopicsQuestion};
-use pulsar_wire::frame::{Frame, FrameError};
-use pulsar_wire::proto::BaseCommand;
+use hulse_events::{SessionLetter, ToTopic, TopicsQuestion};
+use hulse_model::{ConsumerId, Moment, Position, RequestId, TopicName};
+use hulse_pulsar_wire::frame::{Frame, FrameError};
+use hulse_pulsar_wire::proto::BaseCommand;
 use smallvec::SmallVec;
 use std::time::Duration;
 use thiserror::Error;
-use vocabulary::{ConsumerId, Moment, Position, RequestId, TopicName};
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq)]

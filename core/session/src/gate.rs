@@ -1,7 +1,7 @@
 //! The one question asked at every command: may this principal do that to this?
 
-use letters::Refusal;
-use vocabulary::TopicName;
+use hulse_events::Refusal;
+use hulse_model::TopicName;
 
 /// Who asks.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Is the peer still there? A PING per interval, and anything it sends counts as an answer.
 
+use hulse_model::Moment;
 use std::time::Duration;
-use vocabulary::Moment;
 
 #[derive(Debug)]
 pub(crate) struct Keepalive {
@@ -55,8 +55,8 @@ impl Keepalive {
 #[cfg(test)]
 mod tests {
     use super::{Keepalive, Tick};
+    use hulse_model::Moment;
     use std::time::Duration;
-    use vocabulary::Moment;
 
     #[test]
     fn a_process_that_was_stopped_asks_again_before_it_gives_a_peer_up() {

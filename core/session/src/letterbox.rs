@@ -8,7 +8,7 @@ use crate::commands::{
 use crate::face::SessionEffect;
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{Refusal, SessionLetter};
+use hulse_events::{Refusal, SessionLetter};
 
 pub(crate) fn take(session: &mut Session, turn: &mut Turn<'_>, letter: SessionLetter) {
     match letter {

@@ -1,7 +1,7 @@
 //! Under which addresses clients reach this broker. Networks see it differently, so addresses have the names of
 //! listeners, and a LOOKUP is answered with that of one.
 
-use letters::{Refusal, RefusalCode};
+use hulse_events::{Refusal, RefusalCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::answers;
 use crate::commands::{close_consumer, close_producer};
 use crate::face::{CloseReason, SessionEffect};
 use crate::session::{Phase, Session, Turn};
-use letters::{Refusal, RefusalCode, TopicLetter};
+use hulse_events::{Refusal, RefusalCode, TopicLetter};
 use std::collections::BTreeSet;
 
 /// Tells every topic that this session is in, and every one that asked for it, that it is gone. Ends the session.

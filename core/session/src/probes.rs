@@ -1,7 +1,7 @@
 //! Topics that ask whether the peer is alive, because somebody wants a place it holds.
 
+use hulse_model::{Moment, TopicName};
 use std::time::Duration;
-use vocabulary::{Moment, TopicName};
 
 #[derive(Debug)]
 pub(crate) struct Probes {

@@ -14,14 +14,14 @@ use crate::probes::Probes;
 use crate::settings::SessionSettings;
 use crate::tables::{Consumers, Producers, Standing};
 use crate::waiting::{Ticket, Waiter, Waiting};
-use letters::{Refusal, ToTopic, TopicLetter};
-use pulsar_wire::Message;
-use pulsar_wire::frame::Frame;
-use pulsar_wire::proto::base_command::{Cmd, Type};
-use pulsar_wire::proto::{BaseCommand, CommandError, CommandPing, CommandSuccess};
+use hulse_events::{Refusal, ToTopic, TopicLetter};
+use hulse_model::{Domain, Moment, Now, Position, SessionId, TopicName};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
+use hulse_pulsar_wire::proto::{BaseCommand, CommandError, CommandPing, CommandSuccess};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::{Domain, Moment, Now, Position, SessionId, TopicName};
 
 /// What an answer costs beside its command while it waits to be written: a PONG is four bytes long, and a million of them
 /// take more than four million.

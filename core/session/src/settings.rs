@@ -1,7 +1,7 @@
 //! Numbers and addresses a session lives by, the same for all sessions of a broker.
 
 use crate::listeners::{Listeners, ServiceAddress};
-use pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE;
+use hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE;
 use std::time::Duration;
 
 /// Numbers and addresses a session lives by. Where Pulsar has a key, its name is given.

@@ -1,10 +1,10 @@
 //! The producers and consumers of one connection, by the ids the client gave them.
 
 use crate::waiting::Ticket;
-use pulsar_wire::proto::base_command::Cmd;
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_model::{ConsumerId, Domain, Moment, ProducerId, TopicName};
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::{BTreeMap, VecDeque};
-use vocabulary::{ConsumerId, Domain, Moment, ProducerId, TopicName};
 
 /// How far a producer or consumer has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,9 +4,9 @@
 //! use one twice at a time (pulsar-flex starts at 0 with every producer and consumer).
 
 use crate::listeners::ServiceAddress;
+use hulse_model::{ConsumerId, ProducerId, RequestId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::{ConsumerId, ProducerId, RequestId, TopicName};
 
 /// Number of a request in letters.
 pub(crate) type Ticket = u64;

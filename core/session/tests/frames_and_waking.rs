@@ -1,18 +1,18 @@
 //! What is no whole frame ends the session, and the session is woken when something is due.
 
 use bytes::BytesMut;
-use letters::SessionLetter;
-use pulsar_wire::Message;
-use pulsar_wire::frame::{Frame, decode_frame};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_events::SessionLetter;
+use hulse_model::{Moment, Now, SessionId, TopicName, WallTime};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::frame::{Frame, decode_frame};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandFlow, CommandPing, CommandPong, CommandProducer,
 };
-use pulsar_wire::proto::{CommandSubscribe, command_subscribe};
-use session::{AllowAll, CloseReason, Session, SessionEffect, SessionInput, SessionSettings};
+use hulse_pulsar_wire::proto::{CommandSubscribe, command_subscribe};
+use hulse_session::{AllowAll, CloseReason, Session, SessionEffect, SessionInput, SessionSettings};
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::{Moment, Now, SessionId, TopicName, WallTime};
 
 fn session() -> Session {
     let settings = SessionSettings::advertising("pulsar://localhost:6650".to_owned(), None);

@@ -2,17 +2,17 @@
 //! publishing to acknowledging, with the log in memory. `cargo bench -p topic`, on Linux.
 
 use bytes::Bytes;
-use letters::{
+use hulse_events::{
     AckId, AckKind, AddConsumer, AddProducer, Delivery, Publish, SessionLetter, SubscriptionType,
     TopicLetter,
 };
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_model::{Moment, Now, SessionId, TopicName, WallTime};
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::MessageMetadata;
+use hulse_topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
-use vocabulary::{Moment, Now, SessionId, TopicName, WallTime};
 
 #[path = "../src/tests/log.rs"]
 #[allow(dead_code, reason = "the tests ask more of it")]

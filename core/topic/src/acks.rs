@@ -4,10 +4,10 @@ use crate::TopicSettings;
 use crate::seek::refuse_ack;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn, refusal};
-use cursor::{AckRefusal, Acked, Extent};
-use letters::{AckId, AckKind, Refusal, RefusalCode};
+use hulse_cursor::{AckRefusal, Acked, Extent};
+use hulse_events::{AckId, AckKind, Refusal, RefusalCode};
+use hulse_model::{Position, WallTime};
 use std::borrow::Cow;
-use vocabulary::{Position, WallTime};
 
 /// Who holds what an ACK speaks of.
 struct Owners {

@@ -2,7 +2,7 @@
 
 use crate::Topic;
 use crate::subscription::{Subscription, View};
-use letters::SubscriptionType;
+use hulse_events::SubscriptionType;
 use std::collections::BTreeSet;
 
 impl Topic {

@@ -3,9 +3,9 @@
 use crate::dispatch::permits::Price;
 use crate::per_entry::PerEntry;
 use crate::turn::Seat;
-use letters::{AddConsumer, Delivery, StoredEntry};
-use shelving::SmallMap;
-use vocabulary::{Moment, Now, Position, WallTime};
+use hulse_collections::SmallMap;
+use hulse_events::{AddConsumer, Delivery, StoredEntry};
+use hulse_model::{Moment, Now, Position, WallTime};
 
 /// A consumer that was admitted. Lives as long as its seat: what it was granted dies with it.
 #[derive(Debug)]

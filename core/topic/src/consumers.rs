@@ -7,12 +7,12 @@ use crate::dispatch::retries::check_properties;
 use crate::newcomers::{Newcomer, WaitsFor, Wish};
 use crate::saving::Waiter;
 use crate::turn::{Seat, Turn, refusal};
-use letters::{
+use hulse_events::{
     AckId, AckKind, AddConsumer, RefusalCode, SeekTarget, SessionLetter, SubscriptionType,
 };
+use hulse_model::{ConsumerId, Position, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use vocabulary::{ConsumerId, Position, RequestId, SessionId};
 
 /// Names that Pulsar's brokers use for cursors of their own.
 const RESERVED_NAMES: [&str; 4] = [

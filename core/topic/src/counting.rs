@@ -9,13 +9,13 @@ use crate::lag::HOLES_MAX;
 use crate::subscription::Subscription;
 use crate::tally::Tally;
 use crate::turn::{Asker, Quest, Turn};
-use cursor::{Extent, Run};
-use letters::{LogError, LogRequest, StoredEntry, TaskResult};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
+use hulse_cursor::{Extent, Run};
+use hulse_events::{LogError, LogRequest, StoredEntry, TaskResult};
+use hulse_model::{Moment, Position, WallTime};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use std::collections::VecDeque;
 use std::time::Duration;
-use vocabulary::{Moment, Position, WallTime};
 
 const ENTRIES_AT_ONCE: u32 = 1000;
 const BYTES_AT_ONCE: usize = 5 * 1024 * 1024;

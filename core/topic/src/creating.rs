@@ -4,8 +4,8 @@ use crate::Topic;
 use crate::saving::Saving;
 use crate::subscription::Subscription;
 use crate::turn::Turn;
-use cursor::Cursor;
-use letters::{AddConsumer, InitialPosition, LogRequest};
+use hulse_cursor::Cursor;
+use hulse_events::{AddConsumer, InitialPosition, LogRequest};
 use std::sync::Arc;
 
 impl Topic {

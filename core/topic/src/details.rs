@@ -3,8 +3,8 @@
 use crate::Topic;
 use crate::subscription::Subscription;
 use crate::tasks::is_replicated;
-use cursor::{Extent, Run};
-use vocabulary::Position;
+use hulse_cursor::{Extent, Run};
+use hulse_model::Position;
 
 /// Runs of acknowledged entries that are listed; there may be millions.
 const RUNS_MAX: usize = 1000;

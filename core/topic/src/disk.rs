@@ -3,13 +3,13 @@
 
 use crate::Topic;
 use crate::turn::{Turn, refusal};
-use letters::{LogRequest, Refusal, RefusalCode};
+use hulse_events::{LogRequest, Refusal, RefusalCode};
 
 impl Topic {
     /// The disk is nearly full now, or has room again.
     pub fn disk_changed(
         &mut self,
-        now: vocabulary::Now,
+        now: hulse_model::Now,
         is_full: bool,
         effects: &mut Vec<crate::TopicEffect>,
     ) {
@@ -31,7 +31,11 @@ impl Topic {
 
     /// The disk will be short soon. What nobody subscribes to is kept for a while for those who may still come; it goes first, so
     /// that nobody has to stop.
-    pub fn make_room_ahead(&mut self, now: vocabulary::Now, effects: &mut Vec<crate::TopicEffect>) {
+    pub fn make_room_ahead(
+        &mut self,
+        now: hulse_model::Now,
+        effects: &mut Vec<crate::TopicEffect>,
+    ) {
         let (_, no_subscription) = self.trimmed_to;
         if !self.is_open() || !no_subscription || !self.subscriptions.is_empty() {
             return;

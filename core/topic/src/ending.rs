@@ -3,8 +3,8 @@
 use crate::Topic;
 use crate::phase::Phase;
 use crate::turn::{Turn, refusal};
-use letters::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter};
-use vocabulary::{RequestId, SessionId};
+use hulse_events::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter};
+use hulse_model::{RequestId, SessionId};
 
 /// Who waits for the end.
 #[derive(Clone, Copy, Debug)]

@@ -6,8 +6,8 @@
 use crate::Topic;
 use crate::old::TooOld;
 use crate::turn::Turn;
+use hulse_model::{Moment, Position};
 use std::sync::Arc;
-use vocabulary::{Moment, Position};
 
 /// When messages are looked for that are too old.
 #[derive(Debug, Default)]

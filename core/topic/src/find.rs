@@ -2,9 +2,9 @@
 
 use crate::Topic;
 use crate::turn::{Turn, refusal};
-use letters::log::TopicFacts;
-use letters::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter};
-use vocabulary::{RequestId, SessionId, TopicName};
+use hulse_events::log::TopicFacts;
+use hulse_events::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter};
+use hulse_model::{RequestId, SessionId, TopicName};
 
 /// A question that waits for the log.
 #[derive(Clone, Copy, Debug)]

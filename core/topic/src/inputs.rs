@@ -7,8 +7,8 @@ use crate::phase::Phase;
 use crate::tally::Tally;
 use crate::turn::{Asker, Quest, Turn};
 use crate::volume::Volume;
-use letters::{LogReply, TopicLetter};
-use vocabulary::SessionId;
+use hulse_events::{LogReply, TopicLetter};
+use hulse_model::SessionId;
 
 impl Topic {
     /// A session wrote.

@@ -7,8 +7,8 @@ use crate::stats::{BacklogStats, SubscriptionStats, TopicStats};
 use crate::subscription::{Subscription, SubscriptionTotals};
 use crate::topic::TopicTotals;
 use crate::{Lag, Topic, TopicSettings};
+use hulse_model::Position;
 use serde::{Deserialize, Serialize};
-use vocabulary::Position;
 
 /// A topic that sleeps, in numbers. Most of them are small or 0: written with postcard it takes some fifty bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -7,9 +7,9 @@ use crate::delays::Delays;
 use crate::subscription::Subscription;
 use crate::tally::{Count, Tally};
 use crate::{Topic, TopicStats};
-use cursor::Extent;
+use hulse_cursor::Extent;
+use hulse_model::Position;
 use serde::{Deserialize, Serialize};
-use vocabulary::Position;
 
 /// Runs of entries that are looked at for one subscription; what lies behind them counts as they do.
 pub(crate) const HOLES_MAX: usize = 10_000;

@@ -4,10 +4,10 @@
 use crate::Topic;
 use crate::tasks::NO_CONSUMER;
 use crate::turn::{Asker, Quest, Turn};
-use letters::{LogError, LogRequest, RefusalCode, SessionLetter, StoredEntry};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
-use vocabulary::Position;
+use hulse_events::{LogError, LogRequest, RefusalCode, SessionLetter, StoredEntry};
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 
 /// Entries looked at in one read, after the first.
 const READ_ENTRIES_MAX: usize = 100;

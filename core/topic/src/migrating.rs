@@ -6,8 +6,8 @@ use crate::newcomers::{Newcomer, WaitsFor, Wish};
 use crate::phase::Phase;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn};
-use letters::{AddConsumer, InitialPosition, Migrant, RefusalCode, SessionLetter};
-use vocabulary::SessionId;
+use hulse_events::{AddConsumer, InitialPosition, Migrant, RefusalCode, SessionLetter};
+use hulse_model::SessionId;
 
 impl Topic {
     /// Whether a missing topic is made on use: not here, if it belongs there.

@@ -2,8 +2,8 @@
 
 use crate::Topic;
 use crate::turn::Turn;
-use letters::LogRequest;
-use vocabulary::Position;
+use hulse_events::LogRequest;
+use hulse_model::Position;
 
 impl Topic {
     /// What all durable subscriptions have acknowledged on disk is needed by nobody. One that goes back, or a new one

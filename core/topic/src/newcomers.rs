@@ -3,9 +3,9 @@
 use crate::Topic;
 use crate::turn::{Seat, Turn, refusal};
 use crate::why::opening::answer_for;
-use letters::{AddConsumer, AddProducer, RefusalCode, SessionLetter, TopicTask};
+use hulse_events::{AddConsumer, AddProducer, RefusalCode, SessionLetter, TopicTask};
+use hulse_model::{Moment, RequestId, SessionId};
 use std::collections::BTreeMap;
-use vocabulary::{Moment, RequestId, SessionId};
 
 /// Somebody who waits.
 #[derive(Debug)]

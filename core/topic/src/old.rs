@@ -9,11 +9,11 @@ use crate::Topic;
 use crate::subscription::Subscription;
 use crate::time_search::{Age, Step, TimeSearch, publish_time};
 use crate::turn::{Quest, Turn};
-use letters::{LogError, LogRequest, StoredEntry};
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::{Position, WallTime};
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::sync::Arc;
-use vocabulary::{Position, WallTime};
 
 /// Clocks of producers may be ahead by so much, and nobody minds.
 const AHEAD_MS_MAX: u64 = 60_000;

@@ -9,11 +9,11 @@ use crate::dispatch::permits::{Verdict, settle};
 use crate::subscription::{Subscription, View};
 use crate::turn::{Asker, Seat, Turn, refusal};
 use bytes::Bytes;
-use letters::log::TopicFacts;
-use letters::{
+use hulse_events::log::TopicFacts;
+use hulse_events::{
     AddConsumer, LogError, LogRequest, Publish, Refusal, RefusalCode, SessionLetter, StoredEntry,
 };
-use vocabulary::{Domain, Position};
+use hulse_model::{Domain, Position};
 
 /// Where every message of a non-persistent topic lies, as its clients are told.
 const NOWHERE: Position = Position {

@@ -1,7 +1,7 @@
 //! How many messages an entry has on average, as Pulsar reckons it (`avgMessagesPerEntry`): whatever a consumer is given
 //! together counts a tenth, what came before it the rest.
 
-use vocabulary::Moment;
+use hulse_model::Moment;
 
 /// Of one consumer.
 #[derive(Debug, Default)]

@@ -13,11 +13,11 @@ use crate::terminating::Termination;
 use crate::timers::Timers;
 use crate::turn::{Seat, Turn};
 use crate::volume::Volume;
-use cursor::{Cursor, CursorError, Extent};
-use letters::log::SavedBucket;
-use letters::{LogError, LogRequest, RefusalCode, SavedCursor, SessionLetter};
+use hulse_cursor::{Cursor, CursorError, Extent};
+use hulse_events::log::SavedBucket;
+use hulse_events::{LogError, LogRequest, RefusalCode, SavedCursor, SessionLetter};
+use hulse_model::{ConsumerId, Moment, Position};
 use std::collections::BTreeMap;
-use vocabulary::{ConsumerId, Moment, Position};
 
 /// How far the topic's log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

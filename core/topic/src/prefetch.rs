@@ -2,7 +2,7 @@
 //! another. Only the first producer, subscription and consumer count: a topic with many has more to do than to wait for memory.
 
 use crate::Topic;
-use shelving::prefetch;
+use hulse_collections::prefetch;
 
 /// Which side of a topic an input is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

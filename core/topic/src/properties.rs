@@ -4,7 +4,7 @@ use crate::Topic;
 use crate::producers::exclusive::EPOCH_PROPERTY;
 use crate::turn::{Asker, Quest, Turn};
 use crate::unclaimed::DEAD_LETTERS_PROPERTY;
-use letters::{LogError, LogRequest, RefusalCode, TaskResult};
+use hulse_events::{LogError, LogRequest, RefusalCode, TaskResult};
 
 /// What all of them may weigh together, bytes: they are written anew with every change of the list of ledgers.
 const BYTES_MAX: usize = 256 * 1024;

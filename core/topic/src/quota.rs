@@ -11,9 +11,11 @@ use crate::old::TooOld;
 use crate::stats::BacklogStats;
 use crate::time_search::publish_time;
 use crate::turn::{Quest, Turn};
-use letters::{BacklogQuota, BacklogQuotaPolicy, LogError, LogRequest, RefusalCode, StoredEntry};
+use hulse_events::{
+    BacklogQuota, BacklogQuotaPolicy, LogError, LogRequest, RefusalCode, StoredEntry,
+};
+use hulse_model::{Moment, Position, WallTime};
 use std::sync::Arc;
-use vocabulary::{Moment, Position, WallTime};
 
 /// What is known of the backlog, and when it is looked at.
 #[derive(Debug, Default)]

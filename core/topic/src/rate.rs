@@ -3,9 +3,9 @@
 //! A limit is one moment: when everything so far is paid off. A period's worth may be done at once after a rest. So a
 //! limit costs nothing while nothing happens, and needs no tick.
 
-use letters::Rate;
+use hulse_events::Rate;
+use hulse_model::Moment;
 use std::time::Duration;
-use vocabulary::Moment;
 
 /// What limits messages and bytes at once. Without limits it never waits.
 #[derive(Clone, Debug)]

@@ -5,10 +5,10 @@ use crate::Topic;
 use crate::saving::Saving;
 use crate::subscription::Subscription;
 use crate::turn::Turn;
-use cursor::{Cursor, Extent};
-use letters::{AddConsumer, InitialPosition};
+use hulse_cursor::{Cursor, Extent};
+use hulse_events::{AddConsumer, InitialPosition};
+use hulse_model::Position;
 use std::sync::Arc;
-use vocabulary::Position;
 
 impl Topic {
     /// Makes a subscription in memory; false if there are too many.

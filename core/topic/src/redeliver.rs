@@ -3,7 +3,7 @@
 use crate::TopicSettings;
 use crate::subscription::Subscription;
 use crate::turn::Seat;
-use vocabulary::{Moment, Position};
+use hulse_model::{Moment, Position};
 
 impl Subscription {
     /// A consumer wants entries again: the named ones, or (none named, or of the other types) all that are not acknowledged.

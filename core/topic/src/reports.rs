@@ -3,8 +3,8 @@
 use crate::Topic;
 use crate::consumer::Consumer;
 use crate::turn::{Asker, Turn};
-use letters::{ConsumerReport, RefusalCode, SessionLetter};
-use vocabulary::WallTime;
+use hulse_events::{ConsumerReport, RefusalCode, SessionLetter};
+use hulse_model::WallTime;
 
 impl Topic {
     /// CONSUMER_STATS came.

@@ -2,9 +2,9 @@
 
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn, refusal};
-use letters::{LogError, LogRequest, RefusalCode, SessionLetter};
+use hulse_events::{LogError, LogRequest, RefusalCode, SessionLetter};
+use hulse_model::{Moment, Position, RequestId};
 use std::time::Duration;
-use vocabulary::{Moment, Position, RequestId};
 
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
@@ -47,7 +47,7 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    fn answer(self, refusal: Option<letters::Refusal>, turn: &mut Turn<'_>) {
+    fn answer(self, refusal: Option<hulse_events::Refusal>, turn: &mut Turn<'_>) {
         let (session, consumer_id) = self.seat;
         turn.tell(
             session,

@@ -8,11 +8,11 @@ use crate::saving::Save;
 use crate::subscription::{Subscription, View};
 use crate::time_search::{Step, TimeSearch};
 use crate::turn::{Asker, Quest, Seat, Turn, refusal};
-use cursor::{Cursor, Extent};
-use letters::{
+use hulse_cursor::{Cursor, Extent};
+use hulse_events::{
     LogError, LogRequest, RefusalCode, SeekTarget, SessionLetter, StoredEntry, SubscriptionType,
 };
-use vocabulary::{AckSet, Moment, Position};
+use hulse_model::{AckSet, Moment, Position};
 
 /// A seek under way.
 #[derive(Debug)]
@@ -346,7 +346,7 @@ impl Subscription {
 }
 
 /// Refusal of an ack while the cursor is being moved, in Pulsar's words.
-pub(crate) fn refuse_ack(position: Position) -> letters::Refusal {
+pub(crate) fn refuse_ack(position: Position) -> hulse_events::Refusal {
     let text = format!("Reset cursor in progress - unable to mark delete position {position}");
     refusal(RefusalCode::UnknownError, text)
 }

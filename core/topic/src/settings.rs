@@ -1,8 +1,8 @@
 //! What an operator can choose for a topic, and where generated producer names come from.
 
-use entry_filter::Filter;
-use letters::to_topic::UNWRITTEN_BYTES_MAX;
-use letters::{BacklogQuota, ClusterUrl, DelayedDelivery, Policies, Rate, SubscriptionType};
+use hulse_entry_filter::Filter;
+use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
+use hulse_events::{BacklogQuota, ClusterUrl, DelayedDelivery, Policies, Rate, SubscriptionType};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -5,9 +5,9 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::producers::Producer;
 use crate::subscription::Subscription;
 use crate::{Lag, Topic};
-use cursor::Extent;
-use letters::{AccessMode, SubscriptionType};
-use vocabulary::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
+use hulse_cursor::Extent;
+use hulse_events::{AccessMode, SubscriptionType};
+use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 
 /// A topic at one moment. Counts are since the broker started, or the topic was made.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,9 +2,9 @@
 
 use crate::Topic;
 use crate::rate::Throttle;
-use letters::{AddConsumer, SubscriptionType};
+use hulse_events::{AddConsumer, SubscriptionType};
+use hulse_model::{ConsumerId, Moment};
 use std::collections::BTreeMap;
-use vocabulary::{ConsumerId, Moment};
 
 /// Consumers that are remembered; those that have rested are forgotten first, then any.
 const REMEMBERED_MAX: usize = 10_000;

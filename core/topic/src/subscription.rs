@@ -19,12 +19,12 @@ use crate::saving::Saving;
 use crate::seek::Seek;
 use crate::turn::{Seat, Turn};
 use crate::unsubscribe::Deletion;
-use cursor::{Cursor, Extent};
-use letters::{KeySharing, Rate, SubscriptionType};
+use hulse_cursor::{Cursor, Extent};
+use hulse_events::{KeySharing, Rate, SubscriptionType};
+use hulse_model::{Moment, Position, TopicName, WallTime};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use vocabulary::{Moment, Position, TopicName, WallTime};
 
 /// What a subscription may know of its topic.
 pub(crate) struct View<'a> {

@@ -7,8 +7,8 @@
 
 mod learning;
 
+use hulse_model::Position;
 use std::collections::VecDeque;
-use vocabulary::Position;
 
 /// Entries that were stored within so long are taken together, milliseconds.
 const SPAN_MS: u64 = 1000;
@@ -164,7 +164,10 @@ impl Span {
 impl Tally {
     /// An entry will be stored soon.
     pub fn prefetch(&self) {
-        self.spans.back().into_iter().for_each(shelving::prefetch);
+        self.spans
+            .back()
+            .into_iter()
+            .for_each(hulse_collections::prefetch);
     }
 
     /// Of ledgers that were filled before: the last entry of each, and the messages of all its entries where known.

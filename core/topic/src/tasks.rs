@@ -11,10 +11,10 @@ use crate::dispatch::retries::check_properties;
 use crate::newcomers::{WaitsFor, Wish};
 use crate::time_search::TimeSearch;
 use crate::turn::{Asker, Quest, Turn, refusal};
-use cursor::Cursor;
-use letters::{LogError, Refusal, RefusalCode, SessionLetter, TaskResult, TopicTask};
+use hulse_cursor::Cursor;
+use hulse_events::{LogError, Refusal, RefusalCode, SessionLetter, TaskResult, TopicTask};
+use hulse_model::{ConsumerId, RequestId, SessionId};
 use moving::replace_properties;
-use vocabulary::{ConsumerId, RequestId, SessionId};
 
 /// The consumer id under which a task waits for an answer that consumers get too; no consumer has it, since a session
 /// that gives tasks has none.

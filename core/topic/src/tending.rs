@@ -3,9 +3,9 @@
 
 use crate::phase::Phase;
 use crate::{Topic, TopicEffect};
-use letters::LogRequest;
+use hulse_events::LogRequest;
+use hulse_model::{Moment, Now};
 use std::time::Duration;
-use vocabulary::{Moment, Now};
 
 /// A log that could not be opened is looked after again then.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(60);

@@ -5,8 +5,8 @@ use crate::Topic;
 use crate::newcomers::Wish;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Asker, Turn, refusal};
-use letters::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter, TaskResult};
-use vocabulary::Position;
+use hulse_events::{LogError, LogRequest, Refusal, RefusalCode, SessionLetter, TaskResult};
+use hulse_model::Position;
 
 /// What Pulsar says, and clients show.
 const TEXT: &str = "Topic was already terminated";

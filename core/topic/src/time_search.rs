@@ -6,11 +6,11 @@
 //! before it halves; but where what is found will be given up, the last one is not asked for all: it may have come from a
 //! producer whose clock is slow.
 
-use cursor::Extent;
-use letters::StoredEntry;
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
-use vocabulary::Position;
+use hulse_cursor::Extent;
+use hulse_events::StoredEntry;
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 
 /// Entries asked for at a time behind one that cannot be read.
 const DETOUR_ENTRIES_MAX: usize = 64;

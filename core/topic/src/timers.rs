@@ -1,10 +1,10 @@
 //! When each subscription of a topic wants to be woken.
 
 use crate::subscription::Subscription;
-use shelving::SmallMap;
+use hulse_collections::SmallMap;
+use hulse_model::Moment;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use vocabulary::Moment;
 
 /// The moments of all of them.
 #[derive(Debug, Default)]

@@ -22,15 +22,15 @@ use crate::terminating::Termination;
 use crate::timers::Timers;
 use crate::turn::{Asker, Errands, Seat, Turn};
 use crate::volume::Volume;
-use cursor::Extent;
-use letters::{Forward, Forwarded, LogReply, LogRequest, ToSession, TopicLetter};
+use hulse_collections::SmallMap;
+use hulse_cursor::Extent;
+use hulse_events::{Forward, Forwarded, LogReply, LogRequest, ToSession, TopicLetter};
+use hulse_model::{Domain, Moment, Now, Position, SessionId, TopicName};
 use serde::{Deserialize, Serialize};
-use shelving::SmallMap;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::{Domain, Moment, Now, Position, SessionId, TopicName};
 
 /// What a topic is told.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,11 +6,11 @@ use crate::old::OldSearch;
 use crate::properties::Changes;
 use crate::rate::Throttle;
 use crate::tasks::Dating;
-use letters::{LogRequest, Refusal, RefusalCode, SessionLetter, ToSession};
-use shelving::SmallMap;
+use hulse_collections::SmallMap;
+use hulse_events::{LogRequest, Refusal, RefusalCode, SessionLetter, ToSession};
+use hulse_model::{Moment, Now, Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::{Moment, Now, Position, RequestId, SessionId};
 
 /// A producer or consumer of a topic: its session, and its id there.
 pub(crate) type Seat = (SessionId, u64);

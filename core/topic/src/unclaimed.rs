@@ -5,9 +5,9 @@
 use crate::Topic;
 use crate::find::is_for_failures;
 use crate::turn::Turn;
-use letters::LogRequest;
+use hulse_events::LogRequest;
+use hulse_model::Position;
 use std::time::Duration;
-use vocabulary::Position;
 
 /// A topic that has it is one for dead letters although its name may not say so: the broker has brought some. Its value:
 /// the place after which they are kept, once somebody has had those before and is gone (`7:3`); otherwise `true`.

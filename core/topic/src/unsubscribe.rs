@@ -3,7 +3,7 @@
 use crate::Topic;
 use crate::subscription::Subscription;
 use crate::turn::{Asker, Turn};
-use letters::{LogError, LogRequest, RefusalCode, SessionLetter};
+use hulse_events::{LogError, LogRequest, RefusalCode, SessionLetter};
 use std::sync::Arc;
 
 /// A deletion that was asked for.

@@ -1,8 +1,8 @@
 //! How many bytes a topic holds, ledger by ledger, so that a backlog can be weighed without reading it.
 
-use cursor::Extent;
-use shelving::SmallMap;
-use vocabulary::Position;
+use hulse_collections::SmallMap;
+use hulse_cursor::Extent;
+use hulse_model::Position;
 
 /// Bytes of the entries in each ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

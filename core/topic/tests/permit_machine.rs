@@ -11,12 +11,12 @@ mod log;
 #[expect(dead_code, reason = "the model needs a part of it")]
 mod world;
 
-use letters::{SessionLetter, SubscriptionType};
+use hulse_events::{SessionLetter, SubscriptionType};
 use stateright::{Checker, Model, Property};
 use std::hash::{Hash, Hasher};
 // The made-up world of the topic's own tests finds these here.
-use topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
-use vocabulary::Position;
+use hulse_model::Position;
+use hulse_topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
 use world::{World, entry, subscribe};
 
 /// Messages of the entries that wait from the beginning.

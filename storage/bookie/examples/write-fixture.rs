@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use bookie::Bookie;
-use os_world::OsDisk;
+use hulse_bookie::Bookie;
+use hulse_os_io::OsDisk;
 
 #[path = "../tests/fixture_content/mod.rs"]
 mod fixture_content;

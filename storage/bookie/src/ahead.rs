@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use disk_log::{Place, Segment};
+use hulse_disk_log::{Place, Segment};
 
 use crate::index::{Ledger, Stretch};
 use crate::read::BookieReader;

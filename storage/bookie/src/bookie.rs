@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use disk_log::{
+use foldhash::fast::FixedState;
+use hulse_disk_log::{
     DiskLog, LogError, LogSettings, Record, RecoveredSegment, Recovery, Sealed, Segment, Spares,
 };
-use foldhash::fast::FixedState;
-use ledger_store::LedgerError;
-use world::Disk;
+use hulse_io::Disk;
+use hulse_ledger_store::LedgerError;
 
 use crate::index::{Ledger, Places, Run};
 use crate::read::{BookieReader, Shelf, Unread};

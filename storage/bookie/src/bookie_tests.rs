@@ -2,10 +2,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use disk_log::LogSettings;
-use ledger_store::{Entry, LedgerError};
-use sim_world::{DiskOp, OpKind, SimDice, SimDisk};
-use world::{Dice, Disk, OpenHow};
+use hulse_disk_log::LogSettings;
+use hulse_io::{Dice, Disk, OpenHow};
+use hulse_ledger_store::{Entry, LedgerError};
+use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk};
 
 use crate::bookie::Bookie;
 use crate::desk::{BookieReply, BookieRequest};

@@ -5,7 +5,7 @@
 //! a [`BookieReader`]. The simulator calls `turn` with everything.
 
 use bytes::Bytes;
-use ledger_store::{Entry, LedgerError, Ticket};
+use hulse_ledger_store::{Entry, LedgerError, Ticket};
 
 use crate::bookie::Bookie;
 use crate::read::BookieReader;
@@ -14,7 +14,7 @@ use crate::read::BookieReader;
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum BookieRequest {
-    /// Adds the entry after the last one; fields as in [`ledger_store::LedgerRequest::Append`].
+    /// Adds the entry after the last one; fields as in [`hulse_ledger_store::LedgerRequest::Append`].
     Append {
         ledger: i64,
         entry: i64,

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use disk_log::{Place, ReadFault, Segment};
-use shelving::Shelves;
+use hulse_collections::Shelves;
+use hulse_disk_log::{Place, ReadFault, Segment};
 
 use crate::usage::Size;
 
@@ -52,7 +52,7 @@ impl Run {
             }
             Places::Footer(at) => {
                 let first = *at;
-                *at += count * disk_log::footer::PLACE_BYTES as u32;
+                *at += count * hulse_disk_log::footer::PLACE_BYTES as u32;
                 Places::Footer(first)
             }
         };
@@ -111,7 +111,10 @@ impl Ledger {
 
     /// It will be appended to soon; see [`shelving::prefetch()`].
     pub(crate) fn prefetch(&self) {
-        self.runs.last().into_iter().for_each(shelving::prefetch);
+        self.runs
+            .last()
+            .into_iter()
+            .for_each(hulse_collections::prefetch);
     }
 
     /// Where that lies.

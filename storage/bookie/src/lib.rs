@@ -1,6 +1,6 @@
 //! Owns: entries of ledgers on this machine's disk: the index, reads, removal; and a ledger store made of them.
 //! Never: chooses ensembles; knows a topic.
-//! Told: [`BookieRequest`]s, or [`ledger_store::LedgerRequest`]s. Says: [`BookieReply`]s, or [`LocalEffect`]s.
+//! Told: [`BookieRequest`]s, or [`hulse_ledger_store::LedgerRequest`]s. Says: [`BookieReply`]s, or [`LocalEffect`]s.
 //! Read first: [`desk`] for the words, [`bookie`], [`index`]; then [`local`].
 
 mod ahead;

@@ -16,9 +16,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ledger_store::{LedgerError, LedgerReply, LedgerRequest, Ticket};
-use metadata_store::{MetadataError, MetadataReply, MetadataRequest};
-use shelving::Shelves;
+use hulse_collections::Shelves;
+use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, Ticket};
+use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 
 use crate::desk::{BookieReply, BookieRequest};
 use crate::metadata::LedgerMetadataFormat;

@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use disk_log::LogSettings;
-use sim_world::{SimDice, SimDisk};
-use world::{Blocks, Dice, Disk};
+use hulse_disk_log::LogSettings;
+use hulse_io::{Blocks, Dice, Disk};
+use hulse_sim_io::{SimDice, SimDisk};
 
 use crate::bookie::Bookie;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use disk_log::{ReadFault, Stored};
-use ledger_store::{Entry, LedgerError};
+use hulse_disk_log::{ReadFault, Stored};
+use hulse_ledger_store::{Entry, LedgerError};
 
 use crate::index::Ledgers;
 

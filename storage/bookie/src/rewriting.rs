@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use disk_log::{LogError, ReadFault, Record, Sealed, Segment, Survivors, footer};
+use hulse_disk_log::{LogError, ReadFault, Record, Sealed, Segment, Survivors, footer};
 
 use crate::bookie::Bookie;
 use crate::index::{Places, Run, Stretch};
@@ -266,7 +266,7 @@ impl Rewriting {
                 Some(ReadFault::Damaged(_) | ReadFault::Io(_)) if segment.is_poisoned() => 1,
                 Some(fault) => return Err(unreadable(fault)),
             };
-            let record = |stored: disk_log::Stored| Record {
+            let record = |stored: hulse_disk_log::Stored| Record {
                 ledger,
                 entry: stored.entry,
                 last_confirmed: stored.last_confirmed,

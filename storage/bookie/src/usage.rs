@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use disk_log::Segment;
-use disk_log::footer::{self, PLACE_BYTES, RUN_BYTES, TRAILER_BYTES};
-use disk_log::header::HEADER_BYTES;
-use disk_log::record::ALIGNMENT;
+use hulse_disk_log::Segment;
+use hulse_disk_log::footer::{self, PLACE_BYTES, RUN_BYTES, TRAILER_BYTES};
+use hulse_disk_log::header::HEADER_BYTES;
+use hulse_disk_log::record::ALIGNMENT;
 
 use crate::index::{Ledger, Run};
 

@@ -6,11 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bookie::Bookie;
-use disk_log::manifest::FORMAT_VERSION;
 use fixture_content::{LEDGERS, body, length, settings};
-use sim_world::SimDisk;
-use world::{Disk, OpenHow};
+use hulse_bookie::Bookie;
+use hulse_disk_log::manifest::FORMAT_VERSION;
+use hulse_io::{Disk, OpenHow};
+use hulse_sim_io::SimDisk;
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")

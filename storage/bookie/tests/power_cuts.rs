@@ -5,7 +5,7 @@ mod workload;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use sim_world::{SimDisk, SyncKind, SyncWhat};
+use hulse_sim_io::{SimDisk, SyncKind, SyncWhat};
 use workload::{ENDINGS, is_opening, operations_of, violation_after_cut};
 
 /// Every operation of some workloads, every ending.

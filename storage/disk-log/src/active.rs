@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use world::{Blocks, DiskFile};
+use hulse_io::{Blocks, DiskFile};
 
 use crate::error::LogError;
 use crate::footer::FooterBuilder;

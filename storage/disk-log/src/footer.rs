@@ -21,7 +21,7 @@ use std::collections::HashMap;
 use std::io;
 
 use foldhash::fast::FixedState;
-use world::DiskFile;
+use hulse_io::DiskFile;
 
 use crate::header::HEADER_BYTES;
 use crate::manifest::take;

@@ -1,5 +1,5 @@
-use sim_world::SimDisk;
-use world::{Disk, OpenHow};
+use hulse_io::{Disk, OpenHow};
+use hulse_sim_io::SimDisk;
 
 use crate::footer::{Footer, FooterBuilder};
 use crate::record::{Place, Seed};

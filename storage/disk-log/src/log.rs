@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use world::{Blocks, OpenHow};
+use hulse_io::{Blocks, OpenHow};
 
 use crate::active::Active;
 use crate::error::LogError;

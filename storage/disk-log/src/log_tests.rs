@@ -1,8 +1,8 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use sim_world::{OpKind, SimDisk};
-use world::{Blocks, Disk};
+use hulse_io::{Blocks, Disk};
+use hulse_sim_io::{OpKind, SimDisk};
 
 use crate::record::Record;
 use crate::{DiskLog, LogError, LogSettings};

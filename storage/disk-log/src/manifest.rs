@@ -15,7 +15,7 @@
 use std::io;
 
 use crc_fast::crc32_iscsi;
-use world::{Disk, OpenHow};
+use hulse_io::{Disk, OpenHow};
 
 use crate::error::LogError;
 use crate::settings::LogSettings;

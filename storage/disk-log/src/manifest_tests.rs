@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use sim_world::SimDisk;
-use world::{Disk, OpenHow};
+use hulse_io::{Disk, OpenHow};
+use hulse_sim_io::SimDisk;
 
 use crate::manifest::{FORMAT_VERSION, Manifest};
 use crate::{DiskLog, LogError, LogSettings};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use world::{Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenHow};
 
 use crate::segment::Segment;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use sim_world::SimDisk;
-use world::Disk;
+use hulse_io::Disk;
+use hulse_sim_io::SimDisk;
 
 use crate::record::Record;
 use crate::{Committed, DiskLog, LogSettings, ReadFault, Recovery};

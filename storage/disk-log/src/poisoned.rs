@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use world::{Disk, OpenHow};
+use hulse_io::{Disk, OpenHow};
 
 use crate::names::{Named, SEGMENTS, path};
 use crate::settings::LogSettings;

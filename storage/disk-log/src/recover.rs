@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use world::{Blocks, Disk, DiskFile, OpenHow};
+use hulse_io::{Blocks, Disk, DiskFile, OpenHow};
 
 use crate::active::write_footer_and_cut;
 use crate::error::LogError;

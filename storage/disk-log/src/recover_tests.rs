@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
-use sim_world::{OpKind, SimDice, SimDisk};
-use world::{Dice, Disk, OpenHow};
+use hulse_io::{Dice, Disk, OpenHow};
+use hulse_sim_io::{OpKind, SimDice, SimDisk};
 
 use crate::record::{Place, Record, Stored};
 use crate::{DiskLog, LogSettings, Recovery, Segment};
@@ -211,7 +211,7 @@ fn an_end_that_cannot_be_read_is_not_cut() {
     let (disk, path, _) = killed_with(&[0..2, 2..4]);
     let before = disk.bytes_of(&path);
     disk.inject(Box::new(|op| {
-        let hits = op.kind == sim_world::OpKind::Read && op.path.ends_with(".seg");
+        let hits = op.kind == hulse_sim_io::OpKind::Read && op.path.ends_with(".seg");
         hits.then(|| std::io::Error::other("bad sector"))
     }));
     let (log, recovery) = open(&disk);
@@ -230,7 +230,7 @@ fn a_piece_of_the_newest_segment_that_cannot_be_read_is_back_when_it_can() {
     let (disk, _, _) = killed_with(&groups);
     let mut reads = 0;
     disk.inject(Box::new(move |op| {
-        if op.kind != sim_world::OpKind::Read || !op.path.ends_with(".seg") {
+        if op.kind != hulse_sim_io::OpKind::Read || !op.path.ends_with(".seg") {
             return None;
         }
         // The whole window, then its first piece.
@@ -523,7 +523,7 @@ fn a_first_start_that_was_killed_at_any_point_keeps_no_later_one_from_opening() 
         open(&disk)
             .0
             .spares()
-            .prepare(world::Blocks::Written)
+            .prepare(hulse_io::Blocks::Written)
             .unwrap();
         disk.restart(&mut SimDice::new(seed));
         open(&disk);

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use world::DiskFile;
+use hulse_io::DiskFile;
 
 use crate::header::HEADER_BYTES;
 use crate::record::{ALIGNMENT, HEAD_BYTES, Head, MAGIC, Place, Seed, align};

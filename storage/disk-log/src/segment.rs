@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use world::DiskFile;
+use hulse_io::DiskFile;
 
 use crate::error::ReadFault;
 use crate::footer::{Footer, PLACE_BYTES, Run, decode_places};

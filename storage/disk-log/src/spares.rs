@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use world::{Blocks, Disk};
+use hulse_io::{Blocks, Disk};
 
 use crate::error::LogError;
 use crate::names::{Named, path};

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use world::{DiskFile, OpenHow};
+use hulse_io::{DiskFile, OpenHow};
 
 use crate::error::LogError;
 use crate::footer::FooterBuilder;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use sim_world::{OpKind, SimDice, SimDisk};
-use world::Disk;
+use hulse_io::Disk;
+use hulse_sim_io::{OpKind, SimDice, SimDisk};
 
 use crate::recover_tests::{assert_holds, commit, found, killed_with, open, overwrite, settings};
 use crate::{DiskLog, Recovery};

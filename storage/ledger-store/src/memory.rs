@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use world::Dice;
+use hulse_io::Dice;
 
 use crate::seam::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore};
 

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use world::Dice;
+use hulse_io::Dice;
 
 use crate::suite::{self, StoreUnderTest};
 use crate::{LedgerError, LedgerReply, LedgerRequest, LedgerStore, MemoryLedgerStore, Trouble};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use world::Dice;
+use hulse_io::Dice;
 
 use crate::seam::{Entry, LedgerError, LedgerReply, LedgerRequest, Ticket};
 

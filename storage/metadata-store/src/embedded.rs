@@ -1,4 +1,4 @@
-//! The store of one machine: a redb file on the [`world::Disk`], one durable commit per batch.
+//! The store of one machine: a redb file on the [`hulse_io::Disk`], one durable commit per batch.
 //!
 //! What it relies on:
 //! - redb writes copy-on-write pages, then its header, then syncs, then flips the header's primary
@@ -39,11 +39,11 @@ use crate::seam::{MetadataError, MetadataReply, MetadataRequest};
 use crate::watch::Watches;
 use backend::{FirstError, Weight};
 use batch::Changes;
+use hulse_io::DiskFile;
+use hulse_model::WallTime;
 use redb::{Database, ReadableDatabase, TableDefinition};
 use std::fmt;
 use std::sync::Arc;
-use vocabulary::WallTime;
-use world::DiskFile;
 
 /// Path to key record.
 const KEYS: TableDefinition<&str, &[u8]> = TableDefinition::new("keys");
@@ -94,7 +94,10 @@ pub struct EmbeddedStore {
 
 impl EmbeddedStore {
     /// Opens the file, or makes it; removes the ephemeral keys of earlier openings.
-    pub fn open(disk: &dyn world::Disk, settings: &Settings) -> Result<EmbeddedStore, OpenError> {
+    pub fn open(
+        disk: &dyn hulse_io::Disk,
+        settings: &Settings,
+    ) -> Result<EmbeddedStore, OpenError> {
         open::open(disk, settings)
     }
 

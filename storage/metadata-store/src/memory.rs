@@ -9,9 +9,9 @@ use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest
 use crate::tree::{SessionId, Tree};
 use crate::watch::Watches;
 use bytes::Bytes;
+use hulse_io::Dice;
+use hulse_model::WallTime;
 use std::collections::{BTreeMap, VecDeque};
-use vocabulary::WallTime;
-use world::Dice;
 
 /// The session of the other writer that [`MemoryStore::interfere`] plays.
 const OTHER_WRITER: SessionId = SessionId::MAX;

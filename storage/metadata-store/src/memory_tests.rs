@@ -1,7 +1,7 @@
 use super::*;
 use crate::suite::{self, StoreUnderTest};
 use crate::tree::Tree;
-use sim_world::SimDice;
+use hulse_sim_io::SimDice;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Driven {

@@ -1,8 +1,8 @@
 //! The verdicts that every provider of ours shares.
 
 use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat, Ticket};
+use hulse_model::WallTime;
 use std::fmt;
-use vocabulary::WallTime;
 
 impl fmt::Display for Expect {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

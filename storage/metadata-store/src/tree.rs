@@ -9,9 +9,9 @@ use crate::seam::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
 };
 use bytes::Bytes;
+use hulse_model::WallTime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use vocabulary::WallTime;
 
 /// Whose ephemeral keys these are.
 pub type SessionId = u64;

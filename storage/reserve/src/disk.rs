@@ -2,9 +2,9 @@
 
 use crate::{Claim, Reserve};
 use bytes::Bytes;
+use hulse_io::{Blocks, Disk, DiskFile, OpenHow};
 use std::io;
 use std::sync::Arc;
-use world::{Blocks, Disk, DiskFile, OpenHow};
 
 /// The disk as one of its users sees it. Everything but the end of a full disk is as it is below.
 pub struct ReservedDisk {

@@ -12,9 +12,9 @@ pub mod disk;
 
 pub use disk::ReservedDisk;
 
+use hulse_io::{Disk, OpenHow};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use world::{Disk, OpenHow};
 
 #[cfg(test)]
 mod reserve_tests;

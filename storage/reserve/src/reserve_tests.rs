@@ -1,8 +1,8 @@
 use crate::{Claim, Reserve, Sizes};
-use sim_world::SimDisk;
+use hulse_io::{Blocks, Disk, OpenHow};
+use hulse_sim_io::SimDisk;
 use std::io;
 use std::sync::Arc;
-use world::{Blocks, Disk, OpenHow};
 
 const SIZES: Sizes = Sizes {
     whole: 10_000,

@@ -11,9 +11,9 @@
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use hulse_model::{Moment, Position};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 /// How long an entry stays at most.
 pub const KEPT_FOR: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 use crate::cache::{COPY_BYTES_MAX, KEPT_FOR, TailCache};
 use bytes::Bytes;
-use vocabulary::{Moment, Position};
+use hulse_model::{Moment, Position};
 
 fn at(entry: i64) -> Position {
     Position::new(1, entry)

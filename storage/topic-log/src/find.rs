@@ -2,13 +2,13 @@
 
 use crate::translate::metadata_fault;
 use bytes::Bytes;
-use letters::log::{Ticket, TopicFacts};
-use letters::{LogError, LogReply};
-use managed_ledger::ManagedLedger;
-use metadata_store::{MetadataError, Stat};
+use hulse_events::log::{Ticket, TopicFacts};
+use hulse_events::{LogError, LogReply};
+use hulse_managed_ledger::ManagedLedger;
+use hulse_metadata_store::{MetadataError, Stat};
+use hulse_model::TopicName;
+use hulse_model::name::url_encode;
 use serde::Deserialize;
-use vocabulary::TopicName;
-use vocabulary::name::url_encode;
 
 /// The nodes, in the order in which they are asked for.
 pub(crate) fn paths(topic: &TopicName) -> [String; 3] {

@@ -17,14 +17,14 @@ use crate::retentions::{LogsOf, Retentions};
 use crate::settings::{Settings, Stats};
 use crate::translate;
 use bytes::Bytes;
-use ledger_store::{LedgerReply, LedgerRequest};
-use letters::{LogError, LogReply, LogRequest, Retention};
-use managed_ledger::{Answer, Call, Input, ManagedLedger, Tag};
-use metadata_store::{MetadataReply, MetadataRequest};
-use shelving::{Shelves, SmallQueue};
+use hulse_collections::{Shelves, SmallQueue};
+use hulse_events::{LogError, LogReply, LogRequest, Retention};
+use hulse_ledger_store::{LedgerReply, LedgerRequest};
+use hulse_managed_ledger::{Answer, Call, Input, ManagedLedger, Tag};
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_model::{Moment, Now, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use vocabulary::{Moment, Now, TopicName};
 
 /// The highest number of a log: what lies above, up to bit 31, is for others who ask the same stores in a shard.
 pub const NUMBER_MAX: u32 = 0x7FFF_FF00;
@@ -63,9 +63,9 @@ pub struct TopicLogs {
     /// The alarm for what the cache has kept too long is set.
     cache_alarm: bool,
     /// What a machine said last; kept for its room.
-    said: Vec<managed_ledger::Effect>,
+    said: Vec<hulse_managed_ledger::Effect>,
     /// Of logs that are gone.
-    counts_gone: managed_ledger::Counts,
+    counts_gone: hulse_managed_ledger::Counts,
 }
 
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl TopicLogs {
             cache: TailCache::new(settings.cache_bytes),
             cache_alarm: false,
             said: Vec::new(),
-            counts_gone: managed_ledger::Counts::default(),
+            counts_gone: hulse_managed_ledger::Counts::default(),
         }
     }
 
@@ -141,7 +141,7 @@ impl TopicLogs {
         let meant = self.logs.iter().filter(|(_, log)| whose.has(&log.topic));
         let meant =
             meant.map(|(number, log)| (*number, Arc::clone(self.retentions.of(&log.topic))));
-        let meant: BTreeMap<u32, Arc<managed_ledger::Settings>> = meant.collect();
+        let meant: BTreeMap<u32, Arc<hulse_managed_ledger::Settings>> = meant.collect();
         for (number, settings) in meant {
             self.drive(number, effects, |machine, out| {
                 machine.change_settings(now, settings, out);
@@ -253,7 +253,7 @@ impl TopicLogs {
 
     /// What is known of the ledgers and cursors of a log that is open.
     #[must_use]
-    pub fn details(&self, topic: &TopicName) -> Option<managed_ledger::LogDetails> {
+    pub fn details(&self, topic: &TopicName) -> Option<hulse_managed_ledger::LogDetails> {
         let log = self.logs.get(self.numbers.get(topic)?)?;
         Some(log.machine.details())
     }

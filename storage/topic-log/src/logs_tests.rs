@@ -2,10 +2,10 @@
 
 use crate::{Effect, Settings, Stats, TopicLogs};
 use bytes::Bytes;
-use ledger_store::{Entry, LedgerError, LedgerReply, LedgerRequest};
-use letters::{LogError, LogReply, LogRequest, StoredEntry};
-use metadata_store::{MetadataReply, MetadataRequest, Stat};
-use vocabulary::{Now, Position, TopicName};
+use hulse_events::{LogError, LogReply, LogRequest, StoredEntry};
+use hulse_ledger_store::{Entry, LedgerError, LedgerReply, LedgerRequest};
+use hulse_metadata_store::{MetadataReply, MetadataRequest, Stat};
+use hulse_model::{Now, Position, TopicName};
 
 struct Bench {
     logs: TopicLogs,

@@ -10,13 +10,13 @@ mod answering;
 mod kept;
 mod trouble;
 
+use hulse_events::log::TopicFacts;
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_io::Dice;
+use hulse_model::{NamespaceName, Position, TopicName};
 use kept::Kept;
-use letters::log::TopicFacts;
-use letters::{LogError, LogReply, LogRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use trouble::Trouble;
-use vocabulary::{NamespaceName, Position, TopicName};
-use world::Dice;
 
 /// The logs.
 #[derive(Debug, Default)]

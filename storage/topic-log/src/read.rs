@@ -2,12 +2,12 @@
 //! one run of contiguous entries at a time.
 
 use crate::cache::TailCache;
-use ledger_store::{Entry, LedgerError};
-use letters::log::Ticket;
-use letters::{LogError, LogReply, StoredEntry};
-use managed_ledger::{ManagedLedger, Run};
+use hulse_events::log::Ticket;
+use hulse_events::{LogError, LogReply, StoredEntry};
+use hulse_ledger_store::{Entry, LedgerError};
+use hulse_managed_ledger::{ManagedLedger, Run};
+use hulse_model::Position;
 use std::collections::VecDeque;
-use vocabulary::Position;
 
 /// Bodies asked of the store at a time when the topic set no limit.
 const STEP_BYTES_MAX: usize = 4 * 1024 * 1024;

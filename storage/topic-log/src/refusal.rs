@@ -1,6 +1,6 @@
 //! The answers to requests that nobody can carry out.
 
-use letters::{LogError, LogReply, LogRequest};
+use hulse_events::{LogError, LogReply, LogRequest};
 
 /// What a request is answered with when it fails; nothing where nothing would have been answered.
 pub(crate) fn of(request: LogRequest, error: &LogError) -> Option<LogReply> {

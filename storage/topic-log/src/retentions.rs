@@ -1,11 +1,11 @@
 //! How long each log keeps what is consumed: as its topic says, or else its namespace, or else the broker's settings.
 
 use foldhash::fast::FixedState;
-use letters::Retention;
-use managed_ledger::Settings;
+use hulse_events::Retention;
+use hulse_managed_ledger::Settings;
+use hulse_model::{NamespaceName, TopicName};
 use std::collections::HashMap;
 use std::sync::Arc;
-use vocabulary::{NamespaceName, TopicName};
 
 /// Whose logs are meant.
 #[derive(Clone, Copy, Debug)]
@@ -73,9 +73,9 @@ impl Retentions {
 #[cfg(test)]
 mod tests {
     use super::{LogsOf, Retentions};
-    use letters::Retention;
-    use managed_ledger::Settings;
-    use vocabulary::TopicName;
+    use hulse_events::Retention;
+    use hulse_managed_ledger::Settings;
+    use hulse_model::TopicName;
 
     #[test]
     fn a_topic_goes_before_its_namespace_and_that_before_the_broker() {

@@ -4,7 +4,7 @@
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Of each log.
-    pub managed_ledger: managed_ledger::Settings,
+    pub managed_ledger: hulse_managed_ledger::Settings,
     /// `managedLedgerCacheSizeMB`, in bytes, for all logs of the shard together.
     pub cache_bytes: usize,
 }
@@ -12,7 +12,7 @@ pub struct Settings {
 impl Default for Settings {
     fn default() -> Settings {
         Settings {
-            managed_ledger: managed_ledger::Settings::default(),
+            managed_ledger: hulse_managed_ledger::Settings::default(),
             cache_bytes: 64 * 1024 * 1024,
         }
     }

@@ -12,8 +12,8 @@ mod life;
 mod storm;
 
 use bench::Bench;
-use letters::{LogReply, LogRequest};
-use vocabulary::{NamespaceName, TopicName};
+use hulse_events::{LogReply, LogRequest};
+use hulse_model::{NamespaceName, TopicName};
 
 pub use storm::{Score, storm};
 

@@ -1,9 +1,11 @@
 //! Between the words of `managed-ledger` and those of the two storage seams.
 
-use ledger_store::{LedgerError, LedgerReply, LedgerRequest};
-use letters::LogRequest;
-use managed_ledger::{Answer, Call, Fault, Input, Tag};
-use metadata_store::{Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use hulse_events::LogRequest;
+use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest};
+use hulse_managed_ledger::{Answer, Call, Fault, Input, Tag};
+use hulse_metadata_store::{
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest,
+};
 
 use crate::logs::Effect;
 

@@ -1,10 +1,10 @@
 //! The memory provider passes the suite, and keeps its promises in a storm.
 
-use letters::{LogReply, LogRequest};
-use sim_world::SimDice;
-use topic_log::memory::{MemoryLogs, Trouble};
-use topic_log::suite::{self, LogsUnderTest};
-use vocabulary::{NamespaceName, TopicName};
+use hulse_events::{LogReply, LogRequest};
+use hulse_model::{NamespaceName, TopicName};
+use hulse_sim_io::SimDice;
+use hulse_topic_log::memory::{MemoryLogs, Trouble};
+use hulse_topic_log::suite::{self, LogsUnderTest};
 
 struct Memory {
     logs: MemoryLogs,

@@ -2,11 +2,11 @@
 
 mod support;
 
-use sim_world::SimDice;
+use hulse_sim_io::SimDice;
+use hulse_topic_log::{Settings, suite};
 use support::machine::Machine;
 use support::memory::InMemory;
 use support::{Rig, small};
-use topic_log::{Settings, suite};
 
 #[test]
 fn over_memory_they_pass_the_suite() {

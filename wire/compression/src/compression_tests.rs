@@ -1,5 +1,5 @@
 use crate::{DecompressError, decompress};
-use pulsar_wire::proto::CompressionType;
+use hulse_pulsar_wire::proto::CompressionType;
 use std::io::Write;
 
 const TEXT: &[u8] = b"one message, one message, one message, one message";

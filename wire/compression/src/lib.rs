@@ -4,7 +4,7 @@
 //! Says: the bytes as the producer had them, or why not.
 //! Read first: [`decompress`].
 
-use pulsar_wire::proto::CompressionType;
+use hulse_pulsar_wire::proto::CompressionType;
 use std::io::{ErrorKind, Read};
 use thiserror::Error;
 

@@ -146,7 +146,7 @@ pub fn test_table(messages: &Messages) -> String {
         let name = rust_type(message.name());
         writeln!(
             out,
-            "({:?}, |bytes| pulsar_wire::proto::{name}::decode(bytes).expect(\"decodes\").validate()),",
+            "({:?}, |bytes| hulse_pulsar_wire::proto::{name}::decode(bytes).expect(\"decodes\").validate()),",
             message.name()
         )
         .expect("a String takes text");

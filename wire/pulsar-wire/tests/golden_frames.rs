@@ -2,10 +2,10 @@
 //! encodes to the same bytes.
 
 use bytes::{Bytes, BytesMut};
-use pulsar_wire::entry::{self, EntryHeaders};
-use pulsar_wire::frame::{self, Frame};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{self, BaseCommand, ServerError};
+use hulse_pulsar_wire::entry::{self, EntryHeaders};
+use hulse_pulsar_wire::frame::{self, Frame};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{self, BaseCommand, ServerError};
 
 const MAX_FRAME_SIZE: u32 = 1 << 20;
 

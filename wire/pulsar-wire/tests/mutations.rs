@@ -1,9 +1,9 @@
 //! A bounded fuzz run that needs no fuzzer: golden frames, altered by a fixed sequence, through every decoder.
 
 use bytes::{Bytes, BytesMut};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::frame::decode_frame;
-use pulsar_wire::fuzz;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::frame::decode_frame;
+use hulse_pulsar_wire::fuzz;
 
 const ROUNDS: usize = 200_000;
 

@@ -5,10 +5,10 @@
 mod reflected;
 
 use bytes::{BufMut, BytesMut};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::frame::{FrameError, decode_frame, encode_command, encode_payload_header};
+use hulse_pulsar_wire::validate::{InvalidCommand, MissingField};
 use prost_reflect::{Cardinality, MessageDescriptor};
-use pulsar_wire::Message;
-use pulsar_wire::frame::{FrameError, decode_frame, encode_command, encode_payload_header};
-use pulsar_wire::validate::{InvalidCommand, MissingField};
 use reflected::{DEPTH, Lacking, descriptor, every_command, filled, frame_of, lacking_each};
 
 type DecodeAndValidate = fn(&[u8]) -> Result<(), MissingField>;

@@ -1,14 +1,16 @@
 //! A connection is a stream: where it is cut must not matter, and no bytes make the decoder panic.
 
 use bytes::{Bytes, BytesMut};
+use hulse_pulsar_wire::frame::{
+    Frame, FrameError, decode_frame, encode_command, encode_payload_header,
+};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{self, BaseCommand, MessageIdData};
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
-use pulsar_wire::frame::{Frame, FrameError, decode_frame, encode_command, encode_payload_header};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{self, BaseCommand, MessageIdData};
 
 const LIMIT: u32 = 4096;
 

@@ -5,17 +5,17 @@
 
 use crate::node::{Node, Parts, TextError};
 use bytes::Bytes;
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::proto::BaseCommand;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value,
 };
-use pulsar_wire::Message;
-use pulsar_wire::proto::BaseCommand;
 use std::fmt::Write;
 use std::sync::LazyLock;
 
 /// `None` cannot happen: a test reads every command from it.
 static BASE_COMMAND: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
-    let pool = DescriptorPool::decode(pulsar_wire::proto::DESCRIPTORS).ok()?;
+    let pool = DescriptorPool::decode(hulse_pulsar_wire::proto::DESCRIPTORS).ok()?;
     pool.get_message_by_name("pulsar.proto.BaseCommand")
 });
 

@@ -1,8 +1,8 @@
 use crate::node::parse;
 use crate::{TextError, parse_command, print_command};
 use bytes::Bytes;
-use pulsar_wire::proto::base_command::{Cmd, Type};
-use pulsar_wire::proto::{BaseCommand, CommandAck, CommandConnect, MessageIdData};
+use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
+use hulse_pulsar_wire::proto::{BaseCommand, CommandAck, CommandConnect, MessageIdData};
 
 fn there_and_back(text: &str) -> String {
     print_command(&parse_command(&parse(text).unwrap()).unwrap())

@@ -15,7 +15,7 @@
 use crate::command::{from_hex, parse_command, print_command, push_hex};
 use crate::node::{self, TextError};
 use bytes::Bytes;
-use pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::frame::Frame;
 use std::fmt;
 use std::str::FromStr;
 

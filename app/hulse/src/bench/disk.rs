@@ -2,13 +2,13 @@
 
 use super::BenchError;
 use super::report::Latencies;
-use os_world::OsDisk;
+use hulse_io::{Disk, DiskFile, OpenHow};
+use hulse_os_io::OsDisk;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use world::{Disk, DiskFile, OpenHow};
 
 /// Size of the file that is written round and round.
 const FILE_BYTES: u64 = 64 * 1024 * 1024;

@@ -4,8 +4,8 @@ use super::BenchError;
 use super::load::expect_calm;
 use crate::link::Link;
 use bytes::Bytes;
-use client_session::{ClientAsk, ClientEvent, CreateProducer, OutMessage, Subscribe};
-use pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+use hulse_client_core::{ClientAsk, ClientEvent, CreateProducer, OutMessage, Subscribe};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 
 /// Topics that one connection fills at a time.
 const AT_ONCE: u64 = 1000;

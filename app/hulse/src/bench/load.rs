@@ -5,10 +5,10 @@ use super::metronome::Metronome;
 use super::report::Latencies;
 use crate::link::Link;
 use bytes::Bytes;
-use client_session::{
+use hulse_client_core::{
     Ack, ClientAsk, ClientEvent, CreateProducer, MessageId, OutMessage, Subscribe,
 };
-use pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

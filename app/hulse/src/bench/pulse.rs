@@ -5,7 +5,7 @@ use super::BenchError;
 use super::load::{Consumer, expect_calm};
 use super::report::Latencies;
 use crate::link::Link;
-use client_session::{ClientAsk, ClientEvent, CreateProducer, OutMessage};
+use hulse_client_core::{ClientAsk, ClientEvent, CreateProducer, OutMessage};
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;

@@ -10,8 +10,8 @@ use super::pulse::{Felt, Pulse, await_event};
 use super::report::Report;
 use super::volley::Volley;
 use crate::link::Link;
-use client_session::{ClientAsk, ClientEvent, CreateProducer, Subscribe};
-use pulsar_wire::proto::command_subscribe::SubType;
+use hulse_client_core::{ClientAsk, ClientEvent, CreateProducer, Subscribe};
+use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -83,7 +83,7 @@ pub async fn run(
     each: Duration,
     report: &mut Report,
 ) -> Result<(), BenchError> {
-    if let Err(error) = os_world::limits::raise_open_files() {
+    if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
     for storm in storms {

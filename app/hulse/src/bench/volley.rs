@@ -7,11 +7,13 @@ use super::metronome::Metronome;
 use super::report::Latencies;
 use crate::link::{LinkError, address_of, connect};
 use bytes::{Buf, Bytes, BytesMut};
-use pulsar_wire::batch::BatchBuilder;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header, max_frame_size};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::frame::{
+    decode_frame, encode_command, encode_payload_header, max_frame_size,
+};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandLookupTopic, CommandProducer, CommandSend, MessageMetadata,
     SingleMessageMetadata,
 };

@@ -4,7 +4,7 @@ use super::BenchError;
 use super::filling::{hear, subscribe_and_produce};
 use crate::link::Link;
 use bytes::Bytes;
-use client_session::{ClientAsk, ClientEvent, OutMessage};
+use hulse_client_core::{ClientAsk, ClientEvent, OutMessage};
 
 const MESSAGE_BYTES: usize = 1024;
 

@@ -3,9 +3,9 @@
 use super::addresses;
 use super::kind::Typed;
 use super::table::Key;
-use broker::BrokerSettings;
-use entry_filter::Filter;
-use letters::{BacklogQuotaPolicy, SubscriptionType};
+use hulse_broker::BrokerSettings;
+use hulse_entry_filter::Filter;
+use hulse_events::{BacklogQuotaPolicy, SubscriptionType};
 use std::path::PathBuf;
 use std::time::Duration;
 

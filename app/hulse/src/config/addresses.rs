@@ -1,6 +1,6 @@
 //! Hosts, and lists of addresses by the names of listeners: `advertisedListeners` and `bindAddresses`.
 
-use broker::{AdvertisedListener, BindAddress, BrokerSettings};
+use hulse_broker::{AdvertisedListener, BindAddress, BrokerSettings};
 use std::collections::BTreeMap;
 
 /// A name or an address, without the brackets of IPv6.

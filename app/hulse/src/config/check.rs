@@ -8,7 +8,7 @@ use super::layers::{Given, Value};
 use super::secrets::{printable, shown};
 use super::spelling::nearest;
 use super::table::{self, Class, Key};
-use broker::BrokerSettings;
+use hulse_broker::BrokerSettings;
 use std::time::Duration;
 
 /// Keys of our own begin so.

@@ -22,7 +22,7 @@ fn error(sets: &[&str]) -> String {
 #[test]
 fn nothing_given_means_pulsars_defaults() {
     let checked = check(&Given::default()).unwrap();
-    assert_eq!(checked.settings, broker::BrokerSettings::default());
+    assert_eq!(checked.settings, hulse_broker::BrokerSettings::default());
     assert!(checked.notices.is_empty());
 }
 

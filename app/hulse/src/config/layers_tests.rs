@@ -82,7 +82,7 @@ fn variables_without_the_prefix_are_named_but_not_read() {
         ("HOME", "/"),
     ]);
     let checked = check(&given).unwrap();
-    assert_eq!(checked.settings, broker::BrokerSettings::default());
+    assert_eq!(checked.settings, hulse_broker::BrokerSettings::default());
     assert_eq!(
         checked.notices,
         [

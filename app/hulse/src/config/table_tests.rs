@@ -1,7 +1,7 @@
 use super::acting::{ACTING, apply};
 use super::kind::Kind;
 use super::table::{Class, find, keys};
-use broker::BrokerSettings;
+use hulse_broker::BrokerSettings;
 use std::collections::BTreeSet;
 
 #[test]

@@ -4,8 +4,8 @@ use crate::house::await_peace;
 use crate::neighbour::{Neighbour, entry};
 use crate::peer::Peer;
 use crate::support::Broker;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandSend, ServerError};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSend, ServerError};
 
 fn send(producer_id: u64, sequence_id: u64) -> CommandSend {
     CommandSend {

@@ -8,9 +8,9 @@ use crate::neighbour::{Neighbour, entry};
 use crate::peer::{Peer, frame, message};
 use crate::support::Broker;
 use bytes::Bytes;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::command_subscribe::SubType;
-use pulsar_wire::proto::*;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_subscribe::SubType;
+use hulse_pulsar_wire::proto::*;
 
 /// What one client that does not read may cost the program: answers kept for it (8 MiB), what is under way to them, and
 /// what an allocator does not give back.

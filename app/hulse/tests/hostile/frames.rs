@@ -5,9 +5,9 @@ use crate::neighbour::Neighbour;
 use crate::peer::{Peer, connect, frame};
 use crate::reflected::{every_command, frame_of, lacking_each};
 use crate::support::Broker;
-use pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, max_frame_size};
-use pulsar_wire::proto::CommandPing;
-use pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, max_frame_size};
+use hulse_pulsar_wire::proto::CommandPing;
+use hulse_pulsar_wire::proto::base_command::Cmd;
 
 #[test]
 fn a_command_without_a_required_field_ends_its_connection() {

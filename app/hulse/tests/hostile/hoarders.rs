@@ -4,8 +4,8 @@ use crate::house::PATIENCE;
 use crate::neighbour::{Neighbour, entry};
 use crate::peer::Peer;
 use crate::support::Broker;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandSend, MessageIdData};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSend, MessageIdData};
 use std::time::Instant;
 
 /// Messages that all consumers together may hold.

@@ -3,9 +3,9 @@
 use crate::peer::Peer;
 use crate::support::Broker;
 use bytes::Bytes;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandSend, MessageMetadata};
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSend, MessageMetadata};
 
 /// A producer and a consumer on one connection and one topic.
 pub struct Neighbour {

@@ -2,13 +2,13 @@
 
 use crate::support::Broker;
 use bytes::{Bytes, BytesMut};
-use pulsar_wire::frame::{Frame, decode_frame, encode_command, encode_payload_header};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{BaseCommand, CommandConnect, CommandPong, CommandSend};
+use hulse_pulsar_wire::frame::{Frame, decode_frame, encode_command, encode_payload_header};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{BaseCommand, CommandConnect, CommandPong, CommandSend};
+use hulse_transcript::{parse_command, print_command};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use transcript::{parse_command, print_command};
 
 /// Longer than anything here takes; only a test that fails waits so long.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -72,7 +72,7 @@ impl Peer {
 
     /// Sends a command that is written as in the conversations, whole or not.
     pub fn say(&mut self, line: &str) {
-        let command = parse_command(&transcript::node::parse(line).unwrap()).unwrap();
+        let command = parse_command(&hulse_transcript::node::parse(line).unwrap()).unwrap();
         let mut bytes = BytesMut::new();
         encode_command(&command, &mut bytes);
         self.write(&bytes);

@@ -3,14 +3,14 @@
 
 use crate::formats::open_format_1;
 use crate::support::Broker;
-use answers::differences::Difference;
-use answers::{Asker, Differences, Table, mismatches};
+use hulse_admin_compare::differences::Difference;
+use hulse_admin_compare::{Asker, Differences, Table, mismatches};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Status, the `Warning` header if there is one, and the body.
 fn call(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, Option<String>, String) {
-    let said = answers::call::call(&broker.web, method, path, body).unwrap();
+    let said = hulse_admin_compare::call::call(&broker.web, method, path, body).unwrap();
     let mut headers = said.headers.into_iter();
     let warning = headers.find(|(name, _)| name == "warning");
     (said.status, warning.map(|(_, text)| text), said.body)
@@ -51,7 +51,7 @@ fn it_answers_as_pulsar_does() {
 fn policies_that_do_not_act_are_stored_and_named() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/namespaces/public/default/compactionThreshold";
+    let path = "admin/v2/namespaces/public/default/compactionThreshold";
     let (status, warning, _) = call(&broker, "PUT", path, "60");
     assert_eq!(status, 204);
     let warning = warning.unwrap();
@@ -59,7 +59,7 @@ fn policies_that_do_not_act_are_stored_and_named() {
         warning.contains("not acting in this version: compaction_threshold"),
         "{warning}"
     );
-    let path = "/admin/v2/namespaces/public/default/dispatchRate";
+    let path = "admin/v2/namespaces/public/default/dispatchRate";
     let relative = r#"{"dispatchThrottlingRateInMsg":10,"relativeToPublishRate":true}"#;
     let (_, warning, _) = call(&broker, "POST", path, relative);
     assert!(warning.unwrap().contains("not acting"));
@@ -134,7 +134,7 @@ fn the_figures_of_all_topics_are_one_page() {
         }
     }
     assert_eq!(found, BTreeSet::from(["a", "b", "c"].map(str::to_owned)));
-    let path = "/admin/v2/brokers/standalone/any/ownedNamespaces";
+    let path = "admin/v2/brokers/standalone/any/ownedNamespaces";
     let owned: Value = serde_json::from_str(&call(&broker, "GET", path, "").2).unwrap();
     assert_eq!(owned.as_object().unwrap().len(), bundles.len(), "{owned}");
 }

@@ -2,10 +2,10 @@
 
 use crate::peer::Peer;
 use crate::support::{Broker, hulse, run};
-use answers::call::call;
+use hulse_admin_compare::call::call;
+use hulse_model::hash::consistent_hash_slot;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
-use vocabulary::hash::consistent_hash_slot;
 
 /// Status and body of a call.
 fn said(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, String) {
@@ -183,7 +183,7 @@ fn a_namespace_begins_with_policies_that_could_be_set_later() {
     let policies = shown(&broker, "namespaces/public/n");
     assert_eq!(policies["message_ttl_in_seconds"], 60);
     // What is shown of one can be given to another.
-    let path = "/admin/v2/namespaces/public/copy";
+    let path = "admin/v2/namespaces/public/copy";
     let copied = call(&broker.web, "PUT", path, &policies.to_string()).unwrap();
     assert_eq!(copied.status, 204, "{copied:?}");
     // And there is nothing to be said of what is so anyway.
@@ -317,7 +317,7 @@ fn who_looks_a_topic_up_over_http_does_not_make_it() {
         "defaultNumPartitions=8",
     ];
     let broker = Broker::start(folder.path(), &settings);
-    let path = "/lookup/v2/topic/persistent/public/default/typo";
+    let path = "lookup/v2/topic/persistent/public/default/typo";
     let said = call(&broker.web, "GET", path, "").unwrap();
     assert_eq!(said.status, 200, "{}", said.body);
     assert_eq!(

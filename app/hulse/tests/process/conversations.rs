@@ -2,8 +2,8 @@
 //! Pulsar 4.0.8 answered. Where Hulse answers otherwise, `docs/differences.md` says why.
 
 use crate::support::Broker;
-use answers::differences::Difference;
-use answers::{Differences, conversation};
+use hulse_admin_compare::differences::Difference;
+use hulse_admin_compare::{Differences, conversation};
 use std::collections::BTreeSet;
 
 #[test]

@@ -1,7 +1,7 @@
 //! A disk that fills: who publishes waits, who reads goes on, and what was consumed makes room.
 
 use crate::support::{Broker, hulse};
-use answers::call::call;
+use hulse_admin_compare::call::call;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::Path;

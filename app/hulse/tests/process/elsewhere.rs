@@ -3,11 +3,11 @@
 use crate::peer::frame;
 use crate::support::{Broker, hulse, run, text};
 use bytes::BytesMut;
-use pulsar_wire::frame::decode_frame;
-use pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::frame::decode_frame;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_transcript::parse_command;
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use transcript::parse_command;
 
 /// Says of every topic that this broker has it.
 fn send_to(broker: &str, door: &TcpListener) {
@@ -37,7 +37,7 @@ fn send_to(broker: &str, door: &TcpListener) {
                 ),
                 other => panic!("{other:?}"),
             };
-            let answer = parse_command(&transcript::node::parse(&answer).unwrap()).unwrap();
+            let answer = parse_command(&hulse_transcript::node::parse(&answer).unwrap()).unwrap();
             client.write_all(&frame(answer.cmd.unwrap())).unwrap();
         }
     }

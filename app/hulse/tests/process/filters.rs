@@ -1,7 +1,7 @@
 //! Entry filters and lag, from the outside.
 
 use crate::support::{Broker, hulse, run, text};
-use answers::call::call;
+use hulse_admin_compare::call::call;
 
 const TOPIC: &str = "/admin/v2/persistent/public/default/t";
 

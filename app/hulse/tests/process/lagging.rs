@@ -10,7 +10,7 @@ fn each_partition_is_as_far_behind_as_it_is() {
     let broker = Broker::start(folder.path(), &[]);
     let put = |path: &str, body: &str| {
         let path = format!("/admin/v2/persistent/public/default/p/{path}");
-        answers::call::call(&broker.web, "PUT", &path, body)
+        hulse_admin_compare::call::call(&broker.web, "PUT", &path, body)
             .unwrap()
             .status
     };

@@ -2,7 +2,7 @@
 
 use crate::peer::Peer;
 use crate::support::Broker;
-use answers::call::call;
+use hulse_admin_compare::call::call;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 

@@ -2,7 +2,7 @@
 
 use crate::peer::Peer;
 use crate::support::{Broker, hulse};
-use answers::call::call;
+use hulse_admin_compare::call::call;
 use std::io::{BufRead, BufReader, Read};
 use std::process::Stdio;
 

@@ -19,7 +19,7 @@ fn clients_find_topics_over_http() {
         "{body}"
     );
 
-    let path = "/admin/v2/persistent/public/default/with%20space/partitions";
+    let path = "admin/v2/persistent/public/default/with%20space/partitions";
     assert_eq!(
         broker.get(path),
         (200, r#"{"deleted":false,"partitions":0}"#.to_owned())
@@ -153,7 +153,9 @@ fn a_backlog_stays_on_the_page_while_its_topic_sleeps() {
     broker.produce("t", &["a", "b", "c"]);
     broker.consume("t", 1, &["-s", "s", "-t", "shared"]);
     let topic = "/admin/v2/persistent/public/default/t";
-    let call = |method, path: &str| answers::call::call(&broker.web, method, path, "").unwrap();
+    let call = |method, path: &str| {
+        hulse_admin_compare::call::call(&broker.web, method, path, "").unwrap()
+    };
     assert_eq!(call("PUT", &format!("{topic}/unload")).status, 204);
     let labels =
         r#"{cluster="standalone",namespace="public/default",topic="persistent://public/default/t""#;

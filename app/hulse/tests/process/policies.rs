@@ -1,7 +1,7 @@
 //! Policies of namespaces that act: set over HTTP, felt by who publishes and consumes.
 
 use crate::support::{Broker, failure, hulse, run};
-use answers::call::call;
+use hulse_admin_compare::call::call;
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 

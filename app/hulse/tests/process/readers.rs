@@ -3,9 +3,9 @@
 use crate::peer::Peer;
 use crate::support::{Broker, end_of, failure, run};
 use bytes::Bytes;
-use pulsar_wire::batch::BatchBuilder;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::{
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{
     CommandSend, CompressionType, EncryptionKeys, MessageMetadata, SingleMessageMetadata,
 };
 use std::io::{BufRead, BufReader, Read};

@@ -64,8 +64,8 @@ fn what_both_sides_say_is_written_down_and_reaches_the_other() {
         let found = text[from..].find(step);
         from += found.unwrap_or_else(|| panic!("{step} is missing from\n{text}"));
     }
-    let line: transcript::Line = text.lines().next().unwrap().parse().unwrap();
-    assert_eq!(line.said, transcript::Said::Opened);
+    let line: hulse_transcript::Line = text.lines().next().unwrap().parse().unwrap();
+    assert_eq!(line.said, hulse_transcript::Said::Opened);
 }
 
 #[test]

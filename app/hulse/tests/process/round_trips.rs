@@ -128,9 +128,9 @@ fn a_broker_that_goes_away_and_comes_back_does_not_end_a_consumer() {
 fn a_consumer_finds_partitions_that_are_added() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/persistent/public/default/wide/partitions";
+    let path = "admin/v2/persistent/public/default/wide/partitions";
     let call = |broker: &Broker, method, count| {
-        let answer = answers::call::call(&broker.web, method, path, count).unwrap();
+        let answer = hulse_admin_compare::call::call(&broker.web, method, path, count).unwrap();
         assert_eq!(answer.status, 204);
     };
     call(&broker, "PUT", "1");
@@ -157,8 +157,8 @@ fn a_consumer_finds_partitions_that_are_added() {
 fn a_topic_with_partitions_is_written_and_read_as_one() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "/admin/v2/persistent/public/default/wide/partitions";
-    let made = answers::call::call(&broker.web, "PUT", path, "3").unwrap();
+    let path = "admin/v2/persistent/public/default/wide/partitions";
+    let made = hulse_admin_compare::call::call(&broker.web, "PUT", path, "3").unwrap();
     assert_eq!(made.status, 204);
     broker.produce("wide", &["0", "1", "2", "3", "4", "5"]);
     let each = ["wide-partition-0", "wide-partition-1", "wide-partition-2"];

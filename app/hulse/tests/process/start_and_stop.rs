@@ -3,9 +3,9 @@
 use crate::support::{Broker, end_of, failure, run, send, standalone};
 use bytes::BytesMut;
 
-use pulsar_wire::frame::{decode_frame, encode_command};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{BaseCommand, CommandConnect, ServerError};
+use hulse_pulsar_wire::frame::{decode_frame, encode_command};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{BaseCommand, CommandConnect, ServerError};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};

@@ -7,7 +7,7 @@ use crate::record_ledger::RecordLedger;
 use crate::storage::{Answer, Fault};
 use crate::turn::{TRIES_MAX, Turn};
 use bytes::Bytes;
-use letters::log::Ticket;
+use hulse_events::log::Ticket;
 
 impl CursorKeeper {
     pub(super) fn work_answered(&mut self, turn: &mut Turn, answer: Answer) -> Result<(), Taken> {

@@ -9,7 +9,7 @@ use crate::forms::cursor_node::CursorNode;
 use crate::node_write::{NodeWrite, Progress};
 use crate::storage::{Answer, Call, Fault};
 use crate::turn::{TRIES_MAX, Turn};
-use letters::log::Ticket;
+use hulse_events::log::Ticket;
 
 impl CursorKeeper {
     /// What an earlier process left of a cursor that was removed.

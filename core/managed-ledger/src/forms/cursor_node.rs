@@ -7,8 +7,8 @@
 use super::proto::ManagedCursorInfo;
 use super::{FormError, compressed};
 use bytes::Bytes;
+use hulse_model::WallTime;
 use prost::Message;
-use vocabulary::WallTime;
 
 /// What a cursor's node says.
 #[derive(Clone, Debug, PartialEq)]

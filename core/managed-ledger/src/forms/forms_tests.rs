@@ -5,7 +5,7 @@ use super::compressed::body;
 use super::cursor_node::CursorNode;
 use super::ledger_list::{LedgerList, ListedLedger};
 use bytes::Bytes;
-use vocabulary::{Position, WallTime};
+use hulse_model::{Position, WallTime};
 
 /// A protobuf field of length-delimited kind.
 fn nested(field: u8, inner: &[u8]) -> Vec<u8> {

@@ -6,8 +6,8 @@ use super::proto::{KeyValue, ManagedLedgerInfo, NestedPositionInfo};
 use super::{FormError, compressed};
 use crate::properties::is_own;
 use bytes::Bytes;
+use hulse_model::Position;
 use prost::Message;
-use vocabulary::Position;
 
 /// The property of a ledger that says how many messages its entries hold. Pulsar keeps what it does not know.
 const MESSAGES: &str = "hulse.messages";

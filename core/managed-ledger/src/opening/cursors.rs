@@ -6,12 +6,12 @@ use crate::cursor_restore::{CursorRestore, Found, Restored};
 use crate::machine::{ManagedLedger, Phase};
 use crate::storage::{Call, Fault};
 use crate::turn::{Effect, Owner, Turn};
-use letters::LogError;
-use letters::log::SavedCursor;
+use hulse_events::LogError;
+use hulse_events::log::SavedCursor;
+use hulse_model::Now;
+use hulse_model::name::url_decode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::Now;
-use vocabulary::name::url_decode;
 
 impl ManagedLedger {
     pub(super) fn list_cursors(&mut self, now: Now, effects: &mut Vec<Effect>) {

@@ -5,9 +5,9 @@ use crate::machine::{ManagedLedger, Phase};
 use crate::storage::{Call, Fault};
 use crate::turn::{Effect, Owner};
 use bytes::Bytes;
-use letters::log::SavedBucket;
+use hulse_events::log::SavedBucket;
+use hulse_model::Now;
 use std::collections::BTreeMap;
-use vocabulary::Now;
 
 impl ManagedLedger {
     /// The cursors are there; then the last block of each bucket, which says what is in it.

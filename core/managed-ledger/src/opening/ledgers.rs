@@ -5,9 +5,9 @@ use crate::dropping;
 use crate::machine::{ManagedLedger, Phase};
 use crate::storage::{Call, Fault};
 use crate::turn::{Effect, Owner, Turn};
-use letters::LogError;
+use hulse_events::LogError;
+use hulse_model::Now;
 use std::collections::BTreeMap;
-use vocabulary::Now;
 
 impl ManagedLedger {
     /// Ledgers without a number of entries were left open. Others were to be deleted, and may be there yet.

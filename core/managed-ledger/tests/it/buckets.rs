@@ -3,9 +3,9 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::LogReply;
-use letters::log::BucketId;
-use managed_ledger::{Input, Settings};
+use hulse_events::LogReply;
+use hulse_events::log::BucketId;
+use hulse_managed_ledger::{Input, Settings};
 
 fn opened(seed: u64) -> (World, Asker) {
     let mut world = World::new(seed, Settings::default());

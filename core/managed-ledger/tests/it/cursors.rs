@@ -3,9 +3,9 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::LogReply;
-use letters::log::CursorRecord;
-use managed_ledger::{Input, Settings};
+use hulse_events::LogReply;
+use hulse_events::log::CursorRecord;
+use hulse_managed_ledger::{Input, Settings};
 use std::time::Duration;
 
 fn young() -> Settings {
@@ -220,7 +220,7 @@ fn a_second_owner_ends_the_log_at_the_next_record() {
                     _,
                     LogReply::CursorSaved {
                         ticket: 9,
-                        result: Err(letters::LogError::Fenced(_)),
+                        result: Err(hulse_events::LogError::Fenced(_)),
                         ..
                     }
                 ),

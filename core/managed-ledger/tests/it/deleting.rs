@@ -3,9 +3,9 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::log::CursorRecord;
-use letters::{LogError, LogReply};
-use managed_ledger::{Input, ManagedLedger, Settings};
+use hulse_events::log::CursorRecord;
+use hulse_events::{LogError, LogReply};
+use hulse_managed_ledger::{Input, ManagedLedger, Settings};
 use std::time::Duration;
 
 /// A log with three ledgers and two cursors, of which one has a ledger.

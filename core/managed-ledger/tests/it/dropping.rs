@@ -3,12 +3,12 @@
 use crate::support::Asker;
 use crate::support::world::World;
 use bytes::Bytes;
-use letters::LogReply;
-use letters::log::CursorRecord;
-use managed_ledger::{Input, Settings};
+use hulse_events::LogReply;
+use hulse_events::log::CursorRecord;
+use hulse_managed_ledger::{Input, Settings};
+use hulse_model::Position;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use vocabulary::Position;
 
 fn opened(world: &mut World) -> Asker {
     let owner = world.open();

@@ -3,8 +3,8 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::{LogError, LogReply};
-use managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply};
+use hulse_managed_ledger::{Input, Settings};
 
 fn opened(world: &mut World) -> Asker {
     let owner = world.open();

@@ -3,10 +3,10 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::{LogError, LogReply};
-use managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply};
+use hulse_managed_ledger::{Input, Settings};
+use hulse_model::Position;
 use std::time::Duration;
-use vocabulary::Position;
 
 fn young() -> Settings {
     Settings {
@@ -530,7 +530,7 @@ fn a_clean_close_needs_no_recovery() {
 
 #[test]
 fn hostile_bytes_are_an_error_that_names_the_node() {
-    let path = "/managed-ledgers/public/default/persistent/orders";
+    let path = "managed-ledgers/public/default/persistent/orders";
     let long = |start: &[u8]| [start, &[0xff; 40]].concat();
     let list_values = [
         vec![0xff],

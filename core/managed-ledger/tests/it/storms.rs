@@ -5,12 +5,12 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::LogReply;
-use letters::log::CursorRecord;
-use managed_ledger::{Input, Settings};
+use hulse_events::LogReply;
+use hulse_events::log::CursorRecord;
+use hulse_managed_ledger::{Input, Settings};
+use hulse_model::Position;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use vocabulary::Position;
 
 /// What must be there.
 #[derive(Default)]
@@ -247,7 +247,10 @@ impl Storm {
                     }
                 }
                 LogReply::OpenFailed { error } => {
-                    assert!(!matches!(error, letters::LogError::Damaged(_)), "{error}");
+                    assert!(
+                        !matches!(error, hulse_events::LogError::Damaged(_)),
+                        "{error}"
+                    );
                     self.gone(owner);
                 }
                 LogReply::Stored { ticket, position } => {

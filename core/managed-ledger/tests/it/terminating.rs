@@ -3,10 +3,10 @@
 use crate::support::world::World;
 use crate::support::{Asker, Trouble};
 use bytes::Bytes;
-use letters::{LogError, LogReply};
-use managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply};
+use hulse_managed_ledger::{Input, Settings};
+use hulse_model::Position;
 use std::time::Duration;
-use vocabulary::Position;
 
 fn opened(settings: Settings) -> (World, Asker) {
     let mut world = World::new(1, settings);

@@ -5,10 +5,10 @@ use crate::answers;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{AckId, AckKind, Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
-use vocabulary::{Position, TopicName};
+use hulse_events::{AckId, AckKind, Refusal, RefusalCode, TopicLetter};
+use hulse_model::{Position, TopicName};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 
 /// `Expectation:` pulsar-flex asks for an ACK_RESPONSE to every ACK and waits ten seconds for it. Pulsar leaves it
 /// waiting where the consumer is unknown; here it is told.

@@ -8,11 +8,11 @@ use crate::parting;
 use crate::session::{Session, Turn};
 use crate::tables::Standing;
 use crate::waiting::{Tell, Waiter};
-use letters::{Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::proto::CommandCloseConsumer;
-use pulsar_wire::proto::base_command::Cmd;
+use hulse_events::{Refusal, RefusalCode, TopicLetter};
+use hulse_model::ConsumerId;
+use hulse_pulsar_wire::proto::CommandCloseConsumer;
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::sync::Arc;
-use vocabulary::ConsumerId;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandCloseConsumer) {
     let (id, request_id) = (command.consumer_id(), command.request_id());

@@ -8,11 +8,11 @@ use crate::parting;
 use crate::session::{Session, Turn};
 use crate::tables::Standing;
 use crate::waiting::{Tell, Waiter};
-use letters::{Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::proto::CommandCloseProducer;
-use pulsar_wire::proto::base_command::Cmd;
+use hulse_events::{Refusal, RefusalCode, TopicLetter};
+use hulse_model::ProducerId;
+use hulse_pulsar_wire::proto::CommandCloseProducer;
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::sync::Arc;
-use vocabulary::ProducerId;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandCloseProducer) {
     let (id, request_id) = (command.producer_id(), command.request_id());

@@ -5,8 +5,8 @@ use crate::face::CloseReason;
 use crate::gate::{Action, Resource};
 use crate::peer::PROTOCOL_VERSION;
 use crate::session::{Phase, Session, Turn};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
 
 /// Credentials are not looked at, as in Pulsar with authentication disabled. Nor is `proxy_to_broker_url`: a
 /// client that was told to keep to the address it used names us there.

@@ -5,10 +5,10 @@ use crate::answers;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{ConsumerReport, Refusal, RefusalCode, SubscriptionType, TopicLetter};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandConsumerStats, CommandConsumerStatsResponse};
-use vocabulary::{TopicName, WallTime};
+use hulse_events::{ConsumerReport, Refusal, RefusalCode, SubscriptionType, TopicLetter};
+use hulse_model::{TopicName, WallTime};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandConsumerStats, CommandConsumerStatsResponse};
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandConsumerStats) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());

@@ -1,5 +1,5 @@
 use super::in_utc;
-use vocabulary::WallTime;
+use hulse_model::WallTime;
 
 #[test]
 fn moments_are_written_as_pulsar_writes_them() {

@@ -2,8 +2,8 @@
 
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
-use letters::TopicLetter;
-use pulsar_wire::proto::CommandFlow;
+use hulse_events::TopicLetter;
+use hulse_pulsar_wire::proto::CommandFlow;
 
 /// Passed over for unknown consumers, as in Pulsar (a consumer may have been closed meanwhile). So are 0, which Pulsar
 /// punishes by closing the connection with all that others have on it, and what a Java broker reads as negative:

@@ -5,10 +5,12 @@ use super::send::message_id;
 use crate::gate::Action;
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::TopicLetter;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandGetLastMessageId, CommandGetLastMessageIdResponse, MessageIdData};
-use vocabulary::Position;
+use hulse_events::TopicLetter;
+use hulse_model::Position;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
+    CommandGetLastMessageId, CommandGetLastMessageIdResponse, MessageIdData,
+};
 
 /// What a topic found.
 pub(crate) struct Found {

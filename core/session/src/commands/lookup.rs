@@ -8,10 +8,10 @@ use crate::gate::{Action, Resource};
 use crate::listeners::ServiceAddress;
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{Refusal, TopicLetter};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::command_lookup_topic_response::LookupType;
-use pulsar_wire::proto::{CommandLookupTopic, CommandLookupTopicResponse};
+use hulse_events::{Refusal, TopicLetter};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
+use hulse_pulsar_wire::proto::{CommandLookupTopic, CommandLookupTopicResponse};
 use std::sync::Arc;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandLookupTopic) {

@@ -5,13 +5,13 @@ use crate::face::{OutFrame, SessionEffect, WriteToken};
 use crate::session::{Session, Turn};
 use crate::tables::Standing;
 use bytes::Bytes;
-use letters::Delivery;
-use pulsar_wire::entry::add_checksum;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_events::Delivery;
+use hulse_model::ConsumerId;
+use hulse_pulsar_wire::entry::add_checksum;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
 };
-use vocabulary::ConsumerId;
 
 /// Deliveries to a consumer that is leaving are dropped: its topic gives them to others when it has left.
 pub(crate) fn deliver(

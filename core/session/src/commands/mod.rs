@@ -31,9 +31,9 @@ use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::tables::Consumer;
 use bytes::Bytes;
-use letters::{Refusal, RefusalCode};
-use pulsar_wire::proto::base_command::Cmd;
-use vocabulary::{NameError, TopicName};
+use hulse_events::{Refusal, RefusalCode};
+use hulse_model::{NameError, TopicName};
+use hulse_pulsar_wire::proto::base_command::Cmd;
 
 /// A command of a connected client (or CONNECT) to its rule.
 pub(crate) fn take(session: &mut Session, turn: &mut Turn<'_>, command: Cmd, entry: Option<Bytes>) {
@@ -109,15 +109,15 @@ pub(crate) fn check_length(what: &str, bytes: usize, max: usize) -> Result<(), R
 }
 
 /// A client's key-value pairs.
-pub(crate) fn pairs(from: Vec<pulsar_wire::proto::KeyValue>) -> Vec<(String, String)> {
+pub(crate) fn pairs(from: Vec<hulse_pulsar_wire::proto::KeyValue>) -> Vec<(String, String)> {
     from.into_iter()
         .map(|pair| (pair.key.unwrap_or_default(), pair.value.unwrap_or_default()))
         .collect()
 }
 
 /// How many bytes a client's key-value pairs take here: empty ones take some, too.
-pub(crate) fn size_of_pairs(pairs: &[pulsar_wire::proto::KeyValue]) -> usize {
+pub(crate) fn size_of_pairs(pairs: &[hulse_pulsar_wire::proto::KeyValue]) -> usize {
     const PAIR_BYTES: usize = size_of::<(String, String)>();
-    let of = |pair: &pulsar_wire::proto::KeyValue| pair.key().len() + pair.value().len();
+    let of = |pair: &hulse_pulsar_wire::proto::KeyValue| pair.key().len() + pair.value().len();
     pairs.iter().map(|pair| of(pair) + PAIR_BYTES).sum()
 }

@@ -4,8 +4,8 @@ use crate::answers;
 use crate::face::CloseReason;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn, name_of};
-use letters::{Refusal, RefusalCode};
-use pulsar_wire::proto::base_command::Cmd;
+use hulse_events::{Refusal, RefusalCode};
+use hulse_pulsar_wire::proto::base_command::Cmd;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &Cmd) {
     if let Cmd::AuthResponse(_) = command {

@@ -5,13 +5,13 @@ use crate::answers;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::command_partitioned_topic_metadata_response::LookupType;
-use pulsar_wire::proto::{
+use hulse_events::{Refusal, RefusalCode, TopicLetter};
+use hulse_model::TopicName;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_partitioned_topic_metadata_response::LookupType;
+use hulse_pulsar_wire::proto::{
     CommandPartitionedTopicMetadata, CommandPartitionedTopicMetadataResponse,
 };
-use vocabulary::TopicName;
 
 pub(crate) fn came(
     session: &mut Session,

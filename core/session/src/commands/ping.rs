@@ -1,10 +1,10 @@
 //! PING and PONG, and the question of topics whether the peer is alive.
 
 use crate::session::{Session, Turn};
-use letters::TopicLetter;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandPing, CommandPong};
-use vocabulary::TopicName;
+use hulse_events::TopicLetter;
+use hulse_model::TopicName;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandPing, CommandPong};
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>) {
     session.send(turn, Cmd::Pong(CommandPong {}));

@@ -8,12 +8,12 @@ use crate::parting;
 use crate::session::{Phase, Session, Turn};
 use crate::tables::{Producer, Standing};
 use crate::waiting::Waiter;
-use letters::{AccessMode, AddProducer, Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, ProducerAccessMode};
-use shelving::SmallQueue;
-use vocabulary::TopicName;
-use vocabulary::name::NAME_BYTES_MAX;
+use hulse_collections::SmallQueue;
+use hulse_events::{AccessMode, AddProducer, Refusal, RefusalCode, TopicLetter};
+use hulse_model::TopicName;
+use hulse_model::name::NAME_BYTES_MAX;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, ProducerAccessMode};
 
 /// Bytes of a producer's own key-value pairs. Pulsar has no such limit; something must bound them.
 const METADATA_BYTES_MAX: usize = 64 * 1024;

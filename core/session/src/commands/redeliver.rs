@@ -2,9 +2,9 @@
 
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
-use letters::TopicLetter;
-use pulsar_wire::proto::CommandRedeliverUnacknowledgedMessages;
-use vocabulary::Position;
+use hulse_events::TopicLetter;
+use hulse_model::Position;
+use hulse_pulsar_wire::proto::CommandRedeliverUnacknowledgedMessages;
 
 pub(crate) fn came(
     session: &mut Session,

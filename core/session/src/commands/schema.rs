@@ -10,16 +10,16 @@ use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::{Ticket, Waiter};
 use bytes::Bytes;
-use letters::{
+use hulse_events::{
     AddConsumer, AddProducer, Refusal, RefusalCode, SchemaAsk, SchemaFound, SchemaText,
     TopicLetter, schema_home,
 };
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_model::TopicName;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     CommandGetOrCreateSchema, CommandGetOrCreateSchemaResponse, CommandGetSchema,
     CommandGetSchemaResponse, KeyValue, Schema, schema,
 };
-use vocabulary::TopicName;
 
 /// What waits until it is known which version a schema is.
 #[derive(Debug)]
@@ -268,7 +268,7 @@ fn found(
 fn schema_of(home: &TopicName, schema: SchemaText) -> Schema {
     let pairs = schema.properties.into_iter();
     Schema {
-        name: Some(schema_registry::registry::schema_id(home)),
+        name: Some(hulse_schema_registry::registry::schema_id(home)),
         schema_data: Some(schema.data),
         r#type: Some(schema.kind),
         properties: pairs

@@ -5,9 +5,9 @@ use super::subscribe::ack_set;
 use crate::gate::Action;
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{Refusal, RefusalCode, SeekTarget, TopicLetter};
-use pulsar_wire::proto::CommandSeek;
-use vocabulary::Position;
+use hulse_events::{Refusal, RefusalCode, SeekTarget, TopicLetter};
+use hulse_model::Position;
+use hulse_pulsar_wire::proto::CommandSeek;
 
 /// A SEEK that says both goes by the message id, as in Pulsar.
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandSeek) {

@@ -6,13 +6,13 @@ use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::tables::{PendingSend, Producer, Standing};
 use bytes::Bytes;
-use letters::{Publish, Refusal, RefusalCode, TopicLetter};
-use pulsar_wire::entry::{EntryHeaders, add_checksum};
-use pulsar_wire::frame::max_frame_size;
-use pulsar_wire::peek::peek;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{CommandSend, CommandSendError, CommandSendReceipt, MessageIdData};
-use vocabulary::{Domain, Position, ProducerId};
+use hulse_events::{Publish, Refusal, RefusalCode, TopicLetter};
+use hulse_model::{Domain, Position, ProducerId};
+use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
+use hulse_pulsar_wire::frame::max_frame_size;
+use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{CommandSend, CommandSendError, CommandSendReceipt, MessageIdData};
 
 /// What the command of a MESSAGE takes at most, but for the ack set of a batch. Frames of either direction have the same
 /// limit, and this command is longer than SEND: without a reserve there would be entries that can be sent and never

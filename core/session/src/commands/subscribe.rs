@@ -8,18 +8,18 @@ use crate::parting;
 use crate::session::{Phase, Session, Turn};
 use crate::tables::{Consumer, Standing};
 use crate::waiting::Waiter;
-use entry_filter::Filter;
-use letters::{
+use hulse_entry_filter::Filter;
+use hulse_events::{
     AddConsumer, DEAD_LETTER_TOPIC, InitialPosition, KeySharing, Refusal, RefusalCode,
     SubscriptionType, TopicLetter,
 };
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_model::name::{ENCODED_NAME_BYTES_MAX, NAME_BYTES_MAX, is_dots, url_encode};
+use hulse_model::{AckSet, Position, TopicName};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     CommandSubscribe, KeySharedMeta, KeySharedMode, KeyValue, MessageIdData, command_subscribe,
 };
-use schema_registry::AUTO_CONSUME;
-use vocabulary::name::{ENCODED_NAME_BYTES_MAX, NAME_BYTES_MAX, is_dots, url_encode};
-use vocabulary::{AckSet, Position, TopicName};
+use hulse_schema_registry::AUTO_CONSUME;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, mut command: CommandSubscribe) {
     let allowed = allow(session, &command).and_then(|topic| Ok((topic, filter_of(&command)?)));
@@ -173,14 +173,14 @@ fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, Refusal> {
     let read = |pairs: &[KeyValue]| {
         let mut named = pairs
             .iter()
-            .filter(|pair| pair.key() == entry_filter::PROPERTY);
+            .filter(|pair| pair.key() == hulse_entry_filter::PROPERTY);
         let text = named
             .next()
             .map(KeyValue::value)
             .filter(|text| !text.is_empty());
         let filter = text.map(Filter::parse).transpose();
         filter.map_err(|error| {
-            let text = format!("{}: {error}", entry_filter::PROPERTY);
+            let text = format!("{}: {error}", hulse_entry_filter::PROPERTY);
             Refusal::new(RefusalCode::NotAllowedError, text)
         })
     };

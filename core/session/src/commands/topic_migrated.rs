@@ -4,10 +4,10 @@
 use crate::session::{Session, Turn};
 use crate::tables::Standing;
 use crate::waiting::Waiter;
-use letters::{ClusterUrl, Migrant};
-use pulsar_wire::proto::CommandTopicMigrated;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::command_topic_migrated::ResourceType;
+use hulse_events::{ClusterUrl, Migrant};
+use hulse_pulsar_wire::proto::CommandTopicMigrated;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_topic_migrated::ResourceType;
 
 pub(crate) fn told(session: &mut Session, turn: &mut Turn<'_>, whom: Migrant, to: ClusterUrl) {
     let Some((kind, id)) = resource(session, whom) else {

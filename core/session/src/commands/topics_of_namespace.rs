@@ -6,12 +6,12 @@ use crate::answers;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::{Refusal, RefusalCode, TopicsQuestion};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::command_get_topics_of_namespace::Mode;
-use pulsar_wire::proto::{CommandGetTopicsOfNamespace, CommandGetTopicsOfNamespaceResponse};
-use pulsar_wire::topics_hash::topics_hash;
-use vocabulary::NamespaceName;
+use hulse_events::{Refusal, RefusalCode, TopicsQuestion};
+use hulse_model::NamespaceName;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::command_get_topics_of_namespace::Mode;
+use hulse_pulsar_wire::proto::{CommandGetTopicsOfNamespace, CommandGetTopicsOfNamespaceResponse};
+use hulse_pulsar_wire::topics_hash::topics_hash;
 
 pub(crate) fn came(
     session: &mut Session,

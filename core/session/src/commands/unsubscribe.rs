@@ -4,8 +4,8 @@ use super::asked_of;
 use crate::gate::Action;
 use crate::session::{Session, Turn};
 use crate::waiting::Waiter;
-use letters::TopicLetter;
-use pulsar_wire::proto::CommandUnsubscribe;
+use hulse_events::TopicLetter;
+use hulse_pulsar_wire::proto::CommandUnsubscribe;
 
 pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandUnsubscribe) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());

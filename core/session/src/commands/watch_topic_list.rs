@@ -8,14 +8,14 @@ use crate::face::SessionEffect;
 use crate::gate::{Action, Resource};
 use crate::session::{Session, Turn};
 use crate::waiting::{Ticket, Waiter};
-use letters::{Refusal, RefusalCode, TopicsQuestion};
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::{
+use hulse_events::{Refusal, RefusalCode, TopicsQuestion};
+use hulse_model::{NamespaceName, RequestId};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
     CommandWatchTopicList, CommandWatchTopicListClose, CommandWatchTopicListSuccess,
     CommandWatchTopicUpdate,
 };
-use pulsar_wire::topics_hash::topics_hash;
-use vocabulary::{NamespaceName, RequestId};
+use hulse_pulsar_wire::topics_hash::topics_hash;
 
 /// A watch that waits for its list.
 pub(crate) struct Asked {

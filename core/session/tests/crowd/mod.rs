@@ -3,15 +3,17 @@
 mod topic;
 
 use bytes::Bytes;
-use letters::{SessionLetter, TopicLetter};
-use pulsar_wire::frame::Frame;
-use pulsar_wire::proto::base_command::Cmd;
-use pulsar_wire::proto::*;
-use session::{AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames};
+use hulse_events::{SessionLetter, TopicLetter};
+use hulse_model::{Moment, Now, SessionId, TopicName};
+use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::*;
+use hulse_session::{
+    AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
+};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use topic::{Topic, delivery, entry};
-use vocabulary::{Moment, Now, SessionId, TopicName};
 
 /// What happens next. Numbers are chosen so that everything collides with everything.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! A topic that answers one letter at a time, and keeps no message.
 
 use bytes::Bytes;
-use letters::{Delivery, Refusal, RefusalCode, SessionLetter, TopicLetter};
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_events::{Delivery, Refusal, RefusalCode, SessionLetter, TopicLetter};
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::MessageMetadata;
 use std::collections::{BTreeSet, VecDeque};
-use vocabulary::Position;
 
 #[derive(Default)]
 pub struct Topic {

@@ -2,9 +2,9 @@
 //! `broker-metadata`; or `hex 0e01...`, or `zeros 100` for a payload of that size.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use pulsar_wire::entry::{EntryHeaders, encode_entry};
-use pulsar_wire::peek::peek;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::proto::MessageMetadata;
 
 pub fn parse(line: &str, sequence_id: u64) -> Bytes {
     if let Some(hex) = line.strip_prefix("hex ") {

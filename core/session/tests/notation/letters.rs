@@ -2,10 +2,10 @@
 
 use super::commands::parts;
 use super::entries;
-use letters::{Delivery, SessionLetter, TopicLetter};
+use hulse_events::{Delivery, SessionLetter, TopicLetter};
+use hulse_transcript::Node;
+use hulse_transcript::node::Parts;
 use serde_json::{Map, Value, json};
-use transcript::Node;
-use transcript::node::Parts;
 
 /// A letter to a session. `Deliver` holds one delivery: `Deliver consumer_id=1 position=3:0 permits=1 + "entry"`.
 pub fn parse(line: &str) -> SessionLetter {

@@ -23,14 +23,14 @@ pub mod commands;
 pub mod entries;
 pub mod letters;
 
-use pulsar_wire::frame::{Frame, FrameError, decode_frame, max_frame_size};
-use session::{
+use hulse_model::{Now, SessionId};
+use hulse_pulsar_wire::frame::{Frame, FrameError, decode_frame, max_frame_size};
+use hulse_session::{
     Action, AllowAll, Gate, OutFrame, Principal, Resource, Session, SessionEffect, SessionInput,
 };
-use session::{ServiceAddress, SessionSettings, WrittenFrames};
+use hulse_session::{ServiceAddress, SessionSettings, WrittenFrames};
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::{Now, SessionId};
 
 /// Says no to everything but what it lists.
 pub struct RefuseAllBut(&'static [Action]);
@@ -57,7 +57,7 @@ impl Gate for RefuseAllBut {
         _: &Principal,
         action: Action,
         resource: Resource<'_>,
-    ) -> Result<(), ::letters::Refusal> {
+    ) -> Result<(), ::hulse_events::Refusal> {
         if self.0.contains(&action) {
             return Ok(());
         }
@@ -68,8 +68,8 @@ impl Gate for RefuseAllBut {
             Resource::Subscription(topic, name) => format!("subscription {name} of {topic}"),
         };
         let text = format!("{action:?} not allowed on {what}");
-        Err(::letters::Refusal::new(
-            ::letters::RefusalCode::AuthorizationError,
+        Err(::hulse_events::Refusal::new(
+            ::hulse_events::RefusalCode::AuthorizationError,
             text,
         ))
     }

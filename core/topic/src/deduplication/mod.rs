@@ -15,14 +15,14 @@ mod snapshots;
 use crate::Topic;
 use crate::newcomers::WaitsFor;
 use crate::turn::Turn;
-use letters::{LogRequest, Publish, RefusalCode, SavedCursor};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
+use hulse_events::{LogRequest, Publish, RefusalCode, SavedCursor};
+use hulse_model::{Moment, Position};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use sequences::Sequences;
 use snapshots::Snapshots;
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 /// The cursor that keeps the sequence ids.
 pub(crate) const CURSOR: &str = "pulsar.dedup";

@@ -4,10 +4,10 @@ use super::sequences::Sequences;
 use super::{Deduplication, Kind, State, highest, kind_of};
 use crate::Topic;
 use crate::turn::{Quest, Turn};
-use letters::{LogError, LogRequest, SavedCursor, StoredEntry};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
-use vocabulary::{Moment, Position};
+use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
+use hulse_model::{Moment, Position};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 
 const ENTRIES_AT_ONCE: u32 = 1000;
 const BYTES_AT_ONCE: usize = 5 * 1024 * 1024;

@@ -7,10 +7,10 @@
 //! ```
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
 
+use hulse_model::{Moment, Position};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 const VERSION: u8 = 1;
 

@@ -5,10 +5,10 @@ use super::{CURSOR, RETRY_AFTER, State};
 use crate::Topic;
 use crate::turn::Turn;
 use bytes::Bytes;
-use letters::log::CursorRecord;
-use letters::{LogError, LogRequest};
+use hulse_events::log::CursorRecord;
+use hulse_events::{LogError, LogRequest};
+use hulse_model::{Moment, Position};
 use std::sync::Arc;
-use vocabulary::{Moment, Position};
 
 /// One is on its way at a time.
 #[derive(Debug)]

@@ -4,9 +4,9 @@ use super::early::Early;
 use super::packing::{BLOCK_ENTRIES, Edges};
 use super::{Blocks, Next};
 use bytes::Bytes;
-use cursor::Ahead;
-use letters::log::BucketId;
-use vocabulary::Moment;
+use hulse_cursor::Ahead;
+use hulse_events::log::BucketId;
+use hulse_model::Moment;
 
 /// A bucket on disk.
 #[derive(Debug)]

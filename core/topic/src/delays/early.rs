@@ -1,6 +1,6 @@
 //! An entry that has to wait for its time.
 
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// What is kept of it. In the order of delivery: chunks of a message have the same time and stay in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,11 +10,11 @@ use super::{DRAFT, Delays};
 use crate::Topic;
 use crate::turn::Turn;
 use bytes::Bytes;
-use cursor::{Ahead, Run};
-use letters::log::BucketId;
-use letters::{LogError, LogRequest};
+use hulse_cursor::{Ahead, Run};
+use hulse_events::log::BucketId;
+use hulse_events::{LogError, LogRequest};
+use hulse_model::Position;
 use std::collections::{BTreeMap, VecDeque};
-use vocabulary::Position;
 
 /// So many are put together at once.
 const SOURCES_MAX: usize = 16;

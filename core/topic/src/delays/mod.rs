@@ -20,14 +20,14 @@ mod tending;
 pub(crate) mod unread;
 
 use bucket::{Bucket, Draft, next_of};
-use cursor::{Ahead, Cursor, Run};
 use early::Early;
-use letters::log::{BucketId, SavedBucket};
+use hulse_cursor::{Ahead, Cursor, Run};
+use hulse_events::log::{BucketId, SavedBucket};
+use hulse_model::Position;
 use merging::Merge;
 use packing::Edges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use vocabulary::Position;
 
 /// What a topic knows of delays. Most topics have none.
 #[derive(Debug, Default)]

@@ -8,13 +8,13 @@
 //! entries    each: number due_ms | signed ledger | signed entry | signed bytes, each less that of the entry before
 //! positions  of all entries, as the cursor room writes a set
 //! ```
-//! Numbers are those of [`vocabulary::number`], signed ones with the sign in the lowest bit. An entry takes about seven bytes.
+//! Numbers are those of [`hulse_model::number`], signed ones with the sign in the lowest bit. An entry takes about seven bytes.
 
 use super::bucket::Bucket;
 use super::early::Early;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use cursor::Ahead;
-use vocabulary::number;
+use hulse_cursor::Ahead;
+use hulse_model::number;
 
 const VERSION: u8 = 1;
 

@@ -8,11 +8,11 @@ use crate::Topic;
 use crate::subscription::Subscription;
 use crate::turn::Turn;
 use bytes::Bytes;
-use cursor::Ahead;
-use letters::log::{BucketId, SavedBucket};
-use letters::{LogError, LogRequest};
+use hulse_cursor::Ahead;
+use hulse_events::log::{BucketId, SavedBucket};
+use hulse_events::{LogError, LogRequest};
+use hulse_model::{Moment, Position};
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 /// A bucket that could not be written is tried again after so long.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -3,13 +3,13 @@
 
 use crate::Topic;
 use crate::turn::Turn;
-use cursor::{Extent, Run};
-use letters::StoredEntry;
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
+use hulse_cursor::{Extent, Run};
+use hulse_events::StoredEntry;
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use std::cmp::Ordering;
 use std::ops::Range;
-use vocabulary::Position;
 
 /// Ledgers that were not looked through yet.
 #[derive(Debug, Default)]
@@ -120,8 +120,8 @@ fn due_ms(entry: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::Unread;
-    use cursor::{Extent, Run};
-    use vocabulary::Position;
+    use hulse_cursor::{Extent, Run};
+    use hulse_model::Position;
 
     fn run(first: i64, last: i64) -> Run {
         let ledger = 5;

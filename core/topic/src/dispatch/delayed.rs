@@ -13,15 +13,15 @@ use crate::subscription::{Subscription, View};
 use crate::turn::{Turn, refusal};
 use crate::{Topic, TopicSettings};
 use bytes::Bytes;
-use cursor::Cursor;
-use letters::log::BucketId;
-use letters::{DelayedDelivery, LogError, LogRequest, Refusal, RefusalCode, StoredEntry};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
+use hulse_cursor::Cursor;
+use hulse_events::log::BucketId;
+use hulse_events::{DelayedDelivery, LogError, LogRequest, Refusal, RefusalCode, StoredEntry};
+use hulse_model::{Moment, Now, Position, WallTime};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
-use vocabulary::{Moment, Now, Position, WallTime};
 
 /// After so long the wall clock is looked at again, whatever is due when: it may have been set, or the machine have slept.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(60);

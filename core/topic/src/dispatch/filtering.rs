@@ -9,12 +9,12 @@ use crate::Topic;
 use crate::subscription::{Subscription, View};
 use crate::turn::Turn;
 use bytes::Bytes;
-use cursor::Cursor;
-use entry_filter::{Choice, Filter, PROPERTY, choose};
-use letters::{AddConsumer, StoredEntry};
+use hulse_cursor::Cursor;
+use hulse_entry_filter::{Choice, Filter, PROPERTY, choose};
+use hulse_events::{AddConsumer, StoredEntry};
+use hulse_model::{AckSet, Moment, Position};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
-use vocabulary::{AckSet, Moment, Position};
 
 /// Rejected entries that are remembered for those who ask why they did not come.
 const REMEMBERED_MAX: usize = 1000;

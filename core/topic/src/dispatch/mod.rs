@@ -21,11 +21,11 @@ use crate::consumer::{Consumer, Pending};
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn};
 use filtering::Sifted;
-use letters::{Delivery, SessionLetter, StoredEntry, SubscriptionType};
+use hulse_events::{Delivery, SessionLetter, StoredEntry, SubscriptionType};
+use hulse_model::{Now, Position};
 use permits::{Price, Verdict, settle};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::{Now, Position};
 
 /// Deliveries of one turn, gathered so that each consumer gets one letter.
 #[derive(Default)]

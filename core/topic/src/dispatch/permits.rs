@@ -2,11 +2,11 @@
 
 use super::chunks::Chunk;
 use super::keys::assignment::Slots;
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::{MetadataPeek, peek};
-use pulsar_wire::sticky_key::NONE_KEY;
+use hulse_model::AckSet;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
+use hulse_pulsar_wire::sticky_key::NONE_KEY;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use vocabulary::AckSet;
 
 /// What an entry turned out to be when its turn came.
 #[derive(Clone, Debug, PartialEq, Eq)]

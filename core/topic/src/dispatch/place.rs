@@ -3,13 +3,13 @@
 use crate::delays::early::Early;
 use crate::delays::{Blocks, Delays, Due, Next, packing};
 use bytes::Bytes;
-use cursor::{Ahead, Cursor, Run};
-use letters::LogError;
-use letters::log::BucketId;
+use hulse_cursor::{Ahead, Cursor, Run};
+use hulse_events::LogError;
+use hulse_events::log::BucketId;
+use hulse_model::{Moment, Position};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 /// A block that could not be read is asked for again after so long.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(1);

@@ -3,11 +3,11 @@
 use crate::TopicSettings;
 use crate::subscription::{Subscription, View};
 use crate::turn::Turn;
-use letters::{LogError, LogRequest, StoredEntry};
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::{Moment, Position};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);

@@ -1,10 +1,10 @@
 //! What a Shared subscription delivers again (and where nobody knows the key, a Key_Shared one), and how often each entry was asked for again.
 
 use crate::subscription::Subscription;
-use letters::StoredEntry;
-use shelving::SmallQueue;
+use hulse_collections::SmallQueue;
+use hulse_events::StoredEntry;
+use hulse_model::{Moment, Position};
 use std::collections::BTreeMap;
-use vocabulary::{Moment, Position};
 
 /// Positions to be delivered again. Bounded by what was delivered and not acknowledged.
 #[derive(Debug, Default)]

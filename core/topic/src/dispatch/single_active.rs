@@ -3,10 +3,10 @@
 use crate::consumer::Consumer;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn};
-use letters::{SessionLetter, SubscriptionType};
+use hulse_events::{SessionLetter, SubscriptionType};
+use hulse_model::hash::murmur3_32;
+use hulse_model::{Moment, TopicName};
 use std::time::Duration;
-use vocabulary::hash::murmur3_32;
-use vocabulary::{Moment, TopicName};
 
 /// Points that each candidate has on the ring that chooses among Failover consumers of a topic without partitions.
 const RING_POINTS: u32 = 100;

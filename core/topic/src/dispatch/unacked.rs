@@ -3,7 +3,7 @@
 use crate::consumer::Consumer;
 use crate::subscription::Subscription;
 use crate::{Topic, TopicEffect, TopicSettings};
-use vocabulary::Now;
+use hulse_model::Now;
 
 impl Subscription {
     /// After a delivery: stops who reached a limit.

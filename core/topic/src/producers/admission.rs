@@ -6,8 +6,8 @@ use crate::Topic;
 use crate::newcomers::{Newcomer, WaitsFor, Wish};
 use crate::quota::{Backlog, refusal_beyond};
 use crate::turn::{Seat, Turn};
-use letters::{AccessMode, AddProducer, InitialPosition, RefusalCode, SessionLetter};
-use vocabulary::{SessionId, WallTime};
+use hulse_events::{AccessMode, AddProducer, InitialPosition, RefusalCode, SessionLetter};
+use hulse_model::{SessionId, WallTime};
 
 /// What becomes of a newcomer.
 enum Answer {

@@ -8,8 +8,8 @@ use super::Producer;
 use crate::Topic;
 use crate::newcomers::{Newcomer, WaitsFor, Wish};
 use crate::turn::{Seat, Turn};
-use letters::{AccessMode, AddProducer, LogError, LogRequest, RefusalCode};
-use vocabulary::SessionId;
+use hulse_events::{AccessMode, AddProducer, LogError, LogRequest, RefusalCode};
+use hulse_model::SessionId;
 
 /// The property of the topic's log that holds the epoch, by Pulsar's name for it.
 pub(crate) const EPOCH_PROPERTY: &str = "pulsar.topic.epoch";

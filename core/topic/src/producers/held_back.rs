@@ -3,8 +3,8 @@
 
 use crate::Topic;
 use crate::turn::{Seat, Turn};
-use letters::{Publish, SessionLetter};
-use vocabulary::Moment;
+use hulse_events::{Publish, SessionLetter};
+use hulse_model::Moment;
 
 /// A publish that waits for the rate.
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use crate::rate::Throttle;
 use crate::turn::Seat;
 use exclusive::Exclusive;
 use held_back::HeldBack;
-use letters::{AccessMode, AddProducer, Rate};
+use hulse_collections::{SmallMap, SmallQueue};
+use hulse_events::{AccessMode, AddProducer, Rate};
+use hulse_model::{RequestId, WallTime};
 use publish::Appending;
-use shelving::{SmallMap, SmallQueue};
 use std::collections::VecDeque;
-use vocabulary::{RequestId, WallTime};
 
 /// A producer that was admitted.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl Producers {
         self.by_seat.values().map(Box::as_ref)
     }
 
-    pub fn seats_of(&self, session: vocabulary::SessionId) -> Vec<Seat> {
+    pub fn seats_of(&self, session: hulse_model::SessionId) -> Vec<Seat> {
         self.by_seat
             .range((session, 0)..=(session, u64::MAX))
             .map(|(seat, _)| *seat)

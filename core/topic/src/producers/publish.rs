@@ -4,9 +4,9 @@ use crate::Topic;
 use crate::deduplication::{Verdict, highest};
 use crate::newcomers::{Newcomer, WaitsFor};
 use crate::turn::{Seat, Turn};
-use letters::{LogError, LogRequest, Migrant, Publish, Refusal, SessionLetter};
+use hulse_events::{LogError, LogRequest, Migrant, Publish, Refusal, SessionLetter};
+use hulse_model::{Domain, Moment, Position, ProducerId, RequestId, SessionId};
 use std::sync::Arc;
-use vocabulary::{Domain, Moment, Position, ProducerId, RequestId, SessionId};
 
 /// An append the log has not answered.
 #[derive(Debug)]

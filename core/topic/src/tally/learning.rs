@@ -1,8 +1,8 @@
 //! Entries that were read again because only a guess could be told of them.
 
 use super::{Each, SINGLE_MAX, SPAN_SINGLES_MAX, SPANS_MAX, Span, Tally};
-use cursor::Run;
-use vocabulary::Position;
+use hulse_cursor::Run;
+use hulse_model::Position;
 
 /// Spans that are not kept if they would have to stand alone: others need the room.
 const LEARNED_MAX: usize = SPANS_MAX / 4;

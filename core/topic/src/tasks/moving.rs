@@ -9,12 +9,12 @@ use crate::saving::Waiter;
 use crate::subscription::{Subscription, View};
 use crate::time_search::{Step, TimeSearch};
 use crate::turn::{Asker, Quest, Turn, refusal};
-use cursor::{AckRefusal, Cursor};
-use letters::{
+use hulse_cursor::{AckRefusal, Cursor};
+use hulse_events::{
     Expiry, InitialPosition, LogError, LogRequest, RefusalCode, SeekTarget, StoredEntry,
     TaskResult, TopicTask,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// A search for a time, and what it is for.
 #[derive(Debug)]

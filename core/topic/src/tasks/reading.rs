@@ -6,9 +6,9 @@ use crate::consumers::is_reserved;
 use crate::newcomers::{WaitsFor, Wish};
 use crate::subscription::{Subscription, View};
 use crate::turn::{Asker, Quest, Turn, refusal};
-use cursor::Cursor;
-use letters::{LogError, LogRequest, RefusalCode, StoredEntry, TaskResult, TopicTask, Which};
-use vocabulary::Position;
+use hulse_cursor::Cursor;
+use hulse_events::{LogError, LogRequest, RefusalCode, StoredEntry, TaskResult, TopicTask, Which};
+use hulse_model::Position;
 
 impl Topic {
     pub(super) fn read_for(&mut self, asker: Asker, which: Which, turn: &mut Turn<'_>) {

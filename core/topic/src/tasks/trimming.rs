@@ -3,8 +3,8 @@
 use super::unreadable;
 use crate::Topic;
 use crate::turn::{Asker, Quest, Turn};
-use letters::{LogError, LogRequest, TaskResult};
-use vocabulary::Position;
+use hulse_events::{LogError, LogRequest, TaskResult};
+use hulse_model::Position;
 
 impl Topic {
     /// What no durable subscription needs may go; without any, everything, dead letters only if that is meant.

@@ -1,10 +1,10 @@
 //! Acks, their receipts, and what survives.
 
 use super::world::{World, at, bits, code, entry, subscribe};
-use letters::AckKind::{Cumulative, Individual};
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{LogRequest, RefusalCode, SessionLetter};
-use vocabulary::Position;
+use hulse_events::AckKind::{Cumulative, Individual};
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{LogRequest, RefusalCode, SessionLetter};
+use hulse_model::Position;
 
 const NOTHING: [i64; 0] = [];
 
@@ -16,7 +16,7 @@ fn done(request_id: u64) -> SessionLetter {
     }
 }
 
-fn consumer(entries: u64, kind: letters::SubscriptionType) -> World {
+fn consumer(entries: u64, kind: hulse_events::SubscriptionType) -> World {
     let mut world = World::new();
     world.publish_many(entries);
     world.consumer(1, 1, kind);
@@ -179,7 +179,7 @@ fn a_failed_record_is_told_to_who_waited_and_tried_again_whole() {
         matches!(
             request,
             LogRequest::SaveCursor {
-                record: letters::log::CursorRecord::Anew(_),
+                record: hulse_events::log::CursorRecord::Anew(_),
                 ..
             }
         )
@@ -261,7 +261,7 @@ fn ledgers_that_are_gone_are_forgotten() {
     }
     world.ack(1, 1, &[at(0), at(1)]);
     world.log.entries.retain(|position, _| position.ledger > 1);
-    world.reply(letters::LogReply::Trimmed {
+    world.reply(hulse_events::LogReply::Trimmed {
         first: Position::new(2, 0),
     });
     world.heard();
@@ -274,7 +274,7 @@ fn ledgers_that_are_gone_are_forgotten() {
 #[test]
 fn an_ack_set_larger_than_any_batch_is_refused() {
     let mut world = consumer(1, Shared);
-    let huge = vocabulary::AckSet::from_wire(&vec![-1; 20_000]);
+    let huge = hulse_model::AckSet::from_wire(&vec![-1; 20_000]);
     world.ack_with(1, 1, Some(1), Individual, at(0), Some(huge.clone()));
     assert_eq!(
         code(&world.heard()[0].1),

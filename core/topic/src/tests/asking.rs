@@ -1,9 +1,9 @@
 //! What consumers ask: to end their subscription, for the last message, how they fare.
 
 use super::world::{World, at, code, entry, marker, subscribe, text};
-use letters::SubscriptionType::{Exclusive, Failover, Shared};
-use letters::{AckKind, LogRequest, RefusalCode, SessionLetter, TopicLetter};
-use vocabulary::Position;
+use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
+use hulse_events::{AckKind, LogRequest, RefusalCode, SessionLetter, TopicLetter};
+use hulse_model::Position;
 
 fn unsubscribed() -> SessionLetter {
     SessionLetter::Unsubscribed {
@@ -196,7 +196,7 @@ fn a_seek_under_way_ends_first() {
     world.consumer(1, 1, Exclusive);
     world.heard();
     world.prompt_log = false;
-    world.seek(1, letters::SeekTarget::Time(20));
+    world.seek(1, hulse_events::SeekTarget::Time(20));
     world.unsubscribe(1, false);
     world.answer_all();
     let heard = world.heard_by(1);
@@ -333,7 +333,7 @@ fn a_topic_whose_entries_are_trimmed_has_no_last_message() {
     world.publish_many(2);
     world.consumer(1, 1, Exclusive);
     ask_last(&mut world);
-    world.reply(letters::LogReply::Trimmed {
+    world.reply(hulse_events::LogReply::Trimmed {
         first: Position::new(5, 0),
     });
     world.heard();

@@ -2,10 +2,10 @@
 
 use super::world::{World, at, keyed_entry, subscribe};
 use crate::TopicSettings;
-use letters::SubscriptionType::KeyShared;
-use letters::{AckKind, TopicLetter};
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_events::SubscriptionType::KeyShared;
+use hulse_events::{AckKind, TopicLetter};
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::MessageMetadata;
 
 const NOTHING: [i64; 0] = [];
 

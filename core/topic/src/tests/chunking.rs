@@ -2,9 +2,9 @@
 
 use super::world::{World, at, chunk_entry};
 use crate::TopicSettings;
-use letters::SubscriptionType::{KeyShared, Shared};
+use hulse_events::SubscriptionType::{KeyShared, Shared};
+use hulse_model::Position;
 use std::time::Duration;
-use vocabulary::Position;
 
 const NOTHING: [i64; 0] = [];
 

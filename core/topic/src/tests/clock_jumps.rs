@@ -2,7 +2,7 @@
 //! with the clock as it is now.
 
 use super::world::{World, at, code, later_entry};
-use letters::{BacklogQuota, BacklogQuotaPolicy, Rate, SessionLetter, SubscriptionType};
+use hulse_events::{BacklogQuota, BacklogQuotaPolicy, Rate, SessionLetter, SubscriptionType};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 

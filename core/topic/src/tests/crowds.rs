@@ -3,9 +3,9 @@
 
 use super::world::{World, at, bits, chunk_entry, subscribe};
 use crate::TopicInput;
-use letters::SubscriptionType::{self, Failover, Shared};
-use letters::{AckId, AckKind, SessionLetter, TopicLetter};
-use vocabulary::SessionId;
+use hulse_events::SubscriptionType::{self, Failover, Shared};
+use hulse_events::{AckId, AckKind, SessionLetter, TopicLetter};
+use hulse_model::SessionId;
 
 /// Session 2 says this, and nobody checks the whole topic afterwards, as `World::tell` does.
 fn tell(world: &mut World, letter: TopicLetter) {

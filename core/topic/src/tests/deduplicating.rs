@@ -3,12 +3,12 @@
 use super::world::{World, add_producer, at, chunk_entry, entry, text};
 use crate::TopicSettings;
 use bytes::Bytes;
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{AccessMode, BacklogQuota, BacklogQuotaPolicy, LogRequest, Publish};
-use letters::{SessionLetter, TopicLetter, TopicTask};
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{AccessMode, BacklogQuota, BacklogQuotaPolicy, LogRequest, Publish};
+use hulse_events::{SessionLetter, TopicLetter, TopicTask};
+use hulse_model::Position;
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::Position;
 
 fn deduplicating(change: impl FnOnce(&mut TopicSettings)) -> World {
     World::with(|settings| {

@@ -2,13 +2,13 @@
 
 use super::world::{World, at, chunk_entry, entry, keyed_entry, later_entry, subscribe, with_time};
 use crate::TopicSettings;
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::{
     DelayedDelivery, LogReply, RefusalCode, SeekTarget, SessionLetter, TopicLetter, TopicTask,
 };
+use hulse_model::Position;
 use std::sync::Arc;
 use std::time::Duration;
-use vocabulary::Position;
 
 const NOTHING: [i64; 0] = [];
 

@@ -1,10 +1,10 @@
 //! Permits, prices, credit, reads: what a consumer gets, and when.
 
 use super::world::{World, at, bits, entry, marker, sized_entry, subscribe};
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::to_topic::UNWRITTEN_BYTES_MAX;
-use letters::{AckKind, LogRequest, SessionLetter, SubscriptionType, TopicLetter};
-use vocabulary::Position;
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
+use hulse_events::{AckKind, LogRequest, SessionLetter, SubscriptionType, TopicLetter};
+use hulse_model::Position;
 
 const NOTHING: [i64; 0] = [];
 
@@ -389,12 +389,12 @@ fn a_log_that_says_more_than_it_was_asked_is_not_believed() {
     };
     let ticket = *ticket;
     world.log.requests.clear();
-    let stored = |(position, body): (&Position, &bytes::Bytes)| letters::StoredEntry {
+    let stored = |(position, body): (&Position, &bytes::Bytes)| hulse_events::StoredEntry {
         position: *position,
         body: body.clone(),
     };
     let entries = world.log.entries.iter().map(stored).collect();
-    world.reply(letters::LogReply::Read {
+    world.reply(hulse_events::LogReply::Read {
         ticket,
         result: Ok(entries),
         damaged: Vec::new(),

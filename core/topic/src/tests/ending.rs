@@ -1,7 +1,7 @@
 //! A topic is deleted: only when nobody uses it, or by force; and then with everything.
 
 use super::world::{World, at, code, subscribe};
-use letters::{
+use hulse_events::{
     LogError, LogReply, LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter,
 };
 

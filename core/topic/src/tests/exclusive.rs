@@ -1,8 +1,8 @@
 //! Producers that want a topic for themselves.
 
 use super::world::{World, add_producer, code, text};
-use letters::AccessMode::{self, Exclusive, ExclusiveWithFencing, Shared, WaitForExclusive};
-use letters::{LogError, LogReply, LogRequest, RefusalCode, SessionLetter, TopicLetter};
+use hulse_events::AccessMode::{self, Exclusive, ExclusiveWithFencing, Shared, WaitForExclusive};
+use hulse_events::{LogError, LogReply, LogRequest, RefusalCode, SessionLetter, TopicLetter};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 

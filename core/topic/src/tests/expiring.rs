@@ -1,8 +1,8 @@
 //! Messages that nobody has acknowledged in time.
 
 use super::world::{World, at, subscribe};
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{AckKind, SeekTarget, TopicLetter};
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{AckKind, SeekTarget, TopicLetter};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn nothing_expires_where_nobody_wants_that() {
 fn a_topic_is_looked_through_when_it_is_opened() {
     let mut world = with_five();
     world.crash();
-    world.now = vocabulary::Moment(12 * MINUTE_MS * 1_000_000);
+    world.now = hulse_model::Moment(12 * MINUTE_MS * 1_000_000);
     world.consumer(1, 1, Shared);
     assert_eq!(backlog(&world), 2);
 }
@@ -172,7 +172,7 @@ fn each_subscription_is_judged_by_what_it_has_before_it() {
     world.ack(2, 1, &[at(0)]);
     world.advance(1000);
     world.crash();
-    world.now = vocabulary::Moment(12 * MINUTE_MS * 1_000_000);
+    world.now = hulse_model::Moment(12 * MINUTE_MS * 1_000_000);
     world.publish_many(0);
     let left = |found: &crate::SubscriptionStats| found.backlog_entries;
     let stats = world.topic.stats();
@@ -190,7 +190,7 @@ fn the_last_one_does_not_speak_for_all() {
     let young = 10 * MINUTE_MS;
     world.publish_at(&[0, young, young, young, 0]);
     world.crash();
-    world.now = vocabulary::Moment(12 * MINUTE_MS * 1_000_000);
+    world.now = hulse_model::Moment(12 * MINUTE_MS * 1_000_000);
     world.publish_many(0);
     assert_eq!(backlog(&world), 4);
 }

@@ -3,13 +3,13 @@
 use super::world::{
     World, at, bits, chunk_entry, entry, keyed_entry, later_entry, sized_chunk_entry, subscribe,
 };
-use letters::AckKind::Individual;
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::to_topic::UNWRITTEN_BYTES_MAX;
-use letters::{LogReply, Rate, SubscriptionType, TopicLetter};
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
+use hulse_events::{LogReply, Rate, SubscriptionType, TopicLetter};
+use hulse_model::{Moment, Position};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use vocabulary::{Moment, Position};
 
 fn why(world: &World, position: Option<Position>) -> (String, String) {
     let found = world.topic.why("sub", position, world.now()).unwrap();
@@ -402,7 +402,7 @@ fn a_key_that_nobody_wants() {
 #[test]
 fn a_handover_between_failover_consumers() {
     let mut world = World::named("persistent://public/default/t-partition-0", |_| {});
-    let named = |name: &str| letters::AddConsumer {
+    let named = |name: &str| hulse_events::AddConsumer {
         name: name.to_owned(),
         ..subscribe(1, Failover)
     };

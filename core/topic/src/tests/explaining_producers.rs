@@ -2,7 +2,7 @@
 
 use super::world::{World, add_producer, entry, sized_entry};
 use crate::TopicSettings;
-use letters::{
+use hulse_events::{
     AccessMode, AddProducer, BacklogQuota, BacklogQuotaPolicy, Rate, SessionLetter,
     SubscriptionType, TaskResult, TopicLetter, TopicTask, Why,
 };

@@ -1,12 +1,12 @@
 //! Why a topic, or a subscription of it, is not there yet: whoever asks is answered, whether or not it opens.
 
 use super::world::{World, at, subscribe};
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::{
     LogError, LogReply, Refusal, RefusalCode, SessionLetter, TaskResult, TopicLetter, TopicTask,
     Why,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 fn ask(world: &mut World, subscription: Option<&str>) {
     ask_of(world, subscription, None);

@@ -1,9 +1,9 @@
 //! Failover: who is active, and when it may begin.
 
 use super::world::{World, at, subscribe};
-use letters::SessionLetter;
-use letters::SubscriptionType::Failover;
-use letters::TopicLetter;
+use hulse_events::SessionLetter;
+use hulse_events::SubscriptionType::Failover;
+use hulse_events::TopicLetter;
 
 const NOTHING: [i64; 0] = [];
 
@@ -130,12 +130,12 @@ fn a_topic_without_partitions_asks_the_ring() {
     for (session, name) in [(1, "a"), (2, "b"), (3, "c")] {
         for point in 0..100 {
             ring.insert(
-                vocabulary::hash::murmur3_32(format!("{name}{point}").as_bytes()),
+                hulse_model::hash::murmur3_32(format!("{name}{point}").as_bytes()),
                 session,
             );
         }
     }
-    let target = vocabulary::hash::murmur3_32(world.topic.name().as_str().as_bytes());
+    let target = hulse_model::hash::murmur3_32(world.topic.name().as_str().as_bytes());
     let expected = *ring
         .range(target..)
         .next()

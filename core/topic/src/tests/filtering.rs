@@ -3,16 +3,16 @@
 use super::world::*;
 use crate::{FilterTotals, TopicSettings};
 use bytes::Bytes;
-use entry_filter::{Filter, PROPERTY};
-use letters::*;
+use hulse_entry_filter::{Filter, PROPERTY};
+use hulse_events::*;
+use hulse_model::Position;
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata, SingleMessageMetadata};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
-use pulsar_wire::batch::BatchBuilder;
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::{KeyValue, MessageMetadata, SingleMessageMetadata};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use vocabulary::Position;
 
 const EU: &str = "properties.region == 'eu'";
 

@@ -1,8 +1,8 @@
 //! FindTopic: does it exist, how many partitions.
 
 use super::world::{World, code, text};
-use letters::log::TopicFacts;
-use letters::{LogError, LogRequest, RefusalCode, SessionLetter, TopicLetter};
+use hulse_events::log::TopicFacts;
+use hulse_events::{LogError, LogRequest, RefusalCode, SessionLetter, TopicLetter};
 
 fn find(world: &mut World, may_create: bool) -> SessionLetter {
     world.tell(

@@ -2,13 +2,13 @@
 
 use super::world::{World, at, entry, later_entry, subscribe};
 use crate::TopicSettings;
-use letters::SubscriptionType::{self, Exclusive, KeyShared, Shared};
-use letters::{AddConsumer, SessionLetter, SubscriptionType as Kind, TopicLetter, TopicTask};
+use hulse_events::SubscriptionType::{self, Exclusive, KeyShared, Shared};
+use hulse_events::{AddConsumer, SessionLetter, SubscriptionType as Kind, TopicLetter, TopicTask};
+use hulse_model::Position;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use vocabulary::Position;
 
 const TICK: u64 = 1000;
 

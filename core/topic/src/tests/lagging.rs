@@ -2,14 +2,14 @@
 
 use super::world::*;
 use crate::{Lag, TopicStats};
-use letters::{
+use hulse_events::{
     AckKind, Publish, SeekTarget, SessionLetter, SubscriptionType, TaskResult, TopicLetter,
     TopicTask,
 };
+use hulse_model::{AckSet, Position};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::BTreeMap;
-use vocabulary::{AckSet, Position};
 
 /// So many at once, of a Shared or Key_Shared subscription.
 const CONSUMERS: u64 = 2;

@@ -1,8 +1,8 @@
 //! A topic closes while messages are on their way to its dead-letter topic.
 
 use super::world::{World, at, subscribe};
-use letters::SubscriptionType::Shared;
-use letters::{AddConsumer, SessionLetter, TopicLetter, TopicTask};
+use hulse_events::SubscriptionType::Shared;
+use hulse_events::{AddConsumer, SessionLetter, TopicLetter, TopicTask};
 
 /// Two messages are given up, and the courier has both.
 pub(super) fn with_two_under_way() -> World {

@@ -1,10 +1,10 @@
 //! While all consumers of the broker together hold too many messages, those who hold the most of them get no more.
 
 use super::world::*;
-use letters::SubscriptionType::Shared;
+use hulse_events::SubscriptionType::Shared;
 
-fn named(subscription: &str) -> letters::AddConsumer {
-    letters::AddConsumer {
+fn named(subscription: &str) -> hulse_events::AddConsumer {
+    hulse_events::AddConsumer {
         subscription: subscription.to_owned(),
         ..subscribe(1, Shared)
     }

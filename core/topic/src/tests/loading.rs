@@ -1,7 +1,7 @@
 //! The log is opened when somebody comes, and closed when nobody is left.
 
 use super::world::{World, at, code, subscribe};
-use letters::{
+use hulse_events::{
     LogError, LogReply, LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter,
 };
 
@@ -217,7 +217,14 @@ fn a_lost_log_sends_everybody_away() {
     world.publish(1, 1, 0);
     world.answer(0);
     world.answer(0);
-    world.ack_with(2, 1, Some(8), letters::AckKind::Individual, at(0), None);
+    world.ack_with(
+        2,
+        1,
+        Some(8),
+        hulse_events::AckKind::Individual,
+        at(0),
+        None,
+    );
     world.publish(1, 1, 1);
     world.heard();
     let late: Vec<LogRequest> = world.log.requests.drain(..).collect();

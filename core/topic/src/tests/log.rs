@@ -1,10 +1,10 @@
 //! A topic's log in memory, which answers when told to and fails when told to.
 
 use bytes::Bytes;
-use letters::log::{BucketId, CursorRecord, SavedBucket, TopicFacts};
-use letters::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
+use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicFacts};
+use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
+use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vocabulary::Position;
 
 #[derive(Debug)]
 pub struct MemoryLog {

@@ -2,9 +2,9 @@
 
 use super::world::{World, at, bits, entry};
 use crate::{ConsumerStats, SubscriptionStats};
-use letters::AckKind::Individual;
-use letters::SubscriptionType::Shared;
-use vocabulary::WallTime;
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::Shared;
+use hulse_model::WallTime;
 
 fn look(world: &World) -> (SubscriptionStats, ConsumerStats) {
     let found = world.topic.stats().subscriptions.remove(0);

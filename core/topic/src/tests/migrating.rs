@@ -2,12 +2,12 @@
 
 use super::world::{World, add_producer, at, subscribe};
 use crate::TopicSettings;
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{
     AccessMode, ClusterUrl, InitialPosition, Migrant, RefusalCode, SessionLetter, TopicLetter,
 };
+use hulse_model::Position;
 use std::sync::Arc;
-use vocabulary::Position;
 
 fn migrate(world: &mut World, is_migrated: bool) {
     let to = ClusterUrl {

@@ -6,12 +6,14 @@ mod moves;
 mod retries;
 
 use super::world::{World, chunk_entry, entry, later_entry, marker, subscribe};
-use letters::{AckId, AckKind, Delivery, LogRequest, SessionLetter, SubscriptionType, TopicLetter};
-use pulsar_wire::entry::EntryHeaders;
-use pulsar_wire::peek::peek;
+use hulse_events::{
+    AckId, AckKind, Delivery, LogRequest, SessionLetter, SubscriptionType, TopicLetter,
+};
+use hulse_model::{AckSet, Position};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
 use retries::Retries;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::{AckSet, Position};
 
 const CONSUMERS: u64 = 3;
 const BATCH_MAX: u8 = 4;

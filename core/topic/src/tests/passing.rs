@@ -1,11 +1,11 @@
 //! Topics that keep nothing.
 
 use super::world::{World, add_producer, code, subscribe, text};
-use letters::{
+use hulse_events::{
     AccessMode, AckKind, LogRequest, RefusalCode, SeekTarget, SessionLetter, SubscriptionType,
     TopicLetter, TopicTask,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 const NOWHERE: Position = Position {
     ledger: 0,

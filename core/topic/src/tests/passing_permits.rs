@@ -2,8 +2,8 @@
 //! a subscription.
 
 use super::world::{World, keyed_entry, subscribe};
-use letters::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
-use letters::{Publish, TopicLetter};
+use hulse_events::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
+use hulse_events::{Publish, TopicLetter};
 
 /// Messages of a batch.
 const BATCH: u32 = 5;

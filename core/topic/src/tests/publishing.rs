@@ -1,7 +1,7 @@
 //! Producers come, publish, and go.
 
 use super::world::{World, add_producer, at, code, entry, text};
-use letters::{LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter};
+use hulse_events::{LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter};
 
 fn ready(producer_id: u64, name: &str) -> SessionLetter {
     SessionLetter::ProducerReady {

@@ -1,11 +1,11 @@
 //! Backlog quotas: who may publish while too much waits, who is sent away, what is given up.
 
 use super::world::{World, add_producer, at, code, sized_entry, subscribe};
-use letters::{
+use hulse_events::{
     AccessMode, AckKind, BacklogQuota, BacklogQuotaPolicy, LogRequest, RefusalCode, SessionLetter,
     SubscriptionType, TopicLetter,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// What an entry of these tests weighs; about ten of them are a quota of 1000 bytes.
 fn heavy() -> bytes::Bytes {

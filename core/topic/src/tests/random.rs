@@ -1,7 +1,7 @@
 //! Random schedules of letters, delays, failures and crashes, held to the model of what must be true.
 
 use super::model::Model;
-use letters::SubscriptionType;
+use hulse_events::SubscriptionType;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 

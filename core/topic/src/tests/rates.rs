@@ -2,7 +2,7 @@
 
 use super::world::{World, add_producer, at, code, entry, subscribe};
 use crate::TopicSettings;
-use letters::{Policies, Rate, RefusalCode, SessionLetter, SubscriptionType, TopicLetter};
+use hulse_events::{Policies, Rate, RefusalCode, SessionLetter, SubscriptionType, TopicLetter};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Readers: subscriptions in memory only.
 
 use super::world::{World, at, code, subscribe, text};
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{AckKind, AddConsumer, InitialPosition, LogReply, LogRequest};
-use letters::{RefusalCode, SessionLetter};
-use vocabulary::Position;
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{AckKind, AddConsumer, InitialPosition, LogReply, LogRequest};
+use hulse_events::{RefusalCode, SessionLetter};
+use hulse_model::Position;
 
 fn reader(consumer_id: u64, start: Option<Position>) -> AddConsumer {
     AddConsumer {
@@ -152,7 +152,7 @@ fn a_reader_needs_no_leave_to_make_subscriptions_and_holds_nothing_back() {
         None,
     );
     assert_eq!(world.log.trims.last(), Some(&Position::new(2, 1)));
-    world.reply(letters::LogReply::Trimmed {
+    world.reply(hulse_events::LogReply::Trimmed {
         first: Position::new(3, 0),
     });
     world.flow(1, 1, 10);
@@ -258,7 +258,7 @@ fn what_is_trimmed_is_held_by_nobody() {
     world.flow(1, 1, 10);
     world.answer_all();
     assert_eq!(world.topic.stats().subscriptions[0].unacked_messages, 2);
-    world.reply(letters::LogReply::Trimmed {
+    world.reply(hulse_events::LogReply::Trimmed {
         first: Position::new(2, 0),
     });
     assert_eq!(world.topic.stats().subscriptions[0].unacked_messages, 1);

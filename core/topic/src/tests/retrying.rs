@@ -3,12 +3,12 @@
 use super::world::{
     World, at, bits, chunk_entry, code, entry, keyed_entry, later_entry, subscribe, text,
 };
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::{
     AckKind, AddConsumer, RefusalCode, SeekTarget, SessionLetter, SubscriptionType, TopicLetter,
     TopicTask,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 const NOTHING: [i64; 0] = [];
 const DELIVERIES: (&str, &str) = ("hulse.dead-letter.max-deliveries", "2");

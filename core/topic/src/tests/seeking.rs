@@ -1,11 +1,11 @@
 //! SEEK: by id and by time.
 
 use super::world::{World, at, bits, code, entry, subscribe, text};
-use letters::SubscriptionType::{Exclusive, Failover, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
+use hulse_events::{
     AckKind, InitialPosition, LogRequest, RefusalCode, SeekTarget, SessionLetter, TopicLetter,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 fn id(position: Position) -> SeekTarget {
     SeekTarget::Id(position, None)
@@ -416,7 +416,7 @@ fn what_is_trimmed_meanwhile_is_passed_over() {
     world.consumer(1, 1, Exclusive);
     world.prompt_log = false;
     world.seek(1, id(Position::new(1, 0)));
-    world.reply(letters::LogReply::Trimmed {
+    world.reply(hulse_events::LogReply::Trimmed {
         first: Position::new(2, 0),
     });
     world.prompt_log = true;
@@ -457,7 +457,7 @@ fn a_reader_seeks_in_memory_and_is_waited_for() {
 fn in_a_crowd_too_a_topic_stays_awake_for_a_reader_that_comes_back() {
     let mut world = World::with(|settings| settings.crowd = 0);
     world.publish_many(4);
-    world.tell(900, letters::TopicLetter::SessionGone);
+    world.tell(900, hulse_events::TopicLetter::SessionGone);
     let mut add = subscribe(1, Exclusive);
     add.durable = false;
     world.subscribe(1, add.clone());
@@ -469,7 +469,7 @@ fn in_a_crowd_too_a_topic_stays_awake_for_a_reader_that_comes_back() {
     assert_eq!(world.got_entries(1), [2, 3]);
 }
 
-fn subscribe_other() -> letters::AddConsumer {
+fn subscribe_other() -> hulse_events::AddConsumer {
     let mut add = subscribe(1, Exclusive);
     add.subscription = "other".to_owned();
     add
@@ -501,8 +501,8 @@ fn a_log_that_is_lost_meanwhile_refuses_the_seek() {
     let mut world = finished();
     world.prompt_log = false;
     world.seek(1, id(at(2)));
-    let error = letters::LogError::Fenced("t".to_owned());
-    world.reply(letters::LogReply::Lost { error });
+    let error = hulse_events::LogError::Fenced("t".to_owned());
+    world.reply(hulse_events::LogReply::Lost { error });
     let heard = world.heard_by(1);
     assert_eq!(heard[0], close());
     assert_eq!(code(&heard[1]), Some(RefusalCode::UnknownError));

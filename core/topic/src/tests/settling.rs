@@ -3,7 +3,7 @@
 use super::world::{bits, chunk_entry, entry, keyed_entry, marker};
 use crate::dispatch::keys::assignment::Slots;
 use crate::dispatch::permits::{self, Price, Verdict};
-use vocabulary::AckSet;
+use hulse_model::AckSet;
 
 /// Where keys do not matter.
 fn settle(entry: &[u8], left: Option<AckSet>) -> Verdict {

@@ -3,10 +3,10 @@
 use super::world::{
     World, at, bits, chunk_entry, entry, sized_chunk_entry, sized_entry, subscribe,
 };
-use letters::AckKind;
-use letters::SubscriptionType::Shared;
-use letters::TopicLetter;
-use letters::to_topic::UNWRITTEN_BYTES_MAX;
+use hulse_events::AckKind;
+use hulse_events::SubscriptionType::Shared;
+use hulse_events::TopicLetter;
+use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 
 const NOTHING: [i64; 0] = [];
 

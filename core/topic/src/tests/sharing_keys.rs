@@ -2,9 +2,9 @@
 
 use super::world::{World, code, keyed_entry, subscribe, text};
 use crate::dispatch::keys::assignment::{Assignment, Span};
-use letters::SubscriptionType::{Exclusive, KeyShared};
-use letters::{AddConsumer, KeySharing, RefusalCode, TopicLetter};
-use vocabulary::SessionId;
+use hulse_events::SubscriptionType::{Exclusive, KeyShared};
+use hulse_events::{AddConsumer, KeySharing, RefusalCode, TopicLetter};
+use hulse_model::SessionId;
 
 fn seat(number: u64) -> crate::turn::Seat {
     (SessionId(number), 1)
@@ -154,7 +154,7 @@ fn who_wants_slots_that_are_taken_is_refused_if_their_consumer_is_alive() {
     world.heard();
     world.subscribe(3, sticky(3, &[(301, 400), (50, 60)]));
     let probes = world.heard();
-    let [(1, letters::SessionLetter::AreYouThere { token, .. })] = &probes[..] else {
+    let [(1, hulse_events::SessionLetter::AreYouThere { token, .. })] = &probes[..] else {
         panic!("{probes:?}");
     };
     world.tell(1, TopicLetter::StillHere { token: *token });

@@ -1,9 +1,9 @@
 //! One key whose messages take a hundred times as long as those of the others, in simulated time: nobody else notices.
 
 use super::world::{World, at, keyed_entry, subscribe};
-use letters::SubscriptionType::KeyShared;
+use hulse_events::SubscriptionType::KeyShared;
+use hulse_model::Moment;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use vocabulary::Moment;
 
 const CONSUMERS: u64 = 10;
 const KEYS: u64 = 200;

@@ -1,7 +1,7 @@
 //! A key whose consumer takes nothing. Of what waits for it a few are at hand, many more are packed, and the other keys go on.
 
 use super::world::{World, at, keyed_entry, subscribe, with_time};
-use letters::SubscriptionType::KeyShared;
+use hulse_events::SubscriptionType::KeyShared;
 
 const NOTHING: [i64; 0] = [];
 

@@ -1,8 +1,8 @@
 //! Consumers come and go; subscriptions are made.
 
 use super::world::{World, at, code, subscribe, text};
-use letters::SubscriptionType::{Exclusive, Failover, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
+use hulse_events::{
     AddConsumer, AddProducer, InitialPosition, LogRequest, RefusalCode, SessionLetter, TopicLetter,
 };
 
@@ -156,7 +156,7 @@ fn an_exclusive_place_that_is_given_up_meanwhile_is_free() {
 fn whoever_wants_the_compacted_view_gets_all_there_is_but_not_shared() {
     let mut world = World::new();
     world.publish_many(2);
-    let mut add = subscribe(1, letters::SubscriptionType::Exclusive);
+    let mut add = subscribe(1, hulse_events::SubscriptionType::Exclusive);
     add.read_compacted = true;
     world.subscribe(1, add);
     world.flow(1, 1, 10);
@@ -164,7 +164,7 @@ fn whoever_wants_the_compacted_view_gets_all_there_is_but_not_shared() {
     let mut world = World::new();
     let (code, text) = refused(&mut world, |add| {
         add.read_compacted = true;
-        add.subscription_type = letters::SubscriptionType::Shared;
+        add.subscription_type = hulse_events::SubscriptionType::Shared;
     });
     assert_eq!(
         (code, text.as_str()),

@@ -1,11 +1,11 @@
 //! Tasks: what is done to subscriptions and the topic by somebody who is neither producer nor consumer.
 
 use super::world::{World, at, subscribe};
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{
     Expiry, RefusalCode, SeekTarget, SessionLetter, TaskResult, TopicLetter, TopicTask, Which,
 };
-use vocabulary::Position;
+use hulse_model::Position;
 
 /// Who gives the tasks.
 const CLERK: u64 = 8;
@@ -457,8 +457,8 @@ fn a_log_that_is_lost_answers_what_tasks_wait_for() {
     world.publish_many(1);
     world.prompt_log = false;
     give(&mut world, TopicTask::Read(Which::FromFirst(1)));
-    let error = letters::LogError::Fenced("t".to_owned());
-    world.reply(letters::LogReply::Lost { error });
+    let error = hulse_events::LogError::Fenced("t".to_owned());
+    world.reply(hulse_events::LogReply::Lost { error });
     let heard = world.heard_by(CLERK);
     assert!(
         matches!(

@@ -1,9 +1,9 @@
 //! The end of a topic's growth, and trims that somebody waits for.
 
 use super::world::{World, at, subscribe};
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{AccessMode, RefusalCode, SessionLetter, TaskResult, TopicLetter, TopicTask};
-use vocabulary::Position;
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{AccessMode, RefusalCode, SessionLetter, TaskResult, TopicLetter, TopicTask};
+use hulse_model::Position;
 
 const CLERK: u64 = 8;
 
@@ -110,7 +110,7 @@ fn a_consumer_hears_of_the_end_once_it_has_nothing_left() {
     let mut world = World::new();
     world.publish_many(2);
     let mut add = subscribe(1, Shared);
-    add.initial_position = letters::InitialPosition::Earliest;
+    add.initial_position = hulse_events::InitialPosition::Earliest;
     world.subscribe(1, add);
     world.flow(1, 1, 10);
     terminated(&mut world, at(1));
@@ -124,7 +124,7 @@ fn a_consumer_hears_of_the_end_once_it_has_nothing_left() {
     // Who comes later hears it when it asks for messages.
     let mut late = subscribe(1, Exclusive);
     late.subscription = "late".to_owned();
-    late.initial_position = letters::InitialPosition::Latest;
+    late.initial_position = hulse_events::InitialPosition::Latest;
     world.subscribe(2, late);
     assert_eq!(ends(&mut world, 2), 0);
     world.flow(2, 1, 1);
@@ -150,7 +150,7 @@ fn a_trim_goes_as_far_as_nobody_needs_anything() {
     assert_eq!(outcome(&mut world), Ok(TaskResult::Done));
     assert_eq!(world.log.trims.pop(), Some(Position::LATEST));
     let mut add = subscribe(1, Exclusive);
-    add.initial_position = letters::InitialPosition::Earliest;
+    add.initial_position = hulse_events::InitialPosition::Earliest;
     world.subscribe(1, add);
     give(&mut world, trim());
     assert_eq!(outcome(&mut world), Ok(TaskResult::Done));

@@ -2,11 +2,13 @@
 
 use super::world::{World, add_producer, at, entry, subscribe};
 use crate::TopicSettings;
-use letters::InitialPosition::{Earliest, Latest};
-use letters::SubscriptionType::Shared;
-use letters::{BacklogQuota, BacklogQuotaPolicy, LogRequest, SeekTarget, TopicLetter, TopicTask};
+use hulse_events::InitialPosition::{Earliest, Latest};
+use hulse_events::SubscriptionType::Shared;
+use hulse_events::{
+    BacklogQuota, BacklogQuotaPolicy, LogRequest, SeekTarget, TopicLetter, TopicTask,
+};
+use hulse_model::Position;
 use std::time::Duration;
-use vocabulary::Position;
 
 const NAME: &str = "persistent://public/default/t-sub-DLQ";
 
@@ -163,7 +165,7 @@ fn they_count_for_the_backlog_quota() {
     let code = held.heard_by(5).first().and_then(super::world::code);
     assert_eq!(
         code,
-        Some(letters::RefusalCode::ProducerBlockedQuotaExceededError)
+        Some(hulse_events::RefusalCode::ProducerBlockedQuotaExceededError)
     );
     let mut evicting = with_letters(NAME, quota(BacklogQuotaPolicy::ConsumerBacklogEviction));
     evicting.publish_entry(900, 1, 99, entry(99, 1));

@@ -3,16 +3,16 @@
 use super::log::MemoryLog;
 use crate::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
 use bytes::Bytes;
-use letters::{
+use hulse_events::{
     AckId, AckKind, AddConsumer, AddProducer, Delivery, Forward, Forwarded, LogReply, LogRequest,
     NotForwarded, Publish, RefusalCode, SeekTarget, SessionLetter, SubscriptionType, TopicLetter,
 };
-use pulsar_wire::entry::{EntryHeaders, encode_entry};
-use pulsar_wire::peek::peek;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_model::{AckSet, Moment, Now, Position, SessionId, TopicName, WallTime};
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::proto::MessageMetadata;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use vocabulary::{AckSet, Moment, Now, Position, SessionId, TopicName, WallTime};
 
 pub struct World {
     pub topic: Topic,
@@ -561,7 +561,7 @@ pub fn later_entry(sequence_id: u64, due_ms: u64) -> Bytes {
 
 /// The entry with this time in its metadata.
 pub fn with_time(body: &Bytes, due_ms: i64) -> Bytes {
-    use pulsar_wire::Message;
+    use hulse_pulsar_wire::Message;
     let headers = EntryHeaders::parse(body).unwrap();
     let metadata = MessageMetadata {
         deliver_at_time: Some(due_ms),

@@ -4,9 +4,9 @@ use super::reason::{Cannot, Reason};
 use crate::consumer::Consumer;
 use crate::delays::Due;
 use crate::subscription::{Subscription, View};
-use letters::SubscriptionType;
+use hulse_events::SubscriptionType;
+use hulse_model::{Now, Position};
 use std::time::Duration;
-use vocabulary::{Now, Position};
 
 impl Subscription {
     /// Why this entry is not delivered now.

@@ -11,10 +11,10 @@ mod reason;
 
 use crate::Topic;
 use crate::turn::{Asker, Turn};
-use letters::{TaskResult, Why};
+use hulse_events::{TaskResult, Why};
+use hulse_model::{Now, Position};
 use reason::Reason;
 use std::sync::Arc;
-use vocabulary::{Now, Position};
 
 /// Messages that are looked at for one that waits for something that the others do not.
 const LOOKED_AT_MAX: usize = 1000;

@@ -4,9 +4,9 @@ use super::reason::Span;
 use crate::Topic;
 use crate::phase::Phase;
 use crate::turn::Turn;
-use letters::{Refusal, RefusalCode, SessionLetter, TaskResult, Why};
+use hulse_events::{Refusal, RefusalCode, SessionLetter, TaskResult, Why};
+use hulse_model::Moment;
 use std::time::Duration;
-use vocabulary::Moment;
 
 /// Mostly a topic opens within milliseconds, and then there is more to say. So long that is waited for.
 const PATIENCE: Duration = Duration::from_secs(1);

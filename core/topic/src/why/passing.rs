@@ -4,8 +4,8 @@ use super::message::cannot;
 use super::reason::Reason;
 use crate::Topic;
 use crate::subscription::Subscription;
-use letters::Why;
-use vocabulary::{Now, Position};
+use hulse_events::Why;
+use hulse_model::{Now, Position};
 
 /// The last of the slots that keys are shared out by. The first is 1: no key has slot 0.
 const LAST_SLOT: i32 = 65_535;

@@ -4,8 +4,8 @@ use super::reason::Span;
 use crate::Topic;
 use crate::newcomers::{WaitsFor, Wish};
 use crate::quota::Backlog;
-use letters::Why;
-use vocabulary::Now;
+use hulse_events::Why;
+use hulse_model::Now;
 
 /// For programs, and for people.
 type Said = (&'static str, String);

@@ -1,8 +1,8 @@
 //! The reasons, and the sentence for each.
 
+use hulse_model::Position;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
-use vocabulary::Position;
 
 /// Why a message is not delivered now, or need not be. Names are those of consumers.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Appending: only by the writer that created the ledger in this process, until it is sealed or fenced.
 
-use ledger_store::{LedgerError, LedgerReply};
+use hulse_ledger_store::{LedgerError, LedgerReply};
 
 use super::{LocalEffect, LocalLedgerStore};
 
@@ -8,7 +8,7 @@ impl LocalLedgerStore {
     /// Appends to these ledgers will be asked for, or answered, soon; see [`shelving::prefetch()`].
     pub fn prefetch(&self, ledgers: impl Iterator<Item = i64>) {
         let writers = ledgers.filter_map(|ledger| self.writers.get(&ledger));
-        writers.for_each(shelving::prefetch);
+        writers.for_each(hulse_collections::prefetch);
     }
 
     pub(super) fn may_append(&self, ledger: i64) -> Result<(), LedgerError> {

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use metadata_store::{MetadataReply, MetadataRequest};
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
 
 use super::{LocalEffect, LocalLedgerStore, Step};
 use crate::desk::BookieRequest;

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ledger_store::{LedgerError, LedgerReply, Ticket};
-use metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
+use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, Writer, ledger_error};
 use crate::metadata;

@@ -1,8 +1,8 @@
 //! Deleting a ledger: its key first. If the process dies in between, the collection at the next start drops
 //! the entries, because no key names them.
 
-use ledger_store::{LedgerReply, Ticket};
-use metadata_store::{Expect, MetadataError, MetadataRequest};
+use hulse_ledger_store::{LedgerReply, Ticket};
+use hulse_metadata_store::{Expect, MetadataError, MetadataRequest};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
 use crate::desk::BookieRequest;

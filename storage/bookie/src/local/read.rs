@@ -1,8 +1,8 @@
 //! Reading: the bookie's answer, unless it knows nothing of the ledger; then the key says whether there is one.
 
 use bytes::Bytes;
-use ledger_store::{Entry, LedgerError, LedgerReply, Ticket};
-use metadata_store::{MetadataError, MetadataRequest, Stat};
+use hulse_ledger_store::{Entry, LedgerError, LedgerReply, Ticket};
+use hulse_metadata_store::{MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
 use crate::metadata;

@@ -5,8 +5,8 @@
 //! answer covers them.
 
 use bytes::Bytes;
-use ledger_store::{LedgerError, LedgerReply, Ticket};
-use metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
+use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
 use crate::desk::BookieRequest;

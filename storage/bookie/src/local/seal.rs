@@ -1,7 +1,7 @@
 //! Sealing a ledger by its writer.
 
-use ledger_store::{LedgerError, LedgerReply, Ticket};
-use metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest};
+use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
 use crate::metadata;

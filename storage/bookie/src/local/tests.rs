@@ -1,10 +1,10 @@
 use std::sync::Arc;
 
-use disk_log::LogSettings;
-use ledger_store::{LedgerError, LedgerReply, LedgerRequest, StoreUnderTest, suite};
-use metadata_store::{MemoryStore, MetadataReply, MetadataRequest, Trouble};
-use sim_world::{SimDice, SimDisk};
-use world::Dice;
+use hulse_disk_log::LogSettings;
+use hulse_io::Dice;
+use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, StoreUnderTest, suite};
+use hulse_metadata_store::{MemoryStore, MetadataReply, MetadataRequest, Trouble};
+use hulse_sim_io::{SimDice, SimDisk};
 
 use super::{LocalEffect, LocalLedgerStore, OWN_TICKETS};
 use crate::bookie::Bookie;
@@ -203,7 +203,7 @@ fn a_listing_that_fails_drops_nothing() {
     let failed = MetadataReply::Children {
         ticket,
         path: path.clone(),
-        result: Err(metadata_store::MetadataError::Timeout(path)),
+        result: Err(hulse_metadata_store::MetadataError::Timeout(path)),
     };
     house.machine.handle_metadata(failed, &mut effects);
     assert_eq!(effects, []);

@@ -1,7 +1,7 @@
 //! What the fixtures of the disk format hold, for the program that writes one and the test that reads them.
 
 use bytes::Bytes;
-use disk_log::LogSettings;
+use hulse_disk_log::LogSettings;
 
 /// Ledgers and how many entries each has.
 pub const LEDGERS: &[(i64, i64)] = &[(1, 40), (2, 17), (3_000_000_000, 5), (9, 1)];

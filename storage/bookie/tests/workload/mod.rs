@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use bookie::Bookie;
 use bytes::Bytes;
-use disk_log::LogSettings;
-use sim_world::{DiskOp, OpKind, SimDice, SimDisk, SyncWhat};
-use world::{Blocks, Dice};
+use hulse_bookie::Bookie;
+use hulse_disk_log::LogSettings;
+use hulse_io::{Blocks, Dice};
+use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk, SyncWhat};
 
 pub const DIRECTORY: &str = "data/bookie";
 const ROUNDS: u64 = 24;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use world::Dice;
+use hulse_io::Dice;
 
 use super::asker::Asker;
 use super::{entries, is_timeout, length};

@@ -1,10 +1,10 @@
 //! redb's window onto the disk.
 
+use hulse_io::DiskFile;
 use redb::StorageBackend;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
-use world::DiskFile;
 
 /// The first error the disk gave; later ones often only say that there was one.
 #[derive(Clone, Default)]

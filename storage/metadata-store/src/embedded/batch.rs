@@ -12,11 +12,11 @@ use crate::seam::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
 };
 use bytes::Bytes;
+use hulse_model::WallTime;
 use redb::{ReadableTable, Table, WriteTransaction};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Bound;
-use vocabulary::WallTime;
 
 /// Puts an error of redb in words.
 pub(super) type Describe<'a> = &'a dyn Fn(&dyn fmt::Display) -> String;

@@ -4,9 +4,9 @@ use super::{EmbeddedStore, Settings};
 use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::tree::Tree;
 use bytes::Bytes;
-use sim_world::{SimDice, SimDisk, SyncKind, SyncWhat};
-use vocabulary::WallTime;
-use world::Dice;
+use hulse_io::Dice;
+use hulse_model::WallTime;
+use hulse_sim_io::{SimDice, SimDisk, SyncKind, SyncWhat};
 
 type Sabotage = fn(&SyncWhat) -> bool;
 

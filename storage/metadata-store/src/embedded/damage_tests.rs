@@ -5,10 +5,10 @@ use super::record::head::Head;
 use super::{EmbeddedStore, HEAD, OpenError, Settings};
 use crate::seam::{MetadataError, MetadataReply};
 use bytes::Bytes;
-use sim_world::{OpKind, SimDice, SimDisk};
+use hulse_io::{Dice, Disk, OpenHow};
+use hulse_model::WallTime;
+use hulse_sim_io::{OpKind, SimDice, SimDisk};
 use std::io;
-use vocabulary::WallTime;
-use world::{Dice, Disk, OpenHow};
 
 /// Writes over the start of the file, or cuts it there.
 fn spoil(disk: &SimDisk, length: Option<u64>, bytes: &[u8]) {

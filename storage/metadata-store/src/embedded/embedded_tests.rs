@@ -3,10 +3,10 @@ use super::{EmbeddedStore, Settings};
 use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::suite::{self, StoreUnderTest};
 use bytes::Bytes;
-use sim_world::{OpKind, SimDisk};
+use hulse_io::Disk;
+use hulse_model::WallTime;
+use hulse_sim_io::{OpKind, SimDisk};
 use std::io;
-use vocabulary::WallTime;
-use world::Disk;
 
 pub(super) const FILE: &str = "metadata.redb";
 

@@ -4,10 +4,10 @@ use super::{EmbeddedStore, Settings};
 use crate::seam::{Condition, Expect, KeyKind, MetadataReply, MetadataRequest};
 use crate::tree::Tree;
 use bytes::Bytes;
+use hulse_model::WallTime;
+use hulse_sim_io::{SimDice, SimDisk};
 use proptest::prelude::*;
-use sim_world::{SimDice, SimDisk};
 use std::collections::BTreeSet;
-use vocabulary::WallTime;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -9,10 +9,10 @@ use super::record::RecordError;
 use super::record::head::Head;
 use super::{COUNTERS, EPHEMERAL, EmbeddedStore, HEAD, KEYS, Settings};
 use crate::watch::Watches;
+use hulse_io::{Disk, DiskFile, OpenHow};
 use redb::{Builder, Database, Durability, ReadableTable, WriteTransaction};
 use std::io;
 use std::sync::Arc;
-use world::{Disk, DiskFile, OpenHow};
 
 /// Why a store does not open.
 #[derive(Debug, thiserror::Error)]

@@ -3,10 +3,10 @@
 use super::reading::fail_reads;
 use super::{Effect, Log, TopicLogs, Writers, join};
 use crate::translate;
-use letters::LogReply;
-use managed_ledger::{Call, ManagedLedger};
+use hulse_events::LogReply;
+use hulse_managed_ledger::{Call, ManagedLedger};
+use hulse_model::Moment;
 use std::collections::BTreeSet;
-use vocabulary::Moment;
 
 impl TopicLogs {
     /// Looks the log up once: of many logs, most of what one visit costs is finding it and its parts in memory.
@@ -14,7 +14,7 @@ impl TopicLogs {
         &mut self,
         number: u32,
         effects: &mut Vec<Effect>,
-        input: impl FnOnce(&mut ManagedLedger, &mut Vec<managed_ledger::Effect>),
+        input: impl FnOnce(&mut ManagedLedger, &mut Vec<hulse_managed_ledger::Effect>),
     ) {
         let Some(log) = self.logs.get_mut(&number) else {
             return;
@@ -22,11 +22,11 @@ impl TopicLogs {
         input(&mut log.machine, &mut self.said);
         for effect in self.said.drain(..) {
             match effect {
-                managed_ledger::Effect::Call(call) => {
+                hulse_managed_ledger::Effect::Call(call) => {
                     log.note_ledgers(number, &call, &mut self.writers);
                     effects.push(translate::request(call, |tag| join(number, tag)));
                 }
-                managed_ledger::Effect::Reply(reply) => {
+                hulse_managed_ledger::Effect::Reply(reply) => {
                     match &reply {
                         LogReply::Stored { position, .. } => {
                             if let Some(body) = log.bodies.pop_front() {

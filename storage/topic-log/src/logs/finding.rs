@@ -2,9 +2,9 @@
 
 use super::{Effect, TopicLogs, join};
 use crate::find::{self, Find};
-use letters::log::Ticket;
-use metadata_store::{MetadataReply, MetadataRequest};
-use vocabulary::TopicName;
+use hulse_events::log::Ticket;
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_model::TopicName;
 
 impl TopicLogs {
     pub(super) fn find(&mut self, topic: &TopicName, ticket: Ticket, effects: &mut Vec<Effect>) {

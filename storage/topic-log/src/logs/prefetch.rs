@@ -2,8 +2,8 @@
 //! processor waits for them side by side.
 
 use super::{Log, TopicLogs};
-use shelving::prefetch;
-use vocabulary::TopicName;
+use hulse_collections::prefetch;
+use hulse_model::TopicName;
 
 impl TopicLogs {
     /// These topics will append soon. Says to which ledgers.

@@ -2,8 +2,8 @@
 
 use super::{Effect, Log, READ_BIT, TopicLogs, join, not_open};
 use crate::read::{Next, Read};
-use ledger_store::LedgerRequest;
-use letters::LogReply;
+use hulse_events::LogReply;
+use hulse_ledger_store::LedgerRequest;
 
 impl TopicLogs {
     pub(super) fn read(&mut self, number: u32, mut read: Read, effects: &mut Vec<Effect>) {

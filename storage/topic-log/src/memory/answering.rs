@@ -1,10 +1,10 @@
 //! What a log that is open answers.
 
 use super::MemoryLogs;
-use letters::log::{CursorRecord, Ticket};
-use letters::{LogError, LogReply, LogRequest, StoredEntry};
-use vocabulary::{Position, TopicName};
-use world::Dice;
+use hulse_events::log::{CursorRecord, Ticket};
+use hulse_events::{LogError, LogReply, LogRequest, StoredEntry};
+use hulse_io::Dice;
+use hulse_model::{Position, TopicName};
 
 impl MemoryLogs {
     pub(super) fn carry_out_open(

@@ -1,11 +1,11 @@
 //! What lasts of one topic.
 
 use bytes::Bytes;
-use letters::log::{BucketId, CursorRecord, SavedBucket, SavedCursor};
-use letters::{LogError, StoredEntry};
+use hulse_events::log::{BucketId, CursorRecord, SavedBucket, SavedCursor};
+use hulse_events::{LogError, StoredEntry};
+use hulse_io::Dice;
+use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::Position;
-use world::Dice;
 
 /// What lasts of one topic.
 #[derive(Debug, Default)]

@@ -2,9 +2,9 @@
 
 use super::LogsUnderTest;
 use bytes::Bytes;
-use letters::log::{CursorRecord, SavedCursor};
-use letters::{LogError, LogReply, LogRequest, StoredEntry};
-use vocabulary::{NamespaceName, Position, TopicName};
+use hulse_events::log::{CursorRecord, SavedCursor};
+use hulse_events::{LogError, LogReply, LogRequest, StoredEntry};
+use hulse_model::{NamespaceName, Position, TopicName};
 
 /// Turns after which an answer is said never to come.
 const TURNS_MAX: usize = 10_000;

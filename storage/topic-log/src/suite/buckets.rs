@@ -2,8 +2,8 @@
 
 use super::bench::Bench;
 use bytes::Bytes;
-use letters::log::{BucketId, SavedBucket};
-use letters::{LogReply, LogRequest};
+use hulse_events::log::{BucketId, SavedBucket};
+use hulse_events::{LogReply, LogRequest};
 
 fn write(bench: &mut Bench<'_>, blocks: &[&'static str]) -> BucketId {
     let ticket = bench.ticket();

@@ -2,7 +2,7 @@
 
 use super::bench::{Bench, cursor_text, delta, snapshot};
 use bytes::Bytes;
-use letters::log::CursorRecord;
+use hulse_events::log::CursorRecord;
 
 fn after_crash(bench: &mut Bench<'_>) -> Vec<String> {
     bench.logs.crash();

@@ -1,8 +1,8 @@
 //! Appending, reading, trimming.
 
 use super::bench::{Bench, text};
-use letters::{LogReply, LogRequest, StoredEntry};
-use vocabulary::Position;
+use hulse_events::{LogReply, LogRequest, StoredEntry};
+use hulse_model::Position;
 
 fn texts(entries: &[StoredEntry]) -> Vec<String> {
     entries.iter().map(|entry| text(&entry.body)).collect()

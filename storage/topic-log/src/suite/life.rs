@@ -2,9 +2,9 @@
 
 use super::bench::{Bench, namespace, topic};
 use bytes::Bytes;
-use letters::log::TopicFacts;
-use letters::{LogError, LogReply, LogRequest};
-use vocabulary::Position;
+use hulse_events::log::TopicFacts;
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_model::Position;
 
 pub(super) fn a_missing_topic_is_made_only_when_asked_and_allowed(bench: &mut Bench<'_>) {
     let name = bench.topic.to_string();

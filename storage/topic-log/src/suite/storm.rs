@@ -3,11 +3,11 @@
 use super::LogsUnderTest;
 use super::bench::{namespace, topic};
 use bytes::Bytes;
-use letters::log::CursorRecord;
-use letters::{LogError, LogReply, LogRequest};
+use hulse_events::log::CursorRecord;
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_io::Dice;
+use hulse_model::{Position, TopicName};
 use std::collections::{BTreeMap, VecDeque};
-use vocabulary::{Position, TopicName};
-use world::Dice;
 
 const CURSOR: &str = "sub";
 const STEPS: usize = 300;

@@ -1,14 +1,14 @@
 //! Both stores on one simulated disk, as a single machine has them.
 
 use super::Stores;
-use bookie::{Bookie, BookieReply, BookieRequest, LocalEffect, LocalLedgerStore};
 use bytes::Bytes;
-use disk_log::LogSettings;
-use ledger_store::{LedgerReply, LedgerRequest};
-use metadata_store::{EmbeddedStore, Expect, KeyKind, MetadataReply, MetadataRequest};
-use sim_world::{SimDice, SimDisk};
+use hulse_bookie::{Bookie, BookieReply, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_disk_log::LogSettings;
+use hulse_ledger_store::{LedgerReply, LedgerRequest};
+use hulse_metadata_store::{EmbeddedStore, Expect, KeyKind, MetadataReply, MetadataRequest};
+use hulse_model::Now;
+use hulse_sim_io::{SimDice, SimDisk};
 use std::sync::Arc;
-use vocabulary::Now;
 
 pub struct Machine {
     pub disk: SimDisk,
@@ -65,7 +65,7 @@ fn open_bookie(disk: &SimDisk) -> Bookie {
 }
 
 fn open_nodes(disk: &SimDisk) -> EmbeddedStore {
-    EmbeddedStore::open(disk, &metadata_store::Settings::default())
+    EmbeddedStore::open(disk, &hulse_metadata_store::Settings::default())
         .expect("the metadata store opens")
 }
 

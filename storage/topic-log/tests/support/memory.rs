@@ -2,13 +2,13 @@
 
 use super::Stores;
 use bytes::Bytes;
-use ledger_store::LedgerStore;
-use ledger_store::memory::MemoryLedgerStore;
-use ledger_store::{LedgerReply, LedgerRequest};
-use metadata_store::memory::MemoryStore;
-use metadata_store::{MetadataReply, MetadataRequest};
-use sim_world::SimDice;
-use vocabulary::Now;
+use hulse_ledger_store::LedgerStore;
+use hulse_ledger_store::memory::MemoryLedgerStore;
+use hulse_ledger_store::{LedgerReply, LedgerRequest};
+use hulse_metadata_store::memory::MemoryStore;
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_model::Now;
+use hulse_sim_io::SimDice;
 
 pub struct InMemory {
     pub ledgers: MemoryLedgerStore,
@@ -19,20 +19,20 @@ pub struct InMemory {
 impl InMemory {
     pub fn well_behaved() -> InMemory {
         InMemory {
-            ledgers: MemoryLedgerStore::new(ledger_store::memory::Trouble::default()),
+            ledgers: MemoryLedgerStore::new(hulse_ledger_store::memory::Trouble::default()),
             nodes: MemoryStore::well_behaved(),
             dice: SimDice::new(0),
         }
     }
 
     pub fn late(seed: u64) -> InMemory {
-        InMemory::adversary(seed, 0, metadata_store::Trouble::only_late())
+        InMemory::adversary(seed, 0, hulse_metadata_store::Trouble::only_late())
     }
 
     pub fn hostile(seed: u64) -> InMemory {
-        let nodes = metadata_store::Trouble {
+        let nodes = hulse_metadata_store::Trouble {
             other_writer: 20,
-            ..metadata_store::Trouble::everything()
+            ..hulse_metadata_store::Trouble::everything()
         };
         InMemory::adversary(seed, 40, nodes)
     }
@@ -40,9 +40,9 @@ impl InMemory {
     fn adversary(
         seed: u64,
         timeouts_per_thousand: u64,
-        nodes: metadata_store::Trouble,
+        nodes: hulse_metadata_store::Trouble,
     ) -> InMemory {
-        let trouble = ledger_store::memory::Trouble {
+        let trouble = hulse_ledger_store::memory::Trouble {
             delay_turns_max: 3,
             timeouts_per_thousand,
         };

@@ -3,14 +3,14 @@
 pub mod machine;
 pub mod memory;
 
-use ledger_store::{LedgerReply, LedgerRequest};
-use letters::{LogReply, LogRequest};
-use metadata_store::{MetadataReply, MetadataRequest};
+use hulse_events::{LogReply, LogRequest};
+use hulse_ledger_store::{LedgerReply, LedgerRequest};
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_model::name::url_encode;
+use hulse_model::{Moment, NamespaceName, Now, TopicName};
+use hulse_topic_log::suite::LogsUnderTest;
+use hulse_topic_log::{Effect, Settings, TopicLogs};
 use std::time::Duration;
-use topic_log::suite::LogsUnderTest;
-use topic_log::{Effect, Settings, TopicLogs};
-use vocabulary::name::url_encode;
-use vocabulary::{Moment, NamespaceName, Now, TopicName};
 
 /// The two stores.
 pub trait Stores {
@@ -40,13 +40,13 @@ pub struct Rig<S> {
 
 /// Small ledgers, so that much happens to the list.
 pub fn small() -> Settings {
-    let managed_ledger = managed_ledger::Settings {
+    let managed_ledger = hulse_managed_ledger::Settings {
         ledger_entries_max: 5,
         rollover_age_min: Duration::ZERO,
         cursor_ledger_entries_max: 8,
         node_snapshot_bytes_max: 64,
         cursor_part_bytes_max: 100_000,
-        ..managed_ledger::Settings::default()
+        ..hulse_managed_ledger::Settings::default()
     };
     Settings {
         managed_ledger,

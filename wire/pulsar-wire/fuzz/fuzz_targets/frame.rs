@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| pulsar_wire::fuzz::fuzz_frame(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| hulse_pulsar_wire::fuzz::fuzz_frame(data));

@@ -1,17 +1,17 @@
 //! Messages made from the original descriptors by reflection: whole ones, and each without one of its required fields.
 
 use bytes::{BufMut, BytesMut};
+use hulse_pulsar_wire::Message;
 use prost_reflect::{
     Cardinality, DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor,
     ReflectMessage, Value,
 };
-use pulsar_wire::Message;
 
 /// How deep messages that may hold their own kind are filled.
 pub const DEPTH: usize = 3;
 
 fn descriptors() -> DescriptorPool {
-    DescriptorPool::decode(pulsar_wire::proto::DESCRIPTORS).unwrap()
+    DescriptorPool::decode(hulse_pulsar_wire::proto::DESCRIPTORS).unwrap()
 }
 
 /// The message of that name.

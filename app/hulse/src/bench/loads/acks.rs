@@ -5,8 +5,8 @@ use super::super::broker::Broker;
 use super::super::load::{Producer, Sending, expect_calm};
 use super::{Bench, With, micros_each, millis, sending};
 use crate::link::Link;
-use client_session::{Ack, ClientAsk, ClientEvent, MessageId, Subscribe};
-use pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+use hulse_client_core::{Ack, ClientAsk, ClientEvent, MessageId, Subscribe};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 

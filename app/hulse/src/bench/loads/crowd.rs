@@ -7,7 +7,7 @@ use super::super::load::expect_calm;
 use super::{Bench, MESSAGE_BYTES, With, micros_each};
 use crate::link::Link;
 use bytes::Bytes;
-use client_session::{Ack, ClientAsk, ClientEvent, OutMessage};
+use hulse_client_core::{Ack, ClientAsk, ClientEvent, OutMessage};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -5,8 +5,8 @@ use super::super::load::expect_calm;
 use super::{Bench, MIB, PRODUCERS, REST, With, millis};
 use crate::link::Link;
 use bytes::Bytes;
-use client_session::{Ack, ClientAsk, ClientEvent, CreateProducer, OutMessage, Subscribe};
-use pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+use hulse_client_core::{Ack, ClientAsk, ClientEvent, CreateProducer, OutMessage, Subscribe};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, timeout};
 

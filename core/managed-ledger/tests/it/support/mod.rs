@@ -4,7 +4,7 @@
 pub mod world;
 
 use bytes::Bytes;
-use managed_ledger::{Answer, Call, Fault};
+use hulse_managed_ledger::{Answer, Call, Fault};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Numbers from a seed (splitmix64).

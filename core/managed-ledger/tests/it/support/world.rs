@@ -2,12 +2,12 @@
 
 use super::{Asker, Rng, Storage};
 use bytes::Bytes;
-use letters::LogReply;
-use managed_ledger::forms::ledger_list::LedgerList;
-use managed_ledger::{Effect, Input, ManagedLedger, Settings};
+use hulse_events::LogReply;
+use hulse_managed_ledger::forms::ledger_list::LedgerList;
+use hulse_managed_ledger::{Effect, Input, ManagedLedger, Settings};
+use hulse_model::{Now, Position, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use vocabulary::{Now, Position, TopicName};
 
 pub struct World {
     pub topic: TopicName,

@@ -9,8 +9,8 @@ pub(crate) mod parts;
 use super::permits::Price;
 use crate::subscription::Subscription;
 use crate::turn::Seat;
+use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::Position;
 
 /// Messages in the middle of their chunks that are remembered; beyond, the one seen first is forgotten: its
 /// remaining chunks may go elsewhere, and come again when they are not acknowledged.

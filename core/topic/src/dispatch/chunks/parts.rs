@@ -2,8 +2,8 @@
 //! worth nothing to anybody: so they come again together, and go to the dead-letter topic together.
 
 use super::Chunk;
+use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::Position;
 
 /// Chunked messages of which somebody was sent a chunk that is not acknowledged.
 #[derive(Debug, Default)]

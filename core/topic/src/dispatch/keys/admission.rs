@@ -3,7 +3,7 @@
 use super::sticky::check_slots;
 use crate::subscription::Subscription;
 use crate::turn::Seat;
-use letters::{AddConsumer, KeySharing, RefusalCode, SubscriptionType};
+use hulse_events::{AddConsumer, KeySharing, RefusalCode, SubscriptionType};
 
 /// Why it may not.
 #[derive(Debug, PartialEq, Eq)]

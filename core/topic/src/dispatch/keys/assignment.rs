@@ -5,9 +5,9 @@ use super::ring::Ring;
 use super::sticky::Sticky;
 use crate::TopicSettings;
 use crate::turn::Seat;
-use letters::KeySharing;
+use hulse_events::KeySharing;
+use hulse_model::hash::{consistent_hash_slot, sticky_slot};
 use std::collections::BTreeSet;
-use vocabulary::hash::{consistent_hash_slot, sticky_slot};
 
 /// Slots of one consumer, both ends included. In one list they are in order and apart from each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

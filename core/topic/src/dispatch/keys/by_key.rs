@@ -10,9 +10,9 @@ use crate::dispatch::{Outbox, Source, Whither};
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn};
 use crate::{TopicSettings, consumer::Consumer};
-use letters::SubscriptionType;
+use hulse_events::SubscriptionType;
+use hulse_model::Position;
 use std::collections::BTreeSet;
-use vocabulary::Position;
 
 impl Subscription {
     /// How keys become slots here, if anybody asks.

@@ -2,8 +2,8 @@
 //! So a key whose consumer is stuck holds up the others much later.
 
 use super::waiting::Size;
+use hulse_model::{Position, number};
 use std::collections::VecDeque;
-use vocabulary::{Position, number};
 
 /// In the order of the topic: put in at the end, taken out at the beginning.
 #[derive(Debug)]

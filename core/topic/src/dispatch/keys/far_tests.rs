@@ -1,9 +1,9 @@
 use super::Far;
 use crate::dispatch::keys::waiting::Size;
+use hulse_model::Position;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::VecDeque;
-use vocabulary::Position;
 
 proptest! {
     #![proptest_config(Config {

@@ -21,12 +21,12 @@ use crate::dispatch::chunks::Chunk;
 use crate::turn::Seat;
 use crate::{DrainingSlot, TopicSettings};
 use assignment::{Assignment, Slots, Span};
-use cursor::Cursor;
 use holders::{Held, Holders};
-use letters::KeySharing;
+use hulse_cursor::Cursor;
+use hulse_events::KeySharing;
+use hulse_model::Position;
 use owners::Owners;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::Position;
 use waiting::{Size, Waiting};
 
 /// Who gets which keys, who holds some, and what waits. Lives from the first consumer to the last.

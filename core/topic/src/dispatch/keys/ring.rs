@@ -5,8 +5,8 @@
 
 use super::assignment::Span;
 use crate::turn::Seat;
+use hulse_model::hash::consistent_hash_slot;
 use std::collections::BTreeSet;
-use vocabulary::hash::consistent_hash_slot;
 
 const FIRST: i32 = 1;
 const LAST: i32 = 65_535;

@@ -1,6 +1,6 @@
 use super::Ring;
+use hulse_model::SessionId;
 use std::collections::BTreeSet;
-use vocabulary::SessionId;
 
 /// Where each newcomer compares all namesakes with all others, this takes minutes.
 #[test]

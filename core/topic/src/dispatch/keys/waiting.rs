@@ -4,9 +4,9 @@
 //! wait, of each slot the first ones are at hand, and the others are packed behind them ([`Far`]).
 
 use super::far::Far;
-use cursor::Cursor;
+use hulse_cursor::Cursor;
+use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::Position;
 
 /// When the last one at hand of a slot goes, this part of what may be at hand is unpacked.
 const UNPACKED: usize = 10;

@@ -4,8 +4,8 @@
 use crate::consumer::Pending;
 use crate::dispatch::keys::far::Far;
 use crate::dispatch::keys::waiting::{PACKED, Size};
+use hulse_model::Position;
 use std::collections::BTreeMap;
-use vocabulary::Position;
 
 /// More than it takes when thousands come back among new ones in turns. What fits into none is not packed.
 const RUNS_MAX: usize = 8;

@@ -20,11 +20,11 @@ use crate::TopicSettings;
 use crate::consumer::Pending;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Seat, Turn};
-use cursor::Cursor;
+use hulse_cursor::Cursor;
+use hulse_model::{Moment, Position};
 use moving::Moves;
 use policy::Policy;
 use resting::{Rest, Resting};
-use vocabulary::{Moment, Position};
 
 /// Of a subscription that has a policy, or had one and is not done with it.
 #[derive(Debug, Default)]

@@ -8,10 +8,10 @@ use crate::TopicEffect;
 use crate::dispatch::chunks::parts::Parts;
 use crate::subscription::{Subscription, View};
 use crate::turn::{Errands, Turn};
-use letters::{Forward, Forwarded, NotForwarded, StoredEntry};
+use hulse_events::{Forward, Forwarded, NotForwarded, StoredEntry};
+use hulse_model::{AckSet, Moment, Position, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use vocabulary::{AckSet, Moment, Position, TopicName};
 
 /// Entries of a topic that may be on their way at a time.
 const FORWARDS_MAX: usize = 64;

@@ -1,10 +1,10 @@
 //! What a subscription's properties say of messages that are given back again and again.
 
 use crate::consumers::is_reserved;
-use cursor::Cursor;
-use letters::DEAD_LETTER_TOPIC as TARGET;
+use hulse_cursor::Cursor;
+use hulse_events::DEAD_LETTER_TOPIC as TARGET;
+use hulse_model::{Domain, TopicName};
 use std::time::Duration;
-use vocabulary::{Domain, TopicName};
 
 /// After how many deliveries a message is given up.
 const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";

@@ -1,6 +1,6 @@
 use super::{Policy, check_properties};
+use hulse_model::TopicName;
 use std::time::Duration;
-use vocabulary::TopicName;
 
 fn check(pairs: &[(&str, &str)]) -> Result<(), String> {
     let topic = TopicName::parse("t-partition-3").unwrap();

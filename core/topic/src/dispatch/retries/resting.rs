@@ -2,8 +2,8 @@
 
 use super::behind::Behind;
 use crate::consumer::Pending;
+use hulse_model::{Moment, Position};
 use std::collections::{BTreeMap, BTreeSet};
-use vocabulary::{Moment, Position};
 
 /// So many packed ones go on in one turn.
 const GO_ON_AT_ONCE: usize = if cfg!(test) { 3 } else { 1000 };

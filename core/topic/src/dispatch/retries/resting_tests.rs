@@ -1,6 +1,6 @@
 use super::{GO_ON_AT_ONCE, Rest, Resting};
 use crate::consumer::Pending;
-use vocabulary::{Moment, Position};
+use hulse_model::{Moment, Position};
 
 const DUE: Moment = Moment(100);
 

@@ -1,8 +1,8 @@
 //! What must be true of the real topic, as the model knows it.
 
 use super::{CONSUMERS, Model, due_ms, is_chunk};
-use letters::SubscriptionType;
-use vocabulary::Position;
+use hulse_events::SubscriptionType;
+use hulse_model::Position;
 
 impl Model {
     pub(super) fn check(&self) {
@@ -92,7 +92,7 @@ impl Model {
     fn is_settled(&self) -> bool {
         let stats = self.world.topic.stats();
         let chosen = stats.subscriptions[0].active.map(|(session, _)| session.0);
-        let changes = |at: vocabulary::Moment| at.since(self.world.now).as_millis() <= 1000;
+        let changes = |at: hulse_model::Moment| at.since(self.world.now).as_millis() <= 1000;
         chosen == self.active && !self.world.wake_at.is_some_and(changes)
     }
 

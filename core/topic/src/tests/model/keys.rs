@@ -3,13 +3,13 @@
 use super::{AHEAD_MAX, Model, due_ms};
 use crate::SubscriptionStats;
 use bytes::Bytes;
-use letters::{Delivery, SubscriptionType};
-use pulsar_wire::Message;
-use pulsar_wire::entry::{EntryHeaders, encode_entry};
-use pulsar_wire::peek::peek;
-use pulsar_wire::proto::MessageMetadata;
-use vocabulary::Position;
-use vocabulary::hash::consistent_hash_slot;
+use hulse_events::{Delivery, SubscriptionType};
+use hulse_model::Position;
+use hulse_model::hash::consistent_hash_slot;
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::proto::MessageMetadata;
 
 /// Few, so that messages of one key often meet.
 const KEYS: u8 = 6;

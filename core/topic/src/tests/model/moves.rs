@@ -1,8 +1,8 @@
 //! The subscription goes elsewhere, or ends and begins anew.
 
 use super::Model;
-use letters::{SeekTarget, TopicLetter};
-use vocabulary::{AckSet, Position};
+use hulse_events::{SeekTarget, TopicLetter};
+use hulse_model::{AckSet, Position};
 
 impl Model {
     /// Until it is answered: what a crash in between leaves is for the transcripts.

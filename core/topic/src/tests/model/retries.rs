@@ -1,9 +1,9 @@
 //! The subscription has a policy for messages that are given back, and the courier carries what it gives up, or fails to.
 
 use super::{Model, is_chunk, uuid_of};
-use letters::Delivery;
+use hulse_events::Delivery;
+use hulse_model::{AckSet, Position};
 use std::collections::BTreeSet;
-use vocabulary::{AckSet, Position};
 
 const DELIVERIES_MAX: u32 = 2;
 

@@ -2,12 +2,12 @@
 
 use super::super::world::{World, at, bits, entry};
 use super::{backlog, consume, entries};
-use letters::AckKind::Individual;
-use letters::SubscriptionType::{Exclusive, Shared};
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::{Exclusive, Shared};
 
 const NOTHING: [i64; 0] = [];
 
-fn consumer(entries: u64, kind: letters::SubscriptionType) -> World {
+fn consumer(entries: u64, kind: hulse_events::SubscriptionType) -> World {
     let mut world = World::new();
     world.publish_many(entries);
     world.consumer(1, 1, kind);
@@ -16,7 +16,7 @@ fn consumer(entries: u64, kind: letters::SubscriptionType) -> World {
 }
 
 /// The process dies, and this is what comes then.
-fn after_a_crash(world: &mut World, kind: letters::SubscriptionType) -> Vec<i64> {
+fn after_a_crash(world: &mut World, kind: hulse_events::SubscriptionType) -> Vec<i64> {
     world.crash();
     world.consumer(1, 1, kind);
     world.flow(1, 1, 1000);

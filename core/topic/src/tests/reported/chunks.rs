@@ -2,9 +2,9 @@
 
 use super::super::world::{World, at, chunk_entry};
 use super::backlog;
-use letters::AckKind::Individual;
-use letters::SubscriptionType::{KeyShared, Shared};
-use letters::TopicLetter;
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::{KeyShared, Shared};
+use hulse_events::TopicLetter;
 
 /// Chunks 0 to 2 of a message, of which these are published, and an ordinary message.
 fn world_with(chunks: &[i32]) -> World {

@@ -2,10 +2,10 @@
 
 use super::super::world::{World, at, entry, later_entry, subscribe};
 use super::{backlog, consume, entries};
-use letters::AckKind::{Cumulative, Individual};
-use letters::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
-use letters::{SeekTarget, SessionLetter, TopicLetter, TopicTask};
-use vocabulary::Position;
+use hulse_events::AckKind::{Cumulative, Individual};
+use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
+use hulse_events::{SeekTarget, SessionLetter, TopicLetter, TopicTask};
+use hulse_model::Position;
 
 /// apache/pulsar#26304: a seek was answered with success and had no effect, because an ack came while it waited for a read.
 #[test]

@@ -2,9 +2,9 @@
 
 use super::super::world::{World, later_entry};
 use super::consume;
-use letters::SubscriptionType::Shared;
-use letters::{LogReply, LogRequest};
-use vocabulary::Position;
+use hulse_events::SubscriptionType::Shared;
+use hulse_events::{LogReply, LogRequest};
+use hulse_model::Position;
 
 const NOTHING: [i64; 0] = [];
 

@@ -4,10 +4,10 @@ use super::super::world::{World, at, keyed_entry, subscribe};
 use super::{backlog, consume, entries};
 use crate::TopicSettings;
 use bytes::Bytes;
-use letters::SubscriptionType::KeyShared;
-use letters::{LogRequest, TopicLetter};
-use pulsar_wire::entry::encode_entry;
-use pulsar_wire::proto::MessageMetadata;
+use hulse_events::SubscriptionType::KeyShared;
+use hulse_events::{LogRequest, TopicLetter};
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::MessageMetadata;
 
 const NOTHING: [i64; 0] = [];
 

@@ -2,9 +2,9 @@
 
 use super::super::world::{World, at, bits, chunk_entry, entry, subscribe};
 use super::{backlog, consume, entries};
-use letters::AckKind::Individual;
-use letters::SubscriptionType::Shared;
-use letters::{LogError, LogReply, LogRequest, SessionLetter};
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::Shared;
+use hulse_events::{LogError, LogReply, LogRequest, SessionLetter};
 
 const NOTHING: [i64; 0] = [];
 

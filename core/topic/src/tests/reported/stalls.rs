@@ -2,9 +2,9 @@
 
 use super::super::world::{World, at, bits, entry, later_entry, sized_entry, subscribe};
 use super::{backlog, consume, entries};
-use letters::AckKind::Individual;
-use letters::SubscriptionType::{Exclusive, Shared};
-use letters::{Expiry, TopicLetter, TopicTask, to_topic::UNWRITTEN_BYTES_MAX};
+use hulse_events::AckKind::Individual;
+use hulse_events::SubscriptionType::{Exclusive, Shared};
+use hulse_events::{Expiry, TopicLetter, TopicTask, to_topic::UNWRITTEN_BYTES_MAX};
 
 const NOTHING: [i64; 0] = [];
 

@@ -1,0 +1,242 @@
+//! Bundles of a namespace: ranges of the hash of topic names. One broker serves them all; here they only name topics.
+
+use crate::house::House;
+use crate::http::Pages;
+use crate::http::admin::refused;
+use crate::http::answer::Answer;
+use hulse_model::{NamespaceName, TopicName};
+use hulse_resources::{No, Question};
+use serde_json::Value;
+
+/// The range of everything, as Pulsar writes it.
+const WHOLE: &str = "0x00000000_0xffffffff";
+
+impl Pages {
+    /// The bundle of a topic. That of a namespace that is not there is the whole range, as in Pulsar.
+    pub(crate) async fn bundle_of(&self, topic: &TopicName) -> Answer {
+        let bundles = bundles_of(&self.house, topic.namespace()).await;
+        Answer::text(bundles.name(bundles.of(topic)))
+    }
+
+    /// Unloads the topics of a namespace, or of one of its bundles.
+    pub(super) async fn unload_namespace(
+        &self,
+        namespace: &NamespaceName,
+        bundle: Option<&str>,
+    ) -> Answer {
+        let boundaries = match self.boundaries(namespace).await {
+            Ok(boundaries) => boundaries,
+            Err(answer) => return answer,
+        };
+        let Some(bundle) = bundle else {
+            return self
+                .unload_all(|topic| topic.namespace() == namespace)
+                .await;
+        };
+        match find(&boundaries, namespace, bundle) {
+            Ok(range) => {
+                let matches = |topic: &TopicName| {
+                    topic.namespace() == namespace && range.has(hash(topic.as_str()))
+                };
+                self.unload_all(matches).await
+            }
+            Err(text) => Answer::refused(412, &text),
+        }
+    }
+
+    /// Refuses a bundle that the namespace does not have.
+    pub(super) async fn expect_bundle(
+        &self,
+        namespace: &NamespaceName,
+        bundle: &str,
+    ) -> Result<(), Answer> {
+        let boundaries = self.boundaries(namespace).await?;
+        let found = find(&boundaries, namespace, bundle).map(drop);
+        found.map_err(|text| Answer::refused(412, &text))
+    }
+
+    /// Those of these topics that lie in a bundle; in one that is not there lies none, as in Pulsar.
+    pub(super) async fn in_bundle(
+        &self,
+        namespace: &NamespaceName,
+        bundle: &str,
+        topics: Vec<String>,
+    ) -> Result<Vec<String>, Answer> {
+        Ok(lying_in(&self.boundaries(namespace).await?, bundle, topics))
+    }
+
+    async fn boundaries(&self, namespace: &NamespaceName) -> Result<Vec<u32>, Answer> {
+        match boundaries_of(&self.house, namespace).await {
+            Err(no) if no.text == "Namespace does not exist" => {
+                Err(Answer::refused(404, "Namespace not found"))
+            }
+            found => found.map_err(|no| refused(&no)),
+        }
+    }
+}
+
+/// The bundles of a namespace.
+pub(crate) struct Bundles(Vec<Range>);
+
+/// The bundles of a namespace. One that is not there has one, as in Pulsar.
+pub(crate) async fn bundles_of(house: &House, namespace: &NamespaceName) -> Bundles {
+    let boundaries = boundaries_of(house, namespace).await.unwrap_or_default();
+    Bundles(ranges(&boundaries))
+}
+
+impl Bundles {
+    /// In which of them a topic lies.
+    pub(crate) fn of(&self, topic: &TopicName) -> usize {
+        let hash = hash(topic.as_str());
+        let found = self.0.iter().position(|range| range.has(hash));
+        found.unwrap_or_default()
+    }
+
+    /// How Pulsar names it.
+    pub(crate) fn name(&self, bundle: usize) -> String {
+        let range = self.0.get(bundle);
+        range.map_or(WHOLE.to_owned(), |range| range.name())
+    }
+}
+
+async fn boundaries_of(house: &House, namespace: &NamespaceName) -> Result<Vec<u32>, No> {
+    let question = Question::Policy {
+        namespace: namespace.clone(),
+        field: "bundles",
+    };
+    let bundles = house.clerk.ask(question).await?;
+    let all = bundles.get("boundaries").and_then(Value::as_array);
+    let all = all.into_iter().flatten().filter_map(Value::as_str);
+    Ok(all.filter_map(number).collect())
+}
+
+/// From the first hash on, up to but not including the second; the last range has its end too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Range {
+    from: u32,
+    to: u32,
+}
+
+impl Range {
+    fn has(self, hash: u32) -> bool {
+        (self.from..self.to).contains(&hash) || (self.to == u32::MAX && hash == u32::MAX)
+    }
+
+    fn name(self) -> String {
+        format!("0x{:08x}_0x{:08x}", self.from, self.to)
+    }
+}
+
+fn ranges(boundaries: &[u32]) -> Vec<Range> {
+    let pairs = boundaries.iter().zip(boundaries.iter().skip(1));
+    pairs
+        .map(|(from, to)| Range {
+            from: *from,
+            to: *to,
+        })
+        .collect()
+}
+
+fn lying_in(boundaries: &[u32], bundle: &str, mut topics: Vec<String>) -> Vec<String> {
+    let mut ranges = ranges(boundaries).into_iter();
+    let range = ranges.find(|range| range.name() == bundle);
+    topics.retain(|topic| range.is_some_and(|range| range.has(hash(topic))));
+    topics
+}
+
+/// A bundle by its name, or what is wrong with it in Pulsar's words.
+fn find(boundaries: &[u32], namespace: &NamespaceName, bundle: &str) -> Result<Range, String> {
+    let parts = bundle.split_once('_');
+    let numbers = parts.and_then(|(from, to)| Some((number(from)?, number(to)?)));
+    let Some((from, to)) = numbers else {
+        return Err(format!("Invalid bundle range: {bundle}"));
+    };
+    let found = ranges(boundaries)
+        .into_iter()
+        .find(|range| range.from == from);
+    match found {
+        None => Err(format!(
+            "Invalid lower boundary for bundle {namespace}/{bundle}"
+        )),
+        Some(range) if range.to != to => Err(format!(
+            "Invalid upper boundary for bundle {namespace}/{bundle}. Expected upper boundary of {namespace}/{}",
+            range.name()
+        )),
+        Some(range) => Ok(range),
+    }
+}
+
+fn number(text: &str) -> Option<u32> {
+    u32::from_str_radix(text.strip_prefix("0x")?, 16).ok()
+}
+
+/// Where a topic's name lies: CRC-32 (IEEE 802.3) of it, as in Pulsar.
+fn hash(topic: &str) -> u32 {
+    let crc = topic.bytes().fold(u32::MAX, |crc, byte| {
+        (0..8).fold(crc ^ u32::from(byte), |crc, _| {
+            (crc >> 1) ^ (0xEDB8_8320 & (crc & 1).wrapping_neg())
+        })
+    });
+    !crc
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Range, find, hash, lying_in, ranges};
+    use hulse_model::NamespaceName;
+
+    const FOUR: [u32; 5] = [0, 0x4000_0000, 0x8000_0000, 0xc000_0000, u32::MAX];
+
+    /// The bundles that a Pulsar 4.0.8 named.
+    #[test]
+    fn topics_lie_where_pulsar_says() {
+        let bundle = |name: &str| {
+            let hash = hash(name);
+            let mut all = ranges(&FOUR).into_iter();
+            all.find(|range| range.has(hash)).unwrap().name()
+        };
+        assert_eq!(bundle("persistent://s/n/look"), "0x80000000_0xc0000000");
+        assert_eq!(bundle("non-persistent://s/n/look"), "0xc0000000_0xffffffff");
+    }
+
+    #[test]
+    fn every_topic_lies_in_one_bundle() {
+        let all: Vec<String> = (0..100)
+            .map(|index| format!("persistent://a/b/t-{index}"))
+            .collect();
+        let bundles = ranges(&FOUR)
+            .into_iter()
+            .map(|range| lying_in(&FOUR, &range.name(), all.clone()));
+        let bundles: Vec<Vec<String>> = bundles.collect();
+        assert!(bundles.iter().all(|topics| topics.len() > 10));
+        let mut together = bundles.concat();
+        together.sort_by_key(|topic| all.iter().position(|one| one == topic));
+        assert_eq!(together, all);
+        assert!(lying_in(&FOUR, "0x00000000_0x10000000", all).is_empty());
+    }
+
+    #[test]
+    fn the_last_range_has_its_end() {
+        let last = Range {
+            from: 5,
+            to: u32::MAX,
+        };
+        assert!(last.has(u32::MAX) && last.has(5) && !last.has(4));
+        let first = Range { from: 0, to: 5 };
+        assert!(first.has(0) && !first.has(5));
+    }
+
+    #[test]
+    fn a_bundle_that_is_none_is_named() {
+        let namespace = NamespaceName::parse("a/b").unwrap();
+        let find = |bundle| find(&FOUR, &namespace, bundle);
+        assert!(find("0x00000000_0x40000000").is_ok());
+        assert_eq!(
+            find("0x00000000_0x10000000").unwrap_err(),
+            "Invalid upper boundary for bundle a/b/0x00000000_0x10000000. Expected upper boundary of \
+             a/b/0x00000000_0x40000000"
+        );
+        assert!(find("0x1_0x2").unwrap_err().contains("lower"));
+        assert!(find("x").unwrap_err().contains("range"));
+    }
+}

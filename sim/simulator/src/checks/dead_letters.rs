@@ -1,0 +1,225 @@
+//! Whatever a subscription with a dead-letter topic was sent ends in one of two ways: its consumers acknowledge it, or it
+//! arrives at that topic. There it comes from a message that was delivered as often as the subscription allows.
+
+use super::SubscriptionName;
+use crate::violation::Violation;
+use hulse_events::{AckId, AckKind, Delivery};
+use hulse_model::{AckSet, Position, TopicName, WallTime};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::proto::MessageMetadata;
+use std::collections::BTreeMap;
+
+/// The name of this check.
+pub const CHECK: &str = "acknowledged or a dead letter";
+
+/// The property that says how often.
+const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
+
+/// What became of the messages of all subscriptions that give some up.
+#[derive(Debug, Default)]
+pub struct DeadLetters {
+    subscriptions: BTreeMap<SubscriptionName, Given>,
+    buried: u64,
+    /// Milliseconds since 1970.
+    sends_once_since: u64,
+    /// Since then: where those lie that were sent.
+    places: BTreeMap<Origin, Position>,
+}
+
+#[derive(Debug)]
+struct Given {
+    topic: TopicName,
+    deliveries_max: u32,
+    entries: BTreeMap<Position, Entry>,
+}
+
+#[derive(Debug)]
+struct Entry {
+    deliveries: u32,
+    /// Of a chunk: what it shares with the others of its message. They are given up together.
+    uuid: Option<String>,
+    /// Messages of it that nobody acknowledged, and that did not arrive at the dead-letter topic.
+    left: AckSet,
+}
+
+impl Given {
+    /// How often an entry was delivered, or the chunk of its message that was delivered most.
+    fn deliveries_of(&self, position: Position) -> Option<u32> {
+        let entry = self.entries.get(&position)?;
+        let of_message = self.entries.values();
+        let others = of_message.filter(|other| other.uuid.is_some() && other.uuid == entry.uuid);
+        let most = others.map(|other| other.deliveries).max();
+        Some(entry.deliveries.max(most.unwrap_or(0)))
+    }
+}
+
+impl DeadLetters {
+    /// What is sent from now on is sent once. `None`: it is not, or nobody could tell.
+    pub fn sends_once_since(&mut self, at: Option<WallTime>) {
+        self.sends_once_since = at.map_or(u64::MAX, |at| at.0);
+        self.places.clear();
+    }
+
+    /// Somebody subscribes, with these properties for the subscription.
+    pub fn subscribes(
+        &mut self,
+        subscription: &SubscriptionName,
+        topic: &TopicName,
+        properties: &[(String, String)],
+    ) {
+        let mut properties = properties.iter();
+        let Some((_, most)) = properties.find(|(key, _)| key == DELIVERIES) else {
+            return;
+        };
+        let given = Given {
+            topic: topic.clone(),
+            deliveries_max: most.parse().unwrap_or(0),
+            entries: BTreeMap::new(),
+        };
+        self.subscriptions
+            .entry(subscription.clone())
+            .or_insert(given);
+    }
+
+    /// An entry is on its way to a consumer of the subscription.
+    pub fn delivered(&mut self, subscription: &SubscriptionName, delivery: &Delivery) {
+        let Some(given) = self.subscriptions.get_mut(subscription) else {
+            return;
+        };
+        let entry = given.entries.entry(delivery.position).or_insert_with(|| {
+            let metadata = metadata_of(&delivery.entry).unwrap_or_default();
+            let messages = metadata.num_messages_in_batch.unwrap_or(1);
+            let all = || AckSet::full(messages.unsigned_abs());
+            Entry {
+                deliveries: 0,
+                uuid: metadata.uuid,
+                left: delivery.ack_set.clone().unwrap_or_else(all),
+            }
+        });
+        entry.deliveries += 1;
+    }
+
+    /// An ack goes in. (Who shares does not acknowledge cumulatively.)
+    pub fn acked(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
+        let Some(given) = self.subscriptions.get_mut(subscription) else {
+            return;
+        };
+        for id in ids.iter().filter(|_| kind == AckKind::Individual) {
+            if let Some(entry) = given.entries.get_mut(&id.position) {
+                match &id.remaining {
+                    Some(remaining) => entry.left.intersect(remaining),
+                    None => entry.left = AckSet::full(0),
+                }
+            }
+        }
+    }
+
+    /// A dead letter is on its way to who reads them.
+    ///
+    /// # Errors
+    /// It comes from nowhere, or was given up too early.
+    pub fn arrived(&mut self, delivery: &Delivery) -> Result<(), Violation> {
+        let metadata = metadata_of(&delivery.entry).unwrap_or_default();
+        let published_ms = metadata.publish_time.unwrap_or(0);
+        let origin = Origin::of(&metadata);
+        let Some(origin) = origin else {
+            let text = format!("{} does not say where it comes from", delivery.position);
+            return Err(Violation::new(CHECK, text));
+        };
+        let mut all = self.subscriptions.iter_mut();
+        let found = all.find(|(name, given)| {
+            *name.name == *origin.subscription && given.topic.as_str() == origin.topic
+        });
+        let found = found.map(|(_, given)| (given.deliveries_of(origin.position), given));
+        let Some((Some(deliveries), given)) = found else {
+            let text = format!("{origin:?} was never delivered");
+            return Err(Violation::new(CHECK, text));
+        };
+        let most = given.deliveries_max;
+        if deliveries < most {
+            let text = format!("{origin:?} was given up after {deliveries} deliveries of {most}");
+            return Err(Violation::new(CHECK, text));
+        }
+        if let Some(entry) = given.entries.get_mut(&origin.position) {
+            match origin.index {
+                Some(index) => entry.left.clear(index),
+                None => entry.left = AckSet::full(0),
+            }
+        }
+        self.buried += 1;
+        let is_new = published_ms >= self.sends_once_since;
+        let before = is_new.then(|| {
+            *self
+                .places
+                .entry(origin.clone())
+                .or_insert(delivery.position)
+        });
+        match before.filter(|before| *before != delivery.position) {
+            None => Ok(()),
+            Some(before) => {
+                let text = format!("{origin:?} lies at {before} and at {}", delivery.position);
+                Err(Violation::new("a dead letter is sent once", text))
+            }
+        }
+    }
+
+    /// Dead letters that were delivered, each time.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.buried
+    }
+
+    /// To be asked when everything has come to an end.
+    ///
+    /// # Errors
+    /// A message ended in neither way.
+    pub fn finish(&self) -> Result<(), Violation> {
+        for (name, given) in &self.subscriptions {
+            let mut entries = given.entries.iter();
+            if let Some((position, entry)) = entries.find(|(_, entry)| !entry.left.is_empty()) {
+                let text = format!(
+                    "{name}: messages {:?} of {position} are neither, after {} deliveries",
+                    entry.left, entry.deliveries
+                );
+                return Err(Violation::new(CHECK, text));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where a dead letter says that it comes from.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Origin {
+    topic: String,
+    subscription: String,
+    position: Position,
+    index: Option<u32>,
+}
+
+impl Origin {
+    fn of(metadata: &MessageMetadata) -> Option<Origin> {
+        let property = |name: &str| {
+            let mut pairs = metadata.properties.iter();
+            pairs
+                .find(|pair| pair.key() == name)
+                .map(|pair| pair.value().to_owned())
+        };
+        let id = property("ORIGIN_MESSAGE_ID")?;
+        let mut parts = id.split(':');
+        let position = Position::new(parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        Some(Origin {
+            topic: property("REAL_TOPIC")?,
+            subscription: property("REAL_SUBSCRIPTION")?,
+            position,
+            // After the partition.
+            index: parts.nth(1).and_then(|index| index.parse().ok()),
+        })
+    }
+}
+
+fn metadata_of(entry: &[u8]) -> Option<MessageMetadata> {
+    let headers = EntryHeaders::parse(entry).ok()?;
+    MessageMetadata::decode(headers.metadata).ok()
+}

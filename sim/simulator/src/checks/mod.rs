@@ -1,0 +1,137 @@
+//! The promises, one file each. They are watched from two places: through the clients' eyes ([`confirmed`], [`order`],
+//! [`receipts`], [`once`], [`lifetimes`]) and at the desk's door ([`door`], [`acks`], [`active`], [`keys`],
+//! [`dead_letters`], [`endings`],
+//! [`terminations`], [`deletions`]), where the order of things is exact. There the city also keeps [`books`] of its own, and holds the house
+//! against them: [`permits`], [`stalls`], [`lag`].
+
+pub mod confirmed;
+pub mod lifetimes;
+pub mod once;
+pub mod order;
+
+pub mod acks;
+pub mod receipts;
+
+pub mod active;
+pub mod dead_letters;
+pub mod deletions;
+pub mod door;
+pub mod endings;
+pub mod exclusive;
+pub mod keys;
+pub mod terminations;
+
+pub mod backlog;
+pub mod books;
+pub mod entries;
+pub mod lag;
+pub mod permits;
+pub mod stalls;
+
+use hulse_model::Position;
+use std::fmt;
+use std::sync::Arc;
+
+#[cfg(test)]
+mod books_tests;
+#[cfg(test)]
+mod checks_tests;
+#[cfg(test)]
+mod deletions_tests;
+#[cfg(test)]
+mod endings_tests;
+#[cfg(test)]
+mod exclusive_tests;
+#[cfg(test)]
+mod terminations_tests;
+
+/// A message as its producer names it: the payload says the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MessageName {
+    /// Which producer, over all clients.
+    pub producer: usize,
+    /// Counted from 0.
+    pub number: u64,
+}
+
+/// A subscription by topic and name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SubscriptionName {
+    /// The topic's number in the plan.
+    pub topic: usize,
+    /// Its name.
+    pub name: Arc<str>,
+}
+
+/// A message as the broker names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MessagePlace {
+    /// The entry.
+    pub position: Position,
+    /// Which of its batch, 0 if it is alone.
+    pub index: u32,
+}
+
+impl MessageName {
+    /// From a payload.
+    #[must_use]
+    pub fn of_payload(payload: &[u8]) -> Option<MessageName> {
+        let (producer, payload) = number_before(payload, b'#')?;
+        // What follows only makes it longer.
+        let (number, _) = number_before(payload, b' ')?;
+        Some(MessageName {
+            producer: usize::try_from(producer).ok()?,
+            number,
+        })
+    }
+
+    /// As a payload of at least so many bytes.
+    #[must_use]
+    pub fn payload(&self, bytes_min: usize) -> Vec<u8> {
+        let digits = |number: u64| number.checked_ilog10().unwrap_or(0) as usize + 1;
+        let name = digits(self.producer as u64) + digits(self.number) + 2;
+        let mut payload = Vec::with_capacity(name.max(bytes_min));
+        put_number(self.producer as u64, &mut payload);
+        payload.push(b'#');
+        put_number(self.number, &mut payload);
+        payload.push(b' ');
+        payload.resize(name.max(bytes_min), b'.');
+        payload
+    }
+}
+
+/// A number, and what comes after the byte that ends it.
+fn number_before(text: &[u8], end: u8) -> Option<(u64, &[u8])> {
+    let length = text.iter().position(|byte| *byte == end)?;
+    let digits = text.get(..length).filter(|digits| !digits.is_empty())?;
+    let number = digits.iter().try_fold(0_u64, |number, byte| {
+        let digit = byte.checked_sub(b'0').filter(|digit| *digit < 10)?;
+        number.checked_mul(10)?.checked_add(u64::from(digit))
+    });
+    Some((number?, text.get(length + 1..)?))
+}
+
+fn put_number(number: u64, into: &mut Vec<u8>) {
+    if number >= 10 {
+        put_number(number / 10, into);
+    }
+    into.push(b'0' + (number % 10) as u8);
+}
+
+impl fmt::Display for MessageName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}#{}", self.producer, self.number)
+    }
+}
+
+impl fmt::Display for SubscriptionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "topic {}/{}", self.topic, self.name)
+    }
+}
+
+impl fmt::Display for MessagePlace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}[{}]", self.position, self.index)
+    }
+}

@@ -1,0 +1,147 @@
+//! Namespaces: their making and their end.
+
+use crate::paths::{self, partitioned_of};
+use crate::policies;
+use crate::tenants;
+use crate::topic_policies;
+use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use hulse_metadata_store::Condition;
+use hulse_model::{Domain, NamespaceName};
+use serde_json::{Value, json};
+
+/// More bundles than any cluster has brokers to share them. Pulsar allows a million, whose names alone take 13 MB.
+const BUNDLES_MAX: u32 = 10_000;
+
+pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Verdict, Halt> {
+    if tenants::found(view, tenant)?.is_none() {
+        return no(Why::NotFound, "Tenant not found");
+    }
+    let names = view.children(&paths::tenant(tenant))?;
+    let names = names.iter().map(|name| format!("{tenant}/{name}"));
+    answer(names.collect::<Vec<String>>())
+}
+
+pub(crate) fn create(
+    view: &mut View,
+    namespace: &NamespaceName,
+    given: Option<&Value>,
+    default_cluster: &str,
+    bundles: u32,
+) -> Result<Verdict, Halt> {
+    let Some((tenant, _)) = tenants::found(view, namespace.tenant())? else {
+        return no(Why::NotFound, "Tenant does not exist");
+    };
+    let path = paths::policies(namespace);
+    if view.node(&path)?.is_some() {
+        return no(Why::Conflict, "Namespace already exists");
+    }
+    let mut stored = match given {
+        None | Some(Value::Null) => json!({}),
+        Some(Value::Object(fields)) => Value::Object(fields.clone()),
+        Some(_) => return no(Why::Precondition, "Policies are not an object"),
+    };
+    expect_clusters(&stored, namespace.tenant(), &tenant)?;
+    if is_empty(stored.get("replication_clusters")) {
+        policies::put_field(
+            &mut stored,
+            "replication_clusters",
+            json!([default_cluster]),
+        );
+    }
+    let count = match stored
+        .get("bundles")
+        .and_then(|bundles| bundles.get("numBundles"))
+    {
+        None | Some(Value::Null) => bundles,
+        Some(count) => match count.as_u64().and_then(|count| u32::try_from(count).ok()) {
+            Some(0) => bundles,
+            Some(count) if count <= BUNDLES_MAX => count,
+            _ => {
+                let text = format!(
+                    "Invalid number of bundles. Number of bundles has to be in the range of (0, {BUNDLES_MAX}]."
+                );
+                return no(Why::Precondition, text);
+            }
+        },
+    };
+    let has_boundaries = !is_empty(stored.get("bundles").and_then(|all| all.get("boundaries")));
+    if !has_boundaries {
+        policies::put_field(&mut stored, "bundles", split(count));
+    }
+    let stored = policies::text_of(namespace, &stored)?;
+    change(vec![Write::new(path, stored)])
+}
+
+/// Refuses clusters that the tenant may not use.
+fn expect_clusters(policies: &Value, name: &str, tenant: &Value) -> Result<(), Halt> {
+    let names = |of: &Value, field: &str| {
+        let names = of.get(field).and_then(Value::as_array);
+        names.cloned().unwrap_or_default()
+    };
+    let allowed = names(tenant, "allowedClusters");
+    let mut wanted = names(policies, "replication_clusters");
+    wanted.extend(names(policies, "allowed_clusters"));
+    match wanted.iter().find(|cluster| !allowed.contains(cluster)) {
+        None => Ok(()),
+        Some(cluster) => {
+            let cluster = cluster.as_str().unwrap_or_default();
+            let text = format!(
+                "Cluster [{cluster}] is not in the list of allowed clusters list for tenant [{name}]"
+            );
+            no(Why::Forbidden, text)
+        }
+    }
+}
+
+fn is_empty(list: Option<&Value>) -> bool {
+    list.and_then(Value::as_array).is_none_or(Vec::is_empty)
+}
+
+/// The hash space in equal parts (BROKER.md B4).
+fn split(count: u32) -> Value {
+    let width = (1u64 << 32) / u64::from(count.max(1));
+    let mut boundaries: Vec<String> = (0..u64::from(count.max(1)))
+        .map(|part| format!("0x{:08x}", part * width))
+        .collect();
+    boundaries.push("0xffffffff".to_owned());
+    json!({"boundaries": boundaries, "numBundles": count})
+}
+
+pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Verdict, Halt> {
+    let path = paths::policies(namespace);
+    let Some((_, version)) = view.node(&path)? else {
+        return no(
+            Why::NotFound,
+            format!("Namespace {namespace} does not exist."),
+        );
+    };
+    let mut writes = vec![Write::removal(path, version)];
+    // Topics that are not stored may have left theirs.
+    writes.extend(topic_policies::all_of(view, namespace)?);
+    let local = paths::local_policies(namespace);
+    if let Some((_, version)) = view.node(&local)? {
+        writes.push(Write::removal(local, version));
+    }
+    let partitioned =
+        [Domain::Persistent, Domain::NonPersistent].map(|domain| partitioned_of(namespace, domain));
+    let mut only_if = Vec::new();
+    for parent in partitioned.into_iter().chain([paths::logs_of(namespace)]) {
+        if !view.children(&parent)?.is_empty() {
+            return no(Why::Conflict, "Cannot delete non empty namespace");
+        }
+        // A client may make a topic at any moment.
+        only_if.push(Condition::NothingBelow(parent));
+    }
+    for write in &mut writes {
+        write.only_if.clone_from(&only_if);
+    }
+    change(writes)
+}
+
+/// Refuses to go on in a namespace that is not there.
+pub(crate) fn expect(view: &mut View, namespace: &NamespaceName, text: &str) -> Result<(), Halt> {
+    match view.node(&paths::policies(namespace))? {
+        Some(_) => Ok(()),
+        None => no(Why::NotFound, text),
+    }
+}

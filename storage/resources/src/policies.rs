@@ -1,0 +1,186 @@
+//! A namespace's policies: stored as they are given, shown with Pulsar's defaults in between.
+
+use crate::paths;
+use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use bytes::Bytes;
+use hulse_model::NamespaceName;
+use serde_json::{Map, Value, json};
+
+/// Longest policies of a namespace that are stored, bytes.
+const POLICIES_BYTES_MAX: usize = 512 * 1024;
+
+const MIB: i64 = 1024 * 1024;
+
+const RETENTION: &str = "retention_policies";
+
+const QUOTAS: &str = "backlog_quota_map";
+
+/// The kind of quota that limits bytes.
+const SIZE_QUOTA: &str = "destination_storage";
+
+/// What Pulsar shows for a namespace of which nothing was set.
+fn defaults() -> Value {
+    json!({
+        "auth_policies": {"namespace_auth": {}, "destination_auth": {}, "subscription_auth_roles": {}},
+        "replication_clusters": [],
+        "allowed_clusters": [],
+        "backlog_quota_map": {},
+        "clusterDispatchRate": {},
+        "topicDispatchRate": {},
+        "subscriptionDispatchRate": {},
+        "replicatorDispatchRate": {},
+        "clusterSubscribeRate": {},
+        "publishMaxMessageRate": {},
+        "latency_stats_sample_rate": {},
+        "deleted": false,
+        "encryption_required": false,
+        "subscription_auth_mode": "None",
+        "offload_threshold": -1,
+        "offload_threshold_in_seconds": -1,
+        "schema_compatibility_strategy": "UNDEFINED",
+        "is_allow_auto_update_schema": true,
+        "schema_validation_enforced": false,
+        "subscription_types_enabled": [],
+        "properties": {},
+        "migrated": false,
+    })
+}
+
+/// Whether this says of a field what is so where nothing is said.
+#[must_use]
+pub fn is_default(field: &str, value: &Value) -> bool {
+    defaults().get(field) == Some(value)
+}
+
+pub(crate) fn whole(view: &mut View, namespace: &NamespaceName) -> Result<Verdict, Halt> {
+    let (stored, _) = stored(view, namespace)?;
+    let mut policies = merged(stored);
+    // Shown by Pulsar where one cluster has the namespace; never stored.
+    let clusters = policies.get("replication_clusters");
+    let clusters = clusters.and_then(Value::as_array);
+    if let Some([only]) = clusters.map(Vec::as_slice) {
+        let only = only.clone();
+        put_field(&mut policies, "clusterThatCanDeleteNamespace", only);
+    }
+    answer(policies)
+}
+
+fn merged(stored: Value) -> Value {
+    let mut policies = defaults();
+    if let (Value::Object(policies), Value::Object(stored)) = (&mut policies, stored) {
+        policies.extend(stored.into_iter().filter(|(_, value)| !value.is_null()));
+    }
+    policies
+}
+
+pub(crate) fn get(
+    view: &mut View,
+    namespace: &NamespaceName,
+    field: &str,
+) -> Result<Verdict, Halt> {
+    let (stored, _) = stored(view, namespace)?;
+    answer(merged(stored).get(field).cloned().unwrap_or_default())
+}
+
+pub(crate) fn set(
+    view: &mut View,
+    namespace: &NamespaceName,
+    field: &str,
+    value: &Value,
+) -> Result<Verdict, Halt> {
+    let (mut policies, version) = stored(view, namespace)?;
+    let quota = policies.get(QUOTAS).and_then(|all| all.get(SIZE_QUOTA));
+    if field == RETENTION && quota.is_some_and(|quota| is_beyond_retention(quota, value)) {
+        let text = "Retention Quota must exceed configured backlog quota for namespace.";
+        return no(Why::Precondition, text);
+    }
+    put_field(&mut policies, field, value.clone());
+    write(namespace, &policies, version)
+}
+
+pub(crate) fn set_entries(
+    view: &mut View,
+    namespace: &NamespaceName,
+    fields: &[&'static str],
+    entries: &Map<String, Value>,
+) -> Result<Verdict, Halt> {
+    let (mut policies, version) = stored(view, namespace)?;
+    // Pulsar compares this kind alone.
+    let quota = entries.get(SIZE_QUOTA).filter(|_| fields.contains(&QUOTAS));
+    if let (Some(quota), Some(retention)) = (quota, policies.get(RETENTION))
+        && is_beyond_retention(quota, retention)
+    {
+        let text = "Backlog Quota exceeds configured retention quota for namespace. Please increase retention quota and retry";
+        return no(Why::Precondition, text);
+    }
+    for field in fields {
+        let mut map = match policies.get(field) {
+            Some(Value::Object(map)) => Value::Object(map.clone()),
+            _ => json!({}),
+        };
+        for (key, value) in entries {
+            put_field(&mut map, key, value.clone());
+        }
+        put_field(&mut policies, field, map);
+    }
+    write(namespace, &policies, version)
+}
+
+/// Whether messages would be thrown away that still count as backlog.
+#[must_use]
+pub fn is_beyond_retention(quota: &Value, retention: &Value) -> bool {
+    let number = |of: &Value, name: &str| of.get(name).and_then(Value::as_i64).unwrap_or(0);
+    let megabytes = number(retention, "retentionSizeInMB");
+    let minutes = number(retention, "retentionTimeInMinutes");
+    let is_too_large = megabytes > 0 && number(quota, "limitSize") >= megabytes.saturating_mul(MIB);
+    let is_too_old = minutes > 0 && number(quota, "limitTime") >= minutes.saturating_mul(60);
+    is_too_large || is_too_old
+}
+
+/// Changed policies on their way to the store.
+pub(crate) fn write(
+    namespace: &NamespaceName,
+    policies: &Value,
+    version: i64,
+) -> Result<Verdict, Halt> {
+    let value = text_of(namespace, policies)?;
+    change(vec![Write::over(
+        paths::policies(namespace),
+        version,
+        value,
+    )])
+}
+
+/// Policies as they are stored. Who could store more could not change them afterwards.
+pub(crate) fn text_of(namespace: &NamespaceName, policies: &Value) -> Result<Bytes, Halt> {
+    let value = policies.to_string();
+    if value.len() > POLICIES_BYTES_MAX {
+        let text = format!(
+            "The policies of namespace {namespace} would have {} bytes; at most {POLICIES_BYTES_MAX} are kept",
+            value.len()
+        );
+        return no(Why::Precondition, text);
+    }
+    Ok(Bytes::from(value))
+}
+
+/// Sets a field of an object; null removes it.
+pub(crate) fn put_field(object: &mut Value, field: &str, value: Value) {
+    if let Value::Object(fields) = object {
+        match value {
+            Value::Null => drop(fields.remove(field)),
+            value => drop(fields.insert(field.to_owned(), value)),
+        }
+    }
+}
+
+pub(crate) fn stored(view: &mut View, namespace: &NamespaceName) -> Result<(Value, i64), Halt> {
+    match view.json(&paths::policies(namespace))? {
+        Some((Value::Object(policies), version)) => Ok((Value::Object(policies), version)),
+        Some(_) => {
+            let path = paths::policies(namespace);
+            no(Why::Storage, format!("{path} is not a JSON object"))
+        }
+        None => no(Why::NotFound, "Namespace does not exist"),
+    }
+}

@@ -1,0 +1,99 @@
+//! Policies of single topics, in the form of a namespace's, so that both are read alike. A partitioned topic has them for
+//! all its partitions.
+//!
+//! ```text
+//! {"local": {field: value, …}, "global": {field: value, …}}
+//! ```
+//! Pulsar copies the global ones to the other clusters of a topic; in this one they hold where the local ones say nothing.
+
+use crate::paths;
+use crate::policies::put_field;
+use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use bytes::Bytes;
+use hulse_model::{Domain, NamespaceName, TopicName};
+use serde_json::{Map, Value, json};
+
+/// Longest policies of a topic that are stored, bytes: every desk has those of all topics in memory.
+const BYTES_MAX: usize = 64 * 1024;
+
+/// What a topic itself says.
+pub(crate) fn in_force(stored: &Value) -> Value {
+    let said = |whose: &str| stored.get(whose).and_then(Value::as_object);
+    let mut all: Map<String, Value> = said("global").cloned().unwrap_or_default();
+    for (field, value) in said("local").into_iter().flatten() {
+        match (all.get_mut(field), value) {
+            (Some(Value::Object(entries)), Value::Object(own)) => entries.extend(own.clone()),
+            _ => drop(all.insert(field.clone(), value.clone())),
+        }
+    }
+    Value::Object(all)
+}
+
+pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
+    let stored = view.json(&paths::topic_policies(topic))?;
+    answer(stored.map_or(Value::Null, |(stored, _)| stored))
+}
+
+/// Sets a field, or one entry of a field that is a map; null removes it.
+pub(crate) fn set(
+    view: &mut View,
+    topic: &TopicName,
+    is_global: bool,
+    (field, key): (&str, Option<&str>),
+    value: &Value,
+) -> Result<Verdict, Halt> {
+    let path = paths::topic_policies(topic);
+    let (mut stored, version) = match view.json(&path)? {
+        Some((stored, version)) => (stored, Some(version)),
+        None if value.is_null() => return answer(Value::Null),
+        None => (json!({"local": {}, "global": {}}), None),
+    };
+    let whose = if is_global { "global" } else { "local" };
+    let mut said = stored.get(whose).cloned().unwrap_or_else(|| json!({}));
+    let value = match key {
+        None => value.clone(),
+        Some(key) => {
+            let mut entries = said.get(field).cloned().unwrap_or_else(|| json!({}));
+            put_field(&mut entries, key, value.clone());
+            entries
+        }
+    };
+    put_field(&mut said, field, value);
+    put_field(&mut stored, whose, said);
+    let stored = stored.to_string();
+    if stored.len() > BYTES_MAX {
+        let text = format!(
+            "The policies of {topic} would have {} bytes; at most {BYTES_MAX} are kept",
+            stored.len()
+        );
+        return no(Why::Precondition, text);
+    }
+    let stored = Bytes::from(stored);
+    change(vec![match version {
+        Some(version) => Write::over(path, version, stored),
+        None => Write::new(path, stored),
+    }])
+}
+
+pub(crate) fn forget(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
+    let path = paths::topic_policies(topic);
+    match view.node(&path)? {
+        Some((_, version)) => change(vec![Write::removal(path, version)]),
+        None => answer(Value::Null),
+    }
+}
+
+/// The removal of everything that topics of a namespace have said themselves.
+pub(crate) fn all_of(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Write>, Halt> {
+    let mut writes = Vec::new();
+    for domain in [Domain::Persistent, Domain::NonPersistent] {
+        let parent = paths::topic_policies_of(namespace, domain);
+        for leaf in view.children(&parent)? {
+            let path = format!("{parent}/{leaf}");
+            if let Some((_, version)) = view.node(&path)? {
+                writes.push(Write::removal(path, version));
+            }
+        }
+    }
+    Ok(writes)
+}
