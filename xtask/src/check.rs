@@ -1,16 +1,16 @@
 //! Formatting, lints, documentation, and what the repository promises about itself.
 
-use crate::place::Place;
 use crate::report::Report;
-use crate::run::{cargo_shown, must};
+use crate::run::{run_cargo, run_checked};
+use crate::workspace::Workspace;
 use anyhow::{Result, bail};
 use std::process::Command;
 use std::time::Duration;
 
 /// All checks.
-pub fn all(place: &Place, report: &mut Report) {
+pub fn all(workspace: &Workspace, report: &mut Report) {
     report.step("cargo fmt", || {
-        cargo_shown(place, &["fmt", "--all", "--check"], &[])
+        run_cargo(workspace, &["fmt", "--all", "--check"], &[])
     });
     report.step("cargo clippy", || {
         let arguments = [
@@ -22,7 +22,7 @@ pub fn all(place: &Place, report: &mut Report) {
             "-D",
             "warnings",
         ];
-        cargo_shown(place, &arguments, &[])
+        run_cargo(workspace, &arguments, &[])
     });
     report.step("cargo doc", || {
         let arguments = [
@@ -32,23 +32,25 @@ pub fn all(place: &Place, report: &mut Report) {
             "--no-deps",
             "--document-private-items",
         ];
-        cargo_shown(place, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
+        run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
     });
-    report.step("floors", || floors(place));
-    report.step("every mutant finds its text", || crate::mutants::fit(place));
+    report.step("floors", || check_layers(workspace));
+    report.step("every mutant finds its text", || {
+        crate::mutants::check_patterns(workspace)
+    });
     report.step("docs/status.md and docs/configuration.md are fresh", || {
-        crate::status::are_fresh(place)
+        crate::status::check_up_to_date(workspace)
     });
 }
 
 /// The floors, bottom to top: a crate may use its own floor and those below.
-const FLOORS: [&str; 10] = [
+const LAYERS: [&str; 10] = [
     "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "tools", "app",
 ];
 
 /// No crate depends on a floor above its own (dev-dependencies may: tests bring a made-up world).
-fn floors(place: &Place) -> Result<()> {
-    let mut command = Command::new(crate::place::cargo());
+fn check_layers(workspace: &Workspace) -> Result<()> {
+    let mut command = Command::new(crate::workspace::cargo());
     command.args([
         "tree",
         "--workspace",
@@ -59,29 +61,29 @@ fn floors(place: &Place) -> Result<()> {
         "--format",
         " {p}",
     ]);
-    command.args(["--depth", "1"]).current_dir(&place.root);
-    let tree = must(&mut command, Duration::from_secs(60))?;
-    let root = place.root.to_string_lossy().into_owned();
-    let floor_of = |line: &str| {
+    command.args(["--depth", "1"]).current_dir(&workspace.root);
+    let tree = run_checked(&mut command, Duration::from_secs(60))?;
+    let root = workspace.root.to_string_lossy().into_owned();
+    let layer_of = |line: &str| {
         let path = line.split(&format!("({root}/")).nth(1)?;
         let folder = path.split('/').next()?;
-        FLOORS.iter().position(|floor| *floor == folder)
+        LAYERS.iter().position(|layer| *layer == folder)
     };
-    let mut above = None;
-    let mut wrong = Vec::new();
+    let mut dependent = None;
+    let mut violations = Vec::new();
     for line in tree.lines() {
         if line.starts_with('0') {
-            above = floor_of(line).map(|floor| (floor, line.to_owned()));
-        } else if let (Some((user, who)), Some(used)) = (&above, floor_of(line))
+            dependent = layer_of(line).map(|layer| (layer, line.to_owned()));
+        } else if let (Some((user, name)), Some(used)) = (&dependent, layer_of(line))
             && used > *user
         {
-            wrong.push(format!("{who} uses {line}"));
+            violations.push(format!("{name} uses {line}"));
         }
     }
-    if !wrong.is_empty() {
+    if !violations.is_empty() {
         bail!(
             "crates that use a floor above their own:\n{}",
-            wrong.join("\n")
+            violations.join("\n")
         );
     }
     Ok(())

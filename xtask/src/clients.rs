@@ -1,7 +1,7 @@
 //! docs/clients.md: which client was seen to do what, made from the lines the guests print.
 
-use crate::invited::{GUESTS, JAVA_VERSION};
-use crate::place::Place;
+use crate::client_setup::{CLIENTS, JAVA_VERSION};
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -67,53 +67,55 @@ Java client writes it. `hulse consume` reads all of them.
 
 /// What the guests said, by guest and scenario.
 #[derive(Default)]
-pub struct Played(BTreeMap<(&'static str, String), Said>);
+pub struct ScenarioResults(BTreeMap<(&'static str, String), ScenarioResult>);
 
-enum Said {
+enum ScenarioResult {
     Ok,
-    Lacks(String),
+    Unsupported(String),
     Failed,
 }
 
-impl Played {
+impl ScenarioResults {
     /// Keeps the lines of one guest.
-    pub fn take(&mut self, guest: &'static str, output: &str) {
+    pub fn add_output(&mut self, client: &'static str, output: &str) {
         for line in output.lines() {
             let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
-            let (name, why) = rest.split_once(": ").unwrap_or((rest, ""));
-            let said = match word {
-                "ok" => Said::Ok,
-                "gap" => Said::Lacks(why.to_owned()),
-                "FAILED" => Said::Failed,
+            let (name, reason) = rest.split_once(": ").unwrap_or((rest, ""));
+            let result = match word {
+                "ok" => ScenarioResult::Ok,
+                "gap" => ScenarioResult::Unsupported(reason.to_owned()),
+                "FAILED" => ScenarioResult::Failed,
                 _ => continue,
             };
-            self.0.insert((guest, name.to_owned()), said);
+            self.0.insert((client, name.to_owned()), result);
         }
     }
 
-    fn of(&self, guest: &'static str, scenario: &str) -> Option<&Said> {
-        self.0.get(&(guest, scenario.to_owned()))
+    fn get(&self, client: &'static str, scenario: &str) -> Option<&ScenarioResult> {
+        self.0.get(&(client, scenario.to_owned()))
     }
 }
 
 /// Compares the page with what was played, or writes it.
-pub fn page(place: &Place, played: &Played, write: bool) -> Result<()> {
-    let titles = GUESTS.map(|guest| Ok((guest, title(place, guest)?)));
+pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
+    let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
     let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
-    let made = text(&titles, played)?;
-    let path = place.root.join("docs/clients.md");
+    let generated = text(&titles, results)?;
+    let path = workspace.root.join("docs/clients.md");
     if write {
-        return std::fs::write(&path, made)
+        return std::fs::write(&path, generated)
             .with_context(|| format!("{} cannot be written", path.display()));
     }
-    let kept = std::fs::read_to_string(&path).unwrap_or_default();
-    if kept != made {
-        bail!("it says something else; 'cargo xtask guests --write' writes what they did:\n{made}");
+    let current = std::fs::read_to_string(&path).unwrap_or_default();
+    if current != generated {
+        bail!(
+            "it says something else; 'cargo xtask guests --write' writes what they did:\n{generated}"
+        );
     }
     Ok(())
 }
 
-fn text(titles: &[(&'static str, String)], played: &Played) -> Result<String> {
+fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<String> {
     let mut out = String::from(
         "# Clients\n\n\
          What unmodified clients were seen to do with Hulse. `cargo xtask guests --write` makes this page by letting \
@@ -129,19 +131,19 @@ fn text(titles: &[(&'static str, String)], played: &Played) -> Result<String> {
     let mut notes: Vec<String> = Vec::new();
     for (what, scenario) in ROWS {
         write!(out, "| {what} |")?;
-        for (guest, _) in titles {
-            let cell = match played.of(guest, scenario) {
-                Some(Said::Ok) => "yes".to_owned(),
-                Some(Said::Failed) => "**fails**".to_owned(),
-                Some(Said::Lacks(why)) => {
-                    let note = notes.iter().position(|known| known == why);
+        for (client, _) in titles {
+            let cell = match results.get(client, scenario) {
+                Some(ScenarioResult::Ok) => "yes".to_owned(),
+                Some(ScenarioResult::Failed) => "**fails**".to_owned(),
+                Some(ScenarioResult::Unsupported(reason)) => {
+                    let note = notes.iter().position(|known| known == reason);
                     let note = note.unwrap_or_else(|| {
-                        notes.push(why.clone());
+                        notes.push(reason.clone());
                         notes.len() - 1
                     });
                     format!("gap ({})", note + 1)
                 }
-                None => bail!("{guest} neither plays '{scenario}' nor says what it lacks"),
+                None => bail!("{client} neither plays '{scenario}' nor says what it lacks"),
             };
             write!(out, " {cell} |")?;
         }
@@ -153,11 +155,11 @@ fn text(titles: &[(&'static str, String)], played: &Played) -> Result<String> {
     }
     out.push_str(BETWEEN_LANGUAGES);
     out.push_str("\n## Also played\n\n");
-    for (guest, title) in titles {
-        let others: BTreeSet<&str> = played
+    for (client, title) in titles {
+        let others: BTreeSet<&str> = results
             .0
             .iter()
-            .filter(|((who, _), said)| who == guest && matches!(said, Said::Ok))
+            .filter(|((owner, _), result)| owner == client && matches!(result, ScenarioResult::Ok))
             .map(|((_, name), _)| name.as_str())
             .filter(|name| !ROWS.iter().any(|(_, row)| row == name))
             .collect();
@@ -168,20 +170,20 @@ fn text(titles: &[(&'static str, String)], played: &Played) -> Result<String> {
 }
 
 /// How a guest is called in the page. The newest Python client bears no version: the page must not change with it.
-pub fn title(place: &Place, guest: &str) -> Result<String> {
+pub fn title(workspace: &Workspace, client: &str) -> Result<String> {
     let version = |file: &str, before: &str| -> Result<String> {
-        let path = place.root.join(file);
+        let path = workspace.root.join(file);
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("{} cannot be read", path.display()))?;
         let rest = text.split(before).nth(1).unwrap_or_default();
         let version: String = rest
             .chars()
-            .take_while(|letter| letter.is_ascii_digit() || *letter == '.')
+            .take_while(|character| character.is_ascii_digit() || *character == '.')
             .collect();
         ensure!(!version.is_empty(), "{file} names no version of its client");
         Ok(version)
     };
-    Ok(match guest {
+    Ok(match client {
         "java" => format!("Java {JAVA_VERSION}"),
         "go" => {
             let file = "guests/go/go.mod";
@@ -199,6 +201,6 @@ pub fn title(place: &Place, guest: &str) -> Result<String> {
             format!("Node pulsar-flex {}", version(file, before)?)
         }
         "python-new" => "Python, newest".to_owned(),
-        _ => guest.replace("python-", "Python "),
+        _ => client.replace("python-", "Python "),
     })
 }

@@ -1,6 +1,6 @@
 //! `docs/configuration.md`: every configuration key, made from the table that the program itself reads.
 
-use crate::place::Place;
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, ensure};
 use std::fmt::Write as _;
 
@@ -88,18 +88,22 @@ struct Row<'a> {
 }
 
 /// The page.
-pub fn page(place: &Place) -> Result<String> {
-    let text = text(place)?;
+pub fn page(workspace: &Workspace) -> Result<String> {
+    let text = text(workspace)?;
     let rows = rows(&text)?;
     let mut page = INTRODUCTION.to_owned();
-    for (classes, title, above) in SECTIONS {
-        let mine = || rows.iter().filter(|row| classes.contains(&row.class));
-        writeln!(page, "\n## {title}\n\n{} keys. {above}\n", mine().count())?;
+    for (classes, title, introduction) in SECTIONS {
+        let section_rows = || rows.iter().filter(|row| classes.contains(&row.class));
+        writeln!(
+            page,
+            "\n## {title}\n\n{} keys. {introduction}\n",
+            section_rows().count()
+        )?;
         writeln!(
             page,
             "| key | takes | default | note |\n| --- | --- | --- | --- |"
         )?;
-        for row in mine() {
+        for row in section_rows() {
             let note = match row.class {
                 "partly" => format!("*partly*: {}", row.note),
                 _ => row.note.to_owned(),
@@ -108,7 +112,7 @@ pub fn page(place: &Place) -> Result<String> {
                 page,
                 "| `{}` | {} | {} | {} |",
                 row.name,
-                cell(&takes(row)),
+                cell(&allowed_values(row)),
                 code(row.default),
                 cell(&note)
             )?;
@@ -118,8 +122,8 @@ pub fn page(place: &Place) -> Result<String> {
 }
 
 /// The line of `docs/status.md`.
-pub fn summary(place: &Place) -> Result<String> {
-    let text = text(place)?;
+pub fn summary(workspace: &Workspace) -> Result<String> {
+    let text = text(workspace)?;
     let rows = rows(&text)?;
     let count = |classes: &[&str]| {
         rows.iter()
@@ -135,8 +139,8 @@ pub fn summary(place: &Place) -> Result<String> {
     ))
 }
 
-fn takes(row: &Row<'_>) -> String {
-    let takes = match (row.kind, row.allowed) {
+fn allowed_values(row: &Row<'_>) -> String {
+    let allowed_values = match (row.kind, row.allowed) {
         ("text", "") => "text".to_owned(),
         ("secret", _) => "text, never shown".to_owned(),
         ("text", described) => described.to_owned(),
@@ -148,11 +152,11 @@ fn takes(row: &Row<'_>) -> String {
     match (row.class, row.also) {
         ("guards", also) if !also.is_empty() => {
             format!(
-                "{takes} (but only the default or {})",
+                "{allowed_values} (but only the default or {})",
                 also.replace('|', ", ")
             )
         }
-        _ => takes,
+        _ => allowed_values,
     }
 }
 
@@ -168,8 +172,8 @@ fn cell(text: &str) -> String {
     text.replace('|', "\\|")
 }
 
-fn text(place: &Place) -> Result<String> {
-    let path = place.root.join(TABLE);
+fn text(workspace: &Workspace) -> Result<String> {
+    let path = workspace.root.join(TABLE);
     std::fs::read_to_string(&path).with_context(|| format!("{} is missing", path.display()))
 }
 

@@ -3,32 +3,32 @@
 //! `cargo xtask test` runs everything, says plainly what it skipped and why, and ends with a line
 //! `N passed, N failed, N skipped`. With `CI=true` a skip is a failure.
 
-mod ahead;
-mod beside;
 mod broker;
 mod check;
+mod client_compat;
+mod client_setup;
 mod clients;
 mod configuration;
-mod guests;
-mod invited;
 mod mutants;
-mod oracle;
-mod place;
+mod prefetch;
 mod pulsar;
+mod pulsar_bench;
+mod pulsar_compare;
 mod readme;
 mod recordings;
 mod report;
 mod run;
-mod sims;
+mod simulator;
 mod status;
 mod strace;
 mod tests;
+mod workspace;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use place::Place;
 use report::Report;
 use std::process::ExitCode;
+use workspace::Workspace;
 
 /// Checks, tests and simulations of this repository.
 #[derive(Parser)]
@@ -74,7 +74,7 @@ enum Task {
         hulse: Option<std::path::PathBuf>,
     },
     /// Measures a real Apache Pulsar and Hulse under the same clients, in turns.
-    Beside(beside::Much),
+    Beside(pulsar_bench::Options),
     /// Kills the broker again and again under the load of the Java client.
     Kills {
         /// How often.
@@ -126,33 +126,35 @@ enum Task {
 
 fn main() -> ExitCode {
     match run(Arguments::parse()) {
-        Ok(report) => report.close(),
-        Err(problem) => {
-            eprintln!("xtask: {problem:#}");
+        Ok(report) => report.finish(),
+        Err(error) => {
+            eprintln!("xtask: {error:#}");
             ExitCode::FAILURE
         }
     }
 }
 
 fn run(arguments: Arguments) -> Result<Report> {
-    let place = Place::find()?;
+    let workspace = Workspace::find()?;
     let mut report = Report::default();
     match arguments.task {
-        Task::Check => check::all(&place, &mut report),
-        Task::Test => tests::all(&place, &mut report)?,
-        Task::Guests { only, write } => guests::visit(&place, &only, write, &mut report)?,
+        Task::Check => check::all(&workspace, &mut report),
+        Task::Test => tests::all(&workspace, &mut report)?,
+        Task::Guests { only, write } => client_compat::run(&workspace, &only, write, &mut report)?,
         Task::Record {
             guest,
             scenarios,
             hulse,
-        } => recordings::record(&place, hulse, &guest, &scenarios)?,
-        Task::Oracle { write, hulse } => oracle::ask(&place, hulse, write, &mut report)?,
-        Task::Beside(much) => beside::measure(&place, &much, &mut report)?,
-        Task::Kills { count, seed } => guests::kills(&place, count, seed, &mut report)?,
-        Task::Cuts { count } => sims::cuts(&place, count, &mut report)?,
+        } => recordings::record(&workspace, hulse, &guest, &scenarios)?,
+        Task::Oracle { write, hulse } => {
+            pulsar_compare::run(&workspace, hulse, write, &mut report)?
+        }
+        Task::Beside(options) => pulsar_bench::measure(&workspace, &options, &mut report)?,
+        Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, &mut report)?,
+        Task::Cuts { count } => simulator::power_cuts(&workspace, count, &mut report)?,
         Task::Sim {
             seed: Some(seed), ..
-        } => sims::seed(&place, seed, &mut report)?,
+        } => simulator::seed(&workspace, seed, &mut report)?,
         Task::Sim {
             seeds,
             from,
@@ -160,18 +162,18 @@ fn run(arguments: Arguments) -> Result<Report> {
             threads,
             ..
         } => {
-            let range = sims::Range {
+            let range = simulator::SeedRange {
                 seeds,
                 from,
                 threads,
                 state,
             };
-            sims::city(&place, &range, &mut report)?;
+            simulator::run_seeds(&workspace, &range, &mut report)?;
         }
-        Task::Mutants { names, write } => mutants::catch(&place, &names, write, &mut report)?,
-        Task::Strace => strace::receipts_after_syncs(&place, &mut report)?,
-        Task::Readme => readme::tour(&place, &mut report)?,
-        Task::Status => status::write(&place, &mut report)?,
+        Task::Mutants { names, write } => mutants::run(&workspace, &names, write, &mut report)?,
+        Task::Strace => strace::receipts_after_syncs(&workspace, &mut report)?,
+        Task::Readme => readme::tour(&workspace, &mut report)?,
+        Task::Status => status::write(&workspace, &mut report)?,
     }
     Ok(report)
 }

@@ -3,12 +3,12 @@
 //! All of them are built into one copy of the house, each behind a switch of its own, so that there is one build and not
 //! one for each.
 
-mod plant;
+mod injection;
 mod table;
 
-use crate::place::{Place, cargo};
 use crate::report::Report;
-use crate::run::cargo_shown;
+use crate::run::run_cargo;
+use crate::workspace::{Workspace, cargo};
 use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read};
@@ -21,14 +21,14 @@ pub use table::{Mutant, all};
 /// Seeds that the city has for each.
 const SEEDS: &str = "60";
 /// Who takes longer, hangs: that is noticed, too.
-const TEST_MAX: Duration = Duration::from_secs(120);
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Every text of the table is where the table says.
-pub fn fit(place: &Place) -> Result<()> {
+pub fn check_patterns(workspace: &Workspace) -> Result<()> {
     let mut wrong = Vec::new();
     for mutant in all()? {
-        if let Err(why) = plant::find(&place.root, &mutant) {
-            wrong.push(format!("{why:#}"));
+        if let Err(reason) = injection::find(&workspace.root, &mutant) {
+            wrong.push(format!("{reason:#}"));
         }
     }
     if !wrong.is_empty() {
@@ -39,17 +39,22 @@ pub fn fit(place: &Place) -> Result<()> {
 
 /// Switches the named ones on, one at a time (all, if none is named). With `write`, their rows in
 /// docs/mutants.md are made anew.
-pub fn catch(place: &Place, names: &[String], write: bool, report: &mut Report) -> Result<()> {
+pub fn run(
+    workspace: &Workspace,
+    names: &[String],
+    write: bool,
+    report: &mut Report,
+) -> Result<()> {
     let every = all()?;
     let is_named = |mutant: &&Mutant| names.is_empty() || names.contains(&mutant.name);
     let chosen: Vec<&Mutant> = every.iter().filter(is_named).collect();
     if chosen.is_empty() {
         bail!("no such mutant");
     }
-    let copy = plant::plant_all(place, &every)?;
-    let programs = build(place, &copy, &chosen)?;
-    expect_peace(&programs)?;
-    let mut noticed = BTreeMap::new();
+    let copy = injection::inject_all(workspace, &every)?;
+    let programs = build(workspace, &copy, &chosen)?;
+    check_baseline(&programs)?;
+    let mut detected = BTreeMap::new();
     for mutant in chosen {
         let tests = mutant.tests.iter().find_map(|package| {
             let found = programs.tests.get(package).into_iter().flatten();
@@ -57,23 +62,23 @@ pub fn catch(place: &Place, names: &[String], write: bool, report: &mut Report) 
             found.find_map(Result::transpose)
         });
         let tests = tests.transpose()?;
-        let city = broken_promise(&programs.city, &mutant.name)?;
+        let simulator = first_violation(&programs.simulator, &mutant.name)?;
         println!(
             "{:<40} {:<60} {}",
             mutant.name,
             tests.as_deref().unwrap_or("-"),
-            city.as_deref().unwrap_or("-")
+            simulator.as_deref().unwrap_or("-")
         );
-        match (&tests, &city) {
+        match (&tests, &simulator) {
             (None, None) => report.fail(&mutant.name, "nobody noticed"),
             _ => report.pass(&mutant.name),
         }
-        noticed.insert(mutant.name.as_str(), (tests, city));
+        detected.insert(mutant.name.as_str(), (tests, simulator));
     }
     if write {
-        let path = place.root.join("docs/mutants.md");
+        let path = workspace.root.join("docs/mutants.md");
         let before = std::fs::read_to_string(&path).unwrap_or_default();
-        let page = table::page(&every, &noticed, &before);
+        let page = table::page(&every, &detected, &before);
         std::fs::write(&path, page).context("docs/mutants.md")?;
     }
     Ok(())
@@ -83,7 +88,7 @@ pub fn catch(place: &Place, names: &[String], write: bool, report: &mut Report) 
 struct Programs {
     /// By package.
     tests: BTreeMap<String, Vec<TestProgram>>,
-    city: PathBuf,
+    simulator: PathBuf,
 }
 
 struct TestProgram {
@@ -92,21 +97,22 @@ struct TestProgram {
     folder: PathBuf,
 }
 
-fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
-    let there = Place {
+fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
+    let mutated = Workspace {
         root: copy.to_path_buf(),
-        target: place.target.clone(),
+        target: workspace.target.clone(),
     };
-    let target = place.target.to_string_lossy().into_owned();
+    let target = workspace.target.to_string_lossy().into_owned();
     let environment = [("CARGO_TARGET_DIR", &*target)];
-    cargo_shown(
-        &there,
+    run_cargo(
+        &mutated,
         &["build", "--package", "hulse-simulator"],
         &environment,
     )?;
     // Others build a city, too.
-    let city = place.scratch("mutants")?.join("hulse-simulator");
-    std::fs::copy(place.target.join("debug/hulse-simulator"), &city).context("the city")?;
+    let simulator = workspace.scratch("mutants")?.join("hulse-simulator");
+    std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)
+        .context("the city")?;
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
     let mut command = Command::new(cargo());
     command.args(["test", "--no-run", "--message-format", "json"]);
@@ -141,62 +147,62 @@ fn build(place: &Place, copy: &Path, chosen: &[&Mutant]) -> Result<Programs> {
             });
         }
     }
-    Ok(Programs { tests, city })
+    Ok(Programs { tests, simulator })
 }
 
 /// Without any fault nobody notices one: a test that fails or hangs anyway would be taken for a good one.
-fn expect_peace(programs: &Programs) -> Result<()> {
+fn check_baseline(programs: &Programs) -> Result<()> {
     for program in programs.tests.values().flatten() {
-        if let Some(noticed) = first_failure(program, "")? {
-            bail!("{}, without any fault: {noticed}", program.path.display());
+        if let Some(detected) = first_failure(program, "")? {
+            bail!("{}, without any fault: {detected}", program.path.display());
         }
     }
-    match broken_promise(&programs.city, "")? {
-        Some(noticed) => bail!("the city, without any fault: {noticed}"),
+    match first_violation(&programs.simulator, "")? {
+        Some(detected) => bail!("the city, without any fault: {detected}"),
         None => Ok(()),
     }
 }
 
 /// The first test that fails.
-fn first_failure(program: &TestProgram, fault: &str) -> Result<Option<String>> {
+fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> {
     let mut command = Command::new(&program.path);
     command.current_dir(&program.folder);
-    until(command.arg("--color=never"), fault, |line| {
+    run_until(command.arg("--color=never"), mutant, |line| {
         let name = line.strip_prefix("test ")?.strip_suffix(" ... FAILED")?;
         Some(format!("`{name}`"))
     })
 }
 
 /// The first promise that the city sees broken.
-fn broken_promise(city: &Path, fault: &str) -> Result<Option<String>> {
-    let mut command = Command::new(city);
+fn first_violation(simulator: &Path, mutant: &str) -> Result<Option<String>> {
+    let mut command = Command::new(simulator);
     command.args(["run", "--seeds", SEEDS]);
-    until(&mut command, fault, |line| {
-        let (seed, promise) = line.split_once(": BROKEN PROMISE: ")?;
-        let check = promise.split(": ").next()?;
+    run_until(&mut command, mutant, |line| {
+        let (seed, violation) = line.split_once(": BROKEN PROMISE: ")?;
+        let check = violation.split(": ").next()?;
         Some(format!("{check} ({seed})"))
     })
 }
 
 /// Runs it until a line says what is wanted, or to its end.
-fn until(
+fn run_until(
     command: &mut Command,
-    fault: &str,
-    wanted: impl Fn(&str) -> Option<String>,
+    mutant: &str,
+    matcher: impl Fn(&str) -> Option<String>,
 ) -> Result<Option<String>> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut child = command
-        .env("HULSE_MUTANT", fault)
+        .env("HULSE_MUTANT", mutant)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()?;
     let lines = lines_of(child.stdout.take());
     let found = loop {
-        let left = TEST_MAX.saturating_sub(begun.elapsed());
+        let left = TEST_TIMEOUT.saturating_sub(started.elapsed());
         match lines.recv_timeout(left) {
             Ok(line) => {
-                if let Some(found) = wanted(&line) {
+                if let Some(found) = matcher(&line) {
                     break Some(found);
                 }
             }

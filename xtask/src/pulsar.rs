@@ -1,8 +1,8 @@
 //! An Apache Pulsar of our own, from the kit in `oracle/`.
 
-use crate::place::Place;
 use crate::report::Report;
-use crate::run::{is_there, must};
+use crate::run::{is_installed, run_checked};
+use crate::workspace::Workspace;
 use anyhow::{Context, Result};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use std::process::Command;
 use std::time::Duration;
 
 /// The jars of Pulsar are some 330 MB.
-const LONG: Duration = Duration::from_secs(900);
+const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// For a tool of ours.
-const SHORT: Duration = Duration::from_secs(60);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A Pulsar for the time of a comparison; stopped when dropped.
 pub struct Pulsar {
-    kit: PathBuf,
+    script: PathBuf,
     directory: PathBuf,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
@@ -29,21 +29,21 @@ pub struct Pulsar {
 pub fn can_run(what: &str, report: &mut Report) -> bool {
     let missing = ["java", "mvn", "curl", "bc"]
         .into_iter()
-        .find(|program| !is_there(program));
+        .find(|program| !is_installed(program));
     if let Some(program) = missing {
-        let why = format!("{program} is needed to run Apache Pulsar and is not on the PATH");
-        report.skip(what, &why);
+        let reason = format!("{program} is needed to run Apache Pulsar and is not on the PATH");
+        report.skip(what, &reason);
     }
     missing.is_none()
 }
 
 impl Pulsar {
     /// Starts one, with these settings over those in `oracle/standalone.conf`.
-    pub fn start(place: &Place, settings: &[&str]) -> Result<Pulsar> {
+    pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
         let [binary, web] = [free_port()?, free_port()?];
         let pulsar = Pulsar {
-            kit: place.root.join("oracle/pulsar"),
-            directory: place.scratch("oracle-pulsar")?,
+            script: workspace.root.join("oracle/pulsar"),
+            directory: workspace.scratch("oracle-pulsar")?,
             url: format!("pulsar://127.0.0.1:{binary}"),
             web: format!("127.0.0.1:{web}"),
         };
@@ -51,10 +51,10 @@ impl Pulsar {
             format!("brokerServicePort={binary}"),
             format!("webServicePort={web}"),
         ];
-        let mut command = kit(&pulsar.kit, "start", &pulsar.directory);
-        let said = must(command.args(ports).args(settings), LONG)
+        let mut command = script(&pulsar.script, "start", &pulsar.directory);
+        let output = run_checked(command.args(ports).args(settings), LONG_TIMEOUT)
             .context("Apache Pulsar did not start")?;
-        println!("Apache Pulsar 4.0.8: {}", said.trim());
+        println!("Apache Pulsar 4.0.8: {}", output.trim());
         Ok(pulsar)
     }
 
@@ -68,7 +68,7 @@ impl Pulsar {
 
     /// Its `pulsar-perf`, pointed at any broker.
     pub fn perf(&self, url: &str, web: &str) -> Command {
-        let mut command = kit(&self.kit, "perf", &self.directory);
+        let mut command = script(&self.script, "perf", &self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
         // Its histograms and what four producers have under way do not always fit into the kit's 512 MB.
         command.env("HEAP", "2g");
@@ -79,10 +79,10 @@ impl Pulsar {
 impl Drop for Pulsar {
     fn drop(&mut self) {
         // It has nothing that is worth a gentle end.
-        let mut command = kit(&self.kit, "kill", &self.directory);
-        if let Err(problem) = must(&mut command, SHORT) {
+        let mut command = script(&self.script, "kill", &self.directory);
+        if let Err(error) = run_checked(&mut command, SHORT_TIMEOUT) {
             eprintln!(
-                "Apache Pulsar in {} did not end: {problem:#}",
+                "Apache Pulsar in {} did not end: {error:#}",
                 self.directory.display()
             );
         }
@@ -90,14 +90,14 @@ impl Drop for Pulsar {
 }
 
 /// Fetches its jars, unless they are there. The kit does so whatever it is asked for; a stop of nobody is the least.
-pub fn fetch(place: &Place) -> Result<()> {
-    let directory = place.scratch("oracle-fetching")?;
-    let mut command = kit(&place.root.join("oracle/pulsar"), "stop", &directory);
-    must(&mut command, LONG).map(drop)
+pub fn fetch(workspace: &Workspace) -> Result<()> {
+    let directory = workspace.scratch("oracle-fetching")?;
+    let mut command = script(&workspace.root.join("oracle/pulsar"), "stop", &directory);
+    run_checked(&mut command, LONG_TIMEOUT).map(drop)
 }
 
-fn kit(kit: &Path, task: &str, directory: &Path) -> Command {
-    let mut command = Command::new(kit);
+fn script(script: &Path, task: &str, directory: &Path) -> Command {
+    let mut command = Command::new(script);
     command.arg(task).arg(directory);
     command
 }

@@ -6,11 +6,11 @@
 //! `text` must print those lines, in that order (`…` stands for anything).
 
 use crate::broker::Broker;
-use crate::invited;
-use crate::place::Place;
+use crate::client_setup;
 use crate::report::Report;
-use crate::run::collected;
-use crate::sims;
+use crate::run::run_captured;
+use crate::simulator;
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::process::Command;
 use std::time::Duration;
@@ -22,17 +22,17 @@ struct Block {
 }
 
 /// Runs the tour.
-pub fn tour(place: &Place, report: &mut Report) -> Result<()> {
-    sims::build(place)?;
-    let python = match invited::python(place, "python-new") {
+pub fn tour(workspace: &Workspace, report: &mut Report) -> Result<()> {
+    simulator::build(workspace)?;
+    let python = match client_setup::python(workspace, "python-new") {
         Ok(python) => python,
-        Err(why) => {
-            report.skip("README tour", &format!("{why:#}"));
+        Err(reason) => {
+            report.skip("README tour", &format!("{reason:#}"));
             return Ok(());
         }
     };
     report.step("every block of the README's tour", || {
-        let readme = std::fs::read_to_string(place.root.join("README.md"))
+        let readme = std::fs::read_to_string(workspace.root.join("README.md"))
             .context("there is no README.md")?;
         let section = readme
             .split("## Five minutes")
@@ -43,24 +43,27 @@ pub fn tour(place: &Place, report: &mut Report) -> Result<()> {
         if blocks.len() < 3 {
             bail!("the tour has only {} blocks", blocks.len());
         }
-        play(place, &python.to_string_lossy(), &blocks)
+        run_blocks(workspace, &python.to_string_lossy(), &blocks)
     });
     Ok(())
 }
 
-fn play(place: &Place, python: &str, blocks: &[Block]) -> Result<()> {
-    let folder = place.scratch("readme")?;
+fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<()> {
+    let folder = workspace.scratch("readme")?;
     // The reader stands in the repository, where cargo builds into target/release.
     std::fs::create_dir_all(folder.join("target/release"))?;
-    std::os::unix::fs::symlink(place.release("hulse"), folder.join("target/release/hulse"))?;
+    std::os::unix::fs::symlink(
+        workspace.release("hulse"),
+        folder.join("target/release/hulse"),
+    )?;
     let mut broker = None;
     let mut at = 0;
     while let Some(block) = blocks.get(at) {
         at += 1;
-        let wanted = blocks.get(at).filter(|next| next.language == "text");
-        at += usize::from(wanted.is_some());
+        let expected = blocks.get(at).filter(|next| next.language == "text");
+        at += usize::from(expected.is_some());
         if block.text.starts_with("cargo run --release -- standalone") {
-            let mut command = Command::new(place.release("hulse"));
+            let mut command = Command::new(workspace.release("hulse"));
             command.arg("standalone").current_dir(&folder);
             broker = Some(
                 Broker::start_command(&mut command)
@@ -68,16 +71,16 @@ fn play(place: &Place, python: &str, blocks: &[Block]) -> Result<()> {
             );
             continue;
         }
-        let output = run_block(place, &folder, python, block)?;
-        if let Some(wanted) = wanted {
-            compare(&block.text, &output, &wanted.text)?;
+        let output = run_block(workspace, &folder, python, block)?;
+        if let Some(expected) = expected {
+            compare(&block.text, &output, &expected.text)?;
         }
     }
     broker.context("the tour starts no broker")?.stop()
 }
 
 fn run_block(
-    place: &Place,
+    workspace: &Workspace,
     folder: &std::path::Path,
     python: &str,
     block: &Block,
@@ -88,7 +91,7 @@ fn run_block(
         .context("python lies in a folder")?;
     let path = format!(
         "{}:{}:{path}",
-        place.target.join("release").display(),
+        workspace.target.join("release").display(),
         python_folder.display()
     );
     let mut command = match block.language.as_str() {
@@ -107,7 +110,7 @@ fn run_block(
             block.text
         ),
     };
-    let outcome = collected(
+    let outcome = run_captured(
         command.env("PATH", path).current_dir(folder),
         Duration::from_secs(120),
     )?;
@@ -123,10 +126,10 @@ fn run_block(
 }
 
 /// Each wanted line must stand in the output, in order; `…` in it stands for anything.
-fn compare(what: &str, output: &str, wanted: &str) -> Result<()> {
+fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
     let mut lines = output.lines();
-    for want in wanted.lines().filter(|line| !line.trim().is_empty()) {
-        let pieces: Vec<&str> = want.trim().split('…').collect();
+    for expected_line in expected.lines().filter(|line| !line.trim().is_empty()) {
+        let pieces: Vec<&str> = expected_line.trim().split('…').collect();
         let fits = |line: &str| {
             let mut rest = line;
             pieces.iter().all(|piece| match rest.find(piece) {
@@ -139,7 +142,7 @@ fn compare(what: &str, output: &str, wanted: &str) -> Result<()> {
         };
         if !lines.any(fits) {
             bail!(
-                "this block of the tour:\n{what}\nprinted:\n{output}\nbut the README promises the line:\n{want}"
+                "this block of the tour:\n{what}\nprinted:\n{output}\nbut the README promises the line:\n{expected_line}"
             );
         }
     }

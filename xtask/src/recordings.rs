@@ -1,13 +1,13 @@
 //! Writes down what a guest says while it plays scenarios: `conversations/recorded`.
 
 use crate::broker::Broker;
+use crate::client_setup::{CLIENTS, TestClient, prepare};
 use crate::clients;
-use crate::invited::{GUESTS, Guest, invite};
-use crate::place::Place;
 use crate::pulsar::free_port;
-use crate::run::must;
-use crate::sims;
+use crate::run::run_checked;
+use crate::simulator;
 use crate::status::get;
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::fmt::Write;
 use std::io::{BufRead, BufReader};
@@ -16,38 +16,38 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 /// For one scenario.
-const LONG: Duration = Duration::from_secs(120);
+const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The scenario that kills its own broker, and how its recording says so.
-const KILLS: (&str, &str) = ("kill_with_resend", "# the broker is killed\n");
+const KILL_SCENARIO: (&str, &str) = ("kill_with_resend", "# the broker is killed\n");
 
 /// So small that a small message has chunks; for scenarios named after them.
 const SMALL_MESSAGES: &str = "maxMessageSize=2000";
 
 /// Records each scenario with a new broker.
 pub fn record(
-    place: &Place,
+    workspace: &Workspace,
     hulse: Option<PathBuf>,
     name: &str,
     scenarios: &[String],
 ) -> Result<()> {
-    let Some(name) = GUESTS.into_iter().find(|known| *known == name) else {
-        bail!("there is no guest '{name}', but {}", GUESTS.join(", "));
+    let Some(name) = CLIENTS.into_iter().find(|known| *known == name) else {
+        bail!("there is no guest '{name}', but {}", CLIENTS.join(", "));
     };
     let hulse = match hulse {
         Some(program) => program.canonicalize()?,
         None => {
-            sims::build(place)?;
-            place.release("hulse")
+            simulator::build(workspace)?;
+            workspace.release("hulse")
         }
     };
-    let guest = invite(place, name)?;
-    let keys = place.root.join("guests/keys");
+    let client = prepare(workspace, name)?;
+    let keys = workspace.root.join("guests/keys");
     for scenario in scenarios {
-        let stage = Stage {
+        let recording = Recording {
             hulse: &hulse,
-            folder: place.scratch("recording")?,
-            guest: &guest,
+            folder: workspace.scratch("recording")?,
+            client: &client,
             keys: &keys,
         };
         let settings: &[&str] = match scenario.contains("chunks") {
@@ -55,78 +55,78 @@ pub fn record(
             false => &[],
         };
         let mut text: String = settings.iter().map(|set| format!("# {set}\n")).collect();
-        text += &match scenario == KILLS.0 {
-            true => stage.with_its_own()?,
-            false => stage.with_ours(scenario, settings)?,
+        text += &match scenario == KILL_SCENARIO.0 {
+            true => recording.with_client_broker()?,
+            false => recording.with_managed_broker(scenario, settings)?,
         };
-        text += &std::fs::read_to_string(stage.folder.join("transcript"))?;
-        let client = short_title(place, name, &text)?;
+        text += &std::fs::read_to_string(recording.folder.join("transcript"))?;
+        let client = short_title(workspace, name, &text)?;
         let file = format!("conversations/recorded/{client}-{scenario}.txt");
         println!("{file}: {} lines", text.lines().count());
-        std::fs::write(place.root.join(&file), text)?;
+        std::fs::write(workspace.root.join(&file), text)?;
     }
     Ok(())
 }
 
 /// One scenario.
-struct Stage<'a> {
+struct Recording<'a> {
     hulse: &'a Path,
     folder: PathBuf,
-    guest: &'a Guest,
+    client: &'a TestClient,
     keys: &'a Path,
 }
 
-impl Stage<'_> {
+impl Recording<'_> {
     /// With a broker of ours. Gives the partitioned topics that were made over HTTP, which no recorder hears.
-    fn with_ours(&self, scenario: &str, settings: &[&str]) -> Result<String> {
+    fn with_managed_broker(&self, scenario: &str, settings: &[&str]) -> Result<String> {
         let broker = Broker::start_with(self.hulse, &self.folder.join("data"), settings)?;
         let recorder = self.recorder(&broker.url, free_port()?)?;
-        self.play([&recorder.url, &broker.http], scenario)?;
+        self.run_scenario([&recorder.url, &broker.http], scenario)?;
         recorder.stop()?;
-        let mut made = String::new();
+        let mut header = String::new();
         let base = "/admin/v2/persistent/public/default";
         let list = get(&broker.http, &format!("{base}/partitioned"))?.1;
         for topic in list.split('"').filter(|part| part.contains("://")) {
             let local = topic.rsplit('/').next().unwrap_or(topic);
-            let answer = get(&broker.http, &format!("{base}/{local}/partitions"))?.1;
-            let number = answer.split("\"partitions\":").nth(1).unwrap_or_default();
+            let response = get(&broker.http, &format!("{base}/{local}/partitions"))?.1;
+            let number = response.split("\"partitions\":").nth(1).unwrap_or_default();
             let number: String = number.chars().take_while(char::is_ascii_digit).collect();
-            writeln!(made, "# partitions {topic} {number}")?;
+            writeln!(header, "# partitions {topic} {number}")?;
         }
-        Ok(made)
+        Ok(header)
     }
 
     /// The guest starts and kills the broker. What it takes for the program is a script that shows it the recorder's door.
-    fn with_its_own(&self) -> Result<String> {
-        let (port, door) = (free_port()?, free_port()?);
+    fn with_client_broker(&self) -> Result<String> {
+        let (port, proxy_port) = (free_port()?, free_port()?);
         let program = self.folder.join("hulse");
         let arguments = format!("\"${{@/#brokerServicePort=*/brokerServicePort={port}}}\"");
-        let shown = format!("> >(exec sed -u 's/:{port}/:{door}/')");
+        let rewrite_port = format!("> >(exec sed -u 's/:{port}/:{proxy_port}/')");
         let hulse = self.hulse.display();
-        let script = format!("#!/usr/bin/env bash\nexec {hulse} {arguments} {shown}\n");
+        let script = format!("#!/usr/bin/env bash\nexec {hulse} {arguments} {rewrite_port}\n");
         std::fs::write(&program, script)?;
-        must(Command::new("chmod").arg("+x").arg(&program), LONG)?;
-        let recorder = self.recorder(&format!("pulsar://127.0.0.1:{port}"), door)?;
-        self.play(["--own", &program.to_string_lossy()], KILLS.0)?;
+        run_checked(Command::new("chmod").arg("+x").arg(&program), LONG_TIMEOUT)?;
+        let recorder = self.recorder(&format!("pulsar://127.0.0.1:{port}"), proxy_port)?;
+        self.run_scenario(["--own", &program.to_string_lossy()], KILL_SCENARIO.0)?;
         recorder.stop()?;
-        Ok(KILLS.1.to_owned())
+        Ok(KILL_SCENARIO.1.to_owned())
     }
 
-    fn play(&self, where_to: [&str; 2], scenario: &str) -> Result<()> {
-        let mut command = Command::new(&self.guest.program);
-        command.args(&self.guest.before).args(where_to);
+    fn run_scenario(&self, target_args: [&str; 2], scenario: &str) -> Result<()> {
+        let mut command = Command::new(&self.client.program);
+        command.args(&self.client.leading_args).args(target_args);
         command.arg(self.keys).arg(scenario);
-        let said = must(command.env("GUEST_SMALL", "1"), LONG)?;
-        if !said.contains(&format!("ok {scenario}")) {
-            bail!("{} does not play {scenario}: {said:?}", self.guest.name);
+        let output = run_checked(command.env("GUEST_SMALL", "1"), LONG_TIMEOUT)?;
+        if !output.contains(&format!("ok {scenario}")) {
+            bail!("{} does not play {scenario}: {output:?}", self.client.name);
         }
         Ok(())
     }
 
     fn recorder(&self, to: &str, port: u16) -> Result<Recorder> {
-        let door = format!("127.0.0.1:{port}");
+        let address = format!("127.0.0.1:{port}");
         let mut command = Command::new(self.hulse);
-        command.args(["record", "--listen", &door, "--to", to, "--file"]);
+        command.args(["record", "--listen", &address, "--to", to, "--file"]);
         let mut child = command
             .arg(self.folder.join("transcript"))
             .stderr(Stdio::piped())
@@ -134,7 +134,7 @@ impl Stage<'_> {
         let errors = child.stderr.take().context("no standard error")?;
         let recorder = Recorder {
             child,
-            url: format!("pulsar://{door}"),
+            url: format!("pulsar://{address}"),
         };
         let mut errors = BufReader::new(errors);
         let mut line = String::new();
@@ -148,7 +148,7 @@ impl Stage<'_> {
 }
 
 /// `python-4.2`: the Python client is known by the C++ client in it, which says its version itself.
-fn short_title(place: &Place, name: &str, recording: &str) -> Result<String> {
+fn short_title(workspace: &Workspace, name: &str, recording: &str) -> Result<String> {
     let version = match name.starts_with("python") {
         true => recording
             .split("Pulsar-CPP-v")
@@ -156,7 +156,7 @@ fn short_title(place: &Place, name: &str, recording: &str) -> Result<String> {
             .unwrap_or_default()
             .to_owned(),
         false => {
-            let title = clients::title(place, name)?;
+            let title = clients::title(workspace, name)?;
             title.rsplit(' ').next().unwrap_or_default().to_owned()
         }
     };
@@ -177,7 +177,7 @@ struct Recorder {
 impl Recorder {
     fn stop(mut self) -> Result<()> {
         let mut kill = Command::new("kill");
-        must(kill.arg(self.child.id().to_string()), LONG)?;
+        run_checked(kill.arg(self.child.id().to_string()), LONG_TIMEOUT)?;
         let status = self.child.wait()?;
         match status.success() {
             true => Ok(()),

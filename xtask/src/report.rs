@@ -16,18 +16,18 @@ impl Report {
     /// Runs one named step, says how long it took, and keeps its result.
     pub fn step(&mut self, name: &str, work: impl FnOnce() -> anyhow::Result<()>) {
         println!("\n== {name}");
-        let begun = Instant::now();
+        let started = Instant::now();
         let result = work();
-        self.times.push((name.to_owned(), begun.elapsed()));
+        self.times.push((name.to_owned(), started.elapsed()));
         match result {
             Ok(()) => self.pass(name),
-            Err(problem) => self.fail(name, &format!("{problem:#}")),
+            Err(error) => self.fail(name, &format!("{error:#}")),
         }
     }
 
     /// Keeps how long something took that is no step of its own.
-    pub fn took(&mut self, name: &str, begun: Instant) {
-        self.times.push((name.to_owned(), begun.elapsed()));
+    pub fn record_time(&mut self, name: &str, started: Instant) {
+        self.times.push((name.to_owned(), started.elapsed()));
     }
 
     /// Keeps a success.
@@ -37,38 +37,38 @@ impl Report {
     }
 
     /// Keeps a failure.
-    pub fn fail(&mut self, name: &str, why: &str) {
-        println!("FAILED {name}: {why}");
-        self.failed.push(format!("{name}: {why}"));
+    pub fn fail(&mut self, name: &str, reason: &str) {
+        println!("FAILED {name}: {reason}");
+        self.failed.push(format!("{name}: {reason}"));
     }
 
     /// Keeps a skip; on CI that is a failure.
-    pub fn skip(&mut self, name: &str, why: &str) {
+    pub fn skip(&mut self, name: &str, reason: &str) {
         if std::env::var("CI").as_deref() == Ok("true") {
-            return self.fail(name, &format!("skipped, which CI does not allow: {why}"));
+            return self.fail(name, &format!("skipped, which CI does not allow: {reason}"));
         }
-        println!("SKIPPED {name}: {why}");
-        self.skipped.push(format!("{name}: {why}"));
+        println!("SKIPPED {name}: {reason}");
+        self.skipped.push(format!("{name}: {reason}"));
     }
 
     /// Keeps the lines `ok NAME`, `gap NAME: what the client lacks` and `FAILED NAME: why` that a guest printed. A gap
     /// is none of ours, so it counts as nothing.
-    pub fn take_lines(&mut self, who: &str, output: &str) {
+    pub fn add_client_output(&mut self, client: &str, output: &str) {
         for line in output.lines() {
             if let Some(name) = line.strip_prefix("ok ") {
                 self.passed += 1;
-                println!("ok {who} {name}");
+                println!("ok {client} {name}");
             } else if let Some(rest) = line.strip_prefix("gap ") {
-                println!("gap {who} {rest}");
+                println!("gap {client} {rest}");
             } else if let Some(rest) = line.strip_prefix("FAILED ") {
-                println!("FAILED {who} {rest}");
-                self.failed.push(format!("{who} {rest}"));
+                println!("FAILED {client} {rest}");
+                self.failed.push(format!("{client} {rest}"));
             }
         }
     }
 
     /// Prints the closing lines.
-    pub fn close(self) -> ExitCode {
+    pub fn finish(self) -> ExitCode {
         println!("\n== times");
         for (name, time) in &self.times {
             println!("{:>8.1} s  {name}", time.as_secs_f64());

@@ -1,6 +1,6 @@
 //! Running programs.
 
-use crate::place::{Place, cargo};
+use crate::workspace::{Workspace, cargo};
 use anyhow::{Context, Result, bail};
 use std::ffi::OsStr;
 use std::io::Read;
@@ -10,12 +10,16 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// More than any download or build of ours should take.
-pub const LONG: Duration = Duration::from_secs(600);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs cargo with its output shown; anything but success is an error.
-pub fn cargo_shown(place: &Place, arguments: &[&str], environment: &[(&str, &str)]) -> Result<()> {
+pub fn run_cargo(
+    workspace: &Workspace,
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<()> {
     let mut command = Command::new(cargo());
-    command.args(arguments).current_dir(&place.root);
+    command.args(arguments).current_dir(&workspace.root);
     for (key, value) in environment {
         command.env(key, value);
     }
@@ -39,7 +43,7 @@ pub struct Outcome {
 }
 
 /// Runs a command to its end with its output collected; kills it when it takes longer than `limit`.
-pub fn collected(command: &mut Command, limit: Duration) -> Result<Outcome> {
+pub fn run_captured(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let name = command.get_program().to_string_lossy().into_owned();
     let mut child = command
         .stdin(Stdio::null())
@@ -49,12 +53,12 @@ pub fn collected(command: &mut Command, limit: Duration) -> Result<Outcome> {
         .with_context(|| format!("{name} could not be started"))?;
     let output = drain(child.stdout.take());
     let errors = drain(child.stderr.take());
-    let begun = Instant::now();
+    let started = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait()? {
             break status;
         }
-        if begun.elapsed() > limit {
+        if started.elapsed() > limit {
             child.kill().ok();
             child.wait().ok();
             let shown = output.join().unwrap_or_default();
@@ -75,10 +79,10 @@ pub fn collected(command: &mut Command, limit: Duration) -> Result<Outcome> {
     })
 }
 
-/// Like [`collected`], but anything except success is an error that shows what was printed.
-pub fn must(command: &mut Command, limit: Duration) -> Result<String> {
+/// Like [`run_captured`], but anything except success is an error that shows what was printed.
+pub fn run_checked(command: &mut Command, limit: Duration) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
-    let outcome = collected(command, limit)?;
+    let outcome = run_captured(command, limit)?;
     if !outcome.success {
         bail!("{name} failed:\n{}\n{}", outcome.output, outcome.errors);
     }
@@ -86,7 +90,7 @@ pub fn must(command: &mut Command, limit: Duration) -> Result<String> {
 }
 
 /// Whether a program is there at all.
-pub fn is_there(program: impl AsRef<OsStr>) -> bool {
+pub fn is_installed(program: impl AsRef<OsStr>) -> bool {
     Command::new(program)
         .arg("--version")
         .stdout(Stdio::null())

@@ -2,11 +2,11 @@
 //!
 //! The truth is in `docs/status/*.tsv`, one line each; this makes the page from it. Keys have a table and a page of
 //! their own ([`crate::configuration`]). Tests beside the code hold the tables to the code: the keys in `hulse`, the
-//! metrics and routes ([`holds`]) when guests were there.
+//! metrics and routes ([`check_against_broker`]) when guests were there.
 
 use crate::configuration;
-use crate::place::Place;
 use crate::report::Report;
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::fmt::Write as _;
 use std::io::{Read, Write as _};
@@ -38,7 +38,7 @@ const TABLES: [(&str, &str, usize, &str); 3] = [
 ];
 
 /// A page that is made, and what makes it.
-type Page = (&'static str, fn(&Place) -> Result<String>);
+type Page = (&'static str, fn(&Workspace) -> Result<String>);
 
 /// All of them.
 const PAGES: [Page; 2] = [
@@ -47,36 +47,36 @@ const PAGES: [Page; 2] = [
 ];
 
 /// Writes the pages.
-pub fn write(place: &Place, report: &mut Report) -> Result<()> {
-    for (name, make) in PAGES {
-        let page = make(place)?;
+pub fn write(workspace: &Workspace, report: &mut Report) -> Result<()> {
+    for (name, generate) in PAGES {
+        let page = generate(workspace)?;
         report.step(&format!("{name} is written"), || {
-            Ok(std::fs::write(place.root.join(name), page)?)
+            Ok(std::fs::write(workspace.root.join(name), page)?)
         });
     }
     Ok(())
 }
 
 /// Whether the pages are those that the tables give.
-pub fn are_fresh(place: &Place) -> Result<()> {
-    for (name, make) in PAGES {
-        let on_disk = std::fs::read_to_string(place.root.join(name)).unwrap_or_default();
-        if on_disk != make(place)? {
+pub fn check_up_to_date(workspace: &Workspace) -> Result<()> {
+    for (name, generate) in PAGES {
+        let on_disk = std::fs::read_to_string(workspace.root.join(name)).unwrap_or_default();
+        if on_disk != generate(workspace)? {
             bail!("{name} is not what its tables give: run `cargo xtask status`");
         }
     }
     Ok(())
 }
 
-fn page(place: &Place) -> Result<String> {
+fn page(workspace: &Workspace) -> Result<String> {
     let mut page = String::from(
         "# What works\n\nMade by `cargo xtask status` from the tables in `docs/status/`, and for keys beside the code: change those, not this page.\n\
          *works*: as Apache Pulsar 4.0 standalone does it. *partly*: the note says what is missing. Everything else: not yet.\n\n\
          | | works | partly | not yet |\n| --- | --- | --- | --- |\n",
     );
     let mut sections = String::new();
-    for (file, title, name_columns, above) in TABLES {
-        let path = place.root.join(format!("docs/status/{file}.tsv"));
+    for (file, title, name_columns, introduction) in TABLES {
+        let path = workspace.root.join(format!("docs/status/{file}.tsv"));
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("{} is missing", path.display()))?;
         let rows: Vec<Vec<&str>> = text
@@ -87,7 +87,7 @@ fn page(place: &Place) -> Result<String> {
         let mut counts = [0; 3];
         writeln!(
             sections,
-            "\n## {title}\n\n{above}\n\n| | status | note |\n| --- | --- | --- |"
+            "\n## {title}\n\n{introduction}\n\n| | status | note |\n| --- | --- | --- |"
         )?;
         for row in &rows {
             ensure!(
@@ -97,10 +97,10 @@ fn page(place: &Place) -> Result<String> {
                 name_columns + 2
             );
             let status = row[name_columns];
-            let which = ["works", "partly", "not yet"]
+            let index = ["works", "partly", "not yet"]
                 .iter()
                 .position(|known| *known == status);
-            counts[which
+            counts[index
                 .with_context(|| format!("{}: unknown status '{status}'", path.display()))?] += 1;
             let name = row[..name_columns].join(" ");
             writeln!(
@@ -115,15 +115,15 @@ fn page(place: &Place) -> Result<String> {
             counts[0], counts[1], counts[2]
         )?;
     }
-    page.push_str(&configuration::summary(place)?);
+    page.push_str(&configuration::summary(workspace)?);
     page.push_str(&sections);
     Ok(page)
 }
 
 /// Whether a running broker shows exactly the metrics, and serves the routes, that the tables say work.
-pub fn holds(place: &Place, http: &str) -> Result<()> {
-    let page = get(http, "/metrics")?.1;
-    let mut shown: Vec<&str> = page
+pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
+    let metrics = get(http, "/metrics")?.1;
+    let mut exported: Vec<&str> = metrics
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.split(['{', ' ']).next())
@@ -135,12 +135,15 @@ pub fn holds(place: &Place, http: &str) -> Result<()> {
         })
         .filter(|name| !name.is_empty())
         .collect();
-    shown.sort_unstable();
-    shown.dedup();
-    let table = read(place, "metrics")?;
-    let mut told: Vec<&str> = working(&table).map(|row| row[0]).collect();
-    told.sort_unstable();
-    let only_shown: Vec<_> = shown.iter().filter(|name| !told.contains(name)).collect();
+    exported.sort_unstable();
+    exported.dedup();
+    let table = read(workspace, "metrics")?;
+    let mut documented: Vec<&str> = working(&table).map(|row| row[0]).collect();
+    documented.sort_unstable();
+    let undocumented: Vec<_> = exported
+        .iter()
+        .filter(|name| !documented.contains(name))
+        .collect();
     let may_be_missing = |name: &&&str| {
         let mut rows = working(&table).filter(|row| row[0] == **name);
         rows.any(|row| {
@@ -148,22 +151,22 @@ pub fn holds(place: &Place, http: &str) -> Result<()> {
                 .is_some_and(|note| note.starts_with("only where "))
         })
     };
-    let only_told: Vec<_> = told
+    let missing: Vec<_> = documented
         .iter()
-        .filter(|name| !shown.contains(name) && !may_be_missing(name))
+        .filter(|name| !exported.contains(name) && !may_be_missing(name))
         .collect();
     ensure!(
-        only_shown.is_empty() && only_told.is_empty(),
-        "docs/status/metrics.tsv: shown but not told: {only_shown:?}; told but not shown: {only_told:?}"
+        undocumented.is_empty() && missing.is_empty(),
+        "docs/status/metrics.tsv: shown but not told: {undocumented:?}; told but not shown: {missing:?}"
     );
-    let table = read(place, "routes")?;
+    let table = read(workspace, "routes")?;
     // A non-persistent topic that nobody uses is not there.
-    let is_asked = |row: &Vec<&str>| {
+    let is_checked = |row: &Vec<&str>| {
         row[0] == "GET"
             && row[2] == "works"
             && !row[1].contains("/non-persistent/{tenant}/{namespace}/{topic}")
     };
-    for row in working(&table).filter(is_asked) {
+    for row in working(&table).filter(is_checked) {
         let path = row[1]
             .replace("{tenant}", "public")
             .replace("{namespace}", "default")
@@ -184,8 +187,8 @@ pub fn holds(place: &Place, http: &str) -> Result<()> {
     Ok(())
 }
 
-fn read(place: &Place, file: &str) -> Result<String> {
-    let path = place.root.join(format!("docs/status/{file}.tsv"));
+fn read(workspace: &Workspace, file: &str) -> Result<String> {
+    let path = workspace.root.join(format!("docs/status/{file}.tsv"));
     std::fs::read_to_string(&path).with_context(|| format!("{} is missing", path.display()))
 }
 
@@ -206,13 +209,13 @@ pub fn get(http: &str, path: &str) -> Result<(u16, String)> {
     let mut socket =
         TcpStream::connect(address).with_context(|| format!("{address} cannot be reached"))?;
     socket.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer)?;
-    let status = answer
+    let mut response = String::new();
+    socket.read_to_string(&mut response)?;
+    let status = response
         .split_whitespace()
         .nth(1)
         .and_then(|code| code.parse().ok());
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     Ok((
         status.with_context(|| format!("{path} answered no HTTP"))?,
         body.to_owned(),

@@ -5,10 +5,10 @@
 //! segment and the receipt on the socket there must be a whole `fdatasync` of that segment.
 
 use crate::broker::Broker;
-use crate::place::Place;
 use crate::report::Report;
-use crate::run::{is_there, must};
-use crate::sims;
+use crate::run::{is_installed, run_checked};
+use crate::simulator;
+use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::path::Path;
 use std::process::Command;
@@ -17,21 +17,23 @@ use std::time::Duration;
 const MESSAGES: usize = 30;
 
 /// Traces and judges.
-pub fn receipts_after_syncs(place: &Place, report: &mut Report) -> Result<()> {
-    if !is_there("strace") {
+pub fn receipts_after_syncs(workspace: &Workspace, report: &mut Report) -> Result<()> {
+    if !is_installed("strace") {
         report.skip("strace", "strace is not on the PATH");
         return Ok(());
     }
-    sims::build(place)?;
-    report.step("each receipt after its sync (strace)", || traced(place));
+    simulator::build(workspace)?;
+    report.step("each receipt after its sync (strace)", || {
+        check_receipt_order(workspace)
+    });
     report.step("a failed sync costs no message (strace)", || {
-        survives_failed_sync(place)
+        survives_failed_sync(workspace)
     });
     Ok(())
 }
 
-fn traced(place: &Place) -> Result<()> {
-    let folder = place.scratch("strace")?;
+fn check_receipt_order(workspace: &Workspace) -> Result<()> {
+    let folder = workspace.scratch("strace")?;
     let trace = folder.join("trace");
     let mut command = Command::new("strace");
     command.args([
@@ -44,11 +46,11 @@ fn traced(place: &Place) -> Result<()> {
         "-e",
         "trace=pwrite64,pwritev,pwritev2,fdatasync,fsync,write,writev,sendto,sendmsg",
     ]);
-    let broker = start_under(place, &mut command, &folder)?;
-    publish(place, &broker)?;
+    let broker = start_under(workspace, &mut command, &folder)?;
+    publish(workspace, &broker)?;
     broker.stop()?;
     let text = std::fs::read_to_string(&trace).context("strace wrote no trace")?;
-    let receipts = judge(&text)?;
+    let receipts = check_trace(&text)?;
     if receipts < MESSAGES {
         bail!("only {receipts} receipts were seen in the trace, {MESSAGES} were sent");
     }
@@ -57,9 +59,9 @@ fn traced(place: &Place) -> Result<()> {
 }
 
 /// The system answers one sync of the first segment with EIO: the broker goes on, and has every message once, also after a restart.
-fn survives_failed_sync(place: &Place) -> Result<()> {
-    let folder = place.scratch("strace-failed-sync")?;
-    let (hulse, data) = (place.release("hulse"), folder.join("data"));
+fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
+    let folder = workspace.scratch("strace-failed-sync")?;
+    let (hulse, data) = (workspace.release("hulse"), folder.join("data"));
     let first = data.join("log/segments/0000000000000001.seg");
     let mut command = Command::new("strace");
     command.args([
@@ -70,35 +72,35 @@ fn survives_failed_sync(place: &Place) -> Result<()> {
         "inject=fdatasync,fsync:error=EIO:when=1",
     ]);
     command.arg("-P").arg(&first);
-    let broker = start_under(place, &mut command, &folder)?;
-    publish(place, &broker)?;
+    let broker = start_under(workspace, &mut command, &folder)?;
+    publish(workspace, &broker)?;
     broker.stop()?;
     let trace = std::fs::read_to_string(folder.join("trace"))?;
     ensure!(trace.contains("INJECTED"), "no sync has failed:\n{trace}");
-    let said = std::fs::read_to_string(folder.join("said"))?;
+    let log = std::fs::read_to_string(folder.join("said"))?;
     ensure!(
-        said.contains("1.seg is poisoned") && said.contains("written to a new file"),
-        "the broker did not say what it did:\n{said}"
+        log.contains("1.seg is poisoned") && log.contains("written to a new file"),
+        "the broker did not say what it did:\n{log}"
     );
     let broker = Broker::start(&hulse, &data)?;
     let mut consume = Command::new(&hulse);
     consume.args(["consume", "strace", "-s", "s", "-p", "earliest"]);
     consume.args(["-n", &MESSAGES.to_string(), "--url", &broker.url]);
-    let came = must(&mut consume, Duration::from_secs(20))?;
+    let received = run_checked(&mut consume, Duration::from_secs(20))?;
     let sent = (0..MESSAGES).map(|at| format!("message {at}"));
     ensure!(
-        came.lines().eq(sent),
-        "other messages came than were sent:\n{came}"
+        received.lines().eq(sent),
+        "other messages came than were sent:\n{received}"
     );
     broker.stop()
 }
 
 /// A broker under this strace, with its trace and its data in `folder`.
-fn start_under(place: &Place, command: &mut Command, folder: &Path) -> Result<Broker> {
+fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> Result<Broker> {
     command
         .arg("-o")
         .arg(folder.join("trace"))
-        .arg(place.release("hulse"))
+        .arg(workspace.release("hulse"))
         .arg("standalone");
     command.arg("--data-dir").arg(folder.join("data"));
     for setting in [
@@ -113,9 +115,9 @@ fn start_under(place: &Place, command: &mut Command, folder: &Path) -> Result<Br
 }
 
 /// One message after the other.
-fn publish(place: &Place, broker: &Broker) -> Result<()> {
+fn publish(workspace: &Workspace, broker: &Broker) -> Result<()> {
     for at in 0..MESSAGES {
-        let mut produce = Command::new(place.release("hulse"));
+        let mut produce = Command::new(workspace.release("hulse"));
         produce.args([
             "produce",
             "strace",
@@ -124,7 +126,7 @@ fn publish(place: &Place, broker: &Broker) -> Result<()> {
             "--url",
             &broker.url,
         ]);
-        must(&mut produce, Duration::from_secs(20))?;
+        run_checked(&mut produce, Duration::from_secs(20))?;
     }
     Ok(())
 }
@@ -133,7 +135,7 @@ fn publish(place: &Place, broker: &Broker) -> Result<()> {
 const RECEIPT: &str = r"\10\7:";
 
 /// Walks the trace: how many receipts there are, each after a finished sync that began after the last write of an entry.
-fn judge(trace: &str) -> Result<usize> {
+fn check_trace(trace: &str) -> Result<usize> {
     let mut unsynced: Option<&str> = None;
     // Threads in a sync, and whether it covers what was written.
     let mut syncing: Vec<(&str, bool)> = Vec::new();
@@ -150,7 +152,7 @@ fn judge(trace: &str) -> Result<usize> {
                 syncing.push((thread, true));
             }
             if line.ends_with("= 0")
-                && let Some(at) = syncing.iter().position(|(who, _)| *who == thread)
+                && let Some(at) = syncing.iter().position(|(owner, _)| *owner == thread)
                 && let (_, true) = syncing.remove(at)
             {
                 unsynced = None;
@@ -178,15 +180,15 @@ mod tests {
 
     #[test]
     fn a_receipt_before_its_sync_is_noticed() {
-        let judged = |lines: &[&str]| judge(&lines.join("\n")).ok();
-        assert_eq!(judged(&[WRITE, SYNC, RECEIPT]), Some(1));
-        assert_eq!(judged(&[WRITE, SYNC_BEGINS, SYNC_ENDS, RECEIPT]), Some(1));
-        assert_eq!(judged(&[WRITE, RECEIPT, SYNC]), None);
-        assert_eq!(judged(&[WRITE, SYNC_BEGINS, RECEIPT, SYNC_ENDS]), None);
+        let check = |lines: &[&str]| check_trace(&lines.join("\n")).ok();
+        assert_eq!(check(&[WRITE, SYNC, RECEIPT]), Some(1));
+        assert_eq!(check(&[WRITE, SYNC_BEGINS, SYNC_ENDS, RECEIPT]), Some(1));
+        assert_eq!(check(&[WRITE, RECEIPT, SYNC]), None);
+        assert_eq!(check(&[WRITE, SYNC_BEGINS, RECEIPT, SYNC_ENDS]), None);
         // Written while a sync was under way: that one does not count.
-        assert_eq!(judged(&[SYNC_BEGINS, WRITE, SYNC_ENDS, RECEIPT]), None);
+        assert_eq!(check(&[SYNC_BEGINS, WRITE, SYNC_ENDS, RECEIPT]), None);
         assert_eq!(
-            judged(&[SYNC_BEGINS, WRITE, SYNC_ENDS, SYNC, RECEIPT]),
+            check(&[SYNC_BEGINS, WRITE, SYNC_ENDS, SYNC, RECEIPT]),
             Some(1)
         );
     }

@@ -1,9 +1,9 @@
 //! Everything, in the order in which failures are cheapest to learn of.
 
-use crate::place::Place;
 use crate::report::Report;
-use crate::run::cargo_shown;
-use crate::{ahead, check, guests, oracle, readme, sims, strace};
+use crate::run::run_cargo;
+use crate::workspace::Workspace;
+use crate::{check, client_compat, prefetch, pulsar_compare, readme, simulator, strace};
 use anyhow::Result;
 
 /// Power cuts in a run on CI.
@@ -14,20 +14,20 @@ const SEEDS: u64 = 2000;
 const KILLS: u32 = 200;
 
 /// Runs it all.
-pub fn all(place: &Place, report: &mut Report) -> Result<()> {
-    ahead::while_fetching(place, || check::all(place, report));
+pub fn all(workspace: &Workspace, report: &mut Report) -> Result<()> {
+    prefetch::while_fetching(workspace, || check::all(workspace, report));
     report.step("cargo test", || {
-        cargo_shown(
-            place,
+        run_cargo(
+            workspace,
             &["test", "--locked", "--workspace", "--no-fail-fast"],
             &[],
         )
     });
-    sims::cuts(place, CUTS, report)?;
-    sims::city(place, &sims::Range::first(SEEDS), report)?;
-    strace::receipts_after_syncs(place, report)?;
-    guests::visit(place, &[], false, report)?;
-    oracle::ask(place, None, false, report)?;
-    guests::kills(place, KILLS, 1, report)?;
-    readme::tour(place, report)
+    simulator::power_cuts(workspace, CUTS, report)?;
+    simulator::run_seeds(workspace, &simulator::SeedRange::first(SEEDS), report)?;
+    strace::receipts_after_syncs(workspace, report)?;
+    client_compat::run(workspace, &[], false, report)?;
+    pulsar_compare::run(workspace, None, false, report)?;
+    client_compat::kills(workspace, KILLS, 1, report)?;
+    readme::tour(workspace, report)
 }

@@ -1,19 +1,19 @@
 //! Where a service URL leads.
 
-use crate::link::LinkError;
+use crate::connection::ConnectionError;
 
 /// Pulsar's port of the binary protocol.
 const DEFAULT_PORT: u16 = 6650;
 
 /// Host and port of a service URL.
-pub fn address_of(url: &str) -> Result<String, LinkError> {
-    let bad = || LinkError::BadUrl(url.to_owned());
+pub fn parse_service_url(url: &str) -> Result<String, ConnectionError> {
+    let bad = || ConnectionError::BadUrl(url.to_owned());
     let Some((scheme, authority)) = url.split_once("://") else {
         return Err(bad());
     };
     match scheme {
         "pulsar" => {}
-        "pulsar+ssl" => return Err(LinkError::Tls(url.to_owned())),
+        "pulsar+ssl" => return Err(ConnectionError::Tls(url.to_owned())),
         _ => return Err(bad()),
     }
     let authority = authority.trim_end_matches('/');
@@ -34,7 +34,7 @@ pub fn address_of(url: &str) -> Result<String, LinkError> {
 
 #[cfg(test)]
 mod tests {
-    use super::address_of;
+    use super::parse_service_url;
 
     #[test]
     fn service_urls_name_a_host_and_a_port() {
@@ -44,7 +44,11 @@ mod tests {
             ("pulsar://[::1]:7000", "[::1]:7000"),
             ("pulsar://[::1]", "[::1]:6650"),
         ] {
-            assert_eq!(address_of(url).ok().as_deref(), Some(address), "{url}");
+            assert_eq!(
+                parse_service_url(url).ok().as_deref(),
+                Some(address),
+                "{url}"
+            );
         }
         for url in [
             "localhost:6650",
@@ -54,10 +58,10 @@ mod tests {
             "pulsar://::1:5",
             "pulsar://a,b:1",
         ] {
-            assert!(address_of(url).is_err(), "{url}");
+            assert!(parse_service_url(url).is_err(), "{url}");
         }
         assert!(
-            address_of("pulsar+ssl://a:6651")
+            parse_service_url("pulsar+ssl://a:6651")
                 .unwrap_err()
                 .to_string()
                 .contains("TLS")

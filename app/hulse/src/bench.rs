@@ -4,23 +4,22 @@
 //! before and after each load, and the best of them counts: a ratio below one is then the broker's, not the minute's.
 
 mod broker;
+mod clients;
 mod compare;
 mod disk;
-mod filling;
-mod load;
-mod loads;
-mod metronome;
-mod pulse;
+mod interleaving;
+mod latency_probe;
+mod load_producer;
 mod relay;
 mod report;
-mod storm;
+mod stress;
+mod ticker;
+mod topic_setup;
 mod usage;
-mod volley;
-mod weaving;
+mod workloads;
 
-use crate::link::LinkError;
+use crate::connection::ConnectionError;
 use crate::{BenchArguments, exit, log};
-pub use loads::names;
 use report::Report;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,6 +28,7 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
+pub use workloads::names;
 
 /// Longest load, seconds: a day.
 pub const SECONDS_MAX: u64 = 24 * 60 * 60;
@@ -43,17 +43,17 @@ pub(crate) enum BenchError {
     #[error("{0}: {1}")]
     File(String, io::Error),
     #[error("the broker did not start: {0}")]
-    NoBroker(String),
+    BrokerStart(String),
     #[error("{0}")]
-    Link(#[from] LinkError),
+    Connection(#[from] ConnectionError),
     #[error("the broker said no: {0}")]
-    Refused(String),
+    Rejected(String),
     #[error("the load {0} starts a broker of its own and cannot be used with --url")]
-    OwnBroker(&'static str),
+    NeedsOwnBroker(&'static str),
     #[error("not as it should be: {0}")]
-    Missed(String),
+    LimitExceeded(String),
     #[error("{0} is no result of `hulse bench --json`: {1}")]
-    NoResult(String, String),
+    InvalidResultFile(String, String),
 }
 
 /// Runs the loads, or compares the results of two runs.
@@ -64,8 +64,8 @@ pub fn run(arguments: &BenchArguments) -> ExitCode {
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ BenchError::InMemory(_)) => exit::with(exit::USAGE, &error),
-        Err(error) => exit::with(exit::FAILED, &error),
+        Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
+        Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 
@@ -75,28 +75,28 @@ fn measure(arguments: &BenchArguments) -> Result<(), BenchError> {
         .enable_all()
         .build()
         .map_err(|error| BenchError::File("the clients' threads".to_owned(), error))?;
-    let directory = Scratch::make(&arguments.dir)?;
-    leave_nothing_behind(&runtime, directory.0.clone())
+    let directory = TempDir::create(&arguments.dir)?;
+    clean_up_on_signal(&runtime, directory.0.clone())
         .map_err(|error| BenchError::File("signals".to_owned(), error))?;
-    disk::expect_disk(&directory.0)?;
+    disk::ensure_on_disk(&directory.0)?;
     let mut report = Report::new(!arguments.json);
-    let bench = loads::Bench {
+    let bench = workloads::Bench {
         directory: directory.0.clone(),
-        each: Duration::from_secs(arguments.seconds.max(1)),
+        duration: Duration::from_secs(arguments.seconds.max(1)),
         messages: arguments.messages,
         only: arguments.only.clone(),
         sets: arguments.sets.clone(),
-        running: arguments
+        external: arguments
             .url
             .clone()
             .zip(arguments.pid)
-            .map(|(url, pid)| broker::Running { url, pid }),
+            .map(|(url, pid)| broker::ExternalBroker { url, pid }),
     };
     bench.run(&runtime, &mut report)?;
     if arguments.json {
         print(&report.to_json())?;
     }
-    report.judged()
+    report.check_limits()
 }
 
 fn print(text: &str) -> Result<(), BenchError> {
@@ -104,8 +104,8 @@ fn print(text: &str) -> Result<(), BenchError> {
 }
 
 /// SIGTERM and SIGINT end this process, and with it the broker and the directory, which can hold much.
-fn leave_nothing_behind(runtime: &Runtime, directory: PathBuf) -> io::Result<()> {
-    let _within = runtime.enter();
+fn clean_up_on_signal(runtime: &Runtime, directory: PathBuf) -> io::Result<()> {
+    let _guard = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     runtime.spawn(async move {
@@ -114,29 +114,29 @@ fn leave_nothing_behind(runtime: &Runtime, directory: PathBuf) -> io::Result<()>
             _ = interrupt.recv() => 130,
         };
         // Held until the end: loads that go on find no broker, and start none.
-        let _brokers = broker::end_all();
+        let _brokers = broker::kill_all();
         // They may still write there.
         let is_gone = || std::fs::remove_dir_all(&directory).is_ok() || !directory.exists();
         let _ = (0..100).any(|_| is_gone());
-        log::settle();
+        log::flush();
         std::process::exit(code);
     });
     Ok(())
 }
 
 /// A directory of our own, gone when this is dropped.
-struct Scratch(PathBuf);
+struct TempDir(PathBuf);
 
-impl Scratch {
-    fn make(parent: &Path) -> Result<Scratch, BenchError> {
-        let place = parent.join(format!("hulse-bench-{}", std::process::id()));
-        std::fs::create_dir_all(&place)
-            .map_err(|error| BenchError::File(place.display().to_string(), error))?;
-        Ok(Scratch(place))
+impl TempDir {
+    fn create(parent: &Path) -> Result<TempDir, BenchError> {
+        let path = parent.join(format!("hulse-bench-{}", std::process::id()));
+        std::fs::create_dir_all(&path)
+            .map_err(|error| BenchError::File(path.display().to_string(), error))?;
+        Ok(TempDir(path))
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempDir {
     fn drop(&mut self) {
         // What cannot be removed is named by its directory.
         let _ = std::fs::remove_dir_all(&self.0);

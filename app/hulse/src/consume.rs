@@ -1,11 +1,11 @@
 //! `hulse consume`: messages of a subscription, a line each, acknowledged with a receipt.
 
-use crate::link::{Link, LinkError};
+use crate::connection::{Connection, ConnectionError};
+use crate::message_format::{self, FormatError};
 use crate::printer::Printer;
-use crate::show::{self, ShowError};
 use crate::{ConsumeArguments, Position, SubscriptionKind, exit};
 use hulse_client_core::{
-    Ack, ClientAsk, ClientError, ClientEvent, InitialPosition, MessageId, Received, SubType,
+    Ack, ClientError, ClientEvent, ClientRequest, InitialPosition, MessageId, Received, SubType,
     Subscribe,
 };
 use hulse_model::{ConsumerId, NameError, TopicName};
@@ -27,10 +27,10 @@ const QUEUE_SIZE: u32 = 1000;
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// How often it is asked whether the topic has more partitions now. Clients do so, too.
-const LOOKS_APART: Duration = Duration::from_secs(60);
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long the broker may take to confirm what was acknowledged, once somebody wants to go.
-const FAREWELL_WAIT: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why consuming ended early.
 #[derive(Debug, Error)]
@@ -38,11 +38,11 @@ enum ConsumeError {
     #[error("{0}")]
     Topic(#[from] NameError),
     #[error("{0}")]
-    Link(#[from] LinkError),
+    Connection(#[from] ConnectionError),
     #[error("the broker let no consumer into subscription {0} of {1}: {2}")]
-    Refused(String, String, ClientError),
+    Rejected(String, String, ClientError),
     #[error("{0} was left unacknowledged: {1}")]
-    Unshown(hulse_model::Position, ShowError),
+    Unprintable(hulse_model::Position, FormatError),
     #[error("cannot write the messages: {0}")]
     Output(io::Error),
     #[error("cannot listen for signals: {0}")]
@@ -56,7 +56,7 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return exit::with(exit::FAILED, &format!("cannot start: {error}")),
+        Err(error) => return exit::with_error(exit::FAILED, &format!("cannot start: {error}")),
     };
     match runtime.block_on(consume(arguments)) {
         Ok(()) => ExitCode::SUCCESS,
@@ -66,26 +66,26 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
         }
         Err(
             error @ (ConsumeError::Topic(_)
-            | ConsumeError::Link(LinkError::BadUrl(_) | LinkError::Tls(_))),
-        ) => exit::with(exit::USAGE, &error),
-        Err(error) => exit::with(exit::FAILED, &error),
+            | ConsumeError::Connection(ConnectionError::BadUrl(_) | ConnectionError::Tls(_))),
+        ) => exit::with_error(exit::USAGE, &error),
+        Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 
 async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
     let topic = TopicName::parse(&arguments.topic)?;
-    let mut link = Link::open(&arguments.url).await?;
-    let wanted = arguments.messages.unwrap_or(u64::MAX);
+    let mut connection = Connection::open(&arguments.url).await?;
+    let limit = arguments.messages.unwrap_or(u64::MAX);
     let position = initial_position(arguments.position);
-    link.ask(subscribe(arguments, CONSUMER, &topic, position, wanted));
-    let mut shower = Shower {
+    connection.request(subscribe(arguments, CONSUMER, &topic, position, limit));
+    let mut consumer = ConsoleConsumer {
         arguments,
         topic,
         consumers: vec![CONSUMER],
         partitions: 0,
-        shown: 0,
+        printed: 0,
         unconfirmed: 0,
-        is_turned_away: false,
+        warned_rejected: false,
         waiting: VecDeque::new(),
         printer: Printer::start(),
     };
@@ -93,33 +93,33 @@ async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
     let ended = tokio::select! {
         biased;
         _ = interrupts.recv() => None,
-        ended = shower.show_all(&mut link, wanted) => Some(ended),
+        ended = consumer.print_all(&mut connection, limit) => Some(ended),
     };
-    let is_in_a_hurry = matches!(ended, None | Some(Err(ConsumeError::Output(_))));
+    let is_interrupted = matches!(ended, None | Some(Err(ConsumeError::Output(_))));
     // However it ended, what was shown is not to come again.
-    let left = tokio::select! {
+    let closed = tokio::select! {
         biased;
-        left = shower.leave(&mut link) => Some(left),
-        () = patience(&mut interrupts, is_in_a_hurry) => None,
+        closed = consumer.close(&mut connection) => Some(closed),
+        () = close_deadline(&mut interrupts, is_interrupted) => None,
     };
-    let is_done = left.is_some();
-    if !is_done && shower.unconfirmed > 0 {
+    let is_done = closed.is_some();
+    if !is_done && consumer.unconfirmed > 0 {
         tracing::warn!(
             "the broker has not confirmed the acknowledgement of the last {} messages: they may come again",
-            shower.unconfirmed
+            consumer.unconfirmed
         );
     }
-    ended.unwrap_or(Ok(())).and(left.unwrap_or(Ok(())))
+    ended.unwrap_or(Ok(())).and(closed.unwrap_or(Ok(())))
 }
 
 /// Ends some time after the first Ctrl-C, and at once with the second. Who is gone already counts as the first.
-async fn patience(interrupts: &mut Signal, is_in_a_hurry: bool) {
-    if !is_in_a_hurry {
+async fn close_deadline(interrupts: &mut Signal, is_interrupted: bool) {
+    if !is_interrupted {
         interrupts.recv().await;
     }
     tokio::select! {
         _ = interrupts.recv() => {}
-        () = sleep(FAREWELL_WAIT) => {}
+        () = sleep(CLOSE_TIMEOUT) => {}
     }
 }
 
@@ -128,77 +128,84 @@ fn subscribe(
     consumer_id: ConsumerId,
     topic: &TopicName,
     initial_position: InitialPosition,
-    wanted: u64,
-) -> ClientAsk {
-    ClientAsk::Subscribe(Subscribe {
+    limit: u64,
+) -> ClientRequest {
+    ClientRequest::Subscribe(Subscribe {
         consumer_id,
         topic: topic.as_str().to_owned(),
         subscription: arguments.subscription.clone(),
         subscription_type: kind(arguments.kind),
         initial_position,
         // Little is asked for that will not be shown: on a shared subscription others may want it.
-        queue_size: u32::try_from(wanted)
+        queue_size: u32::try_from(limit)
             .unwrap_or(QUEUE_SIZE)
             .clamp(1, QUEUE_SIZE),
         name: String::new(),
-        says_took: true,
+        manual_permits: true,
         ..Subscribe::default()
     })
 }
 
 /// What was shown so far.
-struct Shower<'a> {
+struct ConsoleConsumer<'a> {
     arguments: &'a ConsumeArguments,
     topic: TopicName,
     /// One, or one for each partition.
     consumers: Vec<ConsumerId>,
     /// So many; 0: the topic has none.
     partitions: u32,
-    shown: u64,
+    printed: u64,
     unconfirmed: u64,
     /// That the broker lets nobody in now was said already.
-    is_turned_away: bool,
+    warned_rejected: bool,
     /// Came, and were not handed to the printer. No more of them than the broker was asked for.
     waiting: VecDeque<Received>,
-    printer: Printer<Shown>,
+    printer: Printer<PendingAck>,
 }
 
 /// What is to be said to the broker once it is out.
-struct Shown {
+struct PendingAck {
     consumer_id: ConsumerId,
     incarnation: u64,
     permits: u32,
     ids: Vec<MessageId>,
 }
 
-impl Shower<'_> {
+impl ConsoleConsumer<'_> {
     /// Ends when so many are with the printer.
-    async fn show_all(&mut self, link: &mut Link, wanted: u64) -> Result<(), ConsumeError> {
-        let mut looks = interval_at(Instant::now() + LOOKS_APART, LOOKS_APART);
-        while self.shown < wanted {
-            if self.printer.has_room()
+    async fn print_all(
+        &mut self,
+        connection: &mut Connection,
+        limit: u64,
+    ) -> Result<(), ConsumeError> {
+        let mut partition_checks = interval_at(
+            Instant::now() + PARTITION_CHECK_INTERVAL,
+            PARTITION_CHECK_INTERVAL,
+        );
+        while self.printed < limit {
+            if self.printer.has_capacity()
                 && let Some(message) = self.waiting.pop_front()
             {
-                self.show(&message, wanted)?;
+                self.print(&message, limit)?;
                 continue;
             }
             let waiting = self.waiting.iter().map(|message| message.payload.len());
-            let has_room = waiting.sum::<usize>() < WAITING_BYTES_MAX;
+            let has_capacity = waiting.sum::<usize>() < WAITING_BYTES_MAX;
             tokio::select! {
                 printed = self.printer.printed() => {
-                    let shown = printed.map_err(ConsumeError::Output)?;
-                    self.acknowledge(link, shown);
+                    let pending_ack = printed.map_err(ConsumeError::Output)?;
+                    self.acknowledge(connection, pending_ack);
                 }
-                _ = looks.tick(), if self.partitions > 0 => self.look_for_partitions(link),
+                _ = partition_checks.tick(), if self.partitions > 0 => self.check_partitions(connection),
                 event = async {
-                    match has_room {
-                        true => link.next().await,
-                        false => link.only_write().await,
+                    match has_capacity {
+                        true => connection.next().await,
+                        false => connection.write_only().await,
                     }
                 } => {
                     let event = event?;
-                    self.forget_what_comes_again(&event);
-                    self.note(link, event)?;
+                    self.discard_before_redelivery(&event);
+                    self.handle_event(connection, event)?;
                 }
             }
         }
@@ -206,7 +213,7 @@ impl Shower<'_> {
     }
 
     /// What a consumer has not acknowledged when it is opened again, the broker sends again.
-    fn forget_what_comes_again(&mut self, event: &ClientEvent) {
+    fn discard_before_redelivery(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::Disconnected => self.waiting.clear(),
             ClientEvent::Subscribed { consumer_id, .. } => {
@@ -217,7 +224,11 @@ impl Shower<'_> {
         }
     }
 
-    fn note(&mut self, link: &mut Link, event: ClientEvent) -> Result<(), ConsumeError> {
+    fn handle_event(
+        &mut self,
+        connection: &mut Connection,
+        event: ClientEvent,
+    ) -> Result<(), ConsumeError> {
         match event {
             ClientEvent::Message(message) => {
                 self.waiting.push_back(*message);
@@ -233,22 +244,22 @@ impl Shower<'_> {
                 Ok(())
             }
             ClientEvent::SubscribeFailed { error, .. } if error.partitions > 0 => {
-                self.consume_partitions(error.partitions, link)
+                self.consume_partitions(error.partitions, connection)
             }
             // It was only asked whether there are more.
             ClientEvent::SubscribeFailed { consumer_id, .. }
-            | ClientEvent::ConsumerTurnedAway { consumer_id, .. }
+            | ClientEvent::ConsumerRetrying { consumer_id, .. }
                 if self.partitions > 0 && consumer_id == CONSUMER =>
             {
                 Ok(())
             }
             // It was away, or we were.
             ClientEvent::Ready { .. } if self.partitions > 0 => {
-                self.look_for_partitions(link);
+                self.check_partitions(connection);
                 Ok(())
             }
-            ClientEvent::ConsumerTurnedAway { error, .. } => {
-                if !std::mem::replace(&mut self.is_turned_away, true) {
+            ClientEvent::ConsumerRetrying { error, .. } => {
+                if !std::mem::replace(&mut self.warned_rejected, true) {
                     let (subscription, topic) = (&self.arguments.subscription, &self.topic);
                     tracing::warn!(
                         "the broker lets no consumer into subscription {subscription} of {topic} now: {error}; trying again"
@@ -257,12 +268,12 @@ impl Shower<'_> {
                 Ok(())
             }
             ClientEvent::Subscribed { .. } => {
-                self.is_turned_away = false;
+                self.warned_rejected = false;
                 Ok(())
             }
             ClientEvent::SubscribeFailed { error, .. } => {
                 let subscription = self.arguments.subscription.clone();
-                Err(ConsumeError::Refused(
+                Err(ConsumeError::Rejected(
                     subscription,
                     self.topic.as_str().to_owned(),
                     error,
@@ -281,9 +292,9 @@ impl Shower<'_> {
     }
 
     /// Whoever subscribes to a topic with partitions is told how many there are.
-    fn look_for_partitions(&self, link: &mut Link) {
+    fn check_partitions(&self, connection: &mut Connection) {
         let position = InitialPosition::Earliest;
-        link.ask(subscribe(
+        connection.request(subscribe(
             self.arguments,
             CONSUMER,
             &self.topic,
@@ -293,7 +304,11 @@ impl Shower<'_> {
     }
 
     /// There are so many.
-    fn consume_partitions(&mut self, count: u32, link: &mut Link) -> Result<(), ConsumeError> {
+    fn consume_partitions(
+        &mut self,
+        count: u32,
+        connection: &mut Connection,
+    ) -> Result<(), ConsumeError> {
         let position = match self.partitions {
             0 => initial_position(self.arguments.position),
             // What came into a new one before it was found is wanted, too.
@@ -302,16 +317,16 @@ impl Shower<'_> {
         if self.partitions == 0 {
             self.consumers.clear();
         }
-        let wanted = self.arguments.messages.unwrap_or(u64::MAX) / u64::from(count.max(1));
+        let limit = self.arguments.messages.unwrap_or(u64::MAX) / u64::from(count.max(1));
         for index in self.partitions..count {
             let consumer_id = CONSUMER + 1 + ConsumerId::from(index);
             let partition = self.topic.partition_name(index)?;
-            link.ask(subscribe(
+            connection.request(subscribe(
                 self.arguments,
                 consumer_id,
                 &partition,
                 position,
-                wanted,
+                limit,
             ));
             self.consumers.push(consumer_id);
         }
@@ -320,23 +335,23 @@ impl Shower<'_> {
     }
 
     /// Waits until everything that was shown is confirmed, and closes the consumers.
-    async fn leave(&mut self, link: &mut Link) -> Result<(), ConsumeError> {
+    async fn close(&mut self, connection: &mut Connection) -> Result<(), ConsumeError> {
         let mut outcome = Ok(());
         while self.printer.is_busy() || self.unconfirmed > 0 {
             tokio::select! {
                 printed = self.printer.printed(), if self.printer.is_busy() => match printed {
-                    Ok(shown) => self.acknowledge(link, shown),
+                    Ok(pending_ack) => self.acknowledge(connection, pending_ack),
                     Err(error) => outcome = Err(ConsumeError::Output(error)),
                 },
-                event = link.next() => self.note(link, event?)?,
+                event = connection.next() => self.handle_event(connection, event?)?,
             }
         }
         for consumer_id in &self.consumers {
-            link.ask(ClientAsk::CloseConsumer(*consumer_id));
+            connection.request(ClientRequest::CloseConsumer(*consumer_id));
         }
         let mut open = self.consumers.len();
         while open > 0 {
-            match link.next().await? {
+            match connection.next().await? {
                 ClientEvent::ConsumerClosed { .. } => open -= 1,
                 ClientEvent::Disconnected => break,
                 _ => {}
@@ -346,10 +361,10 @@ impl Shower<'_> {
     }
 
     /// What was compressed is one entry for the session: it may hold more than is wanted.
-    fn show(&mut self, message: &Received, wanted: u64) -> Result<(), ConsumeError> {
-        let mut lines = show::lines(message, self.arguments.long)
-            .map_err(|error| ConsumeError::Unshown(message.id.position, error))?;
-        let left = usize::try_from(wanted - self.shown).unwrap_or(usize::MAX);
+    fn print(&mut self, message: &Received, limit: u64) -> Result<(), ConsumeError> {
+        let mut lines = message_format::lines(message, self.arguments.long)
+            .map_err(|error| ConsumeError::Unprintable(message.id.position, error))?;
+        let left = usize::try_from(limit - self.printed).unwrap_or(usize::MAX);
         let ids = if lines.len() > left {
             lines.truncate(left);
             let batches = lines.iter().map(|line| line.batch);
@@ -362,31 +377,31 @@ impl Shower<'_> {
         } else {
             vec![message.id]
         };
-        self.shown += lines.len() as u64;
+        self.printed += lines.len() as u64;
         let text = lines.into_iter().flat_map(|mut line| {
             line.text.push(b'\n');
             line.text
         });
-        let shown = Shown {
+        let pending_ack = PendingAck {
             consumer_id: message.consumer_id,
             incarnation: message.incarnation,
             permits: message.permits,
             ids,
         };
-        self.printer.print(text.collect(), shown);
+        self.printer.print(text.collect(), pending_ack);
         Ok(())
     }
 
-    fn acknowledge(&mut self, link: &mut Link, shown: Shown) {
-        link.ask(ClientAsk::Took {
-            consumer_id: shown.consumer_id,
-            incarnation: shown.incarnation,
-            permits: shown.permits,
+    fn acknowledge(&mut self, connection: &mut Connection, pending_ack: PendingAck) {
+        connection.request(ClientRequest::ReleasePermits {
+            consumer_id: pending_ack.consumer_id,
+            incarnation: pending_ack.incarnation,
+            permits: pending_ack.permits,
         });
-        link.ask(ClientAsk::Ack {
-            consumer_id: shown.consumer_id,
-            ack: Ack::Individual(shown.ids),
-            receipt: Some(self.shown),
+        connection.request(ClientRequest::Ack {
+            consumer_id: pending_ack.consumer_id,
+            ack: Ack::Individual(pending_ack.ids),
+            receipt: Some(self.printed),
         });
         self.unconfirmed += 1;
     }

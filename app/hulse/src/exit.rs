@@ -12,8 +12,8 @@ pub const FAILED: u8 = 1;
 pub const USAGE: u8 = 2;
 
 /// Says why, and gives the code to end with.
-pub fn with(code: u8, why: &dyn Display) -> ExitCode {
-    log::say(&format!("hulse: {why}"));
+pub fn with_error(code: u8, error: &dyn Display) -> ExitCode {
+    log::print_line(&format!("hulse: {error}"));
     ExitCode::from(code)
 }
 
@@ -27,9 +27,9 @@ pub fn print(line: &dyn Display) -> io::Result<()> {
 }
 
 /// The end of a command that has done its work and has these lines to show for it.
-pub fn after_printing(lines: &[String]) -> ExitCode {
+pub fn print_lines(lines: &[String]) -> ExitCode {
     match lines.iter().try_for_each(|line| print(line)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error) => with(FAILED, &format!("cannot write to stdout: {error}")),
+        Err(error) => with_error(FAILED, &format!("cannot write to stdout: {error}")),
     }
 }

@@ -1,41 +1,41 @@
 //! `hulse lag`: how far subscriptions are behind, and when they will have caught up.
 
 use crate::LagArguments;
-use crate::pages::{self, PageError};
+use crate::http_client::{self, HttpError};
 use hulse_model::TopicName;
 use serde_json::Value;
 use std::process::ExitCode;
 
 /// Prints a line for each subscription, and partition.
 pub fn run(arguments: &LagArguments) -> ExitCode {
-    pages::print(lags(arguments))
+    http_client::print(lags(arguments))
 }
 
-fn lags(arguments: &LagArguments) -> Result<Vec<String>, PageError> {
+fn lags(arguments: &LagArguments) -> Result<Vec<String>, HttpError> {
     let topic = TopicName::parse(&arguments.topic)?;
     let query = [("subscription", &arguments.subscription)];
-    let all = pages::ask(&arguments.url, "lag", &topic, &query)?;
+    let all = http_client::query_topic(&arguments.url, "lag", &topic, &query)?;
     if all.is_empty() {
         return Ok(vec![format!("{topic}: there are no subscriptions")]);
     }
-    Ok(all.iter().map(|one| line(one, &topic)).collect())
+    Ok(all.iter().map(|lag| line(lag, &topic)).collect())
 }
 
-fn line(one: &Value, asked: &TopicName) -> String {
-    let text = |field: &str| one.get(field).and_then(Value::as_str).unwrap_or_default();
-    let count = |field: &str| one.get(field).and_then(Value::as_u64).unwrap_or(0);
-    let number = |field: &str| one.get(field).and_then(Value::as_f64);
+fn line(lag: &Value, requested: &TopicName) -> String {
+    let text = |field: &str| lag.get(field).and_then(Value::as_str).unwrap_or_default();
+    let count = |field: &str| lag.get(field).and_then(Value::as_u64).unwrap_or(0);
+    let number = |field: &str| lag.get(field).and_then(Value::as_f64);
     let mut line = format!("subscription '{}': ", text("subscription"));
-    if text("topic") != asked.to_string() {
+    if text("topic") != requested.to_string() {
         line = format!("{}, {line}", text("topic"));
     }
     if count("messages") == 0 {
         return line + "everything is acknowledged";
     }
     let about = if count("guessed") > 0 { "about " } else { "" };
-    let resting = match count("resting") {
+    let in_backoff = match count("resting") {
         0 => String::new(),
-        resting => format!("{resting} resting, "),
+        in_backoff => format!("{in_backoff} resting, "),
     };
     let messages = if count("messages") == 1 {
         "message"
@@ -43,28 +43,28 @@ fn line(one: &Value, asked: &TopicName) -> String {
         "messages"
     };
     line += &format!(
-        "{about}{} {messages} behind ({} deliverable, {} delayed, {resting}{} in flight)",
+        "{about}{} {messages} behind ({} deliverable, {} delayed, {in_backoff}{} in flight)",
         count("messages"),
         count("deliverable"),
         count("delayed"),
         count("inFlight")
     );
     if let Some(age) = number("oldestAgeMillis") {
-        line += &format!(", the oldest for {}", span(age / 1000.0));
+        line += &format!(", the oldest for {}", format_duration(age / 1000.0));
     }
     let rate = number("drainRate").unwrap_or(0.0);
     match number("secondsToDrain") {
         Some(seconds) => {
             line + &format!(
                 "; {rate:.0} acknowledged a second, done in {}",
-                span(seconds)
+                format_duration(seconds)
             )
         }
         None => line + &format!("; {rate:.0} acknowledged a second, not catching up"),
     }
 }
 
-fn span(seconds: f64) -> String {
+fn format_duration(seconds: f64) -> String {
     match seconds {
         ..120.0 => format!("{seconds:.0} s"),
         ..7200.0 => format!("{:.0} min", seconds / 60.0),
@@ -79,7 +79,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_line_says_how_much_how_old_and_how_long() {
+    fn line_shows_backlog_age_and_drain_time() {
         let topic = TopicName::parse("t").unwrap();
         let lag = json!({"topic": topic.to_string(), "subscription": "s", "messages": 1300, "deliverable": 1000,
             "delayed": 100, "inFlight": 200, "guessed": 0, "oldestAgeMillis": 200_000, "drainRate": 40.0,

@@ -11,20 +11,22 @@ use tracing_subscriber::EnvFilter;
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long the end of the process waits for those who read.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What is said when nothing else is asked for.
-const USUAL: &str = "info";
+const DEFAULT_FILTER: &str = "info";
 
 static STDERR: Queue = Queue::new();
 
 /// Begins to write the log; `RUST_LOG` says how much of it.
 pub fn start() {
-    let wanted = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
+    let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
     // Set to nothing is how many scripts unset a variable.
-    let filter = match wanted.trim() {
-        "" => EnvFilter::new(USUAL),
-        wanted => EnvFilter::try_new(wanted).unwrap_or_else(|_| EnvFilter::new(USUAL)),
+    let filter = match directives.trim() {
+        "" => EnvFilter::new(DEFAULT_FILTER),
+        directives => {
+            EnvFilter::try_new(directives).unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER))
+        }
     };
     let writing = std::thread::Builder::new()
         .name("hulse-log".to_owned())
@@ -37,7 +39,7 @@ pub fn start() {
     STDERR.lock().has_writer = writing.is_ok();
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(|| Line)
+        .with_writer(|| QueueWriter)
         .with_ansi(io::stderr().is_terminal())
         // On a full disk, or with nobody at the other end, a line is lost. To say so there would panic.
         .log_internal_errors(false)
@@ -45,19 +47,19 @@ pub fn start() {
 }
 
 /// A line for people, after those of the log.
-pub fn say(line: &dyn std::fmt::Display) {
+pub fn print_line(line: &dyn std::fmt::Display) {
     STDERR.push(format!("{line}\n").as_bytes());
 }
 
 /// Waits until everything is written, but not for long.
-pub fn settle() {
-    STDERR.settle(PATIENCE);
+pub fn flush() {
+    STDERR.flush(FLUSH_TIMEOUT);
 }
 
 /// Takes lines of the log, each in one piece.
-struct Line;
+struct QueueWriter;
 
-impl Write for Line {
+impl Write for QueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         STDERR.push(line);
         Ok(line.len())
@@ -77,7 +79,7 @@ struct State {
     /// Whole lines.
     waiting: Vec<u8>,
     /// Lines that found no room, all of them after those that wait.
-    lost: u64,
+    dropped: u64,
     is_writing: bool,
     /// Without one, lines are written at once.
     has_writer: bool,
@@ -88,7 +90,7 @@ impl Queue {
         Queue {
             state: Mutex::new(State {
                 waiting: Vec::new(),
-                lost: 0,
+                dropped: 0,
                 is_writing: false,
                 has_writer: false,
             }),
@@ -105,8 +107,8 @@ impl Queue {
         if !state.has_writer {
             // Nobody may be there to hear it.
             let _ = io::stderr().write_all(line);
-        } else if state.lost > 0 || state.waiting.len() + line.len() > WAITING_BYTES_MAX {
-            state.lost += 1;
+        } else if state.dropped > 0 || state.waiting.len() + line.len() > WAITING_BYTES_MAX {
+            state.dropped += 1;
         } else {
             state.waiting.extend_from_slice(line);
         }
@@ -116,15 +118,15 @@ impl Queue {
 
     /// Waits for lines and writes them.
     fn write_waiting(&self, out: &mut dyn Write) {
-        let is_idle = |state: &mut State| state.waiting.is_empty() && state.lost == 0;
+        let is_idle = |state: &mut State| state.waiting.is_empty() && state.dropped == 0;
         let state = self.changed.wait_while(self.lock(), is_idle);
         let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        let (mut lines, lost) = (take(&mut state.waiting), take(&mut state.lost));
+        let (mut lines, dropped) = (take(&mut state.waiting), take(&mut state.dropped));
         state.is_writing = true;
         drop(state);
-        if lost > 0 {
+        if dropped > 0 {
             let missing =
-                format!("hulse: {lost} lines of the log are missing here: nobody read them\n");
+                format!("hulse: {dropped} lines of the log are missing here: nobody read them\n");
             lines.extend(missing.bytes());
         }
         // One by one: others may write to the same place.
@@ -135,13 +137,13 @@ impl Queue {
         self.changed.notify_all();
     }
 
-    fn settle(&self, patience: Duration) {
+    fn flush(&self, timeout: Duration) {
         let is_busy = |state: &mut State| {
-            state.has_writer && (state.is_writing || !state.waiting.is_empty() || state.lost > 0)
+            state.has_writer && (state.is_writing || !state.waiting.is_empty() || state.dropped > 0)
         };
         let _ = self
             .changed
-            .wait_timeout_while(self.lock(), patience, is_busy);
+            .wait_timeout_while(self.lock(), timeout, is_busy);
     }
 }
 
@@ -150,7 +152,7 @@ mod tests {
     use super::{Queue, WAITING_BYTES_MAX};
 
     #[test]
-    fn what_finds_no_room_is_counted_where_it_is_missing() {
+    fn dropped_lines_are_reported_in_order() {
         let queue = Queue::new();
         queue.lock().has_writer = true;
         let long = vec![b'x'; WAITING_BYTES_MAX - 5];

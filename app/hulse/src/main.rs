@@ -3,21 +3,21 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod config;
-mod configuration;
+mod config_command;
 mod exit;
 mod log;
 mod standalone;
 
 mod address;
 mod bench;
+mod connection;
 mod consume;
+mod http_client;
 mod lag;
-mod link;
-mod pages;
+mod message_format;
 mod printer;
 mod produce;
 mod record;
-mod show;
 mod why;
 
 use clap::builder::PossibleValuesParser;
@@ -224,7 +224,7 @@ const DEFAULT_URL: &str = "pulsar://localhost:6650";
 fn main() -> ExitCode {
     log::start();
     let code = run();
-    log::settle();
+    log::flush();
     code
 }
 
@@ -236,7 +236,7 @@ fn run() -> ExitCode {
             ExitCode::SUCCESS
         }
         Some(Command::Standalone(arguments)) => standalone::run(&arguments),
-        Some(Command::Config(arguments)) => configuration::run(&arguments),
+        Some(Command::Config(arguments)) => config_command::run(&arguments),
         Some(Command::Produce(arguments)) => produce::run(&arguments),
         Some(Command::Consume(arguments)) => consume::run(&arguments),
         Some(Command::Why(arguments)) => why::run(&arguments),

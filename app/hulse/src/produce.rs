@@ -2,12 +2,12 @@
 
 mod source;
 
-use crate::link::{Link, LinkError};
+use crate::connection::{Connection, ConnectionError};
 use crate::{ProduceArguments, exit};
-use hulse_client_core::{ClientAsk, ClientError, ClientEvent, CreateProducer, OutMessage};
+use hulse_client_core::{ClientError, ClientEvent, ClientRequest, CreateProducer, OutMessage};
 use hulse_model::hash::java_string_hash;
 use hulse_model::{NameError, Position, ProducerId, TopicName};
-use source::Draft;
+use source::InputMessage;
 use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitCode;
@@ -26,28 +26,28 @@ enum ProduceError {
     #[error("{0}")]
     Topic(#[from] NameError),
     #[error("{0}")]
-    Link(#[from] LinkError),
+    Connection(#[from] ConnectionError),
     #[error("the broker let no producer into {0}: {1}")]
-    Refused(String, ClientError),
+    Rejected(String, ClientError),
     #[error("{stored} messages were stored, then one failed: {error}")]
     SendFailed { stored: u64, error: ClientError },
     #[error(
-        "message {number} was not stored: {error}; of the {asked} that were sent, {stored} were stored"
+        "message {number} was not stored: {error}; of the {submitted} that were sent, {stored} were stored"
     )]
     SomeFailed {
         number: u64,
         error: ClientError,
-        asked: u64,
+        submitted: u64,
         stored: u64,
     },
     #[error("{stored} messages were stored, of {unknown} more nobody knows: {error}")]
-    Lost {
+    ConnectionLost {
         stored: u64,
         unknown: u64,
-        error: LinkError,
+        error: ConnectionError,
     },
     #[error("{stored} messages were stored, then stdin could not be read: {error}")]
-    Unread { stored: u64, error: io::Error },
+    Stdin { stored: u64, error: io::Error },
 }
 
 /// Sends and waits for every confirmation.
@@ -57,35 +57,37 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return exit::with(exit::FAILED, &format!("cannot start: {error}")),
+        Err(error) => return exit::with_error(exit::FAILED, &format!("cannot start: {error}")),
     };
     let outcome = runtime.block_on(produce(arguments));
     // A thread may still wait for stdin.
     runtime.shutdown_background();
     match outcome {
-        Ok(line) => exit::after_printing(&[line]),
+        Ok(line) => exit::print_lines(&[line]),
         Err(
             error @ (ProduceError::Topic(_)
-            | ProduceError::Link(LinkError::BadUrl(_) | LinkError::Tls(_))),
-        ) => exit::with(exit::USAGE, &error),
-        Err(error) => exit::with(exit::FAILED, &error),
+            | ProduceError::Connection(ConnectionError::BadUrl(_) | ConnectionError::Tls(_))),
+        ) => exit::with_error(exit::USAGE, &error),
+        Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 
 async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
     let topic = TopicName::parse(&arguments.topic)?;
-    let mut link = Link::open(&arguments.url).await?;
+    let mut connection = Connection::open(&arguments.url).await?;
     let mut progress = Progress::default();
-    let sent = send_all(arguments, &topic, &mut link, &mut progress).await;
+    let sent = send_all(arguments, &topic, &mut connection, &mut progress).await;
     match sent {
-        Err(ProduceError::Link(error)) if progress.asked > 0 => Err(ProduceError::Lost {
-            stored: progress.sent,
-            unknown: progress.under_way.len() as u64,
-            error,
-        }),
+        Err(ProduceError::Connection(error)) if progress.submitted > 0 => {
+            Err(ProduceError::ConnectionLost {
+                stored: progress.stored,
+                unknown: progress.in_flight.len() as u64,
+                error,
+            })
+        }
         Err(error) => Err(error),
-        Ok(Some(error)) if progress.failed.is_none() => Err(ProduceError::Unread {
-            stored: progress.sent,
+        Ok(Some(error)) if progress.failed.is_none() => Err(ProduceError::Stdin {
+            stored: progress.stored,
             error,
         }),
         Ok(_) => progress.outcome(&topic),
@@ -96,76 +98,76 @@ async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
 async fn send_all(
     arguments: &ProduceArguments,
     topic: &TopicName,
-    link: &mut Link,
+    connection: &mut Connection,
     progress: &mut Progress,
 ) -> Result<Option<io::Error>, ProduceError> {
-    let producers = open(link, topic, progress).await?;
-    let mut turns = producers.iter().copied().cycle();
+    let producers = open(connection, topic, progress).await?;
+    let mut round_robin = producers.iter().copied().cycle();
     // As Pulsar's own command line shares keys out among partitions.
-    let of_key = arguments.key.as_deref().map(java_string_hash);
-    let of_key = of_key.map(|hash| producers[hash as usize % producers.len()]);
-    let mut source = source::messages(arguments, link.max_message_size());
+    let key_route = arguments.key.as_deref().map(java_string_hash);
+    let key_route = key_route.map(|hash| producers[hash as usize % producers.len()]);
+    let mut source = source::messages(arguments, connection.max_message_size());
     let mut exhausted = false;
-    let mut unread = None;
+    let mut read_error = None;
     // Who is told how many were stored wants to know it of all that were sent.
-    while !exhausted || link.pending_sends() > 0 {
+    while !exhausted || connection.pending_sends() > 0 {
         tokio::select! {
             biased;
-            event = link.next() => progress.note(topic, event?)?,
-            draft = source.recv(), if !exhausted && link.pending_sends() < PENDING_MAX => match draft {
-                Some(Ok(Draft { payload, room })) => link.ask(ClientAsk::Send {
-                    producer_id: of_key.or_else(|| turns.next()).unwrap_or(PRODUCER),
-                    token: progress.begin(room),
+            event = connection.next() => progress.handle_event(topic, event?)?,
+            message = source.recv(), if !exhausted && connection.pending_sends() < PENDING_MAX => match message {
+                Some(Ok(InputMessage { payload, permit })) => connection.request(ClientRequest::Send {
+                    producer_id: key_route.or_else(|| round_robin.next()).unwrap_or(PRODUCER),
+                    token: progress.begin(permit),
                     messages: vec![OutMessage { payload, key: arguments.key.clone(), ..OutMessage::default() }],
                     batch: false,
                 }),
                 // What was read is stored all the same.
-                Some(Err(error)) => unread = Some(error),
+                Some(Err(error)) => read_error = Some(error),
                 None => exhausted = true,
             },
         }
         exhausted |= progress.failed.is_some();
     }
     for producer_id in &producers {
-        link.ask(ClientAsk::CloseProducer(*producer_id));
+        connection.request(ClientRequest::CloseProducer(*producer_id));
     }
     let mut open = producers.len();
     while open > 0 {
-        match link.next().await? {
+        match connection.next().await? {
             ClientEvent::ProducerClosed { .. } => open -= 1,
             ClientEvent::Disconnected => break,
-            event => progress.note(topic, event)?,
+            event => progress.handle_event(topic, event)?,
         }
     }
-    Ok(unread)
+    Ok(read_error)
 }
 
 /// One producer, or one for each partition.
 async fn open(
-    link: &mut Link,
+    connection: &mut Connection,
     topic: &TopicName,
     progress: &mut Progress,
 ) -> Result<Vec<ProducerId>, ProduceError> {
     let create = |producer_id, topic: &TopicName| {
-        ClientAsk::CreateProducer(CreateProducer {
+        ClientRequest::CreateProducer(CreateProducer {
             producer_id,
             topic: topic.as_str().to_owned(),
             name: None,
         })
     };
-    link.ask(create(PRODUCER, topic));
+    connection.request(create(PRODUCER, topic));
     loop {
-        match link.next().await? {
+        match connection.next().await? {
             ClientEvent::ProducerCreated { .. } => return Ok(vec![PRODUCER]),
             ClientEvent::ProducerFailed { error, .. } if error.partitions > 0 => {
                 let mut producers = Vec::new();
                 for (producer_id, index) in (PRODUCER + 1..).zip(0..error.partitions) {
-                    link.ask(create(producer_id, &topic.partition_name(index)?));
+                    connection.request(create(producer_id, &topic.partition_name(index)?));
                     producers.push(producer_id);
                 }
                 return Ok(producers);
             }
-            event => progress.note(topic, event)?,
+            event => progress.handle_event(topic, event)?,
         }
     }
 }
@@ -174,24 +176,24 @@ async fn open(
 #[derive(Default)]
 struct Progress {
     /// Messages that were begun. They are numbered from 1.
-    asked: u64,
+    submitted: u64,
     /// Of those without confirmation, what they take of memory.
-    under_way: BTreeMap<u64, OwnedSemaphorePermit>,
+    in_flight: BTreeMap<u64, OwnedSemaphorePermit>,
     /// The first that failed.
     failed: Option<(u64, ClientError)>,
-    sent: u64,
+    stored: u64,
     last: Option<Position>,
     /// That was said already.
-    is_blocked: bool,
+    warned_blocked: bool,
     /// That, too.
-    is_turned_away: bool,
+    warned_rejected: bool,
 }
 
 impl Progress {
-    fn begin(&mut self, room: OwnedSemaphorePermit) -> u64 {
-        self.asked += 1;
-        self.under_way.insert(self.asked, room);
-        self.asked
+    fn begin(&mut self, permit: OwnedSemaphorePermit) -> u64 {
+        self.submitted += 1;
+        self.in_flight.insert(self.submitted, permit);
+        self.submitted
     }
 
     fn fail(&mut self, number: u64, error: ClientError) {
@@ -204,31 +206,31 @@ impl Progress {
         }
     }
 
-    fn note(&mut self, topic: &TopicName, event: ClientEvent) -> Result<(), ProduceError> {
+    fn handle_event(&mut self, topic: &TopicName, event: ClientEvent) -> Result<(), ProduceError> {
         match event {
             ClientEvent::Sent {
                 position, token, ..
             } => {
-                self.under_way.remove(&token);
-                self.sent += 1;
+                self.in_flight.remove(&token);
+                self.stored += 1;
                 self.last = Some(position);
                 Ok(())
             }
             ClientEvent::SendFailed { error, token, .. } => {
-                self.under_way.remove(&token);
+                self.in_flight.remove(&token);
                 self.fail(token, error);
                 Ok(())
             }
             ClientEvent::ProducerBlocked { error, .. } => {
-                if !std::mem::replace(&mut self.is_blocked, true) {
+                if !std::mem::replace(&mut self.warned_blocked, true) {
                     tracing::warn!(
                         "{topic} takes no messages now: {error}; waiting until some of its backlog is acknowledged"
                     );
                 }
                 Ok(())
             }
-            ClientEvent::ProducerTurnedAway { error, .. } => {
-                if !std::mem::replace(&mut self.is_turned_away, true) {
+            ClientEvent::ProducerRetrying { error, .. } => {
+                if !std::mem::replace(&mut self.warned_rejected, true) {
                     tracing::warn!(
                         "the broker lets no producer into {topic} now: {error}; trying again"
                     );
@@ -236,23 +238,23 @@ impl Progress {
                 Ok(())
             }
             ClientEvent::ProducerReopened { .. } => {
-                self.is_turned_away = false;
+                self.warned_rejected = false;
                 Ok(())
             }
             // Its sends have failed, if it had any; others may be under way.
-            ClientEvent::ProducerFailed { error, .. } if self.asked > 0 => {
-                self.fail(self.asked + 1, error);
+            ClientEvent::ProducerFailed { error, .. } if self.submitted > 0 => {
+                self.fail(self.submitted + 1, error);
                 Ok(())
             }
             ClientEvent::ProducerFailed { error, .. } => {
-                Err(ProduceError::Refused(topic.as_str().to_owned(), error))
+                Err(ProduceError::Rejected(topic.as_str().to_owned(), error))
             }
             _ => Ok(()),
         }
     }
 
     fn outcome(self, topic: &TopicName) -> Result<String, ProduceError> {
-        let (asked, stored) = (self.asked, self.sent);
+        let (submitted, stored) = (self.submitted, self.stored);
         match self.failed {
             None => Ok(self.summary(topic)),
             Some((number, error)) if number == stored + 1 => {
@@ -261,14 +263,14 @@ impl Progress {
             Some((number, error)) => Err(ProduceError::SomeFailed {
                 number,
                 error,
-                asked,
+                submitted,
                 stored,
             }),
         }
     }
 
     fn summary(&self, topic: &TopicName) -> String {
-        let messages = if self.sent == 1 {
+        let messages = if self.stored == 1 {
             "message"
         } else {
             "messages"
@@ -276,7 +278,7 @@ impl Progress {
         match self.last {
             Some(last) => format!(
                 "{} {messages} stored in {topic}, the last at {last}",
-                self.sent
+                self.stored
             ),
             None => format!("no message to send to {topic}"),
         }

@@ -25,15 +25,15 @@ pub fn run(arguments: &RecordArguments) -> ExitCode {
         .build()
     {
         Ok(runtime) => runtime,
-        Err(error) => return exit::with(exit::FAILED, &format!("cannot start: {error}")),
+        Err(error) => return exit::with_error(exit::FAILED, &format!("cannot start: {error}")),
     };
     match runtime.block_on(record(arguments)) {
         Ok(ExitCode::SUCCESS) => ExitCode::SUCCESS,
         Ok(code) => code,
         Err(error @ (RecordError::Tls(_) | RecordError::BadUrl(_))) => {
-            exit::with(exit::USAGE, &error)
+            exit::with_error(exit::USAGE, &error)
         }
-        Err(error) => exit::with(exit::FAILED, &error),
+        Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 
@@ -45,17 +45,17 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
     .await?;
     let transcript = match open(arguments) {
         Ok(transcript) => transcript,
-        Err(error) => return Ok(exit::with(exit::FAILED, &error)),
+        Err(error) => return Ok(exit::with_error(exit::FAILED, &error)),
     };
     // Before the line that says so: whoever reads it may stop us.
-    let stop = stopped()?;
-    log::say(&format!(
+    let stop = shutdown_signal()?;
+    log::print_line(&format!(
         "Recording what clients of {} and {} say; Ctrl-C ends it.",
         recorder.url(),
         arguments.to
     ));
     let Recorded { lines, connections } = recorder.run(transcript, stop).await?;
-    log::say(&format!(
+    log::print_line(&format!(
         "Recorded {lines} lines of {connections} connections."
     ));
     Ok(ExitCode::SUCCESS)
@@ -76,7 +76,7 @@ fn open(arguments: &RecordArguments) -> Result<Box<dyn Write + Send>, FileError>
 }
 
 /// Ends with the first SIGINT or SIGTERM.
-fn stopped() -> Result<impl Future<Output = ()>, std::io::Error> {
+fn shutdown_signal() -> Result<impl Future<Output = ()>, std::io::Error> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     Ok(async move {

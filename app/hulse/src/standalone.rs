@@ -1,8 +1,8 @@
 //! `hulse standalone`: everything in one process, until a signal comes.
 
-use crate::config::{Checked, check, values};
-use crate::{ConfigurationArguments, configuration, exit, log};
-use hulse_broker::{Broker, BrokerSettings, Stopped};
+use crate::config::{ValidConfig, check, values};
+use crate::{ConfigurationArguments, config_command, exit, log};
+use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -16,44 +16,46 @@ const SOCKET_THREADS: usize = 2;
 const STACK_BYTES: usize = 1024 * 1024;
 
 /// Signals that come so soon after the first one say nothing new.
-const ECHO_WAIT: Duration = Duration::from_secs(1);
+const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// A write beyond the limit for files (`ulimit -f`) raises it; unheard it kills the process, heard it is an error of that
 /// write, like a full disk.
-const FILE_SIZE_SIGNAL: i32 = 25;
+const SIGXFSZ: i32 = 25;
 
 /// Runs until a signal comes or something happens that the process must not survive.
 pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
-    let began = Instant::now();
-    let checked = configuration::given(arguments).and_then(|given| {
-        let mut checked = check(&given)?;
-        checked.settings.configuration = values(&given);
+    let started = Instant::now();
+    let checked = config_command::load_config(arguments).and_then(|config| {
+        let mut checked = check(&config)?;
+        checked.settings.configuration = values(&config);
         Ok(checked)
     });
-    let Checked { settings, notices } = match checked {
+    let ValidConfig { settings, warnings } = match checked {
         Ok(checked) => checked,
-        Err(error) => return exit::with(exit::USAGE, &error),
+        Err(error) => return exit::with_error(exit::USAGE, &error),
     };
-    for notice in notices {
-        tracing::warn!("{notice}");
+    for warning in warnings {
+        tracing::warn!("{warning}");
     }
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
     hulse_os_io::memory::keep_large_apart();
-    weigh(&settings);
+    log_memory_budget(&settings);
     let runtime = match runtime() {
         Ok(runtime) => runtime,
-        Err(error) => return exit::with(exit::FAILED, &format!("cannot start threads: {error}")),
+        Err(error) => {
+            return exit::with_error(exit::FAILED, &format!("cannot start threads: {error}"));
+        }
     };
-    let code = runtime.block_on(serve(settings, began));
+    let code = runtime.block_on(serve(settings, started));
     // Whatever still runs (a stuck disk) must not keep the process.
     runtime.shutdown_background();
     code
 }
 
 /// Says what queues and caches may take of the memory there is.
-fn weigh(settings: &BrokerSettings) {
+fn log_memory_budget(settings: &BrokerSettings) {
     let budgets = hulse_broker::budgets(settings);
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
     let Some(limit) = hulse_os_io::memory::limit() else {
@@ -83,40 +85,40 @@ fn runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-async fn serve(settings: BrokerSettings, began: Instant) -> ExitCode {
+async fn serve(settings: BrokerSettings, started: Instant) -> ExitCode {
     let mut signals = match Signals::listen() {
         Ok(signals) => signals,
         Err(error) => {
-            return exit::with(exit::FAILED, &format!("cannot listen for signals: {error}"));
+            return exit::with_error(exit::FAILED, &format!("cannot listen for signals: {error}"));
         }
     };
     let data = settings.data_directory.display().to_string();
     let host = settings.advertised_address.clone();
     // A task of its own: it works for a while without looking up.
     let starting = tokio::spawn(Broker::start(settings));
-    let started = tokio::select! {
+    let result = tokio::select! {
         biased;
         name = signals.next() => {
             // Nothing was confirmed to anybody yet.
             tracing::info!("{name} came before hulse was ready: ending at once");
             return ExitCode::SUCCESS;
         }
-        started = starting => started,
+        result = starting => result,
     };
-    let broker = match started {
+    let broker = match result {
         Ok(Ok(broker)) => broker,
-        Ok(Err(error)) => return exit::with(exit::FAILED, &error),
-        Err(error) => return exit::with(exit::FAILED, &error),
+        Ok(Err(error)) => return exit::with_error(exit::FAILED, &error),
+        Err(error) => return exit::with_error(exit::FAILED, &error),
     };
     announce(&format!(
         "hulse is ready: {} {} (data in {data}, started in {} ms)",
         hulse_broker::url("pulsar", &host, broker.binary_address().port()),
         hulse_broker::url("http", &host, broker.web_address().port()),
-        began.elapsed().as_millis(),
+        started.elapsed().as_millis(),
     ));
     let name = tokio::select! {
         biased;
-        why = broker.failed() => return exit::with(exit::FAILED, &why),
+        error = broker.failed() => return exit::with_error(exit::FAILED, &error),
         name = signals.next() => name,
     };
     tracing::info!(
@@ -129,18 +131,18 @@ async fn stop(broker: Broker, mut signals: Signals) -> ExitCode {
     tokio::select! {
         biased;
         stopped = broker.stop() => match stopped {
-            Stopped::Cleanly => {
+            ShutdownOutcome::Clean => {
                 announce("hulse has stopped");
                 ExitCode::SUCCESS
             }
-            Stopped::Failed(why) => exit::with(exit::FAILED, &why),
-            Stopped::OutOfTime => exit::with(
+            ShutdownOutcome::Failed(error) => exit::with_error(exit::FAILED, &error),
+            ShutdownOutcome::TimedOut => exit::with_error(
                 exit::FAILED,
                 &"time ran out before all cursors were saved (brokerShutdownTimeoutMs); what was confirmed is safe, \
                   but some messages may come again",
             ),
         },
-        name = signals.next_later() => exit::with(
+        name = signals.next_debounced() => exit::with_error(
             exit::FAILED,
             &format!("{name} came again: ending at once; what was confirmed is safe"),
         ),
@@ -150,7 +152,7 @@ async fn stop(broker: Broker, mut signals: Signals) -> ExitCode {
 /// One line on stdout, for people and scripts that wait for it.
 fn announce(line: &str) {
     // Whoever reads both has what came before it.
-    log::settle();
+    log::flush();
     let mut out = std::io::stdout().lock();
     // Nobody may be listening; the broker serves all the same.
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -166,7 +168,7 @@ struct Signals {
 impl Signals {
     fn listen() -> std::io::Result<Signals> {
         Ok(Signals {
-            _file_size: signal(SignalKind::from_raw(FILE_SIZE_SIGNAL))?,
+            _file_size: signal(SignalKind::from_raw(SIGXFSZ))?,
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
         })
@@ -174,11 +176,11 @@ impl Signals {
 
     /// Waits for one that is not the first one's echo: who stops a process group, or stops a container the second way
     /// in a hurry, sends it twice within moments and means one stop.
-    async fn next_later(&mut self) -> &'static str {
-        let began = Instant::now();
+    async fn next_debounced(&mut self) -> &'static str {
+        let started = Instant::now();
         loop {
             let name = self.next().await;
-            if began.elapsed() >= ECHO_WAIT {
+            if started.elapsed() >= SIGNAL_DEBOUNCE {
                 return name;
             }
         }

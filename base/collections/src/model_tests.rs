@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 proptest! {
     #[test]
-    fn a_small_map_is_a_map(steps in vec((0..7u8, 0..5u8, any::<u8>()), 0..60)) {
+    fn small_map_matches_btree_map(steps in vec((0..7u8, 0..5u8, any::<u8>()), 0..60)) {
         let (mut ours, mut model) = (SmallMap::default(), BTreeMap::new());
         for (step, key, value) in steps {
             match step {
@@ -34,7 +34,7 @@ proptest! {
     }
 
     #[test]
-    fn a_small_queue_is_a_queue(steps in vec((0..5u8, any::<u8>()), 0..60)) {
+    fn small_queue_matches_vec_deque(steps in vec((0..5u8, any::<u8>()), 0..60)) {
         let (mut ours, mut model) = (SmallQueue::default(), VecDeque::new());
         for (step, item) in steps {
             let is_lower = |front: &mut u8| *front < item;

@@ -96,7 +96,7 @@ impl<K: Ord, V> SmallMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let gone = match self.first.as_ref()?.0.borrow() == key {
+        let removed = match self.first.as_ref()?.0.borrow() == key {
             true => mem::replace(&mut self.first, self.rest.pop_first()).map(|(_, value)| value),
             false => self.rest.remove(key),
         };
@@ -104,7 +104,7 @@ impl<K: Ord, V> SmallMap<K, V> {
             // An emptied tree keeps room for eleven, and looks there.
             self.rest = BTreeMap::new();
         }
-        gone
+        removed
     }
 
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &mut V) -> bool) {

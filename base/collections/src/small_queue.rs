@@ -50,8 +50,8 @@ impl<T> SmallQueue<T> {
         mem::replace(&mut self.front, self.rest.pop_front())
     }
 
-    pub fn pop_front_if(&mut self, is_meant: impl FnOnce(&mut T) -> bool) -> Option<T> {
-        is_meant(self.front.as_mut()?).then(|| self.pop_front())?
+    pub fn pop_front_if(&mut self, predicate: impl FnOnce(&mut T) -> bool) -> Option<T> {
+        predicate(self.front.as_mut()?).then(|| self.pop_front())?
     }
 
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {

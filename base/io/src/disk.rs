@@ -14,11 +14,11 @@ use std::io;
 use std::sync::Arc;
 
 /// Zeros written at once, bytes.
-const ZEROS_AT_ONCE: usize = 1024 * 1024;
+const ZERO_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OpenHow {
+pub enum OpenMode {
     /// It must exist; for reading.
     Read,
     /// It must exist; for reading and writing.
@@ -34,28 +34,28 @@ pub enum OpenHow {
 
 /// How the blocks of a new file come to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blocks {
+pub enum Preallocation {
     /// Zeros are written. What is written over them costs least; for whoever prepares a file that is needed later.
-    Written,
+    ZeroFill,
     /// The file system promises them, at once where it can. What is written there costs it a little more; for somebody who waits.
-    Promised,
+    Fallocate,
 }
 
 /// A directory tree.
 pub trait Disk: Send + Sync {
     /// Opens a file.
-    fn open(&self, path: &str, how: OpenHow) -> io::Result<Arc<dyn DiskFile>>;
+    fn open(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
     /// The names in a directory, sorted; the root is `""`.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Makes a directory and those above it; fine if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
     /// Makes a file that reads as so many zeros; it has its blocks and lasts when this returns, its name needs a
     /// [`Disk::sync_dir`]. The zeros need not stay in memory: they are there to be overwritten.
-    fn make_room(&self, path: &str, bytes: u64, blocks: Blocks) -> io::Result<()> {
-        let file = self.open(path, OpenHow::CreateNew)?;
-        match blocks {
-            Blocks::Written => write_zeros(&*file, 0, bytes)?,
-            Blocks::Promised => file.allocate(0, bytes)?,
+    fn preallocate(&self, path: &str, bytes: u64, preallocation: Preallocation) -> io::Result<()> {
+        let file = self.open(path, OpenMode::CreateNew)?;
+        match preallocation {
+            Preallocation::ZeroFill => write_zeros(&*file, 0, bytes)?,
+            Preallocation::Fallocate => file.allocate(0, bytes)?,
         }
         file.sync_all()
     }
@@ -76,12 +76,12 @@ pub trait DiskFile: Send + Sync {
     /// Reads until `into` is full or the file ends; returns how much was read.
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Reads so many bytes, fewer where the file ends. Several may share them; whoever keeps a part keeps all of them.
-    fn read_piece(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        read_piece(self, offset, bytes)
+    fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
+        read_bytes(self, offset, bytes)
     }
     /// Says that these bytes will be read soon, so that several parts come from the disk at once and not one after another.
     /// A hint: nothing may depend on it.
-    fn will_read(&self, _offset: u64, _bytes: u64) {}
+    fn read_ahead(&self, _offset: u64, _bytes: u64) {}
     /// Writes all the slices one after another from `offset`; grows the file if needed.
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()>;
     /// Adds so many bytes at its end, which is at `offset`; their blocks exist from now on. They are there to hold room.
@@ -100,15 +100,15 @@ pub trait DiskFile: Send + Sync {
     fn set_len(&self, len: u64) -> io::Result<()>;
 }
 
-/// [`DiskFile::read_piece`], into memory of its own.
+/// [`DiskFile::read_bytes`], into memory of its own.
 ///
 /// # Errors
 /// Those of [`DiskFile::read_at`].
-pub fn read_piece<F: DiskFile + ?Sized>(file: &F, offset: u64, bytes: usize) -> io::Result<Bytes> {
-    let mut piece = vec![0; bytes];
-    let read = file.read_at(&mut piece, offset)?;
-    piece.truncate(read);
-    Ok(Bytes::from(piece))
+pub fn read_bytes<F: DiskFile + ?Sized>(file: &F, offset: u64, bytes: usize) -> io::Result<Bytes> {
+    let mut buffer = vec![0; bytes];
+    let read = file.read_at(&mut buffer, offset)?;
+    buffer.truncate(read);
+    Ok(Bytes::from(buffer))
 }
 
 /// Writes so many zeros from `offset` on.
@@ -116,10 +116,10 @@ pub fn read_piece<F: DiskFile + ?Sized>(file: &F, offset: u64, bytes: usize) -> 
 /// # Errors
 /// Those of [`DiskFile::write_at`].
 pub fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
-    let zeros = vec![0; bytes.min(ZEROS_AT_ONCE as u64) as usize];
+    let zeros = vec![0; bytes.min(ZERO_CHUNK_BYTES as u64) as usize];
     let mut written = 0;
     while written < bytes {
-        let count = (bytes - written).min(ZEROS_AT_ONCE as u64);
+        let count = (bytes - written).min(ZERO_CHUNK_BYTES as u64);
         file.write_at(&[&zeros[..count as usize]], offset + written)?;
         written += count;
     }

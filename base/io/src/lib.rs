@@ -4,9 +4,9 @@
 //! Read first: [`disk`]; it is the contract that power cuts are tested against.
 
 pub mod clock;
-pub mod dice;
 pub mod disk;
+pub mod rng;
 
 pub use clock::Clock;
-pub use dice::Dice;
-pub use disk::{Blocks, Disk, DiskFile, OpenHow};
+pub use disk::{Disk, DiskFile, OpenMode, Preallocation};
+pub use rng::Rng;

@@ -41,7 +41,7 @@ proptest! {
 }
 
 #[test]
-fn a_truncated_set_forgets_what_the_batch_does_not_have() {
+fn truncate_drops_bits_beyond_batch_size() {
     for size in [0, 1, 63, 64, 65, 127, 128, 200] {
         let mut set = AckSet::full(200);
         assert_eq!(set.length(), 200);
@@ -52,6 +52,6 @@ fn a_truncated_set_forgets_what_the_batch_does_not_have() {
 }
 
 #[test]
-fn counting_within_any_size_needs_no_set_of_that_size() {
+fn count_within_accepts_huge_sizes() {
     assert_eq!(AckSet::from_wire(&[-1, 1]).count_within(u32::MAX), 65);
 }

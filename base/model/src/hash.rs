@@ -4,7 +4,7 @@
 //! here answers bit for bit what Pulsar's Java code answers.
 
 /// Number of slots a Key_Shared subscription divides among its consumers.
-const SLOT_COUNT: u32 = 65_536;
+const HASH_RANGE_SIZE: u32 = 65_536;
 
 /// Murmur3 (x86, 32 bits, seed 0) without its sign bit: Pulsar's `Murmur3_32Hash`.
 /// Partition routing takes it modulo the number of partitions.
@@ -12,7 +12,7 @@ pub fn murmur3_32(bytes: &[u8]) -> u32 {
     let (blocks, tail) = bytes.as_chunks::<4>();
     let mut hash = 0;
     for block in blocks {
-        hash ^= scrambled(u32::from_le_bytes(*block));
+        hash ^= mix_k1(u32::from_le_bytes(*block));
         hash = hash
             .rotate_left(13)
             .wrapping_mul(5)
@@ -23,19 +23,19 @@ pub fn murmur3_32(bytes: &[u8]) -> u32 {
             .iter()
             .rev()
             .fold(0, |word, byte| (word << 8) | u32::from(*byte));
-        hash ^= scrambled(word);
+        hash ^= mix_k1(word);
     }
     // The algorithm folds the length in as 32 bits; longer keys wrap, as they do in Java's int.
-    finished(hash ^ bytes.len() as u32) & 0x7fff_ffff
+    fmix(hash ^ bytes.len() as u32) & 0x7fff_ffff
 }
 
-fn scrambled(word: u32) -> u32 {
+fn mix_k1(word: u32) -> u32 {
     word.wrapping_mul(0xcc9e_2d51)
         .rotate_left(15)
         .wrapping_mul(0x1b87_3593)
 }
 
-fn finished(mut hash: u32) -> u32 {
+fn fmix(mut hash: u32) -> u32 {
     hash ^= hash >> 16;
     hash = hash.wrapping_mul(0x85eb_ca6b);
     hash ^= hash >> 13;
@@ -54,13 +54,13 @@ pub fn java_string_hash(text: &str) -> u32 {
 
 /// Slot of a sticky key, 1..=65535, where ranges are assigned: STICKY, and AUTO_SPLIT by hash range.
 /// Slot 0 stays free in Pulsar ("no hash"), so a key that falls on it moves to 1.
-pub fn sticky_slot(key: &[u8]) -> u32 {
-    (murmur3_32(key) % SLOT_COUNT).max(1)
+pub fn sticky_key_hash(key: &[u8]) -> u32 {
+    (murmur3_32(key) % HASH_RANGE_SIZE).max(1)
 }
 
 /// Slot of a sticky key, 1..=65535, under AUTO_SPLIT with consistent hashing, Pulsar's default.
-pub fn consistent_hash_slot(key: &[u8]) -> u32 {
-    murmur3_32(key) % (SLOT_COUNT - 1) + 1
+pub fn consistent_sticky_key_hash(key: &[u8]) -> u32 {
+    murmur3_32(key) % (HASH_RANGE_SIZE - 1) + 1
 }
 
 #[cfg(test)]

@@ -21,12 +21,16 @@ fn murmur3_agrees_with_the_golden_table() {
 }
 
 #[test]
-fn slots_agree_with_the_golden_table() {
+fn sticky_key_hashes_agree_with_the_golden_table() {
     for (key, expected) in golden("sticky_slot") {
-        assert_eq!(sticky_slot(key.as_bytes()), expected, "{key:?}");
+        assert_eq!(sticky_key_hash(key.as_bytes()), expected, "{key:?}");
     }
     for (key, expected) in golden("consistent_hash_slot") {
-        assert_eq!(consistent_hash_slot(key.as_bytes()), expected, "{key:?}");
+        assert_eq!(
+            consistent_sticky_key_hash(key.as_bytes()),
+            expected,
+            "{key:?}"
+        );
     }
 }
 
@@ -44,7 +48,7 @@ fn java_string_hash_counts_utf16_units() {
 }
 
 #[test]
-fn tails_of_every_length_count() {
+fn murmur3_handles_partial_blocks() {
     // Published values of Murmur3 x86_32 with seed 0.
     let known: [(&str, u32); 4] = [
         ("test", 0xba6b_d213),

@@ -17,7 +17,7 @@ impl ShardId {
     /// The shard that has a topic, where there are so many (none counts as one): each topic has the same one as long as
     /// their number stays.
     #[must_use]
-    pub fn of(topic: &TopicName, shards: usize) -> ShardId {
+    pub fn for_topic(topic: &TopicName, shards: usize) -> ShardId {
         if shards <= 1 {
             return ShardId(0);
         }

@@ -101,7 +101,7 @@ pub fn is_dots(text: &str) -> bool {
     matches!(text, "." | "..")
 }
 
-const PARTITION_MARK: &str = "-partition-";
+const PARTITION_SUFFIX: &str = "-partition-";
 
 impl Domain {
     /// As it stands before `://`.
@@ -118,9 +118,9 @@ impl NamespaceName {
     /// From its two parts.
     pub fn new(tenant: &str, namespace: &str) -> Result<NamespaceName, NameError> {
         for part in [tenant, namespace] {
-            let fine =
+            let is_allowed =
                 |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '=' | ':' | '.' | '_');
-            if part.is_empty() || !part.chars().all(fine) {
+            if part.is_empty() || !part.chars().all(is_allowed) {
                 return Err(NameError::Entity(part.to_owned()));
             }
             if is_dots(part) {
@@ -231,7 +231,8 @@ impl TopicName {
             return Err(NameError::TooLongEncoded(encoded_len));
         }
         let local_at = full.len() - local.len();
-        let partition = partition_of(local).map(|(index, mark)| (index, local_at + mark));
+        let partition =
+            partition_of(local).map(|(index, suffix_start)| (index, local_at + suffix_start));
         Ok(TopicName {
             parts: Arc::new(Parts {
                 hash: hash_of(&full),
@@ -284,14 +285,14 @@ impl TopicName {
     #[must_use]
     pub fn base(&self) -> &str {
         match self.parts.partition {
-            Some((_, mark)) => &self.parts.full[..mark],
+            Some((_, suffix_start)) => &self.parts.full[..suffix_start],
             None => &self.parts.full,
         }
     }
 
     /// The name of partition `index` of this topic.
     pub fn partition_name(&self, index: u32) -> Result<TopicName, NameError> {
-        TopicName::parse(&format!("{}{PARTITION_MARK}{index}", self.base()))
+        TopicName::parse(&format!("{}{PARTITION_SUFFIX}{index}", self.base()))
     }
 
     /// The names of its first partitions.
@@ -314,14 +315,14 @@ impl TopicName {
 
 /// The number after the last `-partition-` and where that mark begins, if it is a number without leading zeros.
 fn partition_of(local: &str) -> Option<(u32, usize)> {
-    let mark = local.rfind(PARTITION_MARK)?;
-    let digits = &local[mark + PARTITION_MARK.len()..];
-    let plain = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-    if !plain || (digits.len() > 1 && digits.starts_with('0')) || mark == 0 {
+    let suffix_start = local.rfind(PARTITION_SUFFIX)?;
+    let digits = &local[suffix_start + PARTITION_SUFFIX.len()..];
+    let is_numeric = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
+    if !is_numeric || (digits.len() > 1 && digits.starts_with('0')) || suffix_start == 0 {
         return None;
     }
     let index: u32 = digits.parse().ok()?;
-    (index <= i32::MAX as u32).then_some((index, mark))
+    (index <= i32::MAX as u32).then_some((index, suffix_start))
 }
 
 /// `java.net.URLEncoder` with UTF-8: letters, digits and `.-*_` stay, a space becomes `+`, all else `%XX`.

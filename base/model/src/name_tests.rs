@@ -18,7 +18,7 @@ fn short_names_are_completed() {
 }
 
 #[test]
-fn what_is_no_name_is_refused_by_name() {
+fn invalid_names_return_specific_errors() {
     assert!(matches!(
         TopicName::parse("a/b"),
         Err(NameError::ShortForm(_))
@@ -79,7 +79,7 @@ fn what_is_no_name_is_refused_by_name() {
 }
 
 #[test]
-fn a_partition_is_a_plain_number_after_the_last_mark() {
+fn partition_index_comes_from_last_suffix() {
     assert_eq!(name("t-partition-7").partition(), Some(7));
     assert_eq!(
         name("t-partition-7").base(),
@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in ".*") {
+    fn parse_never_panics(text in ".*") {
         if let Ok(name) = TopicName::parse(&text) {
             prop_assert_eq!(TopicName::parse(name.as_str()).unwrap(), name);
         }

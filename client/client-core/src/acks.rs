@@ -1,8 +1,8 @@
 //! Acks, whole entries and parts of batches.
 
-use crate::client::{Client, Turn};
-use crate::consumer::{Consumer, id_on_wire};
-use crate::face::{Ack, ClientError, ClientEvent, MessageId};
+use crate::client::{Client, Context};
+use crate::consumer::{Consumer, to_wire_id};
+use crate::interface::{Ack, ClientError, ClientEvent, MessageId};
 use crate::requests::Request;
 use hulse_model::{AckSet, ConsumerId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -12,7 +12,7 @@ use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, MessageIdData};
 impl Client {
     pub(crate) fn ack(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         consumer_id: ConsumerId,
         ack: Ack,
         receipt: Option<u64>,
@@ -21,13 +21,13 @@ impl Client {
         let Some(consumer) = self
             .consumers
             .get_mut(&consumer_id)
-            .filter(|consumer| consumer.opening.is_open())
+            .filter(|consumer| consumer.lifecycle.is_open())
         else {
             if let Some(token) = receipt {
-                let error = Some(ClientError::here(format!(
+                let error = Some(ClientError::local(format!(
                     "Consumer {consumer_id} is not open"
                 )));
-                turn.tell(ClientEvent::AckConfirmed {
+                ctx.emit(ClientEvent::AckConfirmed {
                     consumer_id,
                     token,
                     error,
@@ -39,20 +39,21 @@ impl Client {
             Ack::Individual(ids) => {
                 // Messages of a batch that are acked one after the other need one id.
                 let entries = ids.chunk_by(|one, next| one.position == next.position);
-                let ids = entries.filter_map(|ids| individual(consumer, ids, batch_index_acks));
+                let ids =
+                    entries.filter_map(|ids| individual_ack_id(consumer, ids, batch_index_acks));
                 (AckType::Individual, ids.collect())
             }
             Ack::Cumulative(id) => (
                 AckType::Cumulative,
-                vec![cumulative(consumer, id, batch_index_acks)],
+                vec![cumulative_ack_id(consumer, id, batch_index_acks)],
             ),
         };
         if ids.is_empty() && receipt.is_none() {
             return;
         }
         let request_id =
-            receipt.map(|token| self.request(turn, Request::Ack { consumer_id, token }));
-        turn.send(Cmd::Ack(CommandAck {
+            receipt.map(|token| self.register_request(ctx, Request::Ack { consumer_id, token }));
+        ctx.send(Cmd::Ack(CommandAck {
             consumer_id: Some(consumer_id),
             ack_type: Some(kind as i32),
             message_id: ids,
@@ -61,15 +62,19 @@ impl Client {
         }));
     }
 
-    pub(crate) fn ack_answered(&mut self, turn: &mut Turn<'_>, response: &CommandAckResponse) {
+    pub(crate) fn handle_ack_response(
+        &mut self,
+        ctx: &mut Context<'_>,
+        response: &CommandAckResponse,
+    ) {
         let Some(Request::Ack { consumer_id, token }) = self.requests.take(response.request_id())
         else {
             return;
         };
         let error = response
             .error
-            .map(|code| ClientError::of_broker(code, response.message()));
-        turn.tell(ClientEvent::AckConfirmed {
+            .map(|code| ClientError::from_broker(code, response.message()));
+        ctx.emit(ClientEvent::AckConfirmed {
             consumer_id,
             token,
             error,
@@ -79,7 +84,7 @@ impl Client {
 
 /// The id that acks these messages of one entry, if one is due: a batch whose parts are not acked one by one is acked with its
 /// last.
-fn individual(
+fn individual_ack_id(
     consumer: &mut Consumer,
     ids: &[MessageId],
     batch_index_acks: bool,
@@ -101,27 +106,31 @@ fn individual(
         }
     }
     if is_done {
-        return Some(id_on_wire(position));
+        return Some(to_wire_id(position));
     }
     let remaining = consumer.partly_acked.get(&position);
     let remaining = remaining.filter(|_| batch_index_acks)?;
     Some(MessageIdData {
         ack_set: remaining.to_wire(),
-        ..id_on_wire(position)
+        ..to_wire_id(position)
     })
 }
 
 /// A client that does not ack parts of batches acks up to the entry before instead.
-fn cumulative(consumer: &mut Consumer, id: MessageId, batch_index_acks: bool) -> MessageIdData {
+fn cumulative_ack_id(
+    consumer: &mut Consumer,
+    id: MessageId,
+    batch_index_acks: bool,
+) -> MessageIdData {
     consumer
         .partly_acked
         .retain(|position, _| *position >= id.position);
     let Some((index, size)) = id.batch.filter(|(index, size)| index + 1 < *size) else {
         consumer.partly_acked.remove(&id.position);
-        return id_on_wire(id.position);
+        return to_wire_id(id.position);
     };
     if !batch_index_acks {
-        return id_on_wire(id.position.before());
+        return to_wire_id(id.position.before());
     }
     let mut remaining = AckSet::full(size);
     (0..=index).for_each(|acked| remaining.clear(acked));
@@ -132,6 +141,6 @@ fn cumulative(consumer: &mut Consumer, id: MessageId, batch_index_acks: bool) ->
     known.intersect(&remaining);
     MessageIdData {
         ack_set: known.to_wire(),
-        ..id_on_wire(id.position)
+        ..to_wire_id(id.position)
     }
 }

@@ -2,12 +2,12 @@
 
 use crate::connection::Connection;
 use crate::consumer::Consumer;
-use crate::face::{ClientAsk, ClientEffect, ClientEvent, ClientFrame, ClientInput};
+use crate::interface::{ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest};
 use crate::producer::Producer;
-use crate::requests::{Handle, Request, Requests};
+use crate::requests::{Handle, PendingRequests, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
-use hulse_model::{ConsumerId, Moment, Now, ProducerId, RequestId};
+use hulse_model::{ConsumerId, Instant, Now, ProducerId, RequestId};
 use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_pulsar_wire::proto::BaseCommand;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -17,20 +17,20 @@ use std::collections::BTreeMap;
 pub struct Client {
     pub(crate) settings: ClientSettings,
     pub(crate) connection: Connection,
-    pub(crate) requests: Requests,
+    pub(crate) requests: PendingRequests,
     pub(crate) producers: BTreeMap<ProducerId, Producer>,
     pub(crate) consumers: BTreeMap<ConsumerId, Consumer>,
-    woken_at: Option<Moment>,
+    wake_at: Option<Instant>,
 }
 
 /// One call of `handle`: the time it happens at and where its effects go.
-pub(crate) struct Turn<'a> {
+pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<ClientEffect>,
 }
 
-impl Turn<'_> {
-    pub fn tell(&mut self, event: ClientEvent) {
+impl Context<'_> {
+    pub fn emit(&mut self, event: ClientEvent) {
         self.effects.push(ClientEffect::Event(event));
     }
 
@@ -57,25 +57,25 @@ impl Client {
         Client {
             settings,
             connection: Connection::default(),
-            requests: Requests::default(),
+            requests: PendingRequests::default(),
             producers: BTreeMap::new(),
             consumers: BTreeMap::new(),
-            woken_at: None,
+            wake_at: None,
         }
     }
 
     /// Tells the client what happened; what is to be done about it is pushed to `effects`.
     pub fn handle(&mut self, now: Now, input: ClientInput, effects: &mut Vec<ClientEffect>) {
-        let turn = &mut Turn { now, effects };
+        let ctx = &mut Context { now, effects };
         match input {
-            ClientInput::Connected => self.connected(turn),
-            ClientInput::FrameArrived(frame) => self.frame_arrived(turn, frame),
-            ClientInput::FrameRefused(error) => self.hang_up(turn, error.to_string()),
-            ClientInput::TimeCame => self.time_came(turn),
-            ClientInput::PeerGone => self.peer_gone(turn),
-            ClientInput::Ask(ask) => self.asked(turn, ask),
+            ClientInput::Connected => self.start_handshake(ctx),
+            ClientInput::Frame(frame) => self.handle_frame(ctx, frame),
+            ClientInput::InvalidFrame(error) => self.disconnect(ctx, error.to_string()),
+            ClientInput::Timeout => self.handle_timeout(ctx),
+            ClientInput::Disconnected => self.handle_disconnect(ctx),
+            ClientInput::Request(request) => self.handle_request(ctx, request),
         }
-        self.settle(turn);
+        self.update_timer(ctx);
     }
 
     /// Limit of the frames to be read (see `pulsar_wire::frame::decode_frame`), as the broker last said.
@@ -93,64 +93,64 @@ impl Client {
         self.producers.values().map(Producer::pending).sum()
     }
 
-    fn asked(&mut self, turn: &mut Turn<'_>, ask: ClientAsk) {
-        match ask {
-            ClientAsk::CreateProducer(ask) => self.create_producer(turn, ask),
-            ClientAsk::Send {
+    fn handle_request(&mut self, ctx: &mut Context<'_>, request: ClientRequest) {
+        match request {
+            ClientRequest::CreateProducer(request) => self.create_producer(ctx, request),
+            ClientRequest::Send {
                 producer_id,
                 token,
                 messages,
                 batch,
             } => {
-                self.send_asked(turn, producer_id, token, messages, batch);
+                self.handle_send(ctx, producer_id, token, messages, batch);
             }
-            ClientAsk::Subscribe(ask) => self.subscribe(turn, ask),
-            ClientAsk::Took {
+            ClientRequest::Subscribe(request) => self.subscribe(ctx, request),
+            ClientRequest::ReleasePermits {
                 consumer_id,
                 incarnation,
                 permits,
             } => {
-                self.took(turn, consumer_id, incarnation, permits);
+                self.release_permits(ctx, consumer_id, incarnation, permits);
             }
-            ClientAsk::Ack {
+            ClientRequest::Ack {
                 consumer_id,
                 ack,
                 receipt,
-            } => self.ack(turn, consumer_id, ack, receipt),
-            ClientAsk::Redeliver {
+            } => self.ack(ctx, consumer_id, ack, receipt),
+            ClientRequest::Redeliver {
                 consumer_id,
                 positions,
-            } => self.redeliver(turn, consumer_id, &positions),
-            ClientAsk::CloseProducer(id) => self.close(turn, Handle::Producer(id)),
-            ClientAsk::CloseConsumer(id) => self.close(turn, Handle::Consumer(id)),
+            } => self.redeliver(ctx, consumer_id, &positions),
+            ClientRequest::CloseProducer(id) => self.close(ctx, Handle::Producer(id)),
+            ClientRequest::CloseConsumer(id) => self.close(ctx, Handle::Consumer(id)),
         }
     }
 
-    pub(crate) fn request(&mut self, turn: &Turn<'_>, request: Request) -> RequestId {
+    pub(crate) fn register_request(&mut self, ctx: &Context<'_>, request: Request) -> RequestId {
         self.requests
-            .add(request, turn.now.moment, self.settings.operation_timeout)
+            .add(request, ctx.now.instant, self.settings.operation_timeout)
     }
 
-    fn time_came(&mut self, turn: &mut Turn<'_>) {
-        self.keepalive(turn);
-        for (id, request) in self.requests.take_overdue(turn.now.moment) {
-            self.overdue(turn, id, request);
+    fn handle_timeout(&mut self, ctx: &mut Context<'_>) {
+        self.keepalive(ctx);
+        for (id, request) in self.requests.take_expired(ctx.now.instant) {
+            self.handle_request_timeout(ctx, id, request);
         }
-        self.open_what_is_due(turn);
+        self.open_due_handles(ctx);
     }
 
-    fn settle(&mut self, turn: &mut Turn<'_>) {
+    fn update_timer(&mut self, ctx: &mut Context<'_>) {
         let deadlines = [
             self.connection.next_tick(),
             self.requests.next_deadline(),
-            self.next_opening(),
+            self.next_open_deadline(),
         ];
-        let next = Moment::earliest(&deadlines);
+        let next = Instant::earliest(&deadlines);
         if let Some(next) = next
-            && self.woken_at != Some(next)
+            && self.wake_at != Some(next)
         {
-            turn.effects.push(ClientEffect::WakeAt(next));
+            ctx.effects.push(ClientEffect::WakeAt(next));
         }
-        self.woken_at = next;
+        self.wake_at = next;
     }
 }

@@ -1,11 +1,11 @@
 //! The connection: handshake, keepalive, its loss and its return.
 
 use crate::backoff::Backoff;
-use crate::client::{Client, Turn};
-use crate::face::{ClientEffect, ClientError, ClientEvent};
+use crate::client::{Client, Context};
+use crate::interface::{ClientEffect, ClientError, ClientEvent};
 use crate::requests::{Handle, Request};
 use crate::route::Route;
-use hulse_model::Moment;
+use hulse_model::Instant;
 use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, Frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, CommandPing, CommandPong};
@@ -15,60 +15,62 @@ const PROTOCOL_VERSION: i32 = 21;
 
 #[derive(Debug)]
 pub(crate) struct Connection {
-    link: Link,
+    state: ConnectionState,
     backoff: Backoff,
     pub max_message_size: u32,
     /// Where a broker has sent us. Whoever is lost there asks the first one again.
     pub route: Option<Route>,
     /// Where nobody was the last time.
-    pub unreached: Option<Route>,
+    pub failed_route: Option<Route>,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Link {
+enum ConnectionState {
     Down,
     /// CONNECT is sent.
-    Greeting {
-        next_tick: Moment,
+    Handshaking {
+        next_tick: Instant,
     },
     Up {
-        next_tick: Moment,
-        unanswered: bool,
+        next_tick: Instant,
+        ping_pending: bool,
     },
 }
 
 impl Default for Connection {
     fn default() -> Connection {
         Connection {
-            link: Link::Down,
+            state: ConnectionState::Down,
             backoff: Backoff::default(),
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             route: None,
-            unreached: None,
+            failed_route: None,
         }
     }
 }
 
 impl Connection {
     pub fn is_up(&self) -> bool {
-        matches!(self.link, Link::Up { .. })
+        matches!(self.state, ConnectionState::Up { .. })
     }
 
-    pub fn next_tick(&self) -> Option<Moment> {
-        match self.link {
-            Link::Down => None,
-            Link::Greeting { next_tick } | Link::Up { next_tick, .. } => Some(next_tick),
+    pub fn next_tick(&self) -> Option<Instant> {
+        match self.state {
+            ConnectionState::Down => None,
+            ConnectionState::Handshaking { next_tick } | ConnectionState::Up { next_tick, .. } => {
+                Some(next_tick)
+            }
         }
     }
 }
 
 impl Client {
-    pub(crate) fn connected(&mut self, turn: &mut Turn<'_>) {
-        let next_tick = turn.now.moment.after(self.settings.keepalive_interval);
-        self.connection.link = Link::Greeting { next_tick };
+    pub(crate) fn start_handshake(&mut self, ctx: &mut Context<'_>) {
+        let next_tick = ctx.now.instant.after(self.settings.keepalive_interval);
+        self.connection.state = ConnectionState::Handshaking { next_tick };
         let route = self.connection.route.as_ref();
-        let proxy_to_broker_url = route.and_then(Route::named_to_proxy).map(str::to_owned);
-        turn.send(Cmd::Connect(CommandConnect {
+        let proxy_to_broker_url = route.and_then(Route::proxy_target).map(str::to_owned);
+        ctx.send(Cmd::Connect(CommandConnect {
             proxy_to_broker_url,
             client_version: Some(self.settings.client_version.clone()),
             protocol_version: Some(PROTOCOL_VERSION),
@@ -76,40 +78,40 @@ impl Client {
         }));
     }
 
-    pub(crate) fn frame_arrived(&mut self, turn: &mut Turn<'_>, frame: Frame) {
+    pub(crate) fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame) {
         let Some(command) = frame.command.cmd else {
-            return self.hang_up(turn, "the broker sent a command without body");
+            return self.disconnect(ctx, "the broker sent a command without body");
         };
-        match &mut self.connection.link {
+        match &mut self.connection.state {
             // Read before the connection was closed.
-            Link::Down => {}
-            Link::Greeting { .. } => self.greeted(turn, command),
-            Link::Up { unanswered, .. } => {
-                *unanswered = false;
-                self.command_came(turn, command, frame.payload.unwrap_or_default());
+            ConnectionState::Down => {}
+            ConnectionState::Handshaking { .. } => self.handle_connect_response(ctx, command),
+            ConnectionState::Up { ping_pending, .. } => {
+                *ping_pending = false;
+                self.handle_command(ctx, command, frame.payload.unwrap_or_default());
             }
         }
     }
 
-    fn greeted(&mut self, turn: &mut Turn<'_>, command: Cmd) {
+    fn handle_connect_response(&mut self, ctx: &mut Context<'_>, command: Cmd) {
         match command {
-            Cmd::Connected(connected) => self.ready(turn, &connected),
+            Cmd::Connected(connected) => self.complete_handshake(ctx, &connected),
             Cmd::Error(error) => {
                 let text = format!("the broker refused the connection: {}", error.message());
-                self.hang_up(turn, text);
+                self.disconnect(ctx, text);
             }
             other => {
                 let name = other.command_type().as_str_name();
-                self.hang_up(turn, format!("the broker answered CONNECT with {name}"));
+                self.disconnect(ctx, format!("the broker answered CONNECT with {name}"));
             }
         }
     }
 
-    fn ready(&mut self, turn: &mut Turn<'_>, connected: &CommandConnected) {
-        let next_tick = turn.now.moment.after(self.settings.keepalive_interval);
-        self.connection.link = Link::Up {
+    fn complete_handshake(&mut self, ctx: &mut Context<'_>, connected: &CommandConnected) {
+        let next_tick = ctx.now.instant.after(self.settings.keepalive_interval);
+        self.connection.state = ConnectionState::Up {
             next_tick,
-            unanswered: false,
+            ping_pending: false,
         };
         self.connection.backoff.reset();
         if let Some(size) = connected
@@ -119,40 +121,46 @@ impl Client {
         {
             self.connection.max_message_size = size;
         }
-        turn.tell(ClientEvent::Ready {
+        ctx.emit(ClientEvent::Ready {
             server_version: connected.server_version().to_owned(),
         });
-        self.open_what_is_due(turn);
+        self.open_due_handles(ctx);
     }
 
-    fn command_came(&mut self, turn: &mut Turn<'_>, command: Cmd, entry: bytes::Bytes) {
+    fn handle_command(&mut self, ctx: &mut Context<'_>, command: Cmd, entry: bytes::Bytes) {
         match command {
-            Cmd::Ping(_) => turn.send(Cmd::Pong(CommandPong {})),
+            Cmd::Ping(_) => ctx.send(Cmd::Pong(CommandPong {})),
             Cmd::Pong(_) => {}
-            Cmd::PartitionMetadataResponse(response) => self.partitions_found(turn, &response),
-            Cmd::LookupTopicResponse(response) => self.looked_up(turn, &response),
-            Cmd::ProducerSuccess(success) => self.producer_opened(turn, &success),
-            Cmd::Success(success) => self.succeeded(turn, success.request_id()),
-            Cmd::Error(error) => {
-                let refusal =
-                    ClientError::of_broker(error.error.unwrap_or_default(), error.message());
-                self.refused(turn, error.request_id(), refusal);
+            Cmd::PartitionMetadataResponse(response) => {
+                self.handle_partition_metadata(ctx, &response)
             }
-            Cmd::SendReceipt(receipt) => self.receipt_came(turn, &receipt),
-            Cmd::SendError(error) => self.send_error_came(turn, &error),
-            Cmd::Message(message) => self.message_came(turn, &message, &entry),
-            Cmd::AckResponse(response) => self.ack_answered(turn, &response),
-            Cmd::CloseProducer(close) => self.detached(turn, Handle::Producer(close.producer_id())),
-            Cmd::CloseConsumer(close) => self.detached(turn, Handle::Consumer(close.consumer_id())),
+            Cmd::LookupTopicResponse(response) => self.handle_lookup_response(ctx, &response),
+            Cmd::ProducerSuccess(success) => self.handle_producer_success(ctx, &success),
+            Cmd::Success(success) => self.handle_success(ctx, success.request_id()),
+            Cmd::Error(error) => {
+                let client_error =
+                    ClientError::from_broker(error.error.unwrap_or_default(), error.message());
+                self.handle_error(ctx, error.request_id(), client_error);
+            }
+            Cmd::SendReceipt(receipt) => self.handle_send_receipt(ctx, &receipt),
+            Cmd::SendError(error) => self.handle_send_error(ctx, &error),
+            Cmd::Message(message) => self.handle_message(ctx, &message, &entry),
+            Cmd::AckResponse(response) => self.handle_ack_response(ctx, &response),
+            Cmd::CloseProducer(close) => {
+                self.handle_closed_by_broker(ctx, Handle::Producer(close.producer_id()))
+            }
+            Cmd::CloseConsumer(close) => {
+                self.handle_closed_by_broker(ctx, Handle::Consumer(close.consumer_id()))
+            }
             Cmd::ActiveConsumerChange(change) => {
                 let (consumer_id, is_active) = (change.consumer_id(), change.is_active());
-                turn.tell(ClientEvent::ActiveConsumerChanged {
+                ctx.emit(ClientEvent::ActiveConsumerChanged {
                     consumer_id,
                     is_active,
                 });
             }
             Cmd::ReachedEndOfTopic(end) => {
-                turn.tell(ClientEvent::ReachedEndOfTopic {
+                ctx.emit(ClientEvent::ReachedEndOfTopic {
                     consumer_id: end.consumer_id(),
                 });
             }
@@ -160,87 +168,89 @@ impl Client {
             Cmd::TopicMigrated(_) => {}
             other => {
                 let name = other.command_type().as_str_name();
-                self.hang_up(
-                    turn,
+                self.disconnect(
+                    ctx,
                     format!("the broker sent {name}, which this client did not ask for"),
                 );
             }
         }
     }
 
-    pub(crate) fn keepalive(&mut self, turn: &mut Turn<'_>) {
-        let now = turn.now.moment;
+    pub(crate) fn keepalive(&mut self, ctx: &mut Context<'_>) {
+        let now = ctx.now.instant;
         let interval = self.settings.keepalive_interval;
-        match &mut self.connection.link {
-            Link::Greeting { next_tick } if *next_tick <= now => {
-                self.hang_up(
-                    turn,
+        match &mut self.connection.state {
+            ConnectionState::Handshaking { next_tick } if *next_tick <= now => {
+                self.disconnect(
+                    ctx,
                     format!("the broker did not answer CONNECT within {interval:?}"),
                 );
             }
-            Link::Up {
+            ConnectionState::Up {
                 next_tick,
-                unanswered,
+                ping_pending,
             } if *next_tick <= now => {
-                if *unanswered {
-                    return self.hang_up(
-                        turn,
+                if *ping_pending {
+                    return self.disconnect(
+                        ctx,
                         format!("the broker sent nothing for {interval:?} after a PING"),
                     );
                 }
-                *unanswered = true;
+                *ping_pending = true;
                 *next_tick = now.after(interval);
-                turn.send(Cmd::Ping(CommandPing {}));
+                ctx.send(Cmd::Ping(CommandPing {}));
             }
-            Link::Down | Link::Greeting { .. } | Link::Up { .. } => {}
+            ConnectionState::Down
+            | ConnectionState::Handshaking { .. }
+            | ConnectionState::Up { .. } => {}
         }
     }
 
     /// Closes the connection from our side; another is opened in its place.
-    pub(crate) fn hang_up(&mut self, turn: &mut Turn<'_>, reason: impl Into<String>) {
-        if matches!(self.connection.link, Link::Down) {
+    pub(crate) fn disconnect(&mut self, ctx: &mut Context<'_>, reason: impl Into<String>) {
+        if matches!(self.connection.state, ConnectionState::Down) {
             return;
         }
-        turn.effects.push(ClientEffect::Close {
+        ctx.effects.push(ClientEffect::Close {
             reason: reason.into(),
         });
-        self.peer_gone(turn);
+        self.handle_disconnect(ctx);
     }
 
-    pub(crate) fn peer_gone(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn handle_disconnect(&mut self, ctx: &mut Context<'_>) {
         let was_up = self.connection.is_up();
-        self.connection.link = Link::Down;
-        let behind_proxy = self.behind_proxy();
-        let route = std::mem::replace(&mut self.connection.route, behind_proxy);
+        self.connection.state = ConnectionState::Down;
+        let proxy_route = self.next_proxy_route();
+        let route = std::mem::replace(&mut self.connection.route, proxy_route);
         if let Some(route) = route.filter(|_| !was_up) {
-            self.unreachable(turn, &route);
-            self.connection.unreached = Some(route);
+            self.handle_unreachable(ctx, &route);
+            self.connection.failed_route = Some(route);
         }
         if was_up {
-            turn.tell(ClientEvent::Disconnected);
+            ctx.emit(ClientEvent::Disconnected);
         }
         for request in self.requests.take_all() {
             match request {
                 Request::Ack { consumer_id, token } => {
-                    let error = Some(ClientError::here(
+                    let error = Some(ClientError::local(
                         "The connection was lost before the ack was confirmed",
                     ));
-                    turn.tell(ClientEvent::AckConfirmed {
+                    ctx.emit(ClientEvent::AckConfirmed {
                         consumer_id,
                         token,
                         error,
                     });
                 }
-                Request::Close(handle) => self.closed(turn, handle),
+                Request::Close(handle) => self.finish_close(ctx, handle),
                 Request::Partitions(_)
                 | Request::Lookup(_)
                 | Request::Open(_)
-                | Request::OpenLater(_)
+                | Request::AwaitReady(_)
                 | Request::Reopen(_) => {}
             }
         }
-        self.all_detached();
+        self.detach_all();
         let after = self.connection.backoff.next(&self.settings);
-        turn.effects.push(ClientEffect::Reconnect { after });
+        ctx.effects.push(ClientEffect::Reconnect { after });
     }
 }

@@ -1,10 +1,10 @@
 //! A consumer: what comes to it, and the permits that go back.
 
-use crate::client::{Client, Turn};
-use crate::face::{ClientError, ClientEvent, Subscribe};
-use crate::opening::{Opening, Stage};
+use crate::client::{Client, Context};
+use crate::interface::{ClientError, ClientEvent, Subscribe};
+use crate::lifecycle::{Lifecycle, Stage};
 use crate::producer::properties;
-use crate::received::{ImpossiblePermits, take_apart};
+use crate::received::{InvalidPermits, decode_entry};
 use bytes::Bytes;
 use hulse_model::{AckSet, ConsumerId, Position, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -18,12 +18,12 @@ use std::collections::BTreeMap;
 
 #[derive(Debug)]
 pub(crate) struct Consumer {
-    pub opening: Opening,
-    ask: Subscribe,
+    pub lifecycle: Lifecycle,
+    options: Subscribe,
     /// Counts the openings. Permits belong to one: the broker forgets them with it.
     incarnation: u64,
     /// Permits to give back with the next FLOW.
-    returned: u32,
+    returned_permits: u32,
     /// Counts the redeliveries of everything (Exclusive and Failover): what is older was sent before the last one.
     epoch: u64,
     /// Batches of which part is acked: what remains.
@@ -33,103 +33,103 @@ pub(crate) struct Consumer {
 impl Consumer {
     fn has_epochs(&self) -> bool {
         matches!(
-            self.ask.subscription_type,
+            self.options.subscription_type,
             SubType::Exclusive | SubType::Failover
         )
     }
 
     /// FLOW goes out when half of the queue came back.
-    fn give_back(&mut self, turn: &mut Turn<'_>, permits: u32) {
-        self.returned = self.returned.saturating_add(permits);
-        if self.returned >= (self.ask.queue_size / 2).max(1) {
-            flow(
-                turn,
-                self.ask.consumer_id,
-                std::mem::take(&mut self.returned),
+    fn return_permits(&mut self, ctx: &mut Context<'_>, permits: u32) {
+        self.returned_permits = self.returned_permits.saturating_add(permits);
+        if self.returned_permits >= (self.options.queue_size / 2).max(1) {
+            send_flow(
+                ctx,
+                self.options.consumer_id,
+                std::mem::take(&mut self.returned_permits),
             );
         }
     }
 }
 
-fn flow(turn: &mut Turn<'_>, consumer_id: ConsumerId, permits: u32) {
-    turn.send(Cmd::Flow(CommandFlow {
+fn send_flow(ctx: &mut Context<'_>, consumer_id: ConsumerId, permits: u32) {
+    ctx.send(Cmd::Flow(CommandFlow {
         consumer_id: Some(consumer_id),
         message_permits: Some(permits),
     }));
 }
 
 impl Client {
-    pub(crate) fn subscribe(&mut self, turn: &mut Turn<'_>, ask: Subscribe) {
-        let consumer_id = ask.consumer_id;
+    pub(crate) fn subscribe(&mut self, ctx: &mut Context<'_>, options: Subscribe) {
+        let consumer_id = options.consumer_id;
         if self.consumers.contains_key(&consumer_id) {
-            let error = ClientError::here(format!(
+            let error = ClientError::local(format!(
                 "Consumer {consumer_id} exists already in this client"
             ));
-            return turn.tell(ClientEvent::SubscribeFailed { consumer_id, error });
+            return ctx.emit(ClientEvent::SubscribeFailed { consumer_id, error });
         }
         let consumer = Consumer {
-            opening: Opening::of(ask.topic.clone()),
-            ask: Subscribe {
-                queue_size: ask.queue_size.max(1),
-                ..ask
+            lifecycle: Lifecycle::new(options.topic.clone()),
+            options: Subscribe {
+                queue_size: options.queue_size.max(1),
+                ..options
             },
             incarnation: 0,
-            returned: 0,
+            returned_permits: 0,
             epoch: 0,
             partly_acked: BTreeMap::new(),
         };
         self.consumers.insert(consumer_id, consumer);
-        self.open_what_is_due(turn);
+        self.open_due_handles(ctx);
     }
 
     pub(crate) fn send_subscribe(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         consumer_id: ConsumerId,
         request_id: RequestId,
     ) {
         let Some(consumer) = self.consumers.get(&consumer_id) else {
             return;
         };
-        let ask = &consumer.ask;
-        turn.send(Cmd::Subscribe(CommandSubscribe {
-            topic: Some(ask.topic.clone()),
-            subscription: Some(ask.subscription.clone()),
-            sub_type: Some(ask.subscription_type as i32),
+        let options = &consumer.options;
+        ctx.send(Cmd::Subscribe(CommandSubscribe {
+            topic: Some(options.topic.clone()),
+            subscription: Some(options.subscription.clone()),
+            sub_type: Some(options.subscription_type as i32),
             consumer_id: Some(consumer_id),
             request_id: Some(request_id),
-            consumer_name: Some(ask.name.clone()),
-            initial_position: Some(ask.initial_position as i32),
-            priority_level: Some(ask.priority_level),
-            key_shared_meta: ask.keys.clone(),
-            metadata: properties(ask.properties.clone()),
-            subscription_properties: properties(ask.subscription_properties.clone()),
+            consumer_name: Some(options.name.clone()),
+            initial_position: Some(options.initial_position as i32),
+            priority_level: Some(options.priority_level),
+            key_shared_meta: options.key_shared_meta.clone(),
+            metadata: properties(options.properties.clone()),
+            subscription_properties: properties(options.subscription_properties.clone()),
             consumer_epoch: consumer.has_epochs().then_some(consumer.epoch),
             ..Default::default()
         }));
     }
 
-    pub(crate) fn subscribed(&mut self, turn: &mut Turn<'_>, consumer_id: ConsumerId) {
+    pub(crate) fn handle_subscribed(&mut self, ctx: &mut Context<'_>, consumer_id: ConsumerId) {
         let Some(consumer) = self.consumers.get_mut(&consumer_id) else {
             return;
         };
-        consumer.opening.stage = Stage::Open;
-        consumer.opening.backoff.reset();
-        consumer.opening.was_open = true;
+        consumer.lifecycle.stage = Stage::Open;
+        consumer.lifecycle.backoff.reset();
+        consumer.lifecycle.was_open = true;
         consumer.incarnation += 1;
-        consumer.returned = 0;
+        consumer.returned_permits = 0;
         consumer.partly_acked.clear();
         let incarnation = consumer.incarnation;
-        turn.tell(ClientEvent::Subscribed {
+        ctx.emit(ClientEvent::Subscribed {
             consumer_id,
             incarnation,
         });
-        flow(turn, consumer_id, consumer.ask.queue_size);
+        send_flow(ctx, consumer_id, consumer.options.queue_size);
     }
 
-    pub(crate) fn message_came(
+    pub(crate) fn handle_message(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         command: &CommandMessage,
         entry: &Bytes,
     ) {
@@ -137,53 +137,53 @@ impl Client {
         let Some(consumer) = self
             .consumers
             .get_mut(&consumer_id)
-            .filter(|consumer| consumer.opening.is_open())
+            .filter(|consumer| consumer.lifecycle.is_open())
         else {
             return;
         };
-        let arrival = match take_apart(command, entry, consumer.incarnation) {
-            Ok(arrival) => arrival,
-            Err(ImpossiblePermits(permits)) => {
-                return self.hang_up(
-                    turn,
+        let decoded = match decode_entry(command, entry, consumer.incarnation) {
+            Ok(decoded) => decoded,
+            Err(InvalidPermits(permits)) => {
+                return self.disconnect(
+                    ctx,
                     format!("the broker sent a MESSAGE that costs {permits} permits"),
                 );
             }
         };
-        let mut left = arrival.permits;
+        let mut remaining = decoded.permits;
         let outdated = consumer.has_epochs()
             && command
                 .consumer_epoch
                 .is_some_and(|epoch| epoch < consumer.epoch);
         if outdated {
-            return consumer.give_back(turn, left);
+            return consumer.return_permits(ctx, remaining);
         }
-        for message in arrival.messages {
-            if consumer.ask.says_took {
-                left = left.saturating_sub(message.permits);
+        for message in decoded.messages {
+            if consumer.options.manual_permits {
+                remaining = remaining.saturating_sub(message.permits);
             }
-            turn.tell(ClientEvent::Message(Box::new(message)));
+            ctx.emit(ClientEvent::Message(Box::new(message)));
         }
-        if let Some(problem) = arrival.problem {
+        if let Some(problem) = decoded.problem {
             let id = command.message_id.clone().unwrap_or_default();
             if let Some(error) = problem.validation_error {
-                ack_unreadable(turn, consumer_id, id.clone(), error);
+                ack_unreadable(ctx, consumer_id, id.clone(), error);
             }
             let position = Position::from_wire(id.ledger_id(), id.entry_id());
-            turn.tell(ClientEvent::Unreadable {
+            ctx.emit(ClientEvent::Unreadable {
                 consumer_id,
                 position,
                 problem: problem.text,
             });
         }
-        if left > 0 {
-            consumer.give_back(turn, left);
+        if remaining > 0 {
+            consumer.return_permits(ctx, remaining);
         }
     }
 
-    pub(crate) fn took(
+    pub(crate) fn release_permits(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         consumer_id: ConsumerId,
         incarnation: u64,
         permits: u32,
@@ -191,43 +191,43 @@ impl Client {
         let Some(consumer) = self.consumers.get_mut(&consumer_id) else {
             return;
         };
-        if consumer.opening.is_open() && consumer.incarnation == incarnation {
-            consumer.give_back(turn, permits);
+        if consumer.lifecycle.is_open() && consumer.incarnation == incarnation {
+            consumer.return_permits(ctx, permits);
         }
     }
 
     pub(crate) fn redeliver(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         consumer_id: ConsumerId,
         positions: &[Position],
     ) {
         let Some(consumer) = self
             .consumers
             .get_mut(&consumer_id)
-            .filter(|consumer| consumer.opening.is_open())
+            .filter(|consumer| consumer.lifecycle.is_open())
         else {
             // A consumer that comes back gets everything unacked anyway.
             return;
         };
-        let everything = positions.is_empty() && consumer.has_epochs();
-        if everything {
+        let starts_new_epoch = positions.is_empty() && consumer.has_epochs();
+        if starts_new_epoch {
             consumer.epoch += 1;
         }
-        turn.send(Cmd::RedeliverUnacknowledgedMessages(
+        ctx.send(Cmd::RedeliverUnacknowledgedMessages(
             CommandRedeliverUnacknowledgedMessages {
                 consumer_id: Some(consumer_id),
                 message_ids: positions
                     .iter()
-                    .map(|position| id_on_wire(*position))
+                    .map(|position| to_wire_id(*position))
                     .collect(),
-                consumer_epoch: everything.then_some(consumer.epoch),
+                consumer_epoch: starts_new_epoch.then_some(consumer.epoch),
             },
         ));
     }
 }
 
-pub(crate) fn id_on_wire(position: Position) -> MessageIdData {
+pub(crate) fn to_wire_id(position: Position) -> MessageIdData {
     let (ledger, entry) = position.to_wire();
     MessageIdData {
         ledger_id: Some(ledger),
@@ -237,12 +237,12 @@ pub(crate) fn id_on_wire(position: Position) -> MessageIdData {
 }
 
 fn ack_unreadable(
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     consumer_id: ConsumerId,
     id: MessageIdData,
     error: ValidationError,
 ) {
-    turn.send(Cmd::Ack(CommandAck {
+    ctx.send(Cmd::Ack(CommandAck {
         consumer_id: Some(consumer_id),
         ack_type: Some(AckType::Individual as i32),
         message_id: vec![id],

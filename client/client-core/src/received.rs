@@ -3,10 +3,10 @@
 //! Permits (PIP-491): the broker debited P for the entry, and P is what goes back, message by message or at once,
 //! whatever becomes of the entry.
 
-use crate::face::MessageId;
+use crate::interface::MessageId;
 use bytes::Bytes;
 use hulse_model::{AckSet, ConsumerId, Position};
-use hulse_pulsar_wire::batch::BatchWalk;
+use hulse_pulsar_wire::batch::BatchIter;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::proto::command_ack::ValidationError;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 const MESSAGES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Messages of a batch that there is room for before any was seen.
-const FIRST_ROOM: u32 = 128;
+const INITIAL_CAPACITY_MAX: u32 = 128;
 
 /// A message, or a whole entry that only the application can read (compressed or encrypted).
 #[derive(Clone, Debug, PartialEq)]
@@ -78,17 +78,17 @@ impl Received {
 
 /// A MESSAGE taken apart.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct DecodedEntry {
     /// What the broker debited.
     pub permits: u32,
     /// What can be delivered; the sum of their permits is at most `permits`.
     pub messages: Vec<Received>,
     /// What is wrong with it, or with the rest of it.
-    pub problem: Option<Problem>,
+    pub problem: Option<DecodeFailure>,
 }
 
 #[derive(Debug)]
-pub(crate) struct Problem {
+pub(crate) struct DecodeFailure {
     pub text: String,
     /// How to ack it, so that it does not come again.
     pub validation_error: Option<ValidationError>,
@@ -96,26 +96,26 @@ pub(crate) struct Problem {
 
 /// The broker broke the protocol; the connection is closed over it.
 #[derive(Debug)]
-pub(crate) struct ImpossiblePermits(pub u32);
+pub(crate) struct InvalidPermits(pub u32);
 
-pub(crate) fn take_apart(
+pub(crate) fn decode_entry(
     command: &CommandMessage,
     entry: &Bytes,
     incarnation: u64,
-) -> Result<Arrival, ImpossiblePermits> {
+) -> Result<DecodedEntry, InvalidPermits> {
     let explicit = command.message_permits;
     if let Some(permits) = explicit
         && (permits == 0 || i32::try_from(permits).is_err())
     {
-        return Err(ImpossiblePermits(permits));
+        return Err(InvalidPermits(permits));
     }
     let corrupt = |text: String, error| {
         // Without the field and without readable metadata nobody knows: 1, as clients always did.
-        let problem = Problem {
+        let problem = DecodeFailure {
             text,
             validation_error: Some(error),
         };
-        Ok(Arrival {
+        Ok(DecodedEntry {
             permits: explicit.unwrap_or(1),
             messages: Vec::new(),
             problem: Some(problem),
@@ -147,11 +147,11 @@ pub(crate) fn take_apart(
     let permits = explicit.unwrap_or(expected);
     if permits != expected {
         let text = format!("the broker counts {permits} messages in it, it has {expected}");
-        let problem = Some(Problem {
+        let problem = Some(DecodeFailure {
             text,
             validation_error: None,
         });
-        return Ok(Arrival {
+        return Ok(DecodedEntry {
             permits,
             messages: Vec::new(),
             problem,
@@ -176,7 +176,7 @@ pub(crate) fn take_apart(
     };
     Ok(match size {
         Some(size) if is_plain(&whole.metadata) => unbatch(whole, size),
-        _ => Arrival {
+        _ => DecodedEntry {
             permits,
             messages: vec![whole],
             problem: None,
@@ -189,20 +189,20 @@ fn is_plain(metadata: &MessageMetadata) -> bool {
         && metadata.encryption_keys.is_empty()
 }
 
-fn unbatch(whole: Received, size: u32) -> Arrival {
+fn unbatch(whole: Received, size: u32) -> DecodedEntry {
     let permits = whole.permits;
     // The entry may say that it has millions.
-    let mut messages = Vec::with_capacity(size.min(FIRST_ROOM) as usize);
-    for (index, message) in (0..).zip(BatchWalk::new(whole.payload.clone(), size)) {
+    let mut messages = Vec::with_capacity(size.min(INITIAL_CAPACITY_MAX) as usize);
+    for (index, message) in (0..).zip(BatchIter::new(whole.payload.clone(), size)) {
         let message = match message {
             Ok(message) => message,
             Err(error) => {
                 let validation_error = Some(ValidationError::BatchDeSerializeError);
-                let problem = Some(Problem {
+                let problem = Some(DecodeFailure {
                     text: error.to_string(),
                     validation_error,
                 });
-                return Arrival {
+                return DecodedEntry {
                     permits,
                     messages,
                     problem,
@@ -225,7 +225,7 @@ fn unbatch(whole: Received, size: u32) -> Arrival {
             });
         }
     }
-    Arrival {
+    DecodedEntry {
         permits,
         messages,
         problem: None,

@@ -14,14 +14,14 @@ fn metadata() -> MessageMetadata {
     }
 }
 
-fn batch_of(payloads: &[&str], says: i32) -> Bytes {
+fn batch_of(payloads: &[&str], declared_size: i32) -> Bytes {
     let mut batch = BatchBuilder::new();
     for payload in payloads {
         batch.push(SingleMessageMetadata::default(), payload.as_bytes());
     }
     encode_entry(
         &MessageMetadata {
-            num_messages_in_batch: Some(says),
+            num_messages_in_batch: Some(declared_size),
             ..metadata()
         },
         &batch.finish(),
@@ -43,12 +43,12 @@ fn message(permits: Option<u32>, ack_set: &[i64]) -> CommandMessage {
     }
 }
 
-fn arrive(command: &CommandMessage, entry: &Bytes) -> Arrival {
-    take_apart(command, entry, 1).expect("possible permits")
+fn decode(command: &CommandMessage, entry: &Bytes) -> DecodedEntry {
+    decode_entry(command, entry, 1).expect("possible permits")
 }
 
-fn texts(arrival: &Arrival) -> Vec<&[u8]> {
-    arrival
+fn texts(decoded: &DecodedEntry) -> Vec<&[u8]> {
+    decoded
         .messages
         .iter()
         .map(|message| &message.payload[..])
@@ -58,61 +58,61 @@ fn texts(arrival: &Arrival) -> Vec<&[u8]> {
 #[test]
 fn a_single_message_costs_one() {
     let entry = encode_entry(&metadata(), b"hello");
-    for said in [None, Some(1)] {
-        let arrival = arrive(&message(said, &[]), &entry);
-        assert_eq!((arrival.permits, texts(&arrival)), (1, vec![&b"hello"[..]]));
+    for declared_permits in [None, Some(1)] {
+        let decoded = decode(&message(declared_permits, &[]), &entry);
+        assert_eq!((decoded.permits, texts(&decoded)), (1, vec![&b"hello"[..]]));
         assert_eq!(
-            arrival.messages[0].id,
+            decoded.messages[0].id,
             MessageId {
                 position: Position::new(3, 4),
                 batch: None
             }
         );
-        assert_eq!(arrival.messages[0].sequence_id(), 7);
+        assert_eq!(decoded.messages[0].sequence_id(), 7);
     }
 }
 
 #[test]
 fn a_batch_of_one_is_a_batch() {
-    let arrival = arrive(&message(Some(1), &[]), &batch_of(&["a"], 1));
-    assert_eq!(arrival.messages[0].id.batch, Some((0, 1)));
+    let decoded = decode(&message(Some(1), &[]), &batch_of(&["a"], 1));
+    assert_eq!(decoded.messages[0].id.batch, Some((0, 1)));
 }
 
 #[test]
-fn part_of_a_batch_costs_what_is_left_of_it() {
+fn partial_batch_costs_its_unacked_messages() {
     let entry = batch_of(&["a", "b", "c"], 3);
-    for said in [None, Some(2)] {
+    for declared_permits in [None, Some(2)] {
         // Bits beyond the batch count for nothing.
-        let arrival = arrive(&message(said, &[0b1101]), &entry);
+        let decoded = decode(&message(declared_permits, &[0b1101]), &entry);
         assert_eq!(
-            (arrival.permits, texts(&arrival)),
+            (decoded.permits, texts(&decoded)),
             (2, vec![&b"a"[..], b"c"])
         );
-        assert!(arrival.problem.is_none());
-        assert_eq!(arrival.messages[1].sequence_id(), 9);
+        assert!(decoded.problem.is_none());
+        assert_eq!(decoded.messages[1].sequence_id(), 9);
     }
-    assert_eq!(arrive(&message(None, &[]), &entry).permits, 3);
+    assert_eq!(decode(&message(None, &[]), &entry).permits, 3);
 }
 
 #[test]
-fn impossible_permits_are_the_brokers_fault() {
+fn invalid_permit_count_is_a_protocol_error() {
     let entry = batch_of(&["a", "b"], 2);
     for permits in [0, 1 << 31, u32::MAX] {
         assert!(
-            take_apart(&message(Some(permits), &[]), &entry, 1).is_err(),
+            decode_entry(&message(Some(permits), &[]), &entry, 1).is_err(),
             "{permits}"
         );
     }
 }
 
 #[test]
-fn possible_permits_that_do_not_fit_are_settled_and_nothing_is_delivered() {
+fn mismatched_permits_are_returned_without_delivery() {
     let entry = batch_of(&["a", "b", "c"], 3);
     for (permits, ack_set) in [(2, &[][..]), (4, &[]), (3, &[0b110]), ((1 << 31) - 1, &[])] {
-        let arrival = arrive(&message(Some(permits), ack_set), &entry);
-        assert_eq!((arrival.permits, arrival.messages.len()), (permits, 0));
+        let decoded = decode(&message(Some(permits), ack_set), &entry);
+        assert_eq!((decoded.permits, decoded.messages.len()), (permits, 0));
         assert!(
-            arrival
+            decoded
                 .problem
                 .is_some_and(|problem| problem.validation_error.is_none())
         );
@@ -120,31 +120,31 @@ fn possible_permits_that_do_not_fit_are_settled_and_nothing_is_delivered() {
 }
 
 #[test]
-fn a_damaged_entry_costs_what_the_broker_says_or_one() {
+fn corrupt_entry_costs_declared_permits_or_one() {
     let mut entry = batch_of(&["a", "b", "c"], 3).to_vec();
     let last = entry.len() - 1;
     entry[last] ^= 1;
     let entry = Bytes::from(entry);
-    for (said, cost) in [(None, 1), (Some(3), 3)] {
-        let arrival = arrive(&message(said, &[]), &entry);
-        assert_eq!((arrival.permits, arrival.messages.len()), (cost, 0));
-        let problem = arrival.problem.expect("a problem");
+    for (declared_permits, cost) in [(None, 1), (Some(3), 3)] {
+        let decoded = decode(&message(declared_permits, &[]), &entry);
+        assert_eq!((decoded.permits, decoded.messages.len()), (cost, 0));
+        let problem = decoded.problem.expect("a problem");
         assert_eq!(
             problem.validation_error,
             Some(ValidationError::ChecksumMismatch)
         );
     }
     assert_eq!(
-        arrive(&message(None, &[]), &Bytes::from_static(b"\0")).permits,
+        decode(&message(None, &[]), &Bytes::from_static(b"\0")).permits,
         1
     );
 }
 
 #[test]
-fn a_batch_that_ends_early_delivers_what_is_there_and_costs_all() {
-    let arrival = arrive(&message(Some(3), &[]), &batch_of(&["a"], 3));
-    assert_eq!((arrival.permits, texts(&arrival)), (3, vec![&b"a"[..]]));
-    let problem = arrival.problem.expect("a problem");
+fn truncated_batch_delivers_its_prefix_and_costs_all_permits() {
+    let decoded = decode(&message(Some(3), &[]), &batch_of(&["a"], 3));
+    assert_eq!((decoded.permits, texts(&decoded)), (3, vec![&b"a"[..]]));
+    let problem = decoded.problem.expect("a problem");
     assert_eq!(
         problem.validation_error,
         Some(ValidationError::BatchDeSerializeError)
@@ -152,15 +152,19 @@ fn a_batch_that_ends_early_delivers_what_is_there_and_costs_all() {
 }
 
 #[test]
-fn a_batch_of_nothing_is_unreadable() {
-    for says in [0, -1, i32::MAX] {
-        let arrival = arrive(&message(None, &[-1]), &batch_of(&["a"], says));
-        assert_eq!((arrival.permits, arrival.messages.len()), (1, 0), "{says}");
+fn invalid_batch_size_is_unreadable() {
+    for declared_size in [0, -1, i32::MAX] {
+        let decoded = decode(&message(None, &[-1]), &batch_of(&["a"], declared_size));
+        assert_eq!(
+            (decoded.permits, decoded.messages.len()),
+            (1, 0),
+            "{declared_size}"
+        );
     }
 }
 
 #[test]
-fn messages_compacted_away_are_skipped_and_their_permits_stay_in_the_sum() {
+fn compacted_out_messages_are_skipped_but_cost_permits() {
     let mut batch = BatchBuilder::new();
     batch.push(
         SingleMessageMetadata {
@@ -177,25 +181,25 @@ fn messages_compacted_away_are_skipped_and_their_permits_stay_in_the_sum() {
         },
         &batch.finish(),
     );
-    let arrival = arrive(&message(Some(2), &[]), &entry);
-    assert_eq!((arrival.permits, texts(&arrival)), (2, vec![&b"new"[..]]));
+    let decoded = decode(&message(Some(2), &[]), &entry);
+    assert_eq!((decoded.permits, texts(&decoded)), (2, vec![&b"new"[..]]));
 }
 
 #[test]
-fn what_only_the_application_can_read_comes_whole_with_all_its_permits() {
+fn compressed_batch_is_delivered_whole_with_all_permits() {
     let compression = Some(CompressionType::Lz4 as i32);
     let compressed = MessageMetadata {
         num_messages_in_batch: Some(3),
         compression,
         ..metadata()
     };
-    let arrival = arrive(
+    let decoded = decode(
         &message(Some(2), &[0b011]),
         &encode_entry(&compressed, b"?"),
     );
-    let whole = &arrival.messages[0];
+    let whole = &decoded.messages[0];
     assert_eq!(
-        (arrival.permits, whole.permits, whole.id.batch),
+        (decoded.permits, whole.permits, whole.id.batch),
         (2, 2, None)
     );
     assert_eq!(whole.ack_set, Some(AckSet::from_wire(&[0b011])));

@@ -1,6 +1,6 @@
 //! Requests that the broker has not answered.
 
-use hulse_model::{ConsumerId, Moment, ProducerId, RequestId};
+use hulse_model::{ConsumerId, Instant, ProducerId, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub(crate) enum Request {
     Lookup(Handle),
     Open(Handle),
     /// PRODUCER that was answered with "wait".
-    OpenLater(Handle),
+    AwaitReady(Handle),
     Close(Handle),
     /// CLOSE_PRODUCER in order to open it again.
     Reopen(ProducerId),
@@ -29,51 +29,51 @@ pub(crate) enum Request {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Requests {
+pub(crate) struct PendingRequests {
     last_id: RequestId,
     /// In the order of asking, which is the order of deadlines.
-    open: BTreeMap<RequestId, (Moment, Request)>,
+    pending: BTreeMap<RequestId, (Instant, Request)>,
 }
 
-impl Requests {
-    pub fn add(&mut self, request: Request, now: Moment, timeout: Duration) -> RequestId {
+impl PendingRequests {
+    pub fn add(&mut self, request: Request, now: Instant, timeout: Duration) -> RequestId {
         self.last_id += 1;
-        self.open
+        self.pending
             .insert(self.last_id, (now.after(timeout), request));
         self.last_id
     }
 
     pub fn take(&mut self, id: RequestId) -> Option<Request> {
-        self.open.remove(&id).map(|(_, request)| request)
+        self.pending.remove(&id).map(|(_, request)| request)
     }
 
     /// Waits on, without a deadline.
-    pub fn put_back(&mut self, id: RequestId, request: Request) {
-        self.open.insert(id, (Moment(u64::MAX), request));
+    pub fn insert_without_deadline(&mut self, id: RequestId, request: Request) {
+        self.pending.insert(id, (Instant(u64::MAX), request));
     }
 
-    pub fn next_deadline(&self) -> Option<Moment> {
-        self.open
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.pending
             .values()
             .map(|(deadline, _)| *deadline)
-            .find(|deadline| *deadline != Moment(u64::MAX))
+            .find(|deadline| *deadline != Instant(u64::MAX))
     }
 
-    pub fn take_overdue(&mut self, now: Moment) -> Vec<(RequestId, Request)> {
-        let overdue = self
-            .open
+    pub fn take_expired(&mut self, now: Instant) -> Vec<(RequestId, Request)> {
+        let expired = self
+            .pending
             .iter()
             .filter(|(_, (deadline, _))| *deadline <= now);
-        let overdue: Vec<_> = overdue.map(|(id, (_, request))| (*id, *request)).collect();
-        for (id, _) in &overdue {
-            self.open.remove(id);
+        let expired: Vec<_> = expired.map(|(id, (_, request))| (*id, *request)).collect();
+        for (id, _) in &expired {
+            self.pending.remove(id);
         }
-        overdue
+        expired
     }
 
     /// All of them, when the connection is gone.
     pub fn take_all(&mut self) -> impl Iterator<Item = Request> + use<> {
-        std::mem::take(&mut self.open)
+        std::mem::take(&mut self.pending)
             .into_values()
             .map(|(_, request)| request)
     }

@@ -2,9 +2,9 @@
 //! broker may call itself by another name than the application does; then it goes where it was sent, if nothing that is
 //! open keeps it.
 
-use crate::client::{Client, Turn};
-use crate::face::ClientError;
-use crate::opening::Stage;
+use crate::client::{Client, Context};
+use crate::interface::ClientError;
+use crate::lifecycle::Stage;
 use crate::requests::Handle;
 use hulse_pulsar_wire::proto::{CommandLookupTopicResponse, ServerError};
 
@@ -21,7 +21,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    pub fn of(response: &CommandLookupTopicResponse) -> Option<Route> {
+    pub fn from_lookup(response: &CommandLookupTopicResponse) -> Option<Route> {
         let (_, address) = response.broker_service_url().split_once("://")?;
         Some(Route {
             broker: address.trim_end_matches('/').to_owned(),
@@ -30,118 +30,121 @@ impl Route {
     }
 
     /// What CONNECT has to say.
-    pub fn named_to_proxy(&self) -> Option<&str> {
+    pub fn proxy_target(&self) -> Option<&str> {
         self.through_proxy.then_some(self.broker.as_str())
     }
 }
 
 impl Client {
     /// `host:port` of the broker that the next connection is for; `None`: the one that the application knows.
-    pub fn sent_to(&self) -> Option<&str> {
+    pub fn target_broker(&self) -> Option<&str> {
         let route = self.connection.route.as_ref()?;
         (!route.through_proxy).then_some(route.broker.as_str())
     }
 
     /// Whether the connection was given up for a better one.
-    pub fn is_on_its_way(&self) -> bool {
+    pub fn is_switching_broker(&self) -> bool {
         self.connection.route.is_some() && !self.connection.is_up()
     }
 
     /// A proxy serves no topics itself and hangs up on who asks it to: whom it is to be told next time.
-    pub(crate) fn behind_proxy(&self) -> Option<Route> {
-        let here = self.connection.route.as_ref();
-        self.openings().find_map(|(_, opening)| {
-            let route = opening.route.as_ref()?;
-            let is_refused = matches!(opening.stage, Stage::Opening(_)) && route.through_proxy;
-            (is_refused && here != Some(route)).then(|| route.clone())
+    pub(crate) fn next_proxy_route(&self) -> Option<Route> {
+        let current = self.connection.route.as_ref();
+        self.lifecycles().find_map(|(_, lifecycle)| {
+            let route = lifecycle.route.as_ref()?;
+            let is_rejected = matches!(lifecycle.stage, Stage::Opening(_)) && route.through_proxy;
+            (is_rejected && current != Some(route)).then(|| route.clone())
         })
     }
 
     /// A topic was refused here: goes to the broker that was named for it. The error, if that is no way.
-    pub(crate) fn follows(
+    pub(crate) fn follow_lookup(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         handle: Handle,
         error: ClientError,
     ) -> Option<ClientError> {
         let route = self
-            .opening(handle)
-            .and_then(|opening| opening.route.take());
-        let here = self.connection.route.as_ref();
-        let is_elsewhere = |route: &Route| here.is_none_or(|here| here.broker != route.broker);
+            .lifecycle(handle)
+            .and_then(|lifecycle| lifecycle.route.take());
+        let current = self.connection.route.as_ref();
+        let is_elsewhere =
+            |route: &Route| current.is_none_or(|current| current.broker != route.broker);
         let Some(route) = route.filter(is_elsewhere) else {
             return Some(error);
         };
         if error.code != Some(ServerError::ServiceNotReady)
-            || self.connection.unreached.take().as_ref() == Some(&route)
+            || self.connection.failed_route.take().as_ref() == Some(&route)
         {
             return Some(error);
         }
-        if self.is_tied(handle) {
-            let message = format!("{error}. {}", elsewhere(&route.broker));
+        if self.is_connection_shared(handle) {
+            let message = format!("{error}. {}", other_broker_error(&route.broker));
             return Some(ClientError { message, ..error });
         }
-        self.go(turn, route);
+        self.switch_broker(ctx, route);
         None
     }
 
     /// Another broker knows where the topic is, or will have it: it is asked.
-    pub(crate) fn redirected(
+    pub(crate) fn handle_redirect(
         &mut self,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
         handle: Handle,
         response: &CommandLookupTopicResponse,
     ) {
-        let may_go = self.settings.follows_topics && !self.is_tied(handle);
-        let route = Route::of(response).filter(|_| may_go);
-        match (route, self.opening(handle)) {
-            (Some(route), Some(opening)) if opening.redirects.0 < REDIRECTS_MAX => {
-                opening.redirects = (opening.redirects.0 + 1, response.authoritative());
-                self.go(turn, route);
+        let may_switch = self.settings.follow_lookups && !self.is_connection_shared(handle);
+        let route = Route::from_lookup(response).filter(|_| may_switch);
+        match (route, self.lifecycle(handle)) {
+            (Some(route), Some(lifecycle)) if lifecycle.redirects.0 < REDIRECTS_MAX => {
+                lifecycle.redirects = (lifecycle.redirects.0 + 1, response.authoritative());
+                self.switch_broker(ctx, route);
             }
             _ => {
-                let text = elsewhere(response.broker_service_url());
-                self.given_up(turn, handle, ClientError::here(text));
+                let text = other_broker_error(response.broker_service_url());
+                self.fail_permanently(ctx, handle, ClientError::local(text));
             }
         }
     }
 
     /// The broker that was named cannot be reached, though a proxy may answer each time: for those that were never open that
     /// is a refusal.
-    pub(crate) fn unreachable(&mut self, turn: &mut Turn<'_>, route: &Route) {
-        let now = turn.now.moment;
-        let new = self.openings().filter(|(_, opening)| !opening.was_open);
+    pub(crate) fn handle_unreachable(&mut self, ctx: &mut Context<'_>, route: &Route) {
+        let now = ctx.now.instant;
+        let new = self
+            .lifecycles()
+            .filter(|(_, lifecycle)| !lifecycle.was_open);
         let new: Vec<Handle> = new.map(|(handle, _)| handle).collect();
         for handle in new {
-            let Some(opening) = self.opening(handle) else {
+            let Some(lifecycle) = self.lifecycle(handle) else {
                 continue;
             };
-            let refused_for = now.since(*opening.refused_since.get_or_insert(now));
+            let rejected_for = now.since(*lifecycle.rejected_since.get_or_insert(now));
             if self
                 .settings
-                .refusals_max
-                .is_some_and(|most| refused_for > most)
+                .open_retry_timeout
+                .is_some_and(|max| rejected_for > max)
             {
                 let text = format!("{} serves the topic and cannot be reached", route.broker);
-                self.given_up(turn, handle, ClientError::here(text));
+                self.fail_permanently(ctx, handle, ClientError::local(text));
             }
         }
     }
 
     /// Whether others need this connection.
-    fn is_tied(&self, handle: Handle) -> bool {
-        self.openings().any(|(other, opening)| {
-            other != handle && !matches!(opening.stage, Stage::Due(_) | Stage::Finding(_))
+    fn is_connection_shared(&self, handle: Handle) -> bool {
+        self.lifecycles().any(|(other, lifecycle)| {
+            other != handle && !matches!(lifecycle.stage, Stage::Scheduled(_) | Stage::LookingUp(_))
         })
     }
 
-    fn go(&mut self, turn: &mut Turn<'_>, route: Route) {
-        self.hang_up(turn, format!("the topic is served by {}", route.broker));
+    fn switch_broker(&mut self, ctx: &mut Context<'_>, route: Route) {
+        self.disconnect(ctx, format!("the topic is served by {}", route.broker));
         self.connection.route = Some(route);
     }
 }
 
 /// What is said of a topic that cannot be reached from here.
-fn elsewhere(broker: &str) -> String {
+fn other_broker_error(broker: &str) -> String {
     format!("The topic is served by {broker}, and this client stays with one broker")
 }

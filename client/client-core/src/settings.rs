@@ -17,11 +17,11 @@ pub struct ClientSettings {
     pub backoff_max: Duration,
     /// How long a broker may go on refusing a producer or consumer that was never open, for reasons that may pass; `None`:
     /// as long as it likes.
-    pub refusals_max: Option<Duration>,
+    pub open_retry_timeout: Option<Duration>,
     /// Sends of one producer, batches counting once, that may be without confirmation.
     pub pending_sends_max: usize,
     /// Whether it goes to the broker that is named for a topic, if this one does not have it. Others stay where they are.
-    pub follows_topics: bool,
+    pub follow_lookups: bool,
     /// Whether part of a batch is acked as such; otherwise a batch is acked when all of it is.
     pub batch_index_acks: bool,
 }
@@ -34,9 +34,9 @@ impl Default for ClientSettings {
             operation_timeout: Duration::from_secs(30),
             backoff_initial: Duration::from_millis(100),
             backoff_max: Duration::from_secs(60),
-            refusals_max: None,
+            open_retry_timeout: None,
             pending_sends_max: 1000,
-            follows_topics: false,
+            follow_lookups: false,
             batch_index_acks: true,
         }
     }

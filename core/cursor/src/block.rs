@@ -45,7 +45,7 @@ impl Block {
     }
 
     /// Adds all of another block.
-    pub fn unite(&mut self, other: &Block) {
+    pub fn merge(&mut self, other: &Block) {
         self.count = 0;
         for (word, more) in self.words.iter_mut().zip(&other.words) {
             *word |= more;
@@ -97,10 +97,10 @@ impl Block {
         })
     }
 
-    fn next(&self, from: usize, look: impl Fn(u64) -> u64) -> Option<usize> {
+    fn next(&self, from: usize, transform: impl Fn(u64) -> u64) -> Option<usize> {
         let mut mask = u64::MAX << (from % 64);
         for (index, word) in self.words.iter().enumerate().skip(from / 64) {
-            let found = look(*word) & mask;
+            let found = transform(*word) & mask;
             if found != 0 {
                 return Some(index * 64 + found.trailing_zeros() as usize);
             }

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use hulse_model::Position;
 
-use crate::ahead::Ahead;
+use crate::position_set::PositionSet;
 
 /// What the next delta has to tell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
-    pub mark_moved: bool,
-    pub acked: Ahead,
+    pub mark_delete_moved: bool,
+    pub acked: PositionSet,
     pub partial: BTreeSet<Position>,
     pub properties: BTreeSet<String>,
     pub string_properties: BTreeSet<String>,
@@ -18,7 +18,7 @@ pub(crate) struct Changes {
 
 impl Changes {
     pub fn is_empty(&self) -> bool {
-        !self.mark_moved
+        !self.mark_delete_moved
             && self.acked.is_empty()
             && self.partial.is_empty()
             && self.properties.is_empty()
@@ -26,18 +26,18 @@ impl Changes {
     }
 
     /// The mark has to be told.
-    pub fn mark_moved(&mut self, mark: Position) {
-        self.mark_moved = true;
-        self.prune(mark);
+    pub fn mark_delete_moved(&mut self, mark_delete: Position) {
+        self.mark_delete_moved = true;
+        self.prune(mark_delete);
     }
 
     /// What the mark covers need not be told one by one.
-    pub fn prune(&mut self, mark: Position) {
-        self.acked.remove_to(mark);
+    pub fn prune(&mut self, mark_delete: Position) {
+        self.acked.remove_to(mark_delete);
         while self
             .partial
             .first()
-            .is_some_and(|position| *position <= mark)
+            .is_some_and(|position| *position <= mark_delete)
         {
             self.partial.pop_first();
         }

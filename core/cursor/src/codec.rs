@@ -14,7 +14,7 @@
 //! ```
 
 use bytes::{BufMut, BytesMut};
-use hulse_model::{AckSet, Position, number};
+use hulse_model::{AckSet, Position, varint};
 
 use crate::block::Block;
 use crate::entry_set::{EntrySet, Part};
@@ -27,10 +27,10 @@ const ENTRY_MAX: u64 = 1 << 47;
 pub enum CursorError {
     /// The bytes end in the middle of something.
     #[error("the saved cursor is cut off: its {0} is incomplete")]
-    CutOff(&'static str),
+    Truncated(&'static str),
     /// A number or text cannot be what it should be.
     #[error("the saved cursor is damaged: its {0} makes no sense")]
-    Damaged(&'static str),
+    Corrupt(&'static str),
     /// The first byte names a form this version does not know.
     #[error(
         "the saved cursor has form {found:#04x}, this version reads {known:#04x}: a newer version may have written it"
@@ -54,72 +54,78 @@ impl<'a> Reader<'a> {
         Reader { rest: bytes }
     }
 
-    pub fn byte(&mut self, what: &'static str) -> Result<u8, CursorError> {
-        let (byte, rest) = self.rest.split_first().ok_or(CursorError::CutOff(what))?;
+    pub fn byte(&mut self, field: &'static str) -> Result<u8, CursorError> {
+        let (byte, rest) = self
+            .rest
+            .split_first()
+            .ok_or(CursorError::Truncated(field))?;
         self.rest = rest;
         Ok(*byte)
     }
 
-    pub fn take(&mut self, size: u64, what: &'static str) -> Result<&'a [u8], CursorError> {
-        let size = usize::try_from(size).map_err(|_| CursorError::CutOff(what))?;
+    pub fn take(&mut self, size: u64, field: &'static str) -> Result<&'a [u8], CursorError> {
+        let size = usize::try_from(size).map_err(|_| CursorError::Truncated(field))?;
         let (taken, rest) = self
             .rest
             .split_at_checked(size)
-            .ok_or(CursorError::CutOff(what))?;
+            .ok_or(CursorError::Truncated(field))?;
         self.rest = rest;
         Ok(taken)
     }
 
-    pub fn number(&mut self, what: &'static str) -> Result<u64, CursorError> {
-        let mut cut_off = Ok(());
-        let read = number::read(|| match self.byte(what) {
+    pub fn number(&mut self, field: &'static str) -> Result<u64, CursorError> {
+        let mut truncated = Ok(());
+        let read = varint::decode(|| match self.byte(field) {
             Ok(byte) => Some(byte),
             Err(error) => {
-                cut_off = Err(error);
+                truncated = Err(error);
                 None
             }
         });
-        cut_off?;
-        read.ok_or(CursorError::Damaged(what))
+        truncated?;
+        read.ok_or(CursorError::Corrupt(field))
     }
 
     /// A signed number, the sign in the lowest bit.
-    pub fn signed(&mut self, what: &'static str) -> Result<i64, CursorError> {
-        self.number(what).map(number::to_signed)
+    pub fn signed(&mut self, field: &'static str) -> Result<i64, CursorError> {
+        self.number(field).map(varint::zigzag_decode)
     }
 
-    pub fn position(&mut self, what: &'static str) -> Result<Position, CursorError> {
-        Ok(Position::new(self.signed(what)?, self.signed(what)?))
+    pub fn position(&mut self, field: &'static str) -> Result<Position, CursorError> {
+        Ok(Position::new(self.signed(field)?, self.signed(field)?))
     }
 
-    pub fn text(&mut self, what: &'static str) -> Result<String, CursorError> {
-        let size = self.number(what)?;
-        let bytes = self.take(size, what)?;
-        String::from_utf8(bytes.to_vec()).map_err(|_| CursorError::Damaged(what))
+    pub fn text(&mut self, field: &'static str) -> Result<String, CursorError> {
+        let size = self.number(field)?;
+        let bytes = self.take(size, field)?;
+        String::from_utf8(bytes.to_vec()).map_err(|_| CursorError::Corrupt(field))
     }
 
-    pub fn ack_set(&mut self, what: &'static str) -> Result<AckSet, CursorError> {
-        let words = self.number(what)?;
-        let bytes = self.take(words.checked_mul(8).ok_or(CursorError::CutOff(what))?, what)?;
+    pub fn ack_set(&mut self, field: &'static str) -> Result<AckSet, CursorError> {
+        let words = self.number(field)?;
+        let bytes = self.take(
+            words.checked_mul(8).ok_or(CursorError::Truncated(field))?,
+            field,
+        )?;
         let (words, _) = bytes.as_chunks::<8>();
         let words: Vec<i64> = words.iter().map(|word| i64::from_le_bytes(*word)).collect();
         Ok(AckSet::from_wire(&words))
     }
 
-    pub fn entry_set(&mut self, what: &'static str) -> Result<EntrySet, CursorError> {
+    pub fn entry_set(&mut self, field: &'static str) -> Result<EntrySet, CursorError> {
         let mut set = EntrySet::default();
         let mut from = 0u64;
-        for _ in 0..self.number(what)? {
-            let head = self.number(what)?;
-            let size = self.number(what)?;
-            let base = bounded(from, head >> 1, what)?;
+        for _ in 0..self.number(field)? {
+            let head = self.number(field)?;
+            let size = self.number(field)?;
+            let base = checked_entry_id(from, head >> 1, field)?;
             if head & 1 == 0 {
-                let last = bounded(base, size, what)?;
+                let last = checked_entry_id(base, size, field)?;
                 set.insert(base as i64, last as i64);
                 from = last + 1;
             } else {
-                from = bounded(base, size.saturating_mul(64), what)?;
-                let bytes = self.take(size.saturating_mul(8), what)?;
+                from = checked_entry_id(base, size.saturating_mul(64), field)?;
+                let bytes = self.take(size.saturating_mul(8), field)?;
                 let (words, _) = bytes.as_chunks::<8>();
                 for (word, at) in words.iter().zip((base..).step_by(64)) {
                     set.insert_word(at as i64, u64::from_le_bytes(*word));
@@ -133,17 +139,17 @@ impl<'a> Reader<'a> {
         if self.rest.is_empty() {
             Ok(())
         } else {
-            Err(CursorError::Damaged("end"))
+            Err(CursorError::Corrupt("end"))
         }
     }
 }
 
 pub(crate) fn put_number(out: &mut BytesMut, number: u64) {
-    number::bytes_of(number).for_each(|byte| out.put_u8(byte));
+    varint::encode(number).for_each(|byte| out.put_u8(byte));
 }
 
 pub(crate) fn put_signed(out: &mut BytesMut, number: i64) {
-    put_number(out, number::from_signed(number));
+    put_number(out, varint::zigzag_encode(number));
 }
 
 pub(crate) fn put_position(out: &mut BytesMut, position: Position) {
@@ -274,15 +280,15 @@ impl Parts {
         self.from = base + words.len() as i64 * 64;
     }
 
-    fn head(&mut self, base: i64, form: u64) {
-        put_number(&mut self.out, base.abs_diff(self.from) << 1 | form);
+    fn head(&mut self, base: i64, kind: u64) {
+        put_number(&mut self.out, base.abs_diff(self.from) << 1 | kind);
         self.count += 1;
     }
 }
 
 /// The sum, if entries are numbered that high.
-fn bounded(from: u64, more: u64, what: &'static str) -> Result<u64, CursorError> {
+fn checked_entry_id(from: u64, more: u64, field: &'static str) -> Result<u64, CursorError> {
     from.checked_add(more)
         .filter(|sum| *sum <= ENTRY_MAX)
-        .ok_or(CursorError::Damaged(what))
+        .ok_or(CursorError::Corrupt(field))
 }

@@ -5,10 +5,10 @@ use std::ops::Bound;
 
 use hulse_model::{AckSet, Position};
 
-use crate::ack::AckRefusal;
-use crate::ahead::{Ahead, Run};
+use crate::ack::AckError;
 use crate::changes::Changes;
-use crate::extent::Extent;
+use crate::entry_ranges::EntryRanges;
+use crate::position_set::{PositionSet, Run};
 use crate::spans::{self, Span};
 
 /// Messages a batch can have here: larger ack sets are refused.
@@ -18,9 +18,9 @@ pub const BATCH_MESSAGES_MAX: u32 = 1 << 20;
 /// batches acknowledged in part the messages that remain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    pub(crate) mark: Position,
+    pub(crate) mark_delete: Position,
     /// All behind the mark.
-    pub(crate) ahead: Ahead,
+    pub(crate) individually_acked: PositionSet,
     /// More of that, between [`Cursor::restore`] and [`Cursor::clamp`].
     pub(crate) spans: Box<[Span]>,
     /// Never empty sets; all behind the mark and none in `ahead`.
@@ -30,12 +30,12 @@ pub struct Cursor {
     pub(crate) properties: BTreeMap<String, i64>,
     pub(crate) string_properties: BTreeMap<String, String>,
     pub(crate) changes: Changes,
-    pub(crate) saving: Saving,
+    pub(crate) save_state: SaveState,
 }
 
 /// How the changes are recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Saving {
+pub(crate) struct SaveState {
     /// Number of the last record taken or restored.
     pub sequence: u64,
     /// The next record has to be a snapshot.
@@ -45,51 +45,51 @@ pub(crate) struct Saving {
     /// Size of the deltas since.
     pub deltas_bytes: usize,
     /// Nothing is recorded at all.
-    pub never: bool,
+    pub is_non_durable: bool,
 }
 
 impl Cursor {
-    /// A cursor that has acknowledged everything up to and including `mark` (see [`Extent::start`] and
-    /// [`Extent::end`]). It is not dirty: what makes it durable is [`Cursor::snapshot_bytes`].
+    /// A cursor that has acknowledged everything up to and including `mark` (see [`EntryRanges::start`] and
+    /// [`EntryRanges::end`]). It is not dirty: what makes it durable is [`Cursor::snapshot_bytes`].
     #[must_use]
-    pub fn at(mark: Position) -> Cursor {
+    pub fn at(mark_delete: Position) -> Cursor {
         Cursor {
-            mark,
-            ahead: Ahead::default(),
+            mark_delete,
+            individually_acked: PositionSet::default(),
             spans: Box::default(),
             partial: BTreeMap::new(),
             partial_words: 0,
             properties: BTreeMap::new(),
             string_properties: BTreeMap::new(),
             changes: Changes::default(),
-            saving: Saving::default(),
+            save_state: SaveState::default(),
         }
     }
 
     /// The same, for a subscription that lives in memory only: it never has a record to save.
     #[must_use]
-    pub fn non_durable(mark: Position) -> Cursor {
-        let mut cursor = Cursor::at(mark);
-        cursor.saving.never = true;
+    pub fn non_durable(mark_delete: Position) -> Cursor {
+        let mut cursor = Cursor::at(mark_delete);
+        cursor.save_state.is_non_durable = true;
         cursor
     }
 
     /// Whether the cursor is of a subscription that is saved.
     #[must_use]
     pub fn is_durable(&self) -> bool {
-        !self.saving.never
+        !self.save_state.is_non_durable
     }
 
     /// The mark: every entry at or before it is acknowledged.
     #[must_use]
-    pub fn mark(&self) -> Position {
-        self.mark
+    pub fn mark_delete(&self) -> Position {
+        self.mark_delete
     }
 
     /// Whether the whole entry is acknowledged.
     #[must_use]
     pub fn is_acked(&self, position: Position) -> bool {
-        position <= self.mark || self.ahead.contains(position)
+        position <= self.mark_delete || self.individually_acked.contains(position)
     }
 
     /// The messages that remain of a batch acknowledged in part. `None`: all of it or nothing is
@@ -100,71 +100,71 @@ impl Cursor {
     }
 
     /// Batches behind a position that are acknowledged in part, each with the messages that remain.
-    pub fn partly_acked(&self, after: Position) -> impl Iterator<Item = (Position, &AckSet)> {
-        let behind = self
+    pub fn partially_acked(&self, after: Position) -> impl Iterator<Item = (Position, &AckSet)> {
+        let following = self
             .partial
             .range((Bound::Excluded(after), Bound::Unbounded));
-        behind.map(|(position, left)| (*position, left))
+        following.map(|(position, left)| (*position, left))
     }
 
     /// The first entry after `after` that is not wholly acknowledged.
     #[must_use]
-    pub fn next_unacked(&self, extent: &Extent, after: Position) -> Option<Position> {
-        let mut candidate = extent.next_valid(after.max(self.mark))?;
+    pub fn next_unacked(&self, ranges: &EntryRanges, after: Position) -> Option<Position> {
+        let mut candidate = ranges.next_valid(after.max(self.mark_delete))?;
         loop {
-            let entry = self.ahead.next_absent(candidate);
-            let last = extent.last_of(candidate.ledger)?;
+            let entry = self.individually_acked.next_absent(candidate);
+            let last = ranges.last_of(candidate.ledger)?;
             if entry <= last {
                 return Some(Position::new(candidate.ledger, entry));
             }
-            candidate = extent.next_valid(Position::new(candidate.ledger, last))?;
+            candidate = ranges.next_valid(Position::new(candidate.ledger, last))?;
         }
     }
 
     /// Entries that are not wholly acknowledged. Exact while the cursor was fitted to the extent
     /// ([`Cursor::clamp`]) after it was restored and after each trim.
     #[must_use]
-    pub fn backlog(&self, extent: &Extent) -> u64 {
-        let behind = extent
+    pub fn backlog(&self, ranges: &EntryRanges) -> u64 {
+        let following = ranges
             .last()
-            .map_or(0, |last| extent.count(self.mark, last));
-        behind.saturating_sub(self.ahead.count())
+            .map_or(0, |last| ranges.count(self.mark_delete, last));
+        following.saturating_sub(self.individually_acked.count())
     }
 
     /// Entries acknowledged ahead of the mark.
     #[must_use]
-    pub fn acked_ahead_count(&self) -> u64 {
-        self.ahead.count()
+    pub fn individually_acked_count(&self) -> u64 {
+        self.individually_acked.count()
     }
 
     /// The entries acknowledged ahead of the mark.
     #[must_use]
-    pub fn acked_ahead(&self) -> &Ahead {
-        &self.ahead
+    pub fn individually_acked(&self) -> &PositionSet {
+        &self.individually_acked
     }
 
     /// The runs of entries acknowledged ahead of the mark, in order.
     pub fn acked_runs(&self) -> impl Iterator<Item = Run> + '_ {
-        self.ahead.runs()
+        self.individually_acked.runs()
     }
 
     /// The runs of entries not wholly acknowledged, in order; the last one is what follows everything acknowledged.
-    pub fn holes<'a>(&'a self, extent: &'a Extent) -> impl Iterator<Item = Run> + 'a {
-        self.holes_after(extent, self.mark)
+    pub fn holes<'a>(&'a self, ranges: &'a EntryRanges) -> impl Iterator<Item = Run> + 'a {
+        self.holes_after(ranges, self.mark_delete)
     }
 
     /// Those behind a position.
     pub fn holes_after<'a>(
         &'a self,
-        extent: &'a Extent,
+        ranges: &'a EntryRanges,
         after: Position,
     ) -> impl Iterator<Item = Run> + 'a {
-        let mut from = after.max(self.mark);
+        let mut from = after.max(self.mark_delete);
         std::iter::from_fn(move || {
-            let first = self.next_unacked(extent, from)?;
-            let end = extent.last_of(first.ledger)?;
+            let first = self.next_unacked(ranges, from)?;
+            let end = ranges.last_of(first.ledger)?;
             let last = self
-                .ahead
+                .individually_acked
                 .next_present(first)
                 .map_or(end, |present| end.min(present - 1));
             from = Position::new(first.ledger, last);
@@ -179,50 +179,55 @@ impl Cursor {
     /// Fits the cursor to the entries that exist: to be called after it was restored and after each trim.
     /// A mark behind the last entry goes back to it; one in a trimmed ledger forward to before the first
     /// entry, or to the last that ever was if none is left; what is known of entries that do not exist is dropped.
-    pub fn clamp(&mut self, extent: &Extent) {
-        let end = extent.end();
+    pub fn clamp(&mut self, ranges: &EntryRanges) {
+        let end = ranges.end();
         for span in std::mem::take(&mut self.spans) {
-            spans::spell_out(&span, extent, &mut self.ahead);
+            spans::expand(&span, ranges, &mut self.individually_acked);
             // What followed it is lost: it must not pass for an ack of what is stored there next.
             if *span.end() >= end.ledger {
-                self.snapshot_is_due();
+                self.require_snapshot();
             }
         }
         // Nothing was ever stored, as far as is known: then a mark is as good as another, unless it is behind
         // whatever will be stored.
-        let known = end > Position::EARLIEST || self.mark.ledger == i64::MAX;
-        let lost = known && self.mark > end;
+        let known = end > Position::EARLIEST || self.mark_delete.ledger == i64::MAX;
+        let lost = known && self.mark_delete > end;
         if lost {
-            self.mark = end;
+            self.mark_delete = end;
         }
-        match extent.first() {
-            Some(first) if self.mark.ledger < first.ledger => self.mark = first.before(),
-            None if known => self.mark = end,
+        match ranges.first() {
+            Some(first) if self.mark_delete.ledger < first.ledger => {
+                self.mark_delete = first.before()
+            }
+            None if known => self.mark_delete = end,
             _ => {}
         }
-        self.forget_to_mark();
-        let dropped = self.ahead.keep_existing(|ledger| extent.last_of(ledger));
+        self.prune_to_mark_delete();
+        let dropped = self
+            .individually_acked
+            .retain_existing(|ledger| ranges.last_of(ledger));
         let sets = self.partial.len();
-        self.partial
-            .retain(|position, _| extent.contains(*position) && !self.ahead.contains(*position));
-        self.count_words();
-        self.changes.prune(self.mark);
+        self.partial.retain(|position, _| {
+            ranges.contains(*position) && !self.individually_acked.contains(*position)
+        });
+        self.recount_partial_words();
+        self.changes.prune(self.mark_delete);
         // What was saved of lost entries would pass for an ack of those that will be stored in their place,
         // so the next record has to replace all of it.
         if lost || dropped > 0 || self.partial.len() < sets {
-            self.snapshot_is_due();
+            self.require_snapshot();
         }
-        self.advance(extent);
+        self.advance(ranges);
     }
 
     /// Seeks: everything up to and including `mark` is acknowledged and nothing else. The properties stay.
-    pub fn reset(&mut self, mark: Position) {
-        self.mark = mark;
-        self.ahead = Ahead::default();
+    pub fn reset(&mut self, mark_delete: Position) {
+        self.mark_delete = mark_delete;
+        self.individually_acked = PositionSet::default();
         self.spans = Box::default();
         self.partial.clear();
         self.partial_words = 0;
-        self.snapshot_is_due();
+        self.require_snapshot();
     }
 
     /// Seeks: of the entries at or after `target` everything is wanted again, everything before is acknowledged. If
@@ -233,57 +238,57 @@ impl Cursor {
     /// If the set is larger than any batch. Nothing was changed.
     pub fn seek(
         &mut self,
-        extent: &Extent,
+        ranges: &EntryRanges,
         target: Position,
         remaining: Option<&AckSet>,
-    ) -> Result<(), AckRefusal> {
-        let first = extent.at_or_after(target);
+    ) -> Result<(), AckError> {
+        let first = ranges.at_or_after(target);
         let part = remaining.filter(|set| first == Some(target) && !set.is_empty());
         if part.is_some_and(|set| set.length() > u64::from(BATCH_MESSAGES_MAX)) {
-            return Err(AckRefusal::SetTooLarge { position: target });
+            return Err(AckError::SetTooLarge { position: target });
         }
-        self.reset(first.map_or_else(|| extent.end(), Position::before));
+        self.reset(first.map_or_else(|| ranges.end(), Position::before));
         if let Some(set) = part {
-            self.keep_part(target, set.clone());
+            self.set_partial(target, set.clone());
         }
         Ok(())
     }
 
     /// Moves the mark over everything acknowledged that follows it.
-    pub(crate) fn advance(&mut self, extent: &Extent) -> bool {
+    pub(crate) fn advance(&mut self, ranges: &EntryRanges) -> bool {
         let mut moved = false;
-        while let Some(next) = extent.next_valid(self.mark) {
-            let absent = self.ahead.next_absent(next);
+        while let Some(next) = ranges.next_valid(self.mark_delete) {
+            let absent = self.individually_acked.next_absent(next);
             if absent == next.entry {
                 break;
             }
-            self.mark = Position::new(next.ledger, absent - 1);
-            self.ahead.remove_to(self.mark);
+            self.mark_delete = Position::new(next.ledger, absent - 1);
+            self.individually_acked.remove_to(self.mark_delete);
             moved = true;
         }
         if moved {
-            self.forget_to_mark();
+            self.prune_to_mark_delete();
             if self.is_durable() {
-                self.changes.mark_moved(self.mark);
+                self.changes.mark_delete_moved(self.mark_delete);
             }
         }
         moved
     }
 
     /// Drops what the mark covers; says how many whole entries that were.
-    pub(crate) fn forget_to_mark(&mut self) -> u64 {
+    pub(crate) fn prune_to_mark_delete(&mut self) -> u64 {
         while let Some(first) = self.partial.first_entry()
-            && *first.key() <= self.mark
+            && *first.key() <= self.mark_delete
         {
             let words = first.remove().words().len();
             // While a cursor is being restored they are not counted yet.
             self.partial_words = self.partial_words.saturating_sub(words);
         }
-        self.ahead.remove_to(self.mark)
+        self.individually_acked.remove_to(self.mark_delete)
     }
 
     /// What remains of a batch, in place of what did.
-    pub(crate) fn keep_part(&mut self, position: Position, set: AckSet) {
+    pub(crate) fn set_partial(&mut self, position: Position, set: AckSet) {
         self.partial_words += set.words().len();
         if let Some(before) = self.partial.insert(position, set) {
             self.partial_words -= before.words().len();
@@ -291,15 +296,15 @@ impl Cursor {
     }
 
     /// Anew, after many sets were changed at once.
-    pub(crate) fn count_words(&mut self) {
+    pub(crate) fn recount_partial_words(&mut self) {
         self.partial_words = self.partial.values().map(|set| set.words().len()).sum();
     }
 
     /// What is saved of a cursor, for comparing.
     pub(crate) fn state(&self) -> impl PartialEq + std::fmt::Debug + '_ {
         (
-            self.mark,
-            &self.ahead,
+            self.mark_delete,
+            &self.individually_acked,
             &self.spans,
             &self.partial,
             &self.properties,
@@ -307,8 +312,8 @@ impl Cursor {
         )
     }
 
-    pub(crate) fn snapshot_is_due(&mut self) {
+    pub(crate) fn require_snapshot(&mut self) {
         self.changes = Changes::default();
-        self.saving.snapshot_due = self.is_durable();
+        self.save_state.snapshot_due = self.is_durable();
     }
 }

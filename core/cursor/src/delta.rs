@@ -26,9 +26,9 @@ pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(VERSION);
     put_number(&mut out, sequence);
-    out.put_u8(u8::from(changes.mark_moved));
-    if changes.mark_moved {
-        put_position(&mut out, cursor.mark);
+    out.put_u8(u8::from(changes.mark_delete_moved));
+    if changes.mark_delete_moved {
+        put_position(&mut out, cursor.mark_delete);
     }
     put_number(&mut out, changes.acked.ledgers().len() as u64);
     for (ledger, set) in changes.acked.ledgers() {
@@ -77,12 +77,12 @@ pub(crate) fn apply(cursor: &mut Cursor, bytes: &[u8]) -> Result<(), CursorError
     let mut reader = Reader::new(bytes);
     header(&mut reader)?;
     if flag(&mut reader, "mark")? {
-        cursor.mark = cursor.mark.max(reader.position("mark")?);
+        cursor.mark_delete = cursor.mark_delete.max(reader.position("mark")?);
     }
     for _ in 0..reader.number("ledgers")? {
         let ledger = reader.signed("ledger")?;
         cursor
-            .ahead
+            .individually_acked
             .union(ledger, reader.entry_set("acknowledged entries")?);
     }
     for _ in 0..reader.number("batches")? {
@@ -130,6 +130,6 @@ fn flag(reader: &mut Reader<'_>, what: &'static str) -> Result<bool, CursorError
     match reader.byte(what)? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(CursorError::Damaged(what)),
+        _ => Err(CursorError::Corrupt(what)),
     }
 }

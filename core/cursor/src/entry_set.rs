@@ -132,7 +132,7 @@ impl EntrySet {
     pub fn remove_to(&mut self, up_to: i64) -> u64 {
         let before = self.count;
         while let Some(mut node) = self.nodes.first_entry() {
-            step();
+            count_step();
             let first = *node.key();
             if first > up_to {
                 break;
@@ -220,7 +220,7 @@ impl EntrySet {
     }
 
     /// Adds what is in a block of another set.
-    pub(crate) fn unite_block(&mut self, base: i64, other: &Block) {
+    pub(crate) fn merge_block(&mut self, base: i64, other: &Block) {
         let Some(Node::Bits(block)) = self.nodes.get_mut(&base) else {
             for (first, last) in other.runs() {
                 self.insert(base + first as i64, base + last as i64);
@@ -228,7 +228,7 @@ impl EntrySet {
             return;
         };
         let before = block.count();
-        block.unite(other);
+        block.merge(other);
         self.count += block.count() - before;
         if block.count() == BLOCK.unsigned_abs() {
             self.nodes.remove(&base);
@@ -239,7 +239,7 @@ impl EntrySet {
 
     /// The node that spans this number, and where it begins.
     fn node_at(&self, entry: i64) -> Option<(i64, &Node)> {
-        step();
+        count_step();
         let (start, node) = self.nodes.range(..=entry).next_back()?;
         let last = match node {
             Node::Run(last) => *last,
@@ -289,7 +289,7 @@ impl EntrySet {
             if last < from - 1 {
                 break;
             }
-            step();
+            count_step();
             known += length(first.max(from), last.min(to));
             (low, high) = (low.min(first), high.max(last));
             self.nodes.remove(&first);
@@ -297,13 +297,13 @@ impl EntrySet {
         self.count += length(from, to) - known;
         self.nodes.insert(low, Node::Run(high));
         if low == from {
-            self.thicken(from - from % BLOCK);
+            self.convert_to_bitmap_if_dense(from - from % BLOCK);
         }
         to
     }
 
     /// Keeps a block as bits if too many runs begin in it.
-    fn thicken(&mut self, start: i64) {
+    fn convert_to_bitmap_if_dense(&mut self, start: i64) {
         let end = start + BLOCK - 1;
         if self
             .nodes
@@ -323,7 +323,7 @@ impl EntrySet {
             *last = start - 1;
         }
         while let Some((&first, Node::Run(last))) = self.nodes.range(start..=end).next() {
-            step();
+            count_step();
             let last = *last;
             block.insert(offset(start, first), offset(start, last.min(end)));
             self.nodes.remove(&first);
@@ -364,7 +364,7 @@ fn length(first: i64, last: i64) -> u64 {
 }
 
 /// One node was looked at: what tests count instead of time.
-fn step() {
+fn count_step() {
     #[cfg(test)]
     steps::add();
 }
@@ -380,7 +380,7 @@ pub(crate) mod steps {
     }
 
     /// How many nodes were looked at meanwhile.
-    pub(crate) fn of(action: impl FnOnce()) -> u64 {
+    pub(crate) fn count(action: impl FnOnce()) -> u64 {
         let before = STEPS.with(Cell::get);
         action();
         STEPS.with(Cell::get) - before

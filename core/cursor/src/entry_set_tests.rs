@@ -9,7 +9,7 @@ use crate::entry_set::EntrySet;
 #[derive(Clone, Debug)]
 enum Step {
     Insert { first: i64, length: i64 },
-    Comb { first: i64, teeth: i64, step: i64 },
+    InsertStrided { first: i64, count: i64, step: i64 },
     RemoveTo(i64),
     RemoveFrom(i64),
 }
@@ -19,7 +19,7 @@ fn steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (entry(), 1i64..40).prop_map(|(first, length)| Step::Insert { first, length }),
         2 => (entry(), 1i64..6000).prop_map(|(first, length)| Step::Insert { first, length }),
-        4 => (entry(), 20i64..300, 2i64..9).prop_map(|(first, teeth, step)| Step::Comb { first, teeth, step }),
+        4 => (entry(), 20i64..300, 2i64..9).prop_map(|(first, count, step)| Step::InsertStrided { first, count, step }),
         1 => (0i64..4000).prop_map(Step::RemoveTo),
         1 => (9000i64..14_000).prop_map(Step::RemoveFrom),
     ]
@@ -49,9 +49,9 @@ proptest! {
         for step in steps {
             match step {
                 Step::Insert { first, length } => insert(&mut set, &mut naive, first, first + length - 1),
-                Step::Comb { first, teeth, step } => {
-                    for tooth in 0..teeth {
-                        insert(&mut set, &mut naive, first + tooth * step, first + tooth * step);
+                Step::InsertStrided { first, count, step } => {
+                    for index in 0..count {
+                        insert(&mut set, &mut naive, first + index * step, first + index * step);
                     }
                 }
                 Step::RemoveTo(up_to) => {
@@ -70,11 +70,11 @@ proptest! {
         }
         let runs = naive_runs(&naive);
         prop_assert_eq!(&set.runs().collect::<Vec<_>>(), &runs);
-        for asked in (0..20_000).step_by(37).chain(runs.iter().flat_map(|(first, last)| [*first, *last, last + 1])) {
-            prop_assert_eq!(set.contains(asked), naive.contains(&asked));
-            prop_assert_eq!(set.next_present(asked), naive.range(asked..).next().copied());
-            let run = runs.iter().find(|(first, last)| (*first..=*last).contains(&asked));
-            prop_assert_eq!(set.next_absent(asked), run.map_or(asked, |(_, last)| last + 1));
+        for query in (0..20_000).step_by(37).chain(runs.iter().flat_map(|(first, last)| [*first, *last, last + 1])) {
+            prop_assert_eq!(set.contains(query), naive.contains(&query));
+            prop_assert_eq!(set.next_present(query), naive.range(query..).next().copied());
+            let run = runs.iter().find(|(first, last)| (*first..=*last).contains(&query));
+            prop_assert_eq!(set.next_absent(query), run.map_or(query, |(_, last)| last + 1));
         }
         let mut written = BytesMut::new();
         put_entry_set(&mut written, &set);

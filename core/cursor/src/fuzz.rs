@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hulse_model::{AckSet, Position};
 
 use crate::cursor::Cursor;
-use crate::extent::Extent;
+use crate::entry_ranges::EntryRanges;
 
 /// Splits the bytes into a snapshot and deltas (a length of two bytes before each), restores them, and uses
 /// the cursor that comes of it.
@@ -16,11 +16,11 @@ pub fn fuzz_restore(data: &[u8]) {
         return;
     };
     assert_round_trip(&cursor);
-    let extent = Extent::new(vec![(3, 9), (5, 4999), (8, 0)]);
+    let ranges = EntryRanges::new(vec![(3, 9), (5, 4999), (8, 0)]);
     let mut cursor = cursor;
-    cursor.clamp(&extent);
+    cursor.clamp(&ranges);
     assert_round_trip(&cursor);
-    assert_fits(&cursor, &extent);
+    assert_consistent(&cursor, &ranges);
     for position in [
         Position::new(5, 17),
         Position::new(3, 0),
@@ -28,13 +28,13 @@ pub fn fuzz_restore(data: &[u8]) {
         Position::LATEST,
     ] {
         let set = AckSet::from_wire(&[5]);
-        let acked = cursor.ack(&extent, position, Some(&set), Some(3));
+        let acked = cursor.ack(&ranges, position, Some(&set), Some(3));
         assert_eq!(acked.is_err(), position == Position::LATEST);
-        assert_fits(&cursor, &extent);
+        assert_consistent(&cursor, &ranges);
     }
-    let _ = cursor.ack_cumulative(&extent, Position::new(5, 2000), None, None);
-    assert_fits(&cursor, &extent);
-    let _ = cursor.take_record(&extent);
+    let _ = cursor.ack_cumulative(&ranges, Position::new(5, 2000), None, None);
+    assert_consistent(&cursor, &ranges);
+    let _ = cursor.take_record(&ranges);
     assert!(!cursor.is_dirty());
 }
 
@@ -42,9 +42,9 @@ fn pieces(mut data: &[u8]) -> Vec<Bytes> {
     let mut pieces = Vec::new();
     while let [low, high, rest @ ..] = data {
         let size = usize::from(u16::from_le_bytes([*low, *high])).min(rest.len());
-        let (piece, behind) = rest.split_at(size);
+        let (piece, tail) = rest.split_at(size);
         pieces.push(Bytes::copy_from_slice(piece));
-        data = behind;
+        data = tail;
     }
     pieces
 }
@@ -57,17 +57,17 @@ fn assert_round_trip(cursor: &Cursor) {
 }
 
 /// The numbers agree with each other.
-fn assert_fits(cursor: &Cursor, extent: &Extent) {
+fn assert_consistent(cursor: &Cursor, ranges: &EntryRanges) {
     let open: u64 = cursor
-        .holes(extent)
+        .holes(ranges)
         .map(|run| run.last.abs_diff(run.first) + 1)
         .sum();
-    assert_eq!(open, cursor.backlog(extent));
-    let ahead: u64 = cursor
+    assert_eq!(open, cursor.backlog(ranges));
+    let individually_acked: u64 = cursor
         .acked_runs()
         .map(|run| run.last.abs_diff(run.first) + 1)
         .sum();
-    assert_eq!(ahead, cursor.acked_ahead_count());
-    let next = cursor.next_unacked(extent, Position::EARLIEST);
-    assert_eq!(next, extent.next_valid(cursor.mark()));
+    assert_eq!(individually_acked, cursor.individually_acked_count());
+    let next = cursor.next_unacked(ranges, Position::EARLIEST);
+    assert_eq!(next, ranges.next_valid(cursor.mark_delete()));
 }

@@ -3,12 +3,12 @@ use hulse_events::log::CursorRecord;
 use hulse_model::{AckSet, Position};
 
 use crate::fuzz::fuzz_restore;
-use crate::{Cursor, Extent};
+use crate::{Cursor, EntryRanges};
 
 /// The same numbers on every run.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -23,19 +23,19 @@ impl Dice {
 
 /// A snapshot with some of everything, and two deltas.
 pub(crate) fn saved() -> (Bytes, Vec<Bytes>) {
-    let extent = Extent::new(vec![(3, 9), (5, 4999), (8, 0)]);
+    let ranges = EntryRanges::new(vec![(3, 9), (5, 4999), (8, 0)]);
     let mut cursor = Cursor::at(Position::new(3, 2));
     for entry in (100..400).step_by(3) {
         assert!(
             cursor
-                .ack(&extent, Position::new(5, entry), None, None)
+                .ack(&ranges, Position::new(5, entry), None, None)
                 .is_ok()
         );
     }
     assert!(
         cursor
             .ack(
-                &extent,
+                &ranges,
                 Position::new(3, 8),
                 Some(&AckSet::from_wire(&[6])),
                 Some(3)
@@ -49,18 +49,18 @@ pub(crate) fn saved() -> (Bytes, Vec<Bytes>) {
     for entry in [900, 3] {
         assert!(
             cursor
-                .ack(&extent, Position::new(5, entry), None, None)
+                .ack(&ranges, Position::new(5, entry), None, None)
                 .is_ok()
         );
         assert!(
             cursor
-                .ack_cumulative(&extent, Position::new(3, entry / 100), None, None)
+                .ack_cumulative(&ranges, Position::new(3, entry / 100), None, None)
                 .is_ok()
         );
         assert!(
             cursor
                 .ack(
-                    &extent,
+                    &ranges,
                     Position::new(8, 0),
                     Some(&AckSet::from_wire(&[3])),
                     Some(3)
@@ -69,7 +69,7 @@ pub(crate) fn saved() -> (Bytes, Vec<Bytes>) {
         );
         cursor.set_property("sequence", Some(entry));
         cursor.set_string_property("colour", None);
-        match cursor.take_record(&extent) {
+        match cursor.take_record(&ranges) {
             Some(CursorRecord::Delta(bytes)) => deltas.push(bytes),
             other => panic!("a delta was expected, not {other:?}"),
         }
@@ -87,29 +87,29 @@ fn joined(pieces: &[Bytes]) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_saved_restores() {
+fn saved_records_restore() {
     let (snapshot, deltas) = saved();
     assert!(Cursor::restore(&snapshot, &deltas).is_ok());
 }
 
 #[test]
-fn no_bytes_panic() {
+fn arbitrary_bytes_do_not_panic() {
     let (snapshot, deltas) = saved();
     let mut pieces = vec![snapshot];
     pieces.extend(deltas);
     let good = joined(&pieces);
     fuzz_restore(&good);
-    let mut dice = Dice(0x9e37_79b9_7f4a_7c15);
+    let mut rng = Rng(0x9e37_79b9_7f4a_7c15);
     for _ in 0..4_000 {
         let mut bytes = good.clone();
-        for _ in 0..=dice.below(4) {
-            let at = dice.below(bytes.len());
-            match dice.below(5) {
-                0 => bytes[at] ^= 1 << dice.below(8),
+        for _ in 0..=rng.below(4) {
+            let at = rng.below(bytes.len());
+            match rng.below(5) {
+                0 => bytes[at] ^= 1 << rng.below(8),
                 1 => bytes[at] = 0xff,
                 2 => bytes.truncate(at + 1),
-                3 => bytes.insert(at, dice.next() as u8),
-                _ => drop(bytes.drain(at..(at + dice.below(4)).min(bytes.len()))),
+                3 => bytes.insert(at, rng.next() as u8),
+                _ => drop(bytes.drain(at..(at + rng.below(4)).min(bytes.len()))),
             }
             if bytes.is_empty() {
                 break;
@@ -119,12 +119,12 @@ fn no_bytes_panic() {
     }
     for _ in 0..4_000 {
         let mut bytes = vec![60, 0, 1, 0];
-        for _ in 0..dice.below(80) {
-            let small = dice.below(2) == 0;
+        for _ in 0..rng.below(80) {
+            let small = rng.below(2) == 0;
             bytes.push(if small {
-                dice.below(6) as u8
+                rng.below(6) as u8
             } else {
-                dice.next() as u8
+                rng.next() as u8
             });
         }
         fuzz_restore(&bytes);
@@ -132,7 +132,7 @@ fn no_bytes_panic() {
 }
 
 #[test]
-fn every_cut_is_refused() {
+fn every_truncation_is_rejected() {
     let (snapshot, deltas) = saved();
     for size in 0..snapshot.len() {
         assert!(

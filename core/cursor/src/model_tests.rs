@@ -8,7 +8,7 @@ use hulse_events::log::CursorRecord;
 use hulse_model::{AckSet, Position};
 use proptest::prelude::*;
 
-use crate::{Acked, Cursor, Extent};
+use crate::{AckOutcome, Cursor, EntryRanges};
 
 type Messages = BTreeSet<(Position, u32)>;
 
@@ -21,15 +21,15 @@ enum Step {
     Ack {
         pick: usize,
     },
-    AckPart {
+    AckPartial {
         pick: usize,
         remaining: u128,
         sized: bool,
     },
-    AckAll {
+    AckCumulative {
         pick: usize,
     },
-    AckAllPart {
+    AckCumulativePartial {
         pick: usize,
         remaining: u128,
         sized: bool,
@@ -42,7 +42,7 @@ enum Step {
     Seek {
         pick: usize,
     },
-    Take,
+    TakeRecord,
     Saved,
     SaveFailed {
         stored: bool,
@@ -66,13 +66,13 @@ fn steps() -> impl Strategy<Value = Step> {
     prop_oneof![
         12 => (prop::bool::weighted(0.2), batch).prop_map(|(new_ledger, batch)| Step::Store { new_ledger, batch }),
         12 => pick().prop_map(|pick| Step::Ack { pick }),
-        6 => part().prop_map(|(pick, remaining, sized)| Step::AckPart { pick, remaining, sized }),
-        1 => pick().prop_map(|pick| Step::AckAll { pick }),
-        1 => part().prop_map(|(pick, remaining, sized)| Step::AckAllPart { pick, remaining, sized }),
+        6 => part().prop_map(|(pick, remaining, sized)| Step::AckPartial { pick, remaining, sized }),
+        1 => pick().prop_map(|pick| Step::AckCumulative { pick }),
+        1 => part().prop_map(|(pick, remaining, sized)| Step::AckCumulativePartial { pick, remaining, sized }),
         1 => (any::<bool>(), 1i64..3).prop_map(|(cumulative, further)| Step::AckBeyond { cumulative, further }),
         1 => Just(Step::Trim),
         1 => pick().prop_map(|pick| Step::Seek { pick }),
-        5 => Just(Step::Take),
+        5 => Just(Step::TakeRecord),
         4 => Just(Step::Saved),
         1 => any::<bool>().prop_map(|stored| Step::SaveFailed { stored }),
         2 => (0usize..4).prop_map(|survive| Step::Crash { survive }),
@@ -81,16 +81,16 @@ fn steps() -> impl Strategy<Value = Step> {
 
 /// What a log keeps of a cursor.
 #[derive(Clone)]
-struct Kept {
+struct StoredRecords {
     snapshot: Bytes,
     deltas: Vec<Bytes>,
 }
 
-impl Kept {
-    fn keep(&mut self, record: CursorRecord) {
+impl StoredRecords {
+    fn store(&mut self, record: CursorRecord) {
         match record {
-            CursorRecord::Snapshot(bytes) | CursorRecord::Anew(bytes) => {
-                *self = Kept {
+            CursorRecord::Snapshot(bytes) | CursorRecord::Reset(bytes) => {
+                *self = StoredRecords {
                     snapshot: bytes,
                     deltas: Vec::new(),
                 }
@@ -100,39 +100,39 @@ impl Kept {
     }
 }
 
-struct World {
+struct Fixture {
     cursor: Cursor,
-    extent: Extent,
+    ranges: EntryRanges,
     /// Existing entries with the sizes of their batches.
     entries: BTreeMap<Position, u32>,
     acked: Messages,
-    kept: Kept,
+    persisted: StoredRecords,
     /// Acknowledged when the last kept record was taken; what the kept records say exactly, unless one before failed.
-    kept_acked: Messages,
+    persisted_acked: Messages,
     exact: bool,
     /// Records under way, with what was acknowledged when each was taken.
     in_flight: VecDeque<(CursorRecord, Messages)>,
     /// Everything that any ack ever named.
-    ever: Messages,
+    ever_acked: Messages,
 }
 
-impl World {
-    fn new() -> World {
-        let extent = Extent::new(vec![(2, 0)]);
-        let cursor = Cursor::at(extent.start());
-        World {
-            kept: Kept {
+impl Fixture {
+    fn new() -> Fixture {
+        let ranges = EntryRanges::new(vec![(2, 0)]);
+        let cursor = Cursor::at(ranges.start());
+        Fixture {
+            persisted: StoredRecords {
                 snapshot: cursor.snapshot_bytes(),
                 deltas: Vec::new(),
             },
             cursor,
-            extent,
+            ranges,
             entries: BTreeMap::from([(Position::new(2, 0), 1)]),
             acked: Messages::new(),
-            kept_acked: Messages::new(),
+            persisted_acked: Messages::new(),
             exact: true,
             in_flight: VecDeque::new(),
-            ever: Messages::new(),
+            ever_acked: Messages::new(),
         }
     }
 
@@ -146,40 +146,40 @@ impl World {
             .unwrap_or((Position::EARLIEST, 1))
     }
 
-    fn whole(&self, position: Position) -> bool {
+    fn is_fully_acked(&self, position: Position) -> bool {
         self.entries
             .get(&position)
             .is_some_and(|batch| (0..*batch).all(|at| self.acked.contains(&(position, at))))
     }
 
-    fn wholes(&self) -> usize {
+    fn fully_acked_count(&self) -> usize {
         self.entries
             .keys()
-            .filter(|position| self.whole(**position))
+            .filter(|position| self.is_fully_acked(**position))
             .count()
     }
 
     /// Acknowledges in the model; answers how many entries that completed, and messages of `named`.
-    fn note(
+    fn ack_in_model(
         &mut self,
         messages: impl IntoIterator<Item = (Position, u32)>,
         named: Position,
     ) -> (u64, u32) {
-        let (wholes, mut count) = (self.wholes(), 0);
+        let (fully_acked_count, mut count) = (self.fully_acked_count(), 0);
         for message in messages {
-            self.ever.insert(message);
+            self.ever_acked.insert(message);
             count += u32::from(self.acked.insert(message) && message.0 == named);
         }
-        ((self.wholes() - wholes) as u64, count)
+        ((self.fully_acked_count() - fully_acked_count) as u64, count)
     }
 
-    fn expect(&self, acked: Acked, noted: (u64, u32), sized: bool, before: Position) {
-        assert_eq!(acked.entries, noted.0);
+    fn expect(&self, acked: AckOutcome, expected: (u64, u32), sized: bool, before: Position) {
+        assert_eq!(acked.entries, expected.0);
         if sized {
-            assert_eq!(acked.messages, noted.1);
-            assert!(acked.changed || noted == (0, 0));
+            assert_eq!(acked.messages, expected.1);
+            assert!(acked.changed || expected == (0, 0));
         }
-        assert_eq!(acked.mark_moved, self.cursor.mark() != before);
+        assert_eq!(acked.mark_delete_moved, self.cursor.mark_delete() != before);
     }
 
     fn ack(
@@ -196,12 +196,12 @@ impl World {
             set
         });
         let size = sized.then_some(batch);
-        let before = self.cursor.mark();
+        let before = self.cursor.mark_delete();
         let acked = if cumulative {
             self.cursor
-                .ack_cumulative(&self.extent, position, set.as_ref(), size)
+                .ack_cumulative(&self.ranges, position, set.as_ref(), size)
         } else {
-            self.cursor.ack(&self.extent, position, set.as_ref(), size)
+            self.cursor.ack(&self.ranges, position, set.as_ref(), size)
         };
         let own = (0..batch).filter(|at| set.as_ref().is_none_or(|set| !set.contains(*at)));
         let mut messages: Vec<_> = own.map(|at| (position, at)).collect();
@@ -211,30 +211,30 @@ impl World {
                 earlier.flat_map(|(position, batch)| (0..*batch).map(|at| (*position, at))),
             );
         }
-        let noted = self.note(messages, position);
+        let expected = self.ack_in_model(messages, position);
         match acked {
-            Ok(acked) => self.expect(acked, noted, sized, before),
-            Err(refusal) => panic!("{refusal}"),
+            Ok(acked) => self.expect(acked, expected, sized, before),
+            Err(error) => panic!("{error}"),
         }
     }
 
     fn step(&mut self, step: Step) {
         match step {
             Step::Store { new_ledger, batch } => {
-                let end = self.extent.end();
+                let end = self.ranges.end();
                 let next = if new_ledger {
                     Position::new(end.ledger + 2, 0)
                 } else {
                     end.after()
                 };
-                self.extent.stored(next);
+                self.ranges.on_stored(next);
                 self.entries.insert(next, batch);
             }
             Step::Ack { pick } => {
                 let (position, batch) = self.pick(pick);
                 self.ack(position, batch, None, true, false);
             }
-            Step::AckPart {
+            Step::AckPartial {
                 pick,
                 remaining,
                 sized,
@@ -242,11 +242,11 @@ impl World {
                 let (position, batch) = self.pick(pick);
                 self.ack(position, batch, Some(remaining), sized, false);
             }
-            Step::AckAll { pick } => {
+            Step::AckCumulative { pick } => {
                 let (position, batch) = self.pick(pick);
                 self.ack(position, batch, None, true, true);
             }
-            Step::AckAllPart {
+            Step::AckCumulativePartial {
                 pick,
                 remaining,
                 sized,
@@ -261,16 +261,16 @@ impl World {
             Step::Trim => self.trim(),
             Step::Seek { pick } => {
                 let (position, _) = self.pick(pick);
-                self.cursor.reset(self.extent.before(position));
+                self.cursor.reset(self.ranges.before(position));
                 let earlier = self.entries.range(..position);
                 self.acked = earlier
                     .flat_map(|(position, batch)| (0..*batch).map(|at| (*position, at)))
                     .collect();
-                self.ever.extend(self.acked.iter().copied());
+                self.ever_acked.extend(self.acked.iter().copied());
             }
-            Step::Take => {
+            Step::TakeRecord => {
                 let dirty = self.cursor.is_dirty();
-                let record = self.cursor.take_record(&self.extent);
+                let record = self.cursor.take_record(&self.ranges);
                 assert_eq!(record.is_some(), dirty);
                 assert!(!self.cursor.is_dirty());
                 if let Some(record) = record {
@@ -285,16 +285,16 @@ impl World {
     }
 
     fn ack_beyond(&mut self, cumulative: bool, further: i64) {
-        let end = self.extent.end();
+        let end = self.ranges.end();
         let position = Position::new(end.ledger, end.entry + further);
         let before = self.cursor.clone();
-        let refused = if cumulative {
+        let rejected = if cumulative {
             self.cursor
-                .ack_cumulative(&self.extent, position, None, None)
+                .ack_cumulative(&self.ranges, position, None, None)
         } else {
-            self.cursor.ack(&self.extent, position, None, None)
+            self.cursor.ack(&self.ranges, position, None, None)
         };
-        assert!(refused.is_err());
+        assert!(rejected.is_err());
         assert_eq!(self.cursor, before);
     }
 
@@ -302,12 +302,12 @@ impl World {
     fn trim(&mut self) {
         let first = self
             .cursor
-            .next_unacked(&self.extent, Position::EARLIEST)
-            .unwrap_or(self.extent.end());
-        self.extent.trimmed(first);
+            .next_unacked(&self.ranges, Position::EARLIEST)
+            .unwrap_or(self.ranges.end());
+        self.ranges.on_trimmed(first);
         self.entries
             .retain(|position, _| position.ledger >= first.ledger);
-        self.cursor.clamp(&self.extent);
+        self.cursor.clamp(&self.ranges);
         self.acked
             .retain(|(position, _)| position.ledger >= first.ledger);
     }
@@ -315,8 +315,8 @@ impl World {
     fn saved(&mut self) {
         if let Some((record, acked)) = self.in_flight.pop_front() {
             self.exact |= !matches!(record, CursorRecord::Delta(_));
-            self.kept.keep(record);
-            self.kept_acked = acked;
+            self.persisted.store(record);
+            self.persisted_acked = acked;
         }
     }
 
@@ -332,9 +332,9 @@ impl World {
             }
             self.exact = !matches!(record, CursorRecord::Delta(_));
             if self.exact {
-                self.kept_acked = acked;
+                self.persisted_acked = acked;
             }
-            self.kept.keep(record);
+            self.persisted.store(record);
         }
         self.cursor.save_failed();
         assert!(self.cursor.is_dirty());
@@ -346,11 +346,11 @@ impl World {
             self.saved();
         }
         self.in_flight.clear();
-        self.cursor = match Cursor::restore(&self.kept.snapshot, &self.kept.deltas) {
+        self.cursor = match Cursor::restore(&self.persisted.snapshot, &self.persisted.deltas) {
             Ok(cursor) => cursor,
             Err(error) => panic!("{error}"),
         };
-        self.cursor.clamp(&self.extent);
+        self.cursor.clamp(&self.ranges);
         let restored = self.read();
         let existing = |messages: &Messages| -> Messages {
             messages
@@ -359,13 +359,13 @@ impl World {
                 .copied()
                 .collect()
         };
-        let kept = existing(&self.kept_acked);
+        let kept = existing(&self.persisted_acked);
         assert!(
             kept.is_subset(&restored),
             "an ack whose record was saved is lost"
         );
         assert!(
-            restored.is_subset(&self.ever),
+            restored.is_subset(&self.ever_acked),
             "an ack appeared that nobody made"
         );
         if self.exact {
@@ -399,36 +399,36 @@ impl World {
         let open: Vec<Position> = self
             .entries
             .keys()
-            .filter(|at| !self.whole(**at))
+            .filter(|at| !self.is_fully_acked(**at))
             .copied()
             .collect();
         for position in self.entries.keys() {
-            assert_eq!(cursor.is_acked(*position), self.whole(*position));
+            assert_eq!(cursor.is_acked(*position), self.is_fully_acked(*position));
             let next = open.iter().find(|open| *open > position).copied();
-            assert_eq!(cursor.next_unacked(&self.extent, *position), next);
+            assert_eq!(cursor.next_unacked(&self.ranges, *position), next);
         }
         assert_eq!(
-            cursor.next_unacked(&self.extent, Position::EARLIEST),
+            cursor.next_unacked(&self.ranges, Position::EARLIEST),
             open.first().copied()
         );
         assert_eq!(
-            self.extent.next_valid(cursor.mark()),
+            self.ranges.next_valid(cursor.mark_delete()),
             open.first().copied(),
             "the mark is where it can be"
         );
-        assert_eq!(cursor.backlog(&self.extent), open.len() as u64);
-        let holes = cursor.holes(&self.extent);
+        assert_eq!(cursor.backlog(&self.ranges), open.len() as u64);
+        let holes = cursor.holes(&self.ranges);
         let in_holes: Vec<Position> = holes
             .flat_map(|run| {
                 (run.first..=run.last).map(move |entry| Position::new(run.ledger, entry))
             })
             .collect();
         assert_eq!(in_holes, open);
-        let ahead: usize = cursor
+        let individually_acked: usize = cursor
             .acked_runs()
             .map(|run| (run.first..=run.last).count())
             .sum();
-        assert_eq!(ahead as u64, cursor.acked_ahead_count());
+        assert_eq!(individually_acked as u64, cursor.individually_acked_count());
         assert!(
             cursor
                 .partial
@@ -442,11 +442,11 @@ proptest! {
     #![proptest_config(crate::seeded(600))]
     #[test]
     fn it_agrees_with_a_naive_set_through_crashes(steps in proptest::collection::vec(steps(), 1..90)) {
-        let mut world = World::new();
+        let mut fixture = Fixture::new();
         for step in steps {
-            world.step(step);
+            fixture.step(step);
         }
-        world.crash(0);
-        world.check();
+        fixture.crash(0);
+        fixture.check();
     }
 }

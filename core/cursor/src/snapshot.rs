@@ -25,7 +25,7 @@ use crate::spans::Span;
 pub const VERSION: u8 = 0x02;
 
 /// The form before it, written where it says all: older versions read it.
-const WITHOUT_SPANS: u8 = 0x01;
+const VERSION_WITHOUT_SPANS: u8 = 0x01;
 
 /// `listed`: which ledgers are told one by one, beside `spans`.
 pub(crate) fn encode(
@@ -36,12 +36,12 @@ pub(crate) fn encode(
 ) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u8(if spans.is_empty() {
-        WITHOUT_SPANS
+        VERSION_WITHOUT_SPANS
     } else {
         VERSION
     });
     put_number(&mut out, sequence);
-    put_position(&mut out, cursor.mark);
+    put_position(&mut out, cursor.mark_delete);
     if !spans.is_empty() {
         put_number(&mut out, spans.len() as u64);
         for span in spans {
@@ -49,7 +49,7 @@ pub(crate) fn encode(
             put_signed(&mut out, *span.end());
         }
     }
-    let ledgers = cursor.ahead.ledgers().iter();
+    let ledgers = cursor.individually_acked.ledgers().iter();
     let ledgers = ledgers.filter(|(ledger, _)| listed(**ledger));
     put_number(&mut out, ledgers.clone().count() as u64);
     for (ledger, set) in ledgers {
@@ -77,7 +77,7 @@ pub(crate) fn encode(
 pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     let mut reader = Reader::new(bytes);
     let found = reader.byte("version")?;
-    if found != VERSION && found != WITHOUT_SPANS {
+    if found != VERSION && found != VERSION_WITHOUT_SPANS {
         return Err(CursorError::Version {
             found,
             known: VERSION,
@@ -85,7 +85,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     }
     let sequence = reader.number("sequence")?;
     let mut cursor = Cursor::at(reader.position("mark")?);
-    cursor.saving.sequence = sequence;
+    cursor.save_state.sequence = sequence;
     if found == VERSION {
         let count = reader.number("spans")?;
         let span = |_| Ok(reader.signed("span")?..=reader.signed("span")?);
@@ -94,7 +94,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Cursor, CursorError> {
     for _ in 0..reader.number("ledgers")? {
         let ledger = reader.signed("ledger")?;
         cursor
-            .ahead
+            .individually_acked
             .union(ledger, reader.entry_set("acknowledged entries")?);
     }
     for _ in 0..reader.number("batches")? {

@@ -2,21 +2,21 @@
 //! Never: decides what is given up, or forgets to answer. Keeps nothing that a crash would lose: the message stays where it is until it has arrived.
 //! Told: what a topic of its shard gives up, and the letters that the target writes back, as to any producer's session.
 //! Says: letters to topics, of any shard; and to who gave something up whether it has arrived.
-//! Read first: [`Courier`], then `copies`: what a dead letter looks like.
+//! Read first: [`DeadLetterProducer`], then `copies`: what a dead letter looks like.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
 )]
 
-mod address;
-mod copies;
-mod courier;
-mod errand;
+mod entry;
+mod producer;
+mod session_id;
+mod transfer;
 
-pub use address::{session_of, shard_of};
-pub use courier::{BYTES_MAX, Courier, CourierEffect, CourierInput};
+pub use producer::{BYTES_MAX, DeadLetterEffect, DeadLetterInput, DeadLetterProducer};
+pub use session_id::{session_of, shard_of};
 
 #[cfg(test)]
-mod copies_tests;
+mod entry_tests;
 #[cfg(test)]
-mod courier_tests;
+mod producer_tests;

@@ -1,7 +1,7 @@
 //! What a filter costs: nanoseconds for a message. `cargo bench -p entry-filter`.
 
 use bytes::Bytes;
-use hulse_entry_filter::{Filter, choose};
+use hulse_entry_filter::{Filter, evaluate};
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
@@ -85,16 +85,16 @@ fn main() {
         ("in a batch of 100", 100, batch(100, CompressionType::None)),
         ("in one with LZ4", 100, batch(100, CompressionType::Lz4)),
     ];
-    for (what, text) in EXPRESSIONS {
+    for (label, text) in EXPRESSIONS {
         let filter = Filter::parse(text).expect("a filter");
-        for (place, messages, entry) in &entries {
+        for (layout, messages, entry) in &entries {
             let rounds = ROUNDS / messages;
-            let began = Instant::now();
+            let start = Instant::now();
             for _ in 0..rounds {
-                black_box(choose([&filter].into_iter(), black_box(entry), None));
+                black_box(evaluate([&filter].into_iter(), black_box(entry), None));
             }
-            let each = began.elapsed().as_nanos() / (rounds * messages) as u128;
-            println!("{each:>8} ns  {what}, {place}");
+            let each = start.elapsed().as_nanos() / (rounds * messages) as u128;
+            println!("{each:>8} ns  {label}, {layout}");
         }
     }
 }

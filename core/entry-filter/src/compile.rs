@@ -12,7 +12,7 @@ const DEPTH_MAX: usize = 64;
 
 /// Stack for reading an expression, bytes. The reader goes eight calls deeper with each bracket, and an expression can be
 /// nothing but brackets; what is not touched costs nothing.
-const READING_STACK_BYTES: usize = 16 * 1024 * 1024;
+const PARSER_STACK_BYTES: usize = 16 * 1024 * 1024;
 
 /// A filter, ready for use.
 pub(crate) struct Compiled {
@@ -43,30 +43,30 @@ impl Display for Kind {
 }
 
 /// A part, and what it comes to.
-type Part = (Node, Kind);
+type TypedNode = (Node, Kind);
 
-type Found<T> = Result<T, FilterError>;
+type CompileResult<T> = Result<T, FilterError>;
 
 impl Compiled {
-    pub fn new(text: &str) -> Found<Compiled> {
+    pub fn new(text: &str) -> CompileResult<Compiled> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(FilterError::TooLong(text.len()));
         }
         // Whoever asks has a small stack, and a deep expression would be the end of the process.
         std::thread::scope(|scope| {
-            let reader = std::thread::Builder::new().stack_size(READING_STACK_BYTES);
-            let reader = reader.spawn_scoped(scope, || Compiled::read(text));
-            let no_reader = |problem: &str| Err(FilterError::NotRead(problem.to_owned()));
-            match reader {
-                Ok(reader) => reader
+            let parser = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
+            let parser = parser.spawn_scoped(scope, || Compiled::compile(text));
+            let parser_failed = |problem: &str| Err(FilterError::ParserFailed(problem.to_owned()));
+            match parser {
+                Ok(parser) => parser
                     .join()
-                    .unwrap_or_else(|_| no_reader("its reader ran into a mistake")),
-                Err(error) => no_reader(&error.to_string()),
+                    .unwrap_or_else(|_| parser_failed("its reader ran into a mistake")),
+                Err(error) => parser_failed(&error.to_string()),
             }
         })
     }
 
-    fn read(text: &str) -> Found<Compiled> {
+    fn compile(text: &str) -> CompileResult<Compiled> {
         let program = Program::compile(text).map_err(|errors| {
             let first = errors.errors.into_iter().next();
             let (line, column, problem) = first.map_or((1, 1, String::new()), |error| {
@@ -75,7 +75,7 @@ impl Compiled {
             let number = |of: isize| usize::try_from(of).unwrap_or(1).max(1);
             let before = text.lines().take(number(line) - 1);
             let before: usize = before.map(|line| line.chars().count() + 1).sum();
-            wrong(before + number(column), problem)
+            invalid(before + number(column), problem)
         })?;
         let mut compiler = Compiler {
             program: &program,
@@ -92,9 +92,9 @@ impl Compiled {
     }
 }
 
-fn wrong(at: usize, problem: impl Into<String>) -> FilterError {
+fn invalid(at: usize, problem: impl Into<String>) -> FilterError {
     let problem = problem.into();
-    FilterError::Wrong { at, problem }
+    FilterError::Invalid { at, problem }
 }
 
 struct Compiler<'a> {
@@ -105,70 +105,70 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
-    fn refuse<T>(&self, at: &IdedExpr, problem: impl Into<String>) -> Found<T> {
-        let place = self.program.source_info().offset_for(at.id);
-        let place = place.map_or(0, |(start, _)| start as usize);
-        Err(wrong(place + 1, problem))
+    fn reject<T>(&self, at: &IdedExpr, problem: impl Into<String>) -> CompileResult<T> {
+        let offset = self.program.source_info().offset_for(at.id);
+        let offset = offset.map_or(0, |(start, _)| start as usize);
+        Err(invalid(offset + 1, problem))
     }
 
-    fn expect(&mut self, part: &IdedExpr, wanted: Kind) -> Found<Node> {
-        match self.part(part)? {
-            (node, kind) if kind == wanted => Ok(node),
-            (_, kind) => self.refuse(part, format!("{wanted} is wanted here, this is {kind}")),
+    fn expect(&mut self, expr: &IdedExpr, expected: Kind) -> CompileResult<Node> {
+        match self.compile_expr(expr)? {
+            (node, kind) if kind == expected => Ok(node),
+            (_, kind) => self.reject(expr, format!("{expected} is wanted here, this is {kind}")),
         }
     }
 
-    fn part(&mut self, part: &IdedExpr) -> Found<Part> {
+    fn compile_expr(&mut self, expr: &IdedExpr) -> CompileResult<TypedNode> {
         if self.depth == DEPTH_MAX {
-            return self.refuse(
-                part,
+            return self.reject(
+                expr,
                 format!("more than {DEPTH_MAX} parts lie in each other"),
             );
         }
         self.depth += 1;
-        let found = self.part_within(part);
+        let found = self.compile_expr_inner(expr);
         self.depth -= 1;
         found
     }
 
-    fn part_within(&mut self, part: &IdedExpr) -> Found<Part> {
-        match &part.expr {
+    fn compile_expr_inner(&mut self, expr: &IdedExpr) -> CompileResult<TypedNode> {
+        match &expr.expr {
             Expr::Literal(literal) => match constant(literal) {
-                Some(part) => Ok(part),
-                None => self.refuse(part, "only texts, numbers, true and false can stand here"),
+                Some(expr) => Ok(expr),
+                None => self.reject(expr, "only texts, numbers, true and false can stand here"),
             },
             Expr::Ident(name) if name == "key" => Ok((Node::Key, Kind::Text)),
-            Expr::Ident(name) if name == "properties" => self.refuse(
-                part,
+            Expr::Ident(name) if name == "properties" => self.reject(
+                expr,
                 "say which property: properties.NAME or properties['NAME']",
             ),
             Expr::Ident(name) => {
                 let text = format!("'{name}' is not known: there are properties.NAME and key");
-                self.refuse(part, text)
+                self.reject(expr, text)
             }
-            Expr::Select(select) => self.select(part, select),
-            Expr::Call(call) => self.call(part, call),
-            Expr::Comprehension(_) => self.refuse(part, "loops are not served here"),
-            Expr::List(_) => self.refuse(part, "a list can only stand after 'in'"),
+            Expr::Select(select) => self.select(expr, select),
+            Expr::Call(call) => self.call(expr, call),
+            Expr::Comprehension(_) => self.reject(expr, "loops are not served here"),
+            Expr::List(_) => self.reject(expr, "a list can only stand after 'in'"),
             Expr::Map(_) | Expr::Struct(_) | Expr::Unspecified => {
-                self.refuse(part, "objects are not served here")
+                self.reject(expr, "objects are not served here")
             }
         }
     }
 
     /// `properties.NAME`, or `has(properties.NAME)`.
-    fn select(&mut self, part: &IdedExpr, select: &SelectExpr) -> Found<Part> {
+    fn select(&mut self, expr: &IdedExpr, select: &SelectExpr) -> CompileResult<TypedNode> {
         if !is_properties(&select.operand) {
-            return self.refuse(part, "only properties have names below them");
+            return self.reject(expr, "only properties have names below them");
         }
-        let number = self.number_of(&select.field);
+        let number = self.property_index(&select.field);
         Ok(match select.test {
             true => (Node::Has(number), Kind::Bool),
             false => (Node::Property(number), Kind::Text),
         })
     }
 
-    fn number_of(&mut self, name: &str) -> usize {
+    fn property_index(&mut self, name: &str) -> usize {
         let known = self.names.iter().position(|known| known == name);
         known.unwrap_or_else(|| {
             self.names.push(name.to_owned());
@@ -176,7 +176,7 @@ impl Compiler<'_> {
         })
     }
 
-    fn call(&mut self, part: &IdedExpr, call: &CallExpr) -> Found<Part> {
+    fn call(&mut self, expr: &IdedExpr, call: &CallExpr) -> CompileResult<TypedNode> {
         // `x.f(y)` is `f(x, y)`.
         let operands: Vec<&IdedExpr> = call
             .target
@@ -186,103 +186,126 @@ impl Compiler<'_> {
             .collect();
         let name = call.func_name.as_str();
         match operands[..] {
-            [one] => self.of_one(part, name, one),
-            [one, other] => self.of_two(part, name, one, other),
-            _ => self.refuse_call(part, name),
+            [one] => self.compile_unary(expr, name, one),
+            [one, other] => self.compile_binary(expr, name, one, other),
+            _ => self.reject_call(expr, name),
         }
     }
 
-    fn refuse_call(&self, part: &IdedExpr, name: &str) -> Found<Part> {
+    fn reject_call(&self, expr: &IdedExpr, name: &str) -> CompileResult<TypedNode> {
         let name = match name {
             operators::CONDITIONAL => "?:",
             name => name.trim_matches('_'),
         };
-        self.refuse(part, format!("'{name}' is not served here"))
+        self.reject(expr, format!("'{name}' is not served here"))
     }
 
-    fn of_one(&mut self, part: &IdedExpr, name: &str, one: &IdedExpr) -> Found<Part> {
+    fn compile_unary(
+        &mut self,
+        expr: &IdedExpr,
+        name: &str,
+        one: &IdedExpr,
+    ) -> CompileResult<TypedNode> {
         Ok(match name {
             operators::LOGICAL_NOT => (Node::Not(self.boxed(one, Kind::Bool)?), Kind::Bool),
             "size" => (Node::Size(self.boxed(one, Kind::Text)?), Kind::Int),
-            operators::NEGATE => match self.part(one)? {
+            operators::NEGATE => match self.compile_expr(one)? {
                 (node, kind @ (Kind::Int | Kind::Double)) => (Node::Negative(Box::new(node)), kind),
                 (_, kind) => {
-                    return self.refuse(one, format!("a number is wanted here, this is {kind}"));
+                    return self.reject(one, format!("a number is wanted here, this is {kind}"));
                 }
             },
-            "int" => match self.part(one)? {
+            "int" => match self.compile_expr(one)? {
                 (node, Kind::Text | Kind::Int) => (Node::ToInt(Box::new(node)), Kind::Int),
                 (_, kind) => {
-                    return self.refuse(one, format!("a text is wanted here, this is {kind}"));
+                    return self.reject(one, format!("a text is wanted here, this is {kind}"));
                 }
             },
-            "double" => match self.part(one)? {
+            "double" => match self.compile_expr(one)? {
                 (_, Kind::Bool) => {
-                    return self.refuse(one, "a text is wanted here, this is yes or no");
+                    return self.reject(one, "a text is wanted here, this is yes or no");
                 }
                 (node, _) => (Node::ToDouble(Box::new(node)), Kind::Double),
             },
-            _ => return self.refuse_call(part, name),
+            _ => return self.reject_call(expr, name),
         })
     }
 
-    fn boxed(&mut self, part: &IdedExpr, wanted: Kind) -> Found<Box<Node>> {
-        self.expect(part, wanted).map(Box::new)
+    fn boxed(&mut self, expr: &IdedExpr, expected: Kind) -> CompileResult<Box<Node>> {
+        self.expect(expr, expected).map(Box::new)
     }
 
-    fn both(&mut self, one: &IdedExpr, other: &IdedExpr, wanted: Kind) -> Found<Box<[Node; 2]>> {
+    fn operands_of_type(
+        &mut self,
+        one: &IdedExpr,
+        other: &IdedExpr,
+        expected: Kind,
+    ) -> CompileResult<Box<[Node; 2]>> {
         Ok(Box::new([
-            self.expect(one, wanted)?,
-            self.expect(other, wanted)?,
+            self.expect(one, expected)?,
+            self.expect(other, expected)?,
         ]))
     }
 
-    fn of_two(
+    fn compile_binary(
         &mut self,
-        part: &IdedExpr,
+        expr: &IdedExpr,
         name: &str,
         one: &IdedExpr,
         other: &IdedExpr,
-    ) -> Found<Part> {
-        if let Some(how) = comparison(name) {
-            return Ok((Node::Compare(how, self.alike(one, other)?), Kind::Bool));
-        }
-        if let Some(how) = arithmetic(name) {
+    ) -> CompileResult<TypedNode> {
+        if let Some(op) = comparison(name) {
             return Ok((
-                Node::Arithmetic(how, self.both(one, other, Kind::Int)?),
+                Node::Compare(op, self.same_type_operands(one, other)?),
+                Kind::Bool,
+            ));
+        }
+        if let Some(op) = arithmetic(name) {
+            return Ok((
+                Node::Arithmetic(op, self.operands_of_type(one, other, Kind::Int)?),
                 Kind::Int,
             ));
         }
-        if let Some(how) = text_test(name) {
+        if let Some(op) = text_test(name) {
             return Ok((
-                Node::Test(how, self.both(one, other, Kind::Text)?),
+                Node::Test(op, self.operands_of_type(one, other, Kind::Text)?),
                 Kind::Bool,
             ));
         }
         Ok(match name {
-            operators::LOGICAL_AND => (Node::And(self.both(one, other, Kind::Bool)?), Kind::Bool),
-            operators::LOGICAL_OR => (Node::Or(self.both(one, other, Kind::Bool)?), Kind::Bool),
+            operators::LOGICAL_AND => (
+                Node::And(self.operands_of_type(one, other, Kind::Bool)?),
+                Kind::Bool,
+            ),
+            operators::LOGICAL_OR => (
+                Node::Or(self.operands_of_type(one, other, Kind::Bool)?),
+                Kind::Bool,
+            ),
             operators::INDEX => {
                 let name = self.property_name(one, other)?;
-                (Node::Property(self.number_of(&name)), Kind::Text)
+                (Node::Property(self.property_index(&name)), Kind::Text)
             }
             operators::IN if is_properties(other) => {
                 let name = self.property_name(other, one)?;
-                (Node::Has(self.number_of(&name)), Kind::Bool)
+                (Node::Has(self.property_index(&name)), Kind::Bool)
             }
-            operators::IN => (self.one_of(one, other)?, Kind::Bool),
+            operators::IN => (self.compile_in_list(one, other)?, Kind::Bool),
             "matches" => {
                 let text = self.boxed(one, Kind::Text)?;
                 (Node::Matches(text, self.pattern(other)?), Kind::Bool)
             }
-            _ => return self.refuse_call(part, name),
+            _ => return self.reject_call(expr, name),
         })
     }
 
     /// Two of a kind, whatever that is.
-    fn alike(&mut self, one: &IdedExpr, other: &IdedExpr) -> Found<Box<[Node; 2]>> {
-        let (first, kind) = self.part(one)?;
-        match self.part(other)? {
+    fn same_type_operands(
+        &mut self,
+        one: &IdedExpr,
+        other: &IdedExpr,
+    ) -> CompileResult<Box<[Node; 2]>> {
+        let (first, kind) = self.compile_expr(one)?;
+        match self.compile_expr(other)? {
             (second, found) if found == kind => Ok(Box::new([first, second])),
             (_, found) => {
                 let text = match (kind, found) {
@@ -294,7 +317,7 @@ impl Compiler<'_> {
                     }
                     _ => "",
                 };
-                self.refuse(
+                self.reject(
                     other,
                     format!("{kind} cannot be compared with {found}{text}"),
                 )
@@ -302,49 +325,49 @@ impl Compiler<'_> {
         }
     }
 
-    fn property_name(&self, of: &IdedExpr, name: &IdedExpr) -> Found<String> {
+    fn property_name(&self, of: &IdedExpr, name: &IdedExpr) -> CompileResult<String> {
         match &name.expr {
-            _ if !is_properties(of) => self.refuse(of, "only properties can be looked into"),
+            _ if !is_properties(of) => self.reject(of, "only properties can be looked into"),
             Expr::Literal(LiteralValue::String(name)) => Ok(name.inner().to_owned()),
-            _ => self.refuse(
+            _ => self.reject(
                 name,
                 "the name of a property has to be written out, in quotes",
             ),
         }
     }
 
-    fn one_of(&mut self, one: &IdedExpr, list: &IdedExpr) -> Found<Node> {
+    fn compile_in_list(&mut self, one: &IdedExpr, list: &IdedExpr) -> CompileResult<Node> {
         let Expr::List(all) = &list.expr else {
-            return self.refuse(list, "a list is wanted after 'in', such as ['a', 'b']");
+            return self.reject(list, "a list is wanted after 'in', such as ['a', 'b']");
         };
-        let (node, wanted) = self.part(one)?;
+        let (node, expected) = self.compile_expr(one)?;
         let mut nodes = Vec::new();
         for element in &all.elements {
             match &element.expr {
                 Expr::Literal(literal) => match constant(literal) {
-                    Some((node, kind)) if kind == wanted => nodes.push(node),
-                    _ => return self.refuse(element, format!("{wanted} is wanted here")),
+                    Some((node, kind)) if kind == expected => nodes.push(node),
+                    _ => return self.reject(element, format!("{expected} is wanted here")),
                 },
-                _ => return self.refuse(element, "what a list holds has to be written out"),
+                _ => return self.reject(element, "what a list holds has to be written out"),
             }
         }
         Ok(Node::OneOf(Box::new(node), nodes))
     }
 
-    fn pattern(&self, part: &IdedExpr) -> Found<Box<Pattern>> {
-        let Expr::Literal(LiteralValue::String(pattern)) = &part.expr else {
-            return self.refuse(part, "a pattern has to be written out, in quotes");
+    fn pattern(&self, expr: &IdedExpr) -> CompileResult<Box<Pattern>> {
+        let Expr::Literal(LiteralValue::String(pattern)) = &expr.expr else {
+            return self.reject(expr, "a pattern has to be written out, in quotes");
         };
         let pattern = Pattern::new(pattern.inner()).map(Box::new);
-        pattern.or_else(|problem| self.refuse(part, format!("no pattern: {problem}")))
+        pattern.or_else(|problem| self.reject(expr, format!("no pattern: {problem}")))
     }
 }
 
-fn is_properties(part: &IdedExpr) -> bool {
-    matches!(&part.expr, Expr::Ident(name) if name == "properties")
+fn is_properties(expr: &IdedExpr) -> bool {
+    matches!(&expr.expr, Expr::Ident(name) if name == "properties")
 }
 
-fn constant(literal: &LiteralValue) -> Option<Part> {
+fn constant(literal: &LiteralValue) -> Option<TypedNode> {
     Some(match literal {
         LiteralValue::Boolean(value) => (Node::Bool(*value.inner()), Kind::Bool),
         LiteralValue::Int(value) => (Node::Int(*value.inner()), Kind::Int),

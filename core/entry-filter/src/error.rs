@@ -13,13 +13,13 @@ pub enum FilterError {
     #[error(
         "Entry filter '{0}' not found: filters are expressions here, such as {PREFIX}properties.region == 'eu'"
     )]
-    Class(String),
+    JavaFilter(String),
     /// There is no thread to read it, or it broke.
     #[error("the filter cannot be read: {0}")]
-    NotRead(String),
+    ParserFailed(String),
     /// Something in it.
     #[error("character {at} of the filter: {problem}")]
-    Wrong {
+    Invalid {
         /// Which character, from 1.
         at: usize,
         /// What is wrong there, and what would be right.

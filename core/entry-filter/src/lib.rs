@@ -1,21 +1,21 @@
 //! Owns: expressions over a message's properties and key: what they mean, and which messages of an entry they choose.
 //! Never: decides what becomes of a message that was not chosen; runs for longer than a bounded time.
 //! Told: the text of an expression; entries. Says: what is wrong with the text, and where; what was chosen.
-//! Read first: [`Filter`], then `tree` (what there is), `compile` (from text to tree), [`choose`].
+//! Read first: [`Filter`], then `tree` (what there is), `compile` (from text to tree), [`evaluate`].
 //!
 //! The language is the part of CEL (Common Expression Language) without loops and objects: `docs/filters.md` lists it. A
 //! crate reads the text, so that its grammar is the standard's; tests hold what comes out against that crate's interpreter.
 //! Judging is ours: types are checked when a filter is given and not when a message comes, patterns are compiled once,
 //! nothing is allocated for a message, and work is counted.
 
-mod choice;
 mod compile;
 mod error;
+mod evaluation;
 mod pattern;
 mod tree;
 
-pub use choice::{Choice, choose};
 pub use error::FilterError;
+pub use evaluation::{FilterResult, evaluate};
 
 use compile::Compiled;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -48,7 +48,7 @@ impl Filter {
     ///
     /// # Errors
     /// As [`Filter::parse`], and for names of Java classes, which cannot be had here.
-    pub fn named(names: &str) -> Result<Filter, FilterError> {
+    pub fn from_filter_names(names: &str) -> Result<Filter, FilterError> {
         match names.trim().strip_prefix(PREFIX) {
             Some(text) => Filter::parse(text),
             None => {
@@ -56,7 +56,9 @@ impl Filter {
                     .split(',')
                     .map(str::trim)
                     .find(|name| !name.is_empty());
-                Err(FilterError::Class(first.unwrap_or_default().to_owned()))
+                Err(FilterError::JavaFilter(
+                    first.unwrap_or_default().to_owned(),
+                ))
             }
         }
     }

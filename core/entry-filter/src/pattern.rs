@@ -5,7 +5,7 @@
 //! text that needs more is followed another way, which is slow and whose cost is known before: if it is too much, the
 //! pattern says nothing of the text.
 
-use crate::tree::{Failed, Work};
+use crate::tree::{EvalError, WorkBudget};
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::pikevm::PikeVM;
 use regex_automata::nfa::thompson::{self, NFA, WhichCaptures};
@@ -31,28 +31,28 @@ const ROWS_MAX: usize = 256;
 const STATE_BYTES_MIN: usize = 48;
 
 /// What is kept for each part of the pattern whatever the texts are, bytes.
-const PART_BYTES: usize = 24;
+const NFA_STATE_BYTES: usize = 24;
 
 /// Making a state, for each of its bytes.
-const STATE_BYTE_COSTS: usize = 32;
+const STATE_BYTE_COST: usize = 32;
 
 /// Following a text through states, for each byte.
-const BYTE_COSTS: usize = 8;
+const DFA_BYTE_COST: usize = 8;
 
 /// Following it the slow way, for each byte and each part of the pattern.
-const SLOW_BYTE_COSTS: usize = 8;
+const PIKE_VM_BYTE_COST: usize = 8;
 
 /// A pattern, ready for use.
 pub(crate) struct Pattern {
     text: Box<str>,
-    quick: DFA,
-    slow: PikeVM,
+    dfa: DFA,
+    pike_vm: PikeVM,
     /// What says where one state leads, bytes.
     row_bytes: usize,
     /// What states take before there is one, bytes.
     empty_bytes: usize,
     /// One for each thread that judges at the same time.
-    states: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync>>,
+    caches: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync>>,
 }
 
 impl Debug for Pattern {
@@ -67,67 +67,74 @@ impl Pattern {
         let limits = thompson::Config::new()
             .nfa_size_limit(Some(PATTERN_BYTES_MAX))
             .which_captures(WhichCaptures::None);
-        let mut reader = thompson::Compiler::new();
-        let parts = reader.configure(limits).build(text);
-        let parts: NFA = parts.map_err(|error| match (error.size_limit(), error.source()) {
+        let mut compiler = thompson::Compiler::new();
+        let nfa = compiler.configure(limits).build(text);
+        let nfa: NFA = nfa.map_err(|error| match (error.size_limit(), error.source()) {
             (Some(limit), _) => format!("it exceeds the size limit of {limit} bytes"),
             (None, Some(source)) => source.to_string(),
             (None, None) => error.to_string(),
         })?;
-        let row_bytes = size_of::<u32>() << parts.byte_classes().stride2();
-        let room = DFA::config()
+        let row_bytes = size_of::<u32>() << nfa.byte_classes().stride2();
+        let config = DFA::config()
             // Where words end is known of ASCII only: other texts go the slow way.
             .unicode_word_boundary(true)
             .cache_capacity(
-                STATES_BYTES_MAX + PART_BYTES * parts.states().len() + ROWS_MAX * row_bytes,
+                STATES_BYTES_MAX + NFA_STATE_BYTES * nfa.states().len() + ROWS_MAX * row_bytes,
             )
             .skip_cache_capacity_check(true)
             .minimum_cache_clear_count(Some(0));
-        let quick = DFA::builder().configure(room).build_from_nfa(parts.clone());
-        let quick = quick.map_err(|error| error.to_string())?;
-        let slow = PikeVM::new_from_nfa(parts).map_err(|error| error.to_string())?;
-        let of = quick.clone();
+        let dfa = DFA::builder().configure(config).build_from_nfa(nfa.clone());
+        let dfa = dfa.map_err(|error| error.to_string())?;
+        let pike_vm = PikeVM::new_from_nfa(nfa).map_err(|error| error.to_string())?;
+        let pool_dfa = dfa.clone();
         Ok(Pattern {
             text: text.into(),
             row_bytes,
-            empty_bytes: quick.create_cache().memory_usage(),
-            quick,
-            slow,
-            states: Pool::new(Box::new(move || of.create_cache())),
+            empty_bytes: dfa.create_cache().memory_usage(),
+            dfa,
+            pike_vm,
+            caches: Pool::new(Box::new(move || pool_dfa.create_cache())),
         })
     }
 
     /// Whether it is found in a text.
-    pub fn is_found(&self, text: &str, work: &Work) -> Result<bool, Failed> {
+    pub fn is_match(&self, text: &str, work: &WorkBudget) -> Result<bool, EvalError> {
         if text.len() > TEXT_BYTES_MAX {
-            return Err(Failed);
+            return Err(EvalError);
         }
-        work.spend(text.len() * BYTE_COSTS)?;
-        let mut states = self.states.get();
-        let is_shared = states.memory_usage() > self.empty_bytes;
-        let mut found = self.follow(text, &mut states, work);
-        if is_shared
+        work.spend(text.len() * DFA_BYTE_COST)?;
+        let mut cache = self.caches.get();
+        let was_used = cache.memory_usage() > self.empty_bytes;
+        let mut found = self.search_dfa(text, &mut cache, work);
+        if was_used
             && let Err(error) = &found
             && matches!(error.kind(), MatchErrorKind::GaveUp { .. })
         {
             // Others may have filled the room: what a text comes to must not depend on those before it.
-            states.reset(&self.quick);
-            found = self.follow(text, &mut states, work);
+            cache.reset(&self.dfa);
+            found = self.search_dfa(text, &mut cache, work);
         }
         found.or_else(|_| {
-            let parts = self.slow.get_nfa().states().len();
-            work.spend(text.len() * parts * SLOW_BYTE_COSTS)?;
-            Ok(self.slow.is_match(&mut self.slow.create_cache(), text))
+            let nfa_states = self.pike_vm.get_nfa().states().len();
+            work.spend(text.len() * nfa_states * PIKE_VM_BYTE_COST)?;
+            Ok(self
+                .pike_vm
+                .is_match(&mut self.pike_vm.create_cache(), text))
         })
     }
 
-    fn follow(&self, text: &str, states: &mut Cache, work: &Work) -> Result<bool, MatchError> {
-        let before = states.memory_usage();
+    fn search_dfa(
+        &self,
+        text: &str,
+        cache: &mut Cache,
+        work: &WorkBudget,
+    ) -> Result<bool, MatchError> {
+        let before = cache.memory_usage();
         let text = Input::new(text).earliest(true);
-        let found = self.quick.try_search_fwd(states, &text);
-        let made = states.memory_usage().saturating_sub(before);
-        let rows = made / (self.row_bytes + STATE_BYTES_MIN) * self.row_bytes;
-        work.was_done((made - rows) * STATE_BYTE_COSTS);
+        let found = self.dfa.try_search_fwd(cache, &text);
+        let added_bytes = cache.memory_usage().saturating_sub(before);
+        let rows = added_bytes / (self.row_bytes + STATE_BYTES_MIN) * self.row_bytes;
+        work.spend_saturating((added_bytes - rows) * STATE_BYTE_COST);
         Ok(found?.is_some())
     }
 }

@@ -1,11 +1,11 @@
-use crate::{Choice, Filter, FilterError, TEXT_BYTES_MAX, choose};
+use crate::{Filter, FilterError, FilterResult, TEXT_BYTES_MAX, evaluate};
 use bytes::Bytes;
 use hulse_model::AckSet;
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata, SingleMessageMetadata};
 
-mod oracle;
+mod differential;
 
 fn pairs(all: &[(&str, &str)]) -> Vec<KeyValue> {
     let pair = |(key, value): &(&str, &str)| KeyValue {
@@ -61,14 +61,14 @@ fn filter(text: &str) -> Filter {
 }
 
 /// `None`: it cannot be judged.
-fn judge(text: &str, entry: &Bytes) -> Option<bool> {
-    let choice = choose([&filter(text)].into_iter(), entry, None);
-    assert_eq!(choice.judged, 1);
-    (choice.failed == 0).then_some(choice.rejected == 0)
+fn eval(text: &str, entry: &Bytes) -> Option<bool> {
+    let result = evaluate([&filter(text)].into_iter(), entry, None);
+    assert_eq!(result.evaluated, 1);
+    (result.failed == 0).then_some(result.rejected == 0)
 }
 
 #[test]
-fn properties_and_the_key_are_asked_for() {
+fn evaluates_properties_and_key() {
     let order = message("k-7", &[("region", "eu"), ("price", "12"), ("x-y", "z")]);
     for (text, expected) in [
         ("properties.region == 'eu'", true),
@@ -92,38 +92,38 @@ fn properties_and_the_key_are_asked_for() {
         ("-int(properties.price) + 2 * 6 == 0", true),
         ("true == (key == 'k-7')", true),
     ] {
-        assert_eq!(judge(text, &order), Some(expected), "{text}");
+        assert_eq!(eval(text, &order), Some(expected), "{text}");
     }
 }
 
 #[test]
-fn what_cannot_be_judged_is_told_apart() {
+fn evaluation_failure_is_distinct_from_rejection() {
     let order = message("", &[("price", "cheap"), ("price", "cheaper")]);
-    assert_eq!(judge("int(properties.price) > 11", &order), None);
-    assert_eq!(judge("1 / size(key) == 1", &order), None);
+    assert_eq!(eval("int(properties.price) > 11", &order), None);
+    assert_eq!(eval("1 / size(key) == 1", &order), None);
     assert_eq!(
-        judge("9223372036854775807 + size(properties.price) > 0", &order),
+        eval("9223372036854775807 + size(properties.price) > 0", &order),
         None
     );
     // One side decides alone, whatever the other is.
     assert_eq!(
-        judge("int(properties.price) > 11 && key == 'a'", &order),
+        eval("int(properties.price) > 11 && key == 'a'", &order),
         Some(false)
     );
     assert_eq!(
-        judge("int(properties.price) > 11 || key == ''", &order),
+        eval("int(properties.price) > 11 || key == ''", &order),
         Some(true)
     );
     // Nor does a filter that cannot judge keep another one from saying no.
     let filters = [filter("int(properties.price) > 11"), filter("key == 'a'")];
-    let choice = choose(filters.iter(), &order, None);
-    assert_eq!((choice.rejected, choice.failed), (1, 0));
+    let result = evaluate(filters.iter(), &order, None);
+    assert_eq!((result.rejected, result.failed), (1, 0));
     // Of two with one name the later one counts.
-    assert_eq!(judge("properties.price == 'cheaper'", &order), Some(true));
+    assert_eq!(eval("properties.price == 'cheaper'", &order), Some(true));
 }
 
 #[test]
-fn a_mistake_is_found_when_the_filter_is_given_with_its_place() {
+fn parse_errors_report_their_position() {
     for (text, at, part) in [
         ("properties.a ==", 16, "<EOF>"),
         ("a b", 3, "'b'"),
@@ -143,7 +143,7 @@ fn a_mistake_is_found_when_the_filter_is_given_with_its_place() {
         ("", 1, "<EOF>"),
     ] {
         let error = Filter::parse(text).unwrap_err();
-        let FilterError::Wrong { at: found, .. } = &error else {
+        let FilterError::Invalid { at: found, .. } = &error else {
             panic!("{text}: {error}");
         };
         assert!(error.to_string().contains(part), "{text}: {error}");
@@ -154,7 +154,7 @@ fn a_mistake_is_found_when_the_filter_is_given_with_its_place() {
 }
 
 #[test]
-fn messages_of_a_batch_are_judged_one_by_one() {
+fn batch_messages_are_evaluated_individually() {
     let eu = filter("properties.region == 'eu'");
     let regions = ["eu", "us", "eu", "us"];
     let plain = batch("region", &regions, |_, payload| payload);
@@ -163,32 +163,38 @@ fn messages_of_a_batch_are_judged_one_by_one() {
         lz4_flex::block::compress(&payload).into()
     });
     for entry in [plain, compressed] {
-        let choice = choose([&eu].into_iter(), &entry, None);
-        assert_eq!((choice.judged, choice.rejected, choice.failed), (4, 2, 0));
-        assert_eq!(choice.left, Some(AckSet::from_wire(&[0b0101])));
+        let result = evaluate([&eu].into_iter(), &entry, None);
+        assert_eq!(
+            (result.evaluated, result.rejected, result.failed),
+            (4, 2, 0)
+        );
+        assert_eq!(result.remaining, Some(AckSet::from_wire(&[0b0101])));
         // The first is acknowledged already.
         let wanted = AckSet::from_wire(&[0b1110]);
-        let choice = choose([&eu].into_iter(), &entry, Some(&wanted));
-        assert_eq!((choice.judged, choice.rejected), (3, 2));
-        assert_eq!(choice.left, Some(AckSet::from_wire(&[0b0100])));
+        let result = evaluate([&eu].into_iter(), &entry, Some(&wanted));
+        assert_eq!((result.evaluated, result.rejected), (3, 2));
+        assert_eq!(result.remaining, Some(AckSet::from_wire(&[0b0100])));
         // None is left, all are.
-        let none = choose(
+        let none = evaluate(
             [&eu, &filter("properties.region == 'us'")].into_iter(),
             &entry,
             None,
         );
-        assert_eq!((none.rejected, none.left), (4, Some(AckSet::default())));
-        let all = choose(
+        assert_eq!(
+            (none.rejected, none.remaining),
+            (4, Some(AckSet::default()))
+        );
+        let all = evaluate(
             [&filter("has(properties.region)")].into_iter(),
             &entry,
             None,
         );
-        assert_eq!((all.rejected, all.left), (0, None));
+        assert_eq!((all.rejected, all.remaining), (0, None));
     }
 }
 
 #[test]
-fn a_batch_that_cannot_be_looked_into_is_never_lost() {
+fn unreadable_batch_is_accepted() {
     let us = filter("properties.region == 'us'");
     let encrypted = batch("region", &["eu", "eu"], |metadata, payload| {
         metadata.encryption_keys = vec![hulse_pulsar_wire::proto::EncryptionKeys {
@@ -199,7 +205,7 @@ fn a_batch_that_cannot_be_looked_into_is_never_lost() {
         payload
     });
     let damaged = batch("region", &["eu", "eu"], |_, payload| payload.slice(..20));
-    let boundless = batch("region", &["eu", "eu"], |metadata, payload| {
+    let oversized = batch("region", &["eu", "eu"], |metadata, payload| {
         metadata.num_messages_in_batch = Some(i32::MAX);
         payload
     });
@@ -207,27 +213,30 @@ fn a_batch_that_cannot_be_looked_into_is_never_lost() {
         metadata.compression = Some(77);
         payload
     });
-    for entry in [encrypted, damaged, boundless, unknown] {
-        let choice = choose([&us].into_iter(), &entry, None);
-        assert!(choice.judged >= 2 && choice.failed == choice.judged);
-        assert_eq!((choice.rejected, choice.left), (0, None));
+    for entry in [encrypted, damaged, oversized, unknown] {
+        let result = evaluate([&us].into_iter(), &entry, None);
+        assert!(result.evaluated >= 2 && result.failed == result.evaluated);
+        assert_eq!((result.rejected, result.remaining), (0, None));
     }
 }
 
 #[test]
-fn markers_and_rubbish_are_not_judged() {
+fn markers_and_malformed_entries_are_skipped() {
     let none = filter("false");
     let marker = MessageMetadata {
         marker_type: Some(1),
         ..metadata()
     };
     for entry in [encode_entry(&marker, b""), Bytes::from_static(b"rubbish")] {
-        assert_eq!(choose([&none].into_iter(), &entry, None), Choice::default());
+        assert_eq!(
+            evaluate([&none].into_iter(), &entry, None),
+            FilterResult::default()
+        );
     }
 }
 
 #[test]
-fn a_filter_travels_as_its_text() {
+fn filter_serializes_as_its_text() {
     let eu = filter("properties.region == 'eu'");
     let bytes = postcard::to_stdvec(&eu).unwrap();
     assert_eq!(postcard::from_bytes::<Filter>(&bytes), Ok(eu));
@@ -241,7 +250,7 @@ fn the_work_for_an_entry_is_bounded() {
     let long = "a".repeat(2 << 20);
     let entry = message(&long, &[("a", &long)]);
     assert_eq!(
-        judge("key.contains('b') || properties.a.contains('b')", &entry),
+        eval("key.contains('b') || properties.a.contains('b')", &entry),
         None
     );
     let many: Vec<&str> = vec!["x"; 200_000];
@@ -250,19 +259,19 @@ fn the_work_for_an_entry_is_bounded() {
         payload
     });
     let parts = vec!["properties.region == 'y'"; 30].join(" || ");
-    let choice = choose([&filter(&parts)].into_iter(), &entry, None);
-    assert_eq!(choice.judged, 200_000);
-    assert!(choice.rejected > 0 && choice.failed > 0, "{choice:?}");
+    let result = evaluate([&filter(&parts)].into_iter(), &entry, None);
+    assert_eq!(result.evaluated, 200_000);
+    assert!(result.rejected > 0 && result.failed > 0, "{result:?}");
 }
 
 #[test]
-fn a_pattern_is_followed_as_far_as_an_entry_can_pay() {
+fn regex_matching_respects_work_budget() {
     // Each character makes a new state, as large as the pattern.
-    let dear = "key.matches('(a|b)*a(a|b){900}c')";
+    let expensive = "key.matches('(a|b)*a(a|b){900}c')";
     let long = "a".repeat(1000);
-    let choice = choose([&filter(dear)].into_iter(), &message(&long, &[]), None);
-    assert_eq!((choice.judged, choice.failed), (1, 1));
-    assert_eq!(judge(dear, &message("aabba", &[])), Some(false));
+    let result = evaluate([&filter(expensive)].into_iter(), &message(&long, &[]), None);
+    assert_eq!((result.evaluated, result.failed), (1, 1));
+    assert_eq!(eval(expensive, &message("aabba", &[])), Some(false));
     // Too many states as well, but a small pattern: it is followed the slow way.
     let mut bits = 1u32;
     let noise = std::iter::repeat_with(|| {
@@ -272,30 +281,30 @@ fn a_pattern_is_followed_as_far_as_an_entry_can_pay() {
     let noise: String = noise.take(1000).collect();
     for (end, expected) in [("abbbbbbbbbbbbb", true), ("bbbbbbbbbbbbbb", false)] {
         let entry = message(&(noise.clone() + end), &[]);
-        let judged = judge("key.matches('(a|b)*a(a|b){13}$')", &entry);
-        assert_eq!(judged, Some(expected), "{end}");
+        let outcome = eval("key.matches('(a|b)*a(a|b){13}$')", &entry);
+        assert_eq!(outcome, Some(expected), "{end}");
     }
     // Words beyond ASCII.
-    let word = |text| judge(r"key.matches('\\bκλειδί\\b')", &message(text, &[]));
+    let word = |text| eval(r"key.matches('\\bκλειδί\\b')", &message(text, &[]));
     assert_eq!(word("το κλειδί μου"), Some(true));
     assert_eq!(word("το κλειδίμου"), Some(false));
 }
 
 #[test]
-fn what_a_pattern_says_does_not_depend_on_the_texts_before() {
+fn regex_result_does_not_depend_on_earlier_inputs() {
     // Each text needs some states of its own, and the slow way would be too dear for all of them.
     let pattern = filter("key.matches('(a|b)*a(a|b){200}c')");
     for text in 0..100u64 {
         let noise = format!("{:064b}", text.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let noise = noise.replace('0', "a").replace('1', "b");
         let entry = message(&("x".repeat(900) + &noise), &[]);
-        let choice = choose([&pattern].into_iter(), &entry, None);
-        assert_eq!((choice.failed, choice.rejected), (0, 1), "{noise}");
+        let result = evaluate([&pattern].into_iter(), &entry, None);
+        assert_eq!((result.failed, result.rejected), (0, 1), "{noise}");
     }
 }
 
 #[test]
-fn however_deep_an_expression_is_its_reader_has_the_room() {
+fn deep_nesting_does_not_overflow_the_stack() {
     // The stack of a broker's thread is half a megabyte.
     let thread = std::thread::Builder::new().stack_size(256 * 1024);
     let thread = thread.spawn(|| {
@@ -319,7 +328,7 @@ fn however_deep_an_expression_is_its_reader_has_the_room() {
 
 /// Unicode has many digits, and each kind of key needs states of its own.
 #[test]
-fn an_ordinary_pattern_judges_a_whole_batch() {
+fn ordinary_regex_evaluates_whole_batch_within_budget() {
     let text = r"key.matches('^(order|invoice|payment|refund|shipment)-\\d+$') && properties.region == 'eu'";
     let kinds = ["order", "invoice", "payment", "refund", "shipment"];
     let mut batch = BatchBuilder::new();
@@ -337,17 +346,17 @@ fn an_ordinary_pattern_judges_a_whole_batch() {
         ..metadata()
     };
     let entry = encode_entry(&metadata, &batch.finish());
-    let choice = choose([&filter(text)].into_iter(), &entry, None);
-    assert_eq!((choice.failed, choice.rejected), (0, 500));
+    let result = evaluate([&filter(text)].into_iter(), &entry, None);
+    assert_eq!((result.failed, result.rejected), (0, 500));
 }
 
 /// Go and C++ send keys of any bytes.
 #[test]
-fn a_key_that_is_no_text_keeps_nobody_from_asking_for_properties() {
+fn non_utf8_key_does_not_affect_property_filters() {
     let mut entry = message("k", &[("region", "us")]).to_vec();
     let key = entry.windows(3).position(|three| three == b"\x32\x01k");
     entry[key.unwrap() + 2] = 0xff;
     let entry = Bytes::from(entry);
-    assert_eq!(judge("properties.region == 'eu'", &entry), Some(false));
-    assert_eq!(judge("key == ''", &entry), Some(true));
+    assert_eq!(eval("properties.region == 'eu'", &entry), Some(false));
+    assert_eq!(eval("key == ''", &entry), Some(true));
 }

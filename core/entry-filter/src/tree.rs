@@ -15,39 +15,39 @@ pub(crate) enum Value<'a> {
 
 /// It comes to nothing for this message: a text is no number, a number too large, or the work too much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Failed;
+pub(crate) struct EvalError;
 
 /// What is known of a message while it is judged.
-pub(crate) struct Scene<'a> {
+pub(crate) struct EvalContext<'a> {
     pub key: &'a str,
     /// The properties that the expression names, by their number; `None`: the message does not have it.
     pub properties: &'a [Option<&'a str>],
-    pub work: &'a Work,
+    pub work: &'a WorkBudget,
 }
 
 /// What judging an entry may still cost. A unit is about a nanosecond, or a byte looked at.
-pub(crate) struct Work(Cell<usize>);
+pub(crate) struct WorkBudget(Cell<usize>);
 
 /// Looking at one part of an expression.
-const PART_COSTS: usize = 4;
+const NODE_COST: usize = 4;
 
-impl Work {
-    pub fn new(most: usize) -> Work {
-        Work(Cell::new(most))
+impl WorkBudget {
+    pub fn new(limit: usize) -> WorkBudget {
+        WorkBudget(Cell::new(limit))
     }
 
-    pub fn left(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.0.get()
     }
 
-    pub fn spend(&self, units: usize) -> Result<(), Failed> {
-        let left = self.0.get().checked_sub(units).ok_or(Failed)?;
-        self.0.set(left);
+    pub fn spend(&self, units: usize) -> Result<(), EvalError> {
+        let remaining = self.0.get().checked_sub(units).ok_or(EvalError)?;
+        self.0.set(remaining);
         Ok(())
     }
 
     /// For what is known only afterwards; the next one has to do without.
-    pub fn was_done(&self, units: usize) {
+    pub fn spend_saturating(&self, units: usize) {
         self.0.set(self.0.get().saturating_sub(units));
     }
 }
@@ -107,112 +107,116 @@ pub(crate) enum Arithmetic {
 
 impl Node {
     /// Whether it says yes.
-    pub fn is_true(&self, scene: &Scene<'_>) -> Result<bool, Failed> {
-        match self.value(scene)? {
+    pub fn is_true(&self, ctx: &EvalContext<'_>) -> Result<bool, EvalError> {
+        match self.value(ctx)? {
             Value::Bool(value) => Ok(value),
-            _ => Err(Failed),
+            _ => Err(EvalError),
         }
     }
 
-    fn text<'a>(&'a self, scene: &Scene<'a>) -> Result<&'a str, Failed> {
-        let Value::Text(text) = self.value(scene)? else {
-            return Err(Failed);
+    fn text<'a>(&'a self, ctx: &EvalContext<'a>) -> Result<&'a str, EvalError> {
+        let Value::Text(text) = self.value(ctx)? else {
+            return Err(EvalError);
         };
-        scene.work.spend(text.len())?;
+        ctx.work.spend(text.len())?;
         Ok(text)
     }
 
-    fn int(&self, scene: &Scene<'_>) -> Result<i64, Failed> {
-        match self.value(scene)? {
+    fn int(&self, ctx: &EvalContext<'_>) -> Result<i64, EvalError> {
+        match self.value(ctx)? {
             Value::Int(value) => Ok(value),
-            _ => Err(Failed),
+            _ => Err(EvalError),
         }
     }
 
-    fn value<'a>(&'a self, scene: &Scene<'a>) -> Result<Value<'a>, Failed> {
-        scene.work.spend(PART_COSTS)?;
-        let property = |number: &usize| scene.properties.get(*number).copied().flatten();
+    fn value<'a>(&'a self, ctx: &EvalContext<'a>) -> Result<Value<'a>, EvalError> {
+        ctx.work.spend(NODE_COST)?;
+        let property = |number: &usize| ctx.properties.get(*number).copied().flatten();
         Ok(match self {
             Node::Bool(value) => Value::Bool(*value),
             Node::Int(value) => Value::Int(*value),
             Node::Double(value) => Value::Double(*value),
             Node::Text(text) => Value::Text(text),
-            Node::Key => Value::Text(scene.key),
+            Node::Key => Value::Text(ctx.key),
             Node::Property(number) => Value::Text(property(number).unwrap_or_default()),
             Node::Has(number) => Value::Bool(property(number).is_some()),
-            Node::Not(node) => Value::Bool(!node.is_true(scene)?),
-            Node::And(both) => Value::Bool(!settles(both, false, scene)?),
-            Node::Or(both) => Value::Bool(settles(both, true, scene)?),
-            Node::Compare(how, both) => {
-                let [one, other] = &**both;
-                Value::Bool(how.holds(order(one, other, scene)?))
+            Node::Not(node) => Value::Bool(!node.is_true(ctx)?),
+            Node::And(operands) => Value::Bool(!short_circuits(operands, false, ctx)?),
+            Node::Or(operands) => Value::Bool(short_circuits(operands, true, ctx)?),
+            Node::Compare(op, operands) => {
+                let [one, other] = &**operands;
+                Value::Bool(op.holds(order(one, other, ctx)?))
             }
-            Node::OneOf(node, all) => Value::Bool(is_one_of(node, all, scene)?),
-            Node::Test(how, both) => {
-                let [text, part] = &**both;
-                Value::Bool(how.holds(text.text(scene)?, part.text(scene)?))
+            Node::OneOf(node, all) => Value::Bool(is_one_of(node, all, ctx)?),
+            Node::Test(op, operands) => {
+                let [text, part] = &**operands;
+                Value::Bool(op.holds(text.text(ctx)?, part.text(ctx)?))
             }
             Node::Matches(node, pattern) => {
-                Value::Bool(pattern.is_found(node.text(scene)?, scene.work)?)
+                Value::Bool(pattern.is_match(node.text(ctx)?, ctx.work)?)
             }
             Node::Size(node) => {
-                let count = node.text(scene)?.chars().count();
-                Value::Int(i64::try_from(count).map_err(|_| Failed)?)
+                let count = node.text(ctx)?.chars().count();
+                Value::Int(i64::try_from(count).map_err(|_| EvalError)?)
             }
-            Node::ToInt(node) => match node.value(scene)? {
-                Value::Text(text) => Value::Int(text.parse().map_err(|_| Failed)?),
+            Node::ToInt(node) => match node.value(ctx)? {
+                Value::Text(text) => Value::Int(text.parse().map_err(|_| EvalError)?),
                 value => value,
             },
-            Node::ToDouble(node) => match node.value(scene)? {
-                Value::Text(text) => Value::Double(text.parse().map_err(|_| Failed)?),
+            Node::ToDouble(node) => match node.value(ctx)? {
+                Value::Text(text) => Value::Double(text.parse().map_err(|_| EvalError)?),
                 Value::Int(value) => Value::Double(value as f64),
                 value => value,
             },
-            Node::Negative(node) => match node.value(scene)? {
-                Value::Int(value) => Value::Int(value.checked_neg().ok_or(Failed)?),
+            Node::Negative(node) => match node.value(ctx)? {
+                Value::Int(value) => Value::Int(value.checked_neg().ok_or(EvalError)?),
                 Value::Double(value) => Value::Double(-value),
-                _ => return Err(Failed),
+                _ => return Err(EvalError),
             },
-            Node::Arithmetic(how, both) => {
-                let [one, other] = &**both;
-                let result = how.of(one.int(scene)?, other.int(scene)?);
-                Value::Int(result.ok_or(Failed)?)
+            Node::Arithmetic(op, operands) => {
+                let [one, other] = &**operands;
+                let result = op.apply(one.int(ctx)?, other.int(ctx)?);
+                Value::Int(result.ok_or(EvalError)?)
             }
         })
     }
 }
 
 /// Whether one of the two is this value, which then decides whatever the other one is, even if that fails (as in CEL).
-fn settles(both: &[Node; 2], value: bool, scene: &Scene<'_>) -> Result<bool, Failed> {
-    let [one, other] = both;
-    let first = one.is_true(scene);
+fn short_circuits(
+    operands: &[Node; 2],
+    value: bool,
+    ctx: &EvalContext<'_>,
+) -> Result<bool, EvalError> {
+    let [one, other] = operands;
+    let first = one.is_true(ctx);
     if first == Ok(value) {
         return Ok(true);
     }
-    let is_settled = other.is_true(scene)? == value;
-    match is_settled {
+    let is_decided = other.is_true(ctx)? == value;
+    match is_decided {
         true => Ok(true),
         false => first.map(|_| false),
     }
 }
 
 /// `None`: neither comes first, as with what is no number.
-fn order(one: &Node, other: &Node, scene: &Scene<'_>) -> Result<Option<Ordering>, Failed> {
-    Ok(match (one.value(scene)?, other.value(scene)?) {
+fn order(one: &Node, other: &Node, ctx: &EvalContext<'_>) -> Result<Option<Ordering>, EvalError> {
+    Ok(match (one.value(ctx)?, other.value(ctx)?) {
         (Value::Bool(one), Value::Bool(other)) => Some(one.cmp(&other)),
         (Value::Int(one), Value::Int(other)) => Some(one.cmp(&other)),
         (Value::Double(one), Value::Double(other)) => one.partial_cmp(&other),
         (Value::Text(one), Value::Text(other)) => {
-            scene.work.spend(one.len().min(other.len()))?;
+            ctx.work.spend(one.len().min(other.len()))?;
             Some(one.cmp(other))
         }
-        _ => return Err(Failed),
+        _ => return Err(EvalError),
     })
 }
 
-fn is_one_of(node: &Node, all: &[Node], scene: &Scene<'_>) -> Result<bool, Failed> {
+fn is_one_of(node: &Node, all: &[Node], ctx: &EvalContext<'_>) -> Result<bool, EvalError> {
     for other in all {
-        if order(node, other, scene)? == Some(Ordering::Equal) {
+        if order(node, other, ctx)? == Some(Ordering::Equal) {
             return Ok(true);
         }
     }
@@ -243,7 +247,7 @@ impl TextTest {
 }
 
 impl Arithmetic {
-    fn of(self, one: i64, other: i64) -> Option<i64> {
+    fn apply(self, one: i64, other: i64) -> Option<i64> {
         match self {
             Arithmetic::Add => one.checked_add(other),
             Arithmetic::Subtract => one.checked_sub(other),

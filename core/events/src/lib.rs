@@ -8,29 +8,29 @@
 //! these letters, also where both live in one thread, so that a second shard is a setting. Letters
 //! between one session and one topic arrive in the order in which they were written.
 
-pub mod forward;
+pub mod admin;
+pub mod dead_letter;
+mod defaults;
+pub mod error;
 pub mod log;
-mod plain;
 pub mod policies;
-pub mod refusal;
 pub mod schema;
-pub mod task;
-pub mod to_directory;
 pub mod to_session;
 pub mod to_topic;
+pub mod topic_list;
 
-pub use forward::{DEAD_LETTER_TOPIC, Forward, Forwarded, NotForwarded};
+pub use admin::{AdminOp, AdminResult, EntrySelector, Expiry, Explanation};
+pub use dead_letter::{DEAD_LETTER_TOPIC, DeadLetterError, DeadLetterRequest, DeadLetterResponse};
+pub use error::{BrokerError, ErrorCode};
 pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 pub use policies::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
     Retention,
 };
-pub use refusal::{Refusal, RefusalCode};
-pub use schema::{SchemaAsk, SchemaFound, SchemaText, schema_home};
-pub use task::{Expiry, TaskResult, TopicTask, Which, Why};
-pub use to_directory::TopicsQuestion;
-pub use to_session::{ConsumerReport, Delivery, Migrant, SessionLetter, ToSession};
+pub use schema::{SchemaData, SchemaRequest, VersionedSchema, schema_owner};
+pub use to_session::{ConsumerReport, Delivery, MigratedClient, SessionEvent, ToSession};
 pub use to_topic::{
-    AccessMode, AckId, AckKind, AddConsumer, AddProducer, InitialPosition, KeySharing, Publish,
-    SeekTarget, SubscriptionType, ToTopic, TopicLetter,
+    AccessMode, AckId, AckKind, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy,
+    Publish, SeekTarget, SubscriptionType, ToTopic, TopicCommand,
 };
+pub use topic_list::TopicListRequest;

@@ -5,11 +5,11 @@
 //! is stored means that it survives a power cut.
 
 use bytes::Bytes;
-use hulse_model::{Moment, Position};
+use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
 
 /// Chosen by the topic, echoed in the reply, never interpreted.
-pub type Ticket = u64;
+pub type OpId = u64;
 
 /// Names a bucket of a log: blocks of bytes that are written once, read one by one, and forgotten together.
 pub type BucketId = i64;
@@ -19,12 +19,12 @@ pub type BucketId = i64;
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum LogRequest {
     /// Answer `Found`: whether the topic is there, and its partitions. May be asked of a log that is not open.
-    Find { ticket: Ticket },
+    Find { op_id: OpId },
     /// Opens the log; creates it if `create` and its namespace exists. Answer: `Opened` or `OpenFailed`.
     Open { create: bool },
     /// Adds an entry. Answer: `Stored` or `NotStored`, in the order asked.
     Append {
-        ticket: Ticket,
+        op_id: OpId,
         body: Bytes,
         messages: u32,
         #[serde(default)]
@@ -33,7 +33,7 @@ pub enum LogRequest {
     /// Reads existing entries from `from` (the first existing one at or after it) up to and including
     /// `until`, at least one if there is any, then at most so many and so many bytes. Answer: `Read`.
     Read {
-        ticket: Ticket,
+        op_id: OpId,
         from: Position,
         until: Position,
         entries_max: u32,
@@ -41,41 +41,41 @@ pub enum LogRequest {
     },
     /// Reads exactly these entries (those trimmed meanwhile are left out). Answer: `Read`.
     ReadAt {
-        ticket: Ticket,
+        op_id: OpId,
         positions: Vec<Position>,
     },
     /// Makes a cursor with this first record (a snapshot, as the cursor room writes it). Answer: `CursorSaved`.
     CreateCursor {
-        ticket: Ticket,
+        op_id: OpId,
         name: String,
         snapshot: Bytes,
     },
     /// Keeps a change of a cursor. Answer: `CursorSaved`, when it is on disk. After a failed one the next
     /// record of that cursor must be a snapshot.
     SaveCursor {
-        ticket: Ticket,
+        op_id: OpId,
         name: String,
         record: CursorRecord,
     },
     /// Forgets a cursor. Answer: `CursorDeleted`.
-    DeleteCursor { ticket: Ticket, name: String },
+    DeleteCursor { op_id: OpId, name: String },
     /// Keeps properties of the topic, each in place of an older one of its key, or forgets one (`None`). Answer:
     /// `PropertiesSet`, when all are on disk. After a failed one either value may come back when the log is opened again.
     SetProperties {
-        ticket: Ticket,
+        op_id: OpId,
         changes: Vec<(String, Option<String>)>,
     },
     /// Keeps these blocks (at least one) beside the log as one bucket, all or none of them. Answer: `BucketWritten`, when it
     /// is on disk.
-    WriteBucket { ticket: Ticket, blocks: Vec<Bytes> },
+    WriteBucket { op_id: OpId, blocks: Vec<Bytes> },
     /// Reads a block of a bucket, by its number from 0 on. Answer: `BlockRead`.
     ReadBlock {
-        ticket: Ticket,
+        op_id: OpId,
         bucket: BucketId,
         block: u32,
     },
     /// Nobody needs these buckets any more. No answer.
-    ForgetBuckets { buckets: Vec<BucketId> },
+    DeleteBuckets { buckets: Vec<BucketId> },
     /// Nobody needs entries at or before this position any more: whole ledgers below may go, when the
     /// retention rules agree. A lower position than said before takes that back, for what has not gone yet: a
     /// subscription went back. No answer but `Trimmed` if something went.
@@ -87,11 +87,11 @@ pub enum LogRequest {
     /// The same, once, for somebody who waits until what may go has gone; with `regardless`, also what the retention
     /// rules would keep. What `Trim` said counts on. Answer: `TrimDone`, after `Trimmed` if something went.
     TrimNow {
-        ticket: Ticket,
+        op_id: OpId,
         up_to: Position,
-        regardless: bool,
+        ignore_retention: bool,
         /// The ledger that is open goes too, if nobody needs anything in it: the next entry begins another.
-        open_too: bool,
+        include_open_ledger: bool,
     },
     /// The log grows no more: what was asked for before is stored, appends asked for later are refused. Answer:
     /// `Terminated`, when that is on disk. After a failed one it grows no more either, but may again when it is opened
@@ -101,7 +101,7 @@ pub enum LogRequest {
     /// What a crash interrupts is finished when the log is next opened, which then finds nothing.
     Delete,
     /// Deletes a log that is not open without reading what it holds: for one that cannot be opened any more. Answer: `Deleted`.
-    Raze,
+    DeleteUnopened,
     /// Seals what is open. Answer: `Closed`; after it the log may be opened again.
     Close,
 }
@@ -113,7 +113,7 @@ pub enum CursorRecord {
     Snapshot(Bytes),
     /// The whole state, which may say less than earlier records did: acks were taken back (a seek), or nobody knows
     /// what was kept. No earlier record may count again, not even on the day on which this one cannot be read.
-    Anew(Bytes),
+    Reset(Bytes),
     /// What changed since the record before.
     Delta(Bytes),
 }
@@ -124,15 +124,15 @@ pub enum CursorRecord {
 pub enum LogReply {
     /// To `Find`. `partitions`: from the partitioned-topic metadata, `None` if there is none.
     Found {
-        ticket: Ticket,
-        result: Result<TopicFacts, LogError>,
+        op_id: OpId,
+        result: Result<TopicExistence, LogError>,
     },
     /// To `Open`: the ledgers that hold entries, each with its last entry, in order, and the bytes of each; how many messages
     /// those hold of which that is known (not of one that a dead process left open); the latest time, milliseconds since 1970,
     /// that messages of those name that have any to be delivered later; when each was sealed, milliseconds since 1970; the cursors;
     /// its buckets; the topic's properties; where it ended, if it was terminated.
     Opened {
-        extent: Vec<(i64, i64)>,
+        entry_ranges: Vec<(i64, i64)>,
         bytes: Vec<(i64, u64)>,
         #[serde(default)]
         messages: Vec<(i64, u64)>,
@@ -148,40 +148,40 @@ pub enum LogReply {
     /// To `Open`.
     OpenFailed { error: LogError },
     /// To `Append`.
-    Stored { ticket: Ticket, position: Position },
+    Stored { op_id: OpId, position: Position },
     /// To `Append`. All appends still waiting behind it fail too (each with its own reply); later ones may succeed.
-    NotStored { ticket: Ticket, error: LogError },
+    NotStored { op_id: OpId, error: LogError },
     /// To `Read` and `ReadAt`: entries in order. Damaged ones are listed apart, so that one bad entry stops nobody.
     Read {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: Vec<Position>,
     },
     /// To `CreateCursor` and `SaveCursor`.
     CursorSaved {
-        ticket: Ticket,
+        op_id: OpId,
         name: String,
         result: Result<(), LogError>,
     },
     /// To `DeleteCursor`.
     CursorDeleted {
-        ticket: Ticket,
+        op_id: OpId,
         name: String,
         result: Result<(), LogError>,
     },
     /// To `SetProperties`.
     PropertiesSet {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<(), LogError>,
     },
     /// To `WriteBucket`. After an error it may be there all the same when the log is opened again.
     BucketWritten {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<BucketId, LogError>,
     },
     /// To `ReadBlock`.
     BlockRead {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<Bytes, LogError>,
     },
     /// To `Delete` and `Raze`. After an error part of it may be gone, and the next opening takes the rest away or finds it whole.
@@ -190,7 +190,7 @@ pub enum LogReply {
     Trimmed { first: Position },
     /// To `TrimNow`.
     TrimDone {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<(), LogError>,
     },
     /// To `Terminate`: the last entry, or where there is none what stands for it.
@@ -198,7 +198,7 @@ pub enum LogReply {
     /// To `Close`.
     Closed {
         /// Then more of it may go, if nothing else happens: it is kept for its age alone. To open the log will do.
-        due: Option<Moment>,
+        due: Option<Instant>,
     },
     /// Another owner has taken the log, or it is beyond use: nothing more can be done with it here. All that was
     /// asked and not answered has been answered with an error before; to a `Close` or
@@ -208,7 +208,7 @@ pub enum LogReply {
 
 /// What is known of a topic without opening it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TopicFacts {
+pub struct TopicExistence {
     /// Its log exists.
     pub exists: bool,
     /// Its namespace exists.

@@ -34,7 +34,7 @@ pub struct Policies {
     /// `subscriptionDispatchRate`, of each subscription.
     pub subscription_dispatch_rate: Option<Rate>,
     /// Rates of single subscriptions, by their names, in place of the one above. Only topics have them.
-    pub rates_of_subscriptions: Vec<(String, Rate)>,
+    pub subscription_rate_overrides: Vec<(String, Rate)>,
     /// `entryFilters`: subscriptions get only messages that this chooses.
     pub entry_filter: Option<Filter>,
     /// `clusterSubscribeRate`: how often one consumer may subscribe to a topic; only `messages` counts.
@@ -146,7 +146,7 @@ pub struct Retention {
 impl Retention {
     /// Whether anything stays that nobody needs: none of the two limits is zero.
     #[must_use]
-    pub fn keeps_something(self) -> bool {
+    pub fn is_enabled(self) -> bool {
         self.age != Some(Duration::ZERO) && self.bytes != Some(0)
     }
 }
@@ -154,7 +154,7 @@ impl Retention {
 impl BacklogQuotaPolicy {
     /// By Pulsar's name, such as `producer_request_hold`.
     #[must_use]
-    pub fn named(name: &str) -> Option<BacklogQuotaPolicy> {
+    pub fn from_name(name: &str) -> Option<BacklogQuotaPolicy> {
         Some(match name {
             "producer_request_hold" => BacklogQuotaPolicy::ProducerRequestHold,
             "producer_exception" => BacklogQuotaPolicy::ProducerException,

@@ -1,7 +1,7 @@
 //! What sessions ask the registry of schemas, and what it answers.
 //!
 //! A topic's schemas belong to its name without partition suffix and without domain; questions go to the shard of
-//! [`schema_home`], so that all who ask about one topic ask the same registry.
+//! [`schema_owner`], so that all who ask about one topic ask the same registry.
 
 use bytes::Bytes;
 use hulse_model::{Domain, NameError, TopicName};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// A schema as clients bring it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SchemaText {
+pub struct SchemaData {
     /// Number of its type in the protocol's `Schema.Type`.
     pub kind: i32,
     /// Its definition; for AVRO and JSON an Avro schema in JSON.
@@ -20,11 +20,11 @@ pub struct SchemaText {
 
 /// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SchemaAsk {
+pub enum SchemaRequest {
     /// The version of an equal schema.
     Put {
         /// Which.
-        schema: SchemaText,
+        schema: SchemaData,
         /// Whether it becomes the first version where there is none. Otherwise there must be an equal one.
         may_register: bool,
     },
@@ -38,23 +38,23 @@ pub enum SchemaAsk {
     /// Nothing of what there is counts any more. Answer: the version that says so, without a definition.
     Delete {
         /// Instead of saying so, forget all of it; there is no version then.
-        forget: bool,
+        force: bool,
     },
 }
 
 /// A version of a topic's schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SchemaFound {
+pub struct VersionedSchema {
     /// 0, 1, 2, ...
     pub version: i64,
     /// The schema.
-    pub schema: SchemaText,
+    pub schema: SchemaData,
     /// When it was stored, milliseconds since 1970.
     pub stored_ms: i64,
 }
 
 /// The topic to whose shard questions about a topic's schemas go.
-pub fn schema_home(topic: &TopicName) -> Result<TopicName, NameError> {
+pub fn schema_owner(topic: &TopicName) -> Result<TopicName, NameError> {
     let base = TopicName::parse(topic.base())?;
     if base.domain() == Domain::Persistent {
         return Ok(base);
@@ -68,7 +68,7 @@ pub fn schema_home(topic: &TopicName) -> Result<TopicName, NameError> {
     )
 }
 
-impl SchemaText {
+impl SchemaData {
     /// How much of memory it takes, about.
     #[must_use]
     pub fn bytes(&self) -> u64 {

@@ -1,6 +1,6 @@
 //! What a topic tells a session.
 
-use crate::{ClusterUrl, Refusal, SchemaFound, SubscriptionType, TaskResult};
+use crate::{AdminResult, BrokerError, ClusterUrl, SubscriptionType, VersionedSchema};
 use bytes::Bytes;
 use hulse_model::{
     AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName, WallTime,
@@ -13,12 +13,12 @@ pub struct ToSession {
     /// Who it is for. A letter to a session that is gone is dropped.
     pub session: SessionId,
     /// What it says.
-    pub letter: SessionLetter,
+    pub event: SessionEvent,
 }
 
 /// What it says.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum SessionLetter {
+pub enum SessionEvent {
     /// The topic exists, or may be created on use.
     TopicFound {
         /// Echoed.
@@ -28,18 +28,18 @@ pub enum SessionLetter {
     },
     /// It does not exist, and would be made with so many partitions if it were used: the directory makes it. In answer to
     /// who only wants to know where the topic is, this is as good as `TopicFound`.
-    TopicToBeMade {
+    TopicNeedsCreation {
         /// Echoed.
         request_id: RequestId,
         /// How many; at least 1.
         partitions: u32,
     },
     /// It does not, or cannot be known.
-    TopicRefused {
+    TopicRejected {
         /// Echoed.
         request_id: RequestId,
         /// Why.
-        refusal: Refusal,
+        error: BrokerError,
     },
     /// The topic is open, or cannot be.
     Prepared {
@@ -47,33 +47,33 @@ pub enum SessionLetter {
         request_id: RequestId,
         /// Whether nobody has settled what its messages are: no producer, no consumer (those that take any schema do
         /// not count), no entry.
-        is_blank: Result<bool, Refusal>,
+        is_unused: Result<bool, BrokerError>,
     },
     /// What the registry of schemas says; `None`: there is no such version.
     Schema {
         /// Echoed.
         request_id: RequestId,
         /// The version asked for, or the one that an equal schema has.
-        result: Result<Option<SchemaFound>, Refusal>,
+        result: Result<Option<VersionedSchema>, BrokerError>,
     },
     /// All versions of a topic's schema that count, oldest first.
     Schemas {
         /// Echoed.
         request_id: RequestId,
         /// Empty: there is none.
-        result: Result<Vec<SchemaFound>, Refusal>,
+        result: Result<Vec<VersionedSchema>, BrokerError>,
     },
     /// The topic is gone, with all that it held.
     TopicDeleted {
         /// Echoed.
         request_id: RequestId,
     },
-    /// A [`crate::TopicTask`] was done, or refused.
-    TaskDone {
+    /// A [`crate::AdminOp`] was done, or refused.
+    AdminDone {
         /// Echoed.
         request_id: RequestId,
         /// What came of it.
-        result: Result<TaskResult, Refusal>,
+        result: Result<AdminResult, BrokerError>,
     },
     /// The producer is in (or, with `ready` false, waits to be).
     ProducerReady {
@@ -91,13 +91,13 @@ pub enum SessionLetter {
         ready: bool,
     },
     /// The producer is not in.
-    ProducerRefused {
+    ProducerRejected {
         /// Echoed.
         request_id: RequestId,
         /// Whom.
         producer_id: ProducerId,
         /// Why.
-        refusal: Refusal,
+        error: BrokerError,
     },
     /// An entry is on disk: send the receipt.
     Stored {
@@ -119,7 +119,7 @@ pub enum SessionLetter {
         /// As sent.
         highest_sequence_id: Option<u64>,
         /// Why.
-        refusal: Refusal,
+        error: BrokerError,
     },
     /// An entry is neither confirmed nor refused: its producer is gone from the topic (`CloseProducer`
     /// follows, or came before). Only counts as no longer pending.
@@ -128,7 +128,7 @@ pub enum SessionLetter {
         producer_id: ProducerId,
     },
     /// The producer left as it asked.
-    ProducerLeft {
+    ProducerClosed {
         /// Echoed.
         request_id: RequestId,
         /// Whom.
@@ -152,13 +152,13 @@ pub enum SessionLetter {
         consumer_id: ConsumerId,
     },
     /// The consumer is not in.
-    SubscribeRefused {
+    SubscribeRejected {
         /// Echoed.
         request_id: RequestId,
         /// Whom.
         consumer_id: ConsumerId,
         /// Why.
-        refusal: Refusal,
+        error: BrokerError,
     },
     /// Entries for a consumer, in order.
     Deliver {
@@ -175,7 +175,7 @@ pub enum SessionLetter {
         is_active: bool,
     },
     /// The consumer's subscription has nothing left, and nothing more will come: the topic is terminated.
-    EndReached {
+    ReachedEndOfTopic {
         /// Whom.
         consumer_id: ConsumerId,
     },
@@ -186,10 +186,10 @@ pub enum SessionLetter {
         /// By whom.
         consumer_id: ConsumerId,
         /// Why not, if not.
-        refusal: Option<Refusal>,
+        error: Option<BrokerError>,
     },
     /// The consumer left as it asked.
-    ConsumerLeft {
+    ConsumerClosed {
         /// Echoed.
         request_id: RequestId,
         /// Whom.
@@ -230,18 +230,18 @@ pub enum SessionLetter {
         /// Its index, if the entry is a batch.
         batch_index: Option<u32>,
         /// The asker's subscription has acknowledged everything up to here.
-        mark: Position,
+        mark_delete: Position,
     },
     /// How a consumer fares.
     ConsumerStats(Box<ConsumerReport>),
     /// UNSUBSCRIBE, SEEK, GET_LAST_MESSAGE_ID or CONSUMER_STATS was refused.
-    RequestRefused {
+    RequestRejected {
         /// Echoed.
         request_id: RequestId,
         /// Why.
-        refusal: Refusal,
+        error: BrokerError,
     },
-    /// The topics of a namespace, sorted, as a [`crate::TopicsQuestion`] asked for them.
+    /// The topics of a namespace, sorted, as a [`crate::TopicListRequest`] asked for them.
     TopicsListed {
         /// Of the question.
         request_id: RequestId,
@@ -249,7 +249,7 @@ pub enum SessionLetter {
         /// client.
         is_filtered: bool,
         /// Full names; or why not.
-        result: Result<Vec<String>, Refusal>,
+        result: Result<Vec<String>, BrokerError>,
     },
     /// A watched list of topics is another one now. Never before the `TopicsListed` with which the watch began.
     TopicsChanged {
@@ -265,13 +265,13 @@ pub enum SessionLetter {
     /// The topic is in another cluster. The letter that sends whom it concerns away follows.
     Migrated {
         /// Whom it concerns.
-        whom: Migrant,
+        client: MigratedClient,
         /// Where it is.
         to: ClusterUrl,
     },
     /// Somebody wants the place of one of this session's producers or consumers: is the peer alive?
     /// Ping it; on any sign of life answer `StillHere`, on none within the probe time close the connection.
-    AreYouThere {
+    CheckLiveness {
         /// Which topic asks.
         topic: TopicName,
         /// To be echoed.
@@ -281,13 +281,13 @@ pub enum SessionLetter {
 
 /// Who finds his topic in another cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Migrant {
+pub enum MigratedClient {
     /// A producer that is in.
     Producer(ProducerId),
     /// A consumer that is in.
     Consumer(ConsumerId),
     /// Who wants to be one of them, by the request that asks for it.
-    Newcomer(RequestId),
+    Pending(RequestId),
 }
 
 /// A consumer as CONSUMER_STATS shows it.

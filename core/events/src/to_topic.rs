@@ -1,6 +1,6 @@
 //! What a session tells a topic.
 
-use crate::{SchemaAsk, TopicTask};
+use crate::{AdminOp, SchemaRequest};
 use bytes::Bytes;
 use hulse_entry_filter::Filter;
 use hulse_model::{AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName};
@@ -14,12 +14,12 @@ pub struct ToTopic {
     /// Who wrote it, and gets the answers.
     pub session: SessionId,
     /// What it says.
-    pub letter: TopicLetter,
+    pub command: TopicCommand,
 }
 
 /// What it says.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum TopicLetter {
+pub enum TopicCommand {
     /// PARTITIONED_METADATA or LOOKUP asked whether this topic exists and how many partitions it has.
     /// Answer: `TopicFound` or `TopicRefused`.
     FindTopic {
@@ -36,12 +36,12 @@ pub enum TopicLetter {
         may_create: bool,
     },
     /// A question to the registry of schemas, which lives beside the topics of its shard; the letter's topic is what
-    /// [`crate::schema_home`] says. Answer: `Schema`.
+    /// [`crate::schema_owner`] says. Answer: `Schema`.
     Schema {
         /// Echoed.
         request_id: RequestId,
         /// What is asked.
-        ask: SchemaAsk,
+        request: SchemaRequest,
     },
     /// The topic is to end: nobody new is let in, everybody is told to go, what it holds is deleted. Answer: `TopicDeleted`
     /// or `TopicRefused`.
@@ -52,11 +52,11 @@ pub enum TopicLetter {
         force: bool,
     },
     /// Somebody who looks after the topic wants something done. Answer: `TaskDone`, where the task's text says nothing else.
-    DoTask {
+    Admin {
         /// Echoed.
         request_id: RequestId,
         /// What.
-        task: Box<TopicTask>,
+        op: Box<AdminOp>,
     },
     /// PRODUCER came. Answer: `ProducerReady` or `ProducerRefused`.
     AddProducer(Box<AddProducer>),
@@ -157,12 +157,12 @@ pub enum TopicLetter {
         consumer_id: ConsumerId,
     },
     /// The connection of an older producer or consumer answered the probe `AreYouThere`.
-    StillHere {
+    ConnectionAlive {
         /// Echoed from the probe.
         token: u64,
     },
     /// The connection is gone, with all its producers and consumers; no answer can be delivered.
-    SessionGone,
+    SessionClosed,
 }
 
 /// Bytes of entries that may be on their way to one consumer's socket at a time.
@@ -205,7 +205,7 @@ pub struct AddProducer {
     /// A subscription to make at the earliest position before the producer is let in.
     pub initial_subscription: Option<String>,
     /// It is the broker's own, and what it publishes was not consumed elsewhere: that is kept until somebody comes for it.
-    pub brings_dead_letters: bool,
+    pub carries_dead_letters: bool,
     /// Protocol version of the client and its name, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.
@@ -264,7 +264,7 @@ impl SubscriptionType {
 
     /// By that name.
     #[must_use]
-    pub fn named(name: &str) -> Option<SubscriptionType> {
+    pub fn from_name(name: &str) -> Option<SubscriptionType> {
         SubscriptionType::ALL
             .into_iter()
             .find(|kind| kind.name() == name)
@@ -274,13 +274,13 @@ impl SubscriptionType {
 /// How a consumer wants keys shared out (Pulsar's `KeySharedMeta`). All of a Key_Shared subscription want the same,
 /// except for the slots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeySharing {
+pub struct KeySharedPolicy {
     /// Each consumer says which slots it takes (STICKY); otherwise the broker divides them (AUTO_SPLIT).
     pub is_sticky: bool,
     /// Messages of a key may overtake each other.
     pub out_of_order: bool,
     /// First and last slots. An Exclusive consumer that names some gets only messages of those.
-    pub slots: Vec<(i32, i32)>,
+    pub hash_ranges: Vec<(i32, i32)>,
 }
 
 /// Where a new subscription begins.
@@ -304,7 +304,7 @@ pub struct AddConsumer {
     /// How it is shared.
     pub subscription_type: SubscriptionType,
     /// Who gets which keys.
-    pub keys: KeySharing,
+    pub keys: KeySharedPolicy,
     /// The consumer's own name ("" if it has none); orders Failover.
     pub name: String,
     /// 0 is best.
@@ -330,7 +330,7 @@ pub struct AddConsumer {
     /// Whether it asked for the compacted view.
     pub read_compacted: bool,
     /// It takes whatever schema the topic has (AUTO_CONSUME), so it does not settle which one that is.
-    pub takes_any_schema: bool,
+    pub uses_auto_consume: bool,
     /// Protocol version of the client and its name, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.

@@ -4,12 +4,12 @@
 //! what a crash leaves half written is found by the next opening, and deleted. A bucket that is forgotten is named as
 //! unfinished until its ledger is gone, too.
 
-use crate::forms::ledger_list::LedgerList;
-use crate::machine::{ManagedLedger, Phase};
-use crate::storage::{Answer, Call, Fault, Tag};
-use crate::turn::{Effect, Owner, TRIES_MAX, Turn};
+use crate::context::{Caller, Context, Effect, TRIES_MAX};
+use crate::formats::ledger_list::LedgerList;
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
 use bytes::Bytes;
-use hulse_events::log::{BucketId, Ticket};
+use hulse_events::log::{BucketId, OpId};
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -21,51 +21,51 @@ pub(crate) const PROPERTY: &str = "hulse.buckets";
 #[derive(Debug, Default)]
 pub(crate) struct Buckets {
     /// How many blocks each has; 0: it is not whole, or no longer wanted.
-    named: BTreeMap<BucketId, u32>,
+    block_counts: BTreeMap<BucketId, u32>,
     /// No longer wanted; the stored list does not say so yet.
-    unwanted: Vec<BucketId>,
+    to_delete: Vec<BucketId>,
     /// The list is being written without them.
-    going: Vec<BucketId>,
-    work: Option<Work>,
-    waiting: VecDeque<Draft>,
+    deleting: Vec<BucketId>,
+    write: Option<BucketWrite>,
+    waiting: VecDeque<PendingBucket>,
     /// Blocks being read, and who waits for them.
-    readers: BTreeSet<Ticket>,
+    pending_reads: BTreeSet<OpId>,
 }
 
 /// A bucket that is to be.
 #[derive(Debug)]
-struct Draft {
-    ticket: Ticket,
+struct PendingBucket {
+    op_id: OpId,
     blocks: Vec<Bytes>,
 }
 
 #[derive(Debug)]
-struct Work {
-    draft: Draft,
+struct BucketWrite {
+    pending: PendingBucket,
     step: Step,
 }
 
 #[derive(Debug)]
 enum Step {
     Creating {
-        waits_for: Tag,
+        pending_call: CallId,
         tries: u32,
     },
     /// The list is to name it. `is_written`: it does, in the write under way.
-    Naming {
+    Registering {
         ledger: i64,
         is_written: bool,
     },
-    Filling {
+    Appending {
         ledger: i64,
         bytes: u64,
     },
     Sealing {
         ledger: i64,
-        waits_for: Tag,
+        pending_call: CallId,
     },
     /// The list is to say that it is whole.
-    Counting {
+    Committing {
         ledger: i64,
         is_written: bool,
     },
@@ -73,7 +73,7 @@ enum Step {
 
 impl Buckets {
     /// Those that a stored list names.
-    pub(crate) fn of(list: &LedgerList) -> Buckets {
+    pub(crate) fn from_list(list: &LedgerList) -> Buckets {
         let stored = list.properties.iter().find(|(key, _)| key == PROPERTY);
         let named = stored.map_or("", |(_, value)| value).split_whitespace();
         let named = named.filter_map(|one| {
@@ -81,35 +81,38 @@ impl Buckets {
             Some((ledger.parse().ok()?, blocks.parse().ok()?))
         });
         Buckets {
-            named: named.collect(),
+            block_counts: named.collect(),
             ..Buckets::default()
         }
     }
 
     /// The ledgers of all of them.
     pub(crate) fn ledgers(&self) -> impl Iterator<Item = i64> + '_ {
-        self.named.keys().copied()
+        self.block_counts.keys().copied()
     }
 
     /// Those of which something is left, but not all.
-    pub(crate) fn remains(&self) -> impl Iterator<Item = i64> + '_ {
-        let remains = self.named.iter().filter(|(_, blocks)| **blocks == 0);
-        remains.map(|(ledger, _)| *ledger)
+    pub(crate) fn incomplete(&self) -> impl Iterator<Item = i64> + '_ {
+        let incomplete = self.block_counts.iter().filter(|(_, blocks)| **blocks == 0);
+        incomplete.map(|(ledger, _)| *ledger)
     }
 
     /// Those that can be read, and how many blocks each has.
-    pub(crate) fn whole(&self) -> impl Iterator<Item = (BucketId, u32)> + '_ {
-        let all = self.named.iter().map(|(ledger, blocks)| (*ledger, *blocks));
+    pub(crate) fn complete(&self) -> impl Iterator<Item = (BucketId, u32)> + '_ {
+        let all = self
+            .block_counts
+            .iter()
+            .map(|(ledger, blocks)| (*ledger, *blocks));
         all.filter(|(_, blocks)| *blocks > 0)
     }
 
     /// The list is being written as it is now.
-    pub(crate) fn write_begins(&mut self) {
-        self.going.append(&mut self.unwanted);
-        if let Some(Work {
-            step: Step::Naming { is_written, .. } | Step::Counting { is_written, .. },
+    pub(crate) fn on_write_started(&mut self) {
+        self.deleting.append(&mut self.to_delete);
+        if let Some(BucketWrite {
+            step: Step::Registering { is_written, .. } | Step::Committing { is_written, .. },
             ..
-        }) = &mut self.work
+        }) = &mut self.write
         {
             *is_written = true;
         }
@@ -120,33 +123,35 @@ impl ManagedLedger {
     pub(crate) fn write_bucket(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        op_id: OpId,
         blocks: Vec<Bytes>,
         effects: &mut Vec<Effect>,
     ) {
         if !matches!(self.phase, Phase::Open) || blocks.is_empty() {
-            let result = Err(self.is_closed());
-            return effects.push(Effect::Reply(LogReply::BucketWritten { ticket, result }));
+            let result = Err(self.not_open_error());
+            return effects.push(Effect::Reply(LogReply::BucketWritten { op_id, result }));
         }
-        self.buckets.waiting.push_back(Draft { ticket, blocks });
+        self.buckets
+            .waiting
+            .push_back(PendingBucket { op_id, blocks });
         self.next_bucket(now, effects);
     }
 
     pub(crate) fn read_block(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        op_id: OpId,
         (bucket, block): (BucketId, u32),
         effects: &mut Vec<Effect>,
     ) {
-        let blocks = self.buckets.named.get(&bucket).copied().unwrap_or(0);
+        let blocks = self.buckets.block_counts.get(&bucket).copied().unwrap_or(0);
         let result = match &self.phase {
             Phase::Open if block < blocks => {
-                self.buckets.readers.insert(ticket);
+                self.buckets.pending_reads.insert(op_id);
                 let entry = i64::from(block);
-                self.call(now, &Owner::Block(ticket), effects, |tag| {
-                    Call::ReadLedger {
-                        tag,
+                self.call(now, &Caller::Block(op_id), effects, |call_id| {
+                    StorageCall::ReadLedger {
+                        call_id,
                         ledger: bucket,
                         first: entry,
                         last: entry,
@@ -156,23 +161,23 @@ impl ManagedLedger {
                 return;
             }
             Phase::Open => LogError::Damaged(format!("bucket {bucket} has no block {block}")),
-            _ => self.is_closed(),
+            _ => self.not_open_error(),
         };
         let result = Err(result);
-        effects.push(Effect::Reply(LogReply::BlockRead { ticket, result }));
+        effects.push(Effect::Reply(LogReply::BlockRead { op_id, result }));
     }
 
     /// A block was read.
-    pub(crate) fn block_answered(
+    pub(crate) fn handle_block_reply(
         &mut self,
-        ticket: Ticket,
-        answer: Answer,
+        op_id: OpId,
+        reply: StorageReply,
         effects: &mut Vec<Effect>,
     ) {
-        let Answer::Read { result, .. } = answer else {
+        let StorageReply::Read { result, .. } = reply else {
             return;
         };
-        if !self.buckets.readers.remove(&ticket) {
+        if !self.buckets.pending_reads.remove(&op_id) {
             return;
         }
         let result = match result {
@@ -180,72 +185,78 @@ impl ManagedLedger {
                 .into_iter()
                 .next()
                 .ok_or_else(|| LogError::Damaged("storage gave no block".to_owned())),
-            Err(Fault::Missing(text)) => Err(LogError::Damaged(text)),
-            Err(fault) => Err(fault.to_log_error(self.topic.as_str())),
+            Err(StorageError::NotFound(text)) => Err(LogError::Damaged(text)),
+            Err(error) => Err(error.to_log_error(self.topic.as_str())),
         };
-        effects.push(Effect::Reply(LogReply::BlockRead { ticket, result }));
+        effects.push(Effect::Reply(LogReply::BlockRead { op_id, result }));
     }
 
-    pub(crate) fn forget_buckets(
+    pub(crate) fn delete_buckets(
         &mut self,
         now: Now,
         buckets: &[BucketId],
         effects: &mut Vec<Effect>,
     ) {
         if matches!(self.phase, Phase::Open) {
-            self.let_go_of(buckets);
-            self.note_buckets();
+            self.mark_buckets_deleted(buckets);
+            self.update_buckets_property();
             self.advance(now, effects);
         }
     }
 
-    fn let_go_of(&mut self, buckets: &[BucketId]) {
+    fn mark_buckets_deleted(&mut self, buckets: &[BucketId]) {
         for bucket in buckets {
-            if let Some(blocks) = self.buckets.named.get_mut(bucket)
+            if let Some(blocks) = self.buckets.block_counts.get_mut(bucket)
                 && *blocks > 0
             {
                 *blocks = 0;
-                self.buckets.unwanted.push(*bucket);
+                self.buckets.to_delete.push(*bucket);
             }
         }
     }
 
     /// It cannot be read.
-    pub(crate) fn give_up_bucket(&mut self, bucket: BucketId) {
-        self.let_go_of(&[bucket]);
-        self.note_buckets();
+    pub(crate) fn discard_bucket(&mut self, bucket: BucketId) {
+        self.mark_buckets_deleted(&[bucket]);
+        self.update_buckets_property();
     }
 
     /// The list is to say what is known of buckets now.
-    fn note_buckets(&mut self) {
-        let named = self.buckets.named.iter();
+    fn update_buckets_property(&mut self) {
+        let named = self.buckets.block_counts.iter();
         let named: Vec<String> = named.map(|(id, blocks)| format!("{id}:{blocks}")).collect();
         self.list.properties.retain(|(key, _)| key != PROPERTY);
         if !named.is_empty() {
             let property = (PROPERTY.to_owned(), named.join(" "));
             self.list.properties.push(property);
         }
-        self.unlisted = true;
+        self.list_dirty = true;
     }
 
     /// A ledger that was to go is gone. The list says so when it is next written.
-    pub(crate) fn bucket_gone(&mut self, ledger: i64) {
-        let unfinished = self.buckets.named.get(&ledger) == Some(&0);
-        if unfinished && !self.is_gone() {
-            self.buckets.named.remove(&ledger);
-            self.note_buckets();
+    pub(crate) fn on_bucket_deleted(&mut self, ledger: i64) {
+        let unfinished = self.buckets.block_counts.get(&ledger) == Some(&0);
+        if unfinished && !self.is_closed() {
+            self.buckets.block_counts.remove(&ledger);
+            self.update_buckets_property();
         }
     }
 
     fn next_bucket(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.buckets.work.is_none()
-            && let Some(draft) = self.buckets.waiting.pop_front()
+        if self.buckets.write.is_none()
+            && let Some(pending) = self.buckets.waiting.pop_front()
         {
-            self.create_bucket(now, draft, 0, effects);
+            self.create_bucket(now, pending, 0, effects);
         }
     }
 
-    fn create_bucket(&mut self, now: Now, draft: Draft, tries: u32, effects: &mut Vec<Effect>) {
+    fn create_bucket(
+        &mut self,
+        now: Now,
+        pending: PendingBucket,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
         let custom = vec![
             ("application".to_owned(), b"pulsar".to_vec()),
             ("component".to_owned(), b"delayed-index-bucket".to_vec()),
@@ -254,107 +265,123 @@ impl ManagedLedger {
                 self.topic.persistence_name().into_bytes(),
             ),
         ];
-        let waits_for = self.call(now, &Owner::Bucket, effects, |tag| Call::CreateLedger {
-            tag,
-            custom,
+        let pending_call = self.call(now, &Caller::Bucket, effects, |call_id| {
+            StorageCall::CreateLedger { call_id, custom }
         });
-        let step = Step::Creating { waits_for, tries };
-        self.buckets.work = Some(Work { draft, step });
+        let step = Step::Creating {
+            pending_call,
+            tries,
+        };
+        self.buckets.write = Some(BucketWrite { pending, step });
     }
 
     /// Storage answered a call of the bucket that is being written.
-    pub(crate) fn bucket_answered(&mut self, now: Now, answer: Answer, effects: &mut Vec<Effect>) {
-        let Some(Work { draft, step }) = self.buckets.work.take() else {
-            self.sweep_orphan(now, &answer, effects);
+    pub(crate) fn handle_bucket_reply(
+        &mut self,
+        now: Now,
+        reply: StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(BucketWrite { pending, step }) = self.buckets.write.take() else {
+            self.delete_orphan(now, &reply, effects);
             return;
         };
-        let tag = answer.tag();
-        let step = match (step, answer) {
-            (Step::Creating { waits_for, tries }, Answer::Created { result, .. })
-                if tag == Some(waits_for) =>
-            {
-                match result {
-                    Ok(ledger) => {
-                        self.buckets.named.insert(ledger, 0);
-                        let is_written = false;
-                        Step::Naming { ledger, is_written }
-                    }
-                    Err(_) if tries + 1 < TRIES_MAX => {
-                        return self.create_bucket(now, draft, tries + 1, effects);
-                    }
-                    Err(fault) => return self.fail_bucket(now, &draft, None, &fault, effects),
+        let call_id = reply.call_id();
+        let step = match (step, reply) {
+            (
+                Step::Creating {
+                    pending_call,
+                    tries,
+                },
+                StorageReply::Created { result, .. },
+            ) if call_id == Some(pending_call) => match result {
+                Ok(ledger) => {
+                    self.buckets.block_counts.insert(ledger, 0);
+                    let is_written = false;
+                    Step::Registering { ledger, is_written }
                 }
-            }
-            (Step::Filling { ledger, bytes }, Answer::Appended { entry, result, .. }) => {
-                if let Err(fault) = result {
-                    return self.fail_bucket(now, &draft, Some(ledger), &fault, effects);
+                Err(_) if tries + 1 < TRIES_MAX => {
+                    return self.create_bucket(now, pending, tries + 1, effects);
                 }
-                let last_entry = draft.blocks.len() as i64 - 1;
+                Err(error) => return self.fail_bucket(now, &pending, None, &error, effects),
+            },
+            (Step::Appending { ledger, bytes }, StorageReply::Appended { entry, result, .. }) => {
+                if let Err(error) = result {
+                    return self.fail_bucket(now, &pending, Some(ledger), &error, effects);
+                }
+                let last_entry = pending.blocks.len() as i64 - 1;
                 if entry < last_entry {
-                    Step::Filling { ledger, bytes }
+                    Step::Appending { ledger, bytes }
                 } else {
-                    let mut turn = Turn {
+                    let mut ctx = Context {
                         now,
-                        tags: &mut self.tags,
+                        calls: &mut self.calls,
                         effects,
                     };
-                    let waits_for = turn.seal(&Owner::Bucket, ledger, last_entry, bytes);
-                    Step::Sealing { ledger, waits_for }
+                    let pending_call = ctx.seal(&Caller::Bucket, ledger, last_entry, bytes);
+                    Step::Sealing {
+                        ledger,
+                        pending_call,
+                    }
                 }
             }
-            (Step::Sealing { ledger, waits_for }, Answer::Sealed { result, .. })
-                if tag == Some(waits_for) =>
-            {
-                if let Err(fault) = result {
-                    return self.fail_bucket(now, &draft, Some(ledger), &fault, effects);
+            (
+                Step::Sealing {
+                    ledger,
+                    pending_call,
+                },
+                StorageReply::Sealed { result, .. },
+            ) if call_id == Some(pending_call) => {
+                if let Err(error) = result {
+                    return self.fail_bucket(now, &pending, Some(ledger), &error, effects);
                 }
-                let blocks = u32::try_from(draft.blocks.len()).unwrap_or(u32::MAX);
-                self.buckets.named.insert(ledger, blocks);
+                let blocks = u32::try_from(pending.blocks.len()).unwrap_or(u32::MAX);
+                self.buckets.block_counts.insert(ledger, blocks);
                 let is_written = false;
-                Step::Counting { ledger, is_written }
+                Step::Committing { ledger, is_written }
             }
             (step, _) => step,
         };
-        let is_for_list = matches!(step, Step::Naming { .. } | Step::Counting { .. });
-        self.buckets.work = Some(Work { draft, step });
-        if is_for_list {
-            self.note_buckets();
+        let needs_list_write = matches!(step, Step::Registering { .. } | Step::Committing { .. });
+        self.buckets.write = Some(BucketWrite { pending, step });
+        if needs_list_write {
+            self.update_buckets_property();
             self.advance(now, effects);
         }
     }
 
     /// The list is stored.
-    pub(crate) fn buckets_written(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let mut turn = Turn {
+    pub(crate) fn on_buckets_stored(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let mut ctx = Context {
             now,
-            tags: &mut self.tags,
+            calls: &mut self.calls,
             effects,
         };
-        for bucket in self.buckets.going.drain(..) {
-            turn.sweep(bucket, 0);
+        for bucket in self.buckets.deleting.drain(..) {
+            ctx.delete_in_background(bucket, 0);
         }
-        let Some(Work { draft, step }) = &mut self.buckets.work else {
+        let Some(BucketWrite { pending, step }) = &mut self.buckets.write else {
             return;
         };
         match step {
-            Step::Naming {
+            Step::Registering {
                 ledger,
                 is_written: true,
             } => {
                 let (ledger, mut bytes) = (*ledger, 0);
-                for (entry, block) in (0..).zip(&draft.blocks) {
+                for (entry, block) in (0..).zip(&pending.blocks) {
                     bytes += block.len() as u64;
-                    turn.append(&Owner::Bucket, ledger, entry, -1, bytes, block.clone());
+                    ctx.append(&Caller::Bucket, ledger, entry, -1, bytes, block.clone());
                 }
-                *step = Step::Filling { ledger, bytes };
+                *step = Step::Appending { ledger, bytes };
             }
-            Step::Counting {
+            Step::Committing {
                 ledger,
                 is_written: true,
             } => {
-                let (ticket, result) = (draft.ticket, Ok(*ledger));
-                turn.reply(LogReply::BucketWritten { ticket, result });
-                self.buckets.work = None;
+                let (op_id, result) = (pending.op_id, Ok(*ledger));
+                ctx.reply(LogReply::BucketWritten { op_id, result });
+                self.buckets.write = None;
                 self.next_bucket(now, effects);
             }
             _ => {}
@@ -364,38 +391,38 @@ impl ManagedLedger {
     fn fail_bucket(
         &mut self,
         now: Now,
-        draft: &Draft,
+        pending: &PendingBucket,
         ledger: Option<i64>,
-        fault: &Fault,
+        error: &StorageError,
         effects: &mut Vec<Effect>,
     ) {
-        let mut turn = Turn {
+        let mut ctx = Context {
             now,
-            tags: &mut self.tags,
+            calls: &mut self.calls,
             effects,
         };
         if let Some(ledger) = ledger {
-            turn.sweep(ledger, 0);
+            ctx.delete_in_background(ledger, 0);
         }
-        let (ticket, result) = (draft.ticket, Err(fault.to_log_error(self.topic.as_str())));
-        turn.reply(LogReply::BucketWritten { ticket, result });
+        let (op_id, result) = (pending.op_id, Err(error.to_log_error(self.topic.as_str())));
+        ctx.reply(LogReply::BucketWritten { op_id, result });
         self.next_bucket(now, effects);
     }
 
     /// The log closes or is lost: nobody hears of a bucket any more. What is half written is left to the next opening.
-    pub(crate) fn give_up_buckets(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
-        let work = self.buckets.work.take().map(|work| work.draft);
-        for draft in work.into_iter().chain(self.buckets.waiting.drain(..)) {
-            let (ticket, result) = (draft.ticket, Err(error.clone()));
-            effects.push(Effect::Reply(LogReply::BucketWritten { ticket, result }));
+    pub(crate) fn fail_bucket_ops(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
+        let write = self.buckets.write.take().map(|write| write.pending);
+        for pending in write.into_iter().chain(self.buckets.waiting.drain(..)) {
+            let (op_id, result) = (pending.op_id, Err(error.clone()));
+            effects.push(Effect::Reply(LogReply::BucketWritten { op_id, result }));
         }
-        for ticket in std::mem::take(&mut self.buckets.readers) {
+        for op_id in std::mem::take(&mut self.buckets.pending_reads) {
             let result = Err(error.clone());
-            effects.push(Effect::Reply(LogReply::BlockRead { ticket, result }));
+            effects.push(Effect::Reply(LogReply::BlockRead { op_id, result }));
         }
     }
 
-    pub(crate) fn is_closed(&self) -> LogError {
+    pub(crate) fn not_open_error(&self) -> LogError {
         LogError::Io(format!("the log of {} is not open", self.topic))
     }
 }

@@ -1,118 +1,136 @@
 //! What the topic wants of its cursors, handed to their keepers.
 
-use crate::cursor_keeper::{CursorKeeper, Fate, Wish};
-use crate::machine::{ManagedLedger, Phase};
-use crate::storage::Answer;
-use crate::turn::{Effect, Turn};
+use crate::context::{Context, Effect};
+use crate::cursor_writer::{CursorOp, CursorWriter, WriterStatus};
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::StorageReply;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 use hulse_model::name::url_encode;
 use std::sync::Arc;
 
 impl ManagedLedger {
-    pub(crate) fn wish(&mut self, now: Now, name: &str, wish: Wish, effects: &mut Vec<Effect>) {
-        let mut turn = Turn {
+    pub(crate) fn submit_cursor_op(
+        &mut self,
+        now: Now,
+        name: &str,
+        op: CursorOp,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut ctx = Context {
             now,
-            tags: &mut self.tags,
+            calls: &mut self.calls,
             effects,
         };
         if !matches!(self.phase, Phase::Open) {
-            return refuse(
-                &mut turn,
+            return reject(
+                &mut ctx,
                 name,
-                wish,
+                op,
                 &LogError::Io(format!("the log of {} is not open", self.topic)),
             );
         }
         if !self.cursors.contains_key(name) {
-            if !matches!(wish, Wish::Create { .. }) {
-                return self.wish_of_nobody(now, name, wish, effects);
+            if !matches!(op, CursorOp::Create { .. }) {
+                return self.handle_unknown_cursor(now, name, op, effects);
             }
             let path = format!("{}/{}", self.path, url_encode(name));
             let name: Arc<str> = name.into();
-            let keeper = CursorKeeper::new(
+            let writer = CursorWriter::new(
                 name.clone(),
                 path,
                 self.topic.clone(),
                 self.settings.clone(),
             );
-            self.cursors.insert(name, Box::new(keeper));
+            self.cursors.insert(name, Box::new(writer));
         }
-        let Some(keeper) = self.cursors.get_mut(name) else {
+        let Some(writer) = self.cursors.get_mut(name) else {
             return;
         };
-        let fate = keeper.wish(&mut turn, wish);
-        self.met(now, name, fate, effects);
+        let status = writer.submit(&mut ctx, op);
+        self.apply_writer_status(now, name, status, effects);
     }
 
-    fn wish_of_nobody(&mut self, now: Now, name: &str, wish: Wish, effects: &mut Vec<Effect>) {
-        let mut turn = Turn {
+    fn handle_unknown_cursor(
+        &mut self,
+        now: Now,
+        name: &str,
+        op: CursorOp,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut ctx = Context {
             now,
-            tags: &mut self.tags,
+            calls: &mut self.calls,
             effects,
         };
-        match wish {
-            Wish::Delete { ticket } => {
-                turn.reply(LogReply::CursorDeleted {
-                    ticket,
+        match op {
+            CursorOp::Delete { op_id } => {
+                ctx.reply(LogReply::CursorDeleted {
+                    op_id,
                     name: name.to_owned(),
                     result: Ok(()),
                 });
             }
-            wish => refuse(
-                &mut turn,
+            op => reject(
+                &mut ctx,
                 name,
-                wish,
+                op,
                 &LogError::Io(format!("cursor {name} does not exist: create it first")),
             ),
         }
     }
 
-    pub(crate) fn cursor_answered(
+    pub(crate) fn handle_cursor_reply(
         &mut self,
         now: Now,
         name: &str,
-        answer: Answer,
+        reply: StorageReply,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(keeper) = self.cursors.get_mut(name) else {
+        let Some(writer) = self.cursors.get_mut(name) else {
             return;
         };
-        let fate = keeper.answered(
-            &mut Turn {
+        let status = writer.handle_reply(
+            &mut Context {
                 now,
-                tags: &mut self.tags,
+                calls: &mut self.calls,
                 effects,
             },
-            answer,
+            reply,
         );
-        self.met(now, name, fate, effects);
+        self.apply_writer_status(now, name, status, effects);
     }
 
-    fn met(&mut self, now: Now, name: &str, fate: Fate, effects: &mut Vec<Effect>) {
-        match fate {
-            Fate::Kept => {}
-            Fate::Ended => {
+    fn apply_writer_status(
+        &mut self,
+        now: Now,
+        name: &str,
+        status: WriterStatus,
+        effects: &mut Vec<Effect>,
+    ) {
+        match status {
+            WriterStatus::Active => {}
+            WriterStatus::Finished => {
                 self.cursors.remove(name);
                 self.advance(now, effects);
             }
-            Fate::Taken => self.lose_to_another(now, effects),
+            WriterStatus::Fenced => self.on_fenced(now, effects),
         }
     }
 }
 
-fn refuse(turn: &mut Turn, name: &str, wish: Wish, error: &LogError) {
-    match wish {
-        Wish::Create { ticket, .. } | Wish::Save { ticket, .. } => {
-            turn.cursor_saved(ticket, name, Err(error.clone()))
+fn reject(ctx: &mut Context, name: &str, op: CursorOp, error: &LogError) {
+    match op {
+        CursorOp::Create { op_id, .. } | CursorOp::Save { op_id, .. } => {
+            ctx.reply_cursor_saved(op_id, name, Err(error.clone()))
         }
-        Wish::Delete { ticket } => {
-            turn.reply(LogReply::CursorDeleted {
-                ticket,
+        CursorOp::Delete { op_id } => {
+            ctx.reply(LogReply::CursorDeleted {
+                op_id,
                 name: name.to_owned(),
                 result: Err(error.clone()),
             });
         }
-        Wish::Close => {}
+        CursorOp::Close => {}
     }
 }

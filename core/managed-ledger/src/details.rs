@@ -1,7 +1,7 @@
 //! A log seen closely, for those who ask what it is made of.
 
-use crate::machine::ManagedLedger;
-use crate::roll::CurrentLedger;
+use crate::rollover::CurrentLedger;
+use crate::state_machine::ManagedLedger;
 use hulse_model::Position;
 
 /// A log seen closely.
@@ -57,7 +57,7 @@ impl ManagedLedger {
         LogDetails {
             ledgers: ledgers.collect(),
             cursor_ledgers: cursors
-                .filter_map(|(name, keeper)| Some((name.to_string(), keeper.home()?)))
+                .filter_map(|(name, writer)| Some((name.to_string(), writer.stored_ledger()?)))
                 .collect(),
             version: self.version,
             terminated: self.list.terminated,

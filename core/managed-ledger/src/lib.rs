@@ -1,47 +1,47 @@
 //! Owns: the endless log made of ledgers: when to roll, what to trim, where entries lie; and where cursors are kept beside it.
 //! Never: talks to a bookie or a metadata store: it says what to ask them.
-//! Told: [`Input`]s of one topic's log and [`Answer`]s of storage. Says: [`Effect`]s.
-//! Read first: [`machine`], then `appending`, `list_work` (rolling and trimming), `opening`, `cursor_keeper`, `buckets`; [`forms`] are the stored bytes.
+//! Told: [`Input`]s of one topic's log and [`StorageReply`]s of storage. Says: [`Effect`]s.
+//! Read first: [`state_machine`], then `appending`, `list_work` (rolling and trimming), `opening`, `cursor_keeper`, `buckets`; [`formats`] are the stored bytes.
 
-pub mod machine;
+pub mod state_machine;
 
-mod appending;
+mod append;
 mod buckets;
-mod closing;
-mod deleting;
+mod close;
+mod deletion;
 mod details;
-mod dropping;
-mod list_work;
-mod opening;
+mod dropped_ledgers;
+mod list_update;
+mod open;
 mod properties;
-pub mod reading;
-mod roll;
-mod terminating;
-mod trim;
+pub mod range;
+mod retention;
+mod rollover;
+mod termination;
 mod trimming;
 
-mod cursor_keeper;
-mod cursor_restore;
+mod cursor_ledger;
+mod cursor_recovery;
+mod cursor_writer;
 mod cursors;
 mod record;
-mod record_ledger;
 
-pub mod forms;
+mod context;
+pub mod formats;
 mod node_write;
 pub mod settings;
 pub mod storage;
-mod turn;
 
+pub use context::Effect;
 pub use details::{LedgerDetails, LogDetails};
-pub use machine::{Counts, Input, ManagedLedger};
-pub use reading::Run;
+pub use range::LedgerRange;
 pub use settings::Settings;
-pub use storage::{Answer, Call, Fault, Tag};
-pub use turn::Effect;
+pub use state_machine::{Counters, Input, ManagedLedger};
+pub use storage::{CallId, StorageCall, StorageError, StorageReply};
 
 #[cfg(test)]
 mod record_tests;
 #[cfg(test)]
-mod roll_tests;
+mod retention_tests;
 #[cfg(test)]
-mod trim_tests;
+mod rollover_tests;

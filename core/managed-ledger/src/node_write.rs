@@ -4,14 +4,14 @@
 //! newer version means that it did; the old version means that it did not and may be tried again;
 //! anything else was written by somebody else.
 
-use crate::storage::{Answer, Call, Fault, Tag};
-use crate::turn::{Owner, TRIES_MAX, Turn};
+use crate::context::{Caller, Context, TRIES_MAX};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
 use bytes::Bytes;
 
 /// One write.
 #[derive(Debug)]
 pub(crate) struct NodeWrite {
-    owner: Owner,
+    caller: Caller,
     path: String,
     value: Bytes,
     /// The version the node must be at; `None`: it must be absent.
@@ -19,8 +19,8 @@ pub(crate) struct NodeWrite {
     /// Other nodes that must be at these versions.
     only_if: Vec<(String, Option<i64>)>,
     /// Values of our own writes of which we do not know whether they happened; `None`: a removal.
-    unsure: Vec<Option<Bytes>>,
-    waits_for: Tag,
+    unconfirmed_writes: Vec<Option<Bytes>>,
+    pending_call: CallId,
     tries: u32,
 }
 
@@ -32,29 +32,37 @@ pub(crate) enum Progress {
     /// It happened; this is the new version.
     Done(i64),
     /// Somebody else wrote the node.
-    Taken(String),
-    /// Storage failed too often in a row; [`NodeWrite::again`] goes on.
-    Stalled(Fault),
+    Conflict(String),
+    /// Storage failed too often in a row; [`NodeWrite::retry`] goes on.
+    Stalled(StorageError),
 }
 
 impl NodeWrite {
     /// One that has not begun.
-    pub(crate) fn new(owner: Owner, path: String, value: Bytes, expect: Option<i64>) -> NodeWrite {
+    pub(crate) fn new(
+        caller: Caller,
+        path: String,
+        value: Bytes,
+        expect: Option<i64>,
+    ) -> NodeWrite {
         NodeWrite {
-            owner,
+            caller,
             path,
             value,
             expect,
             only_if: Vec::new(),
-            unsure: Vec::new(),
-            waits_for: 0,
+            unconfirmed_writes: Vec::new(),
+            pending_call: 0,
             tries: 0,
         }
     }
 
     /// There were earlier writes to this node, with these values, whose fate is unknown.
-    pub(crate) fn after(self, unsure: Vec<Option<Bytes>>) -> NodeWrite {
-        NodeWrite { unsure, ..self }
+    pub(crate) fn with_unconfirmed(self, unconfirmed_writes: Vec<Option<Bytes>>) -> NodeWrite {
+        NodeWrite {
+            unconfirmed_writes,
+            ..self
+        }
     }
 
     /// It happens only while these other nodes are at the versions at which they were read.
@@ -63,98 +71,100 @@ impl NodeWrite {
     }
 
     /// Begins.
-    pub(crate) fn begin(mut self, turn: &mut Turn) -> NodeWrite {
-        self.put(turn);
+    pub(crate) fn begin(mut self, ctx: &mut Context) -> NodeWrite {
+        self.put(ctx);
         self
     }
 
     /// Goes on after [`Progress::Stalled`].
-    pub(crate) fn again(&mut self, turn: &mut Turn) {
+    pub(crate) fn retry(&mut self, ctx: &mut Context) {
         self.tries = 0;
-        self.read(turn);
+        self.read(ctx);
     }
 
     /// After [`Progress::Stalled`], for a writer that gives up: the version that was last known, and what else may be in
     /// the node.
     pub(crate) fn into_known(self) -> (Option<i64>, Vec<Option<Bytes>>) {
-        (self.expect, self.unsure)
+        (self.expect, self.unconfirmed_writes)
     }
 
     /// Takes the answer to the call it waits for; others are not its own.
-    pub(crate) fn answered(&mut self, turn: &mut Turn, answer: Answer) -> Progress {
-        if answer.tag() != Some(self.waits_for) {
+    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StorageReply) -> Progress {
+        if reply.call_id() != Some(self.pending_call) {
             return Progress::Pending;
         }
-        match answer {
-            Answer::Put { result, .. } => self.was_put(turn, result),
-            Answer::Got { result, .. } => self.was_read(turn, result),
+        match reply {
+            StorageReply::Put { result, .. } => self.on_put(ctx, result),
+            StorageReply::Got { result, .. } => self.on_read(ctx, result),
             _ => Progress::Pending,
         }
     }
 
-    fn was_put(&mut self, turn: &mut Turn, result: Result<i64, Fault>) -> Progress {
+    fn on_put(&mut self, ctx: &mut Context, result: Result<i64, StorageError>) -> Progress {
         match result {
             Ok(version) => Progress::Done(version),
-            Err(Fault::Taken(text)) if self.unsure.is_empty() => Progress::Taken(text),
-            Err(Fault::Taken(_)) => {
-                self.read(turn);
+            Err(StorageError::Fenced(text)) if self.unconfirmed_writes.is_empty() => {
+                Progress::Conflict(text)
+            }
+            Err(StorageError::Fenced(_)) => {
+                self.read(ctx);
                 Progress::Pending
             }
-            Err(fault) => {
-                self.unsure.push(Some(self.value.clone()));
-                self.read_unless_tired(turn, fault)
+            Err(error) => {
+                self.unconfirmed_writes.push(Some(self.value.clone()));
+                self.reread_or_stall(ctx, error)
             }
         }
     }
 
-    fn was_read(
+    fn on_read(
         &mut self,
-        turn: &mut Turn,
-        result: Result<Option<(Bytes, i64)>, Fault>,
+        ctx: &mut Context,
+        result: Result<Option<(Bytes, i64)>, StorageError>,
     ) -> Progress {
         match result {
             Ok(found) if found.as_ref().map(|(_, version)| *version) == self.expect => {
-                self.unsure.clear();
-                self.put(turn);
+                self.unconfirmed_writes.clear();
+                self.put(ctx);
                 Progress::Pending
             }
             Ok(found)
                 if self
-                    .unsure
+                    .unconfirmed_writes
                     .contains(&found.as_ref().map(|(value, _)| value.clone())) =>
             {
                 match found {
                     Some((value, version)) if value == self.value => Progress::Done(version),
                     found => {
                         self.expect = found.map(|(_, version)| version);
-                        self.unsure.clear();
-                        self.put(turn);
+                        self.unconfirmed_writes.clear();
+                        self.put(ctx);
                         Progress::Pending
                     }
                 }
             }
             Ok(Some((_, version))) => {
-                Progress::Taken(format!("{} is at version {version}", self.path))
+                Progress::Conflict(format!("{} is at version {version}", self.path))
             }
-            Ok(None) => Progress::Taken(format!("{} is gone", self.path)),
-            Err(fault) => self.read_unless_tired(turn, fault),
+            Ok(None) => Progress::Conflict(format!("{} is gone", self.path)),
+            Err(error) => self.reread_or_stall(ctx, error),
         }
     }
 
-    fn read_unless_tired(&mut self, turn: &mut Turn, fault: Fault) -> Progress {
+    fn reread_or_stall(&mut self, ctx: &mut Context, error: StorageError) -> Progress {
         self.tries += 1;
         if self.tries >= TRIES_MAX {
-            return Progress::Stalled(fault);
+            return Progress::Stalled(error);
         }
-        self.read(turn);
+        self.read(ctx);
         Progress::Pending
     }
 
-    fn put(&mut self, turn: &mut Turn) {
+    fn put(&mut self, ctx: &mut Context) {
         let (path, value, expect) = (self.path.clone(), self.value.clone(), self.expect);
         let only_if = self.only_if.clone();
-        self.waits_for = turn.call(&self.owner, |tag| Call::PutNode {
-            tag,
+        self.pending_call = ctx.call(&self.caller, |call_id| StorageCall::PutNode {
+            call_id,
             path,
             value,
             expect,
@@ -162,8 +172,11 @@ impl NodeWrite {
         });
     }
 
-    fn read(&mut self, turn: &mut Turn) {
+    fn read(&mut self, ctx: &mut Context) {
         let path = self.path.clone();
-        self.waits_for = turn.call(&self.owner, |tag| Call::GetNode { tag, path });
+        self.pending_call = ctx.call(&self.caller, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
     }
 }

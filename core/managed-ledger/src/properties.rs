@@ -3,37 +3,42 @@
 //! A property is written with the list: by compare-and-set, one write at a time. Those that come
 //! while a write is under way go with the next one.
 
-use crate::machine::{ManagedLedger, Phase};
-use crate::turn::Effect;
-use crate::{buckets, deleting, dropping};
-use hulse_events::log::Ticket;
+use crate::context::Effect;
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::{buckets, deletion, dropped_ledgers};
+use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 
 /// The names that only the log itself writes: that it is being deleted, where its buckets are, what is to go. Others that begin
 /// in the same way are the topic's.
-pub(crate) fn is_own(key: &str) -> bool {
-    [deleting::MARK, buckets::PROPERTY, dropping::PROPERTY].contains(&key)
+pub(crate) fn is_reserved(key: &str) -> bool {
+    [
+        deletion::PROPERTY,
+        buckets::PROPERTY,
+        dropped_ledgers::PROPERTY,
+    ]
+    .contains(&key)
 }
 
 /// Properties on their way to the node.
 #[derive(Debug, Default)]
-pub(crate) struct Properties {
+pub(crate) struct PropertyWrites {
     /// In the list, in no write yet.
-    wanted: Vec<Ticket>,
+    queued: Vec<OpId>,
     /// In the write under way.
-    writing: Vec<Ticket>,
+    writing: Vec<OpId>,
 }
 
-impl Properties {
+impl PropertyWrites {
     /// Something waits to be written.
-    pub(crate) fn are_wanted(&self) -> bool {
-        !self.wanted.is_empty()
+    pub(crate) fn has_queued(&self) -> bool {
+        !self.queued.is_empty()
     }
 
     /// The list is being written with all of them.
-    pub(crate) fn write_begins(&mut self) {
-        self.writing.append(&mut self.wanted);
+    pub(crate) fn on_write_started(&mut self) {
+        self.writing.append(&mut self.queued);
     }
 }
 
@@ -41,7 +46,7 @@ impl ManagedLedger {
     pub(crate) fn set_properties(
         &mut self,
         now: Now,
-        ticket: Ticket,
+        op_id: OpId,
         changes: Vec<(String, Option<String>)>,
         effects: &mut Vec<Effect>,
     ) {
@@ -50,35 +55,35 @@ impl ManagedLedger {
                 "the log of {} is not open",
                 self.topic
             )));
-            return effects.push(Effect::Reply(LogReply::PropertiesSet { ticket, result }));
+            return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
-        if let Some((key, _)) = changes.iter().find(|(key, _)| is_own(key)) {
+        if let Some((key, _)) = changes.iter().find(|(key, _)| is_reserved(key)) {
             let result = Err(LogError::Io(format!("{key} is the log's own")));
-            return effects.push(Effect::Reply(LogReply::PropertiesSet { ticket, result }));
+            return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
-        let kept = &mut self.list.properties;
+        let stored = &mut self.list.properties;
         for (key, value) in changes {
-            let known = kept.iter().position(|(known, _)| *known == key);
+            let known = stored.iter().position(|(known, _)| *known == key);
             match (known, value) {
-                (Some(at), None) => drop(kept.remove(at)),
+                (Some(at), None) => drop(stored.remove(at)),
                 (Some(at), Some(value)) => {
-                    if let Some((_, kept)) = kept.get_mut(at) {
-                        *kept = value;
+                    if let Some((_, stored)) = stored.get_mut(at) {
+                        *stored = value;
                     }
                 }
                 (None, None) => {}
-                (None, Some(value)) => kept.push((key, value)),
+                (None, Some(value)) => stored.push((key, value)),
             }
         }
-        self.properties.wanted.push(ticket);
+        self.properties.queued.push(op_id);
         self.advance(now, effects);
     }
 
     /// The list is stored with the properties it was written with.
-    pub(crate) fn properties_written(&mut self, effects: &mut Vec<Effect>) {
-        for ticket in self.properties.writing.drain(..) {
+    pub(crate) fn on_properties_stored(&mut self, effects: &mut Vec<Effect>) {
+        for op_id in self.properties.writing.drain(..) {
             effects.push(Effect::Reply(LogReply::PropertiesSet {
-                ticket,
+                op_id,
                 result: Ok(()),
             }));
         }
@@ -87,16 +92,16 @@ impl ManagedLedger {
     /// Whether they will be stored is unknown: the list holds them, and is written again when storage recovers.
     pub(crate) fn fail_properties(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
         let properties = &mut self.properties;
-        if properties.are_wanted() {
-            self.unlisted = true;
+        if properties.has_queued() {
+            self.list_dirty = true;
         }
-        for ticket in properties
+        for op_id in properties
             .writing
             .drain(..)
-            .chain(properties.wanted.drain(..))
+            .chain(properties.queued.drain(..))
         {
             let result = Err(error.clone());
-            effects.push(Effect::Reply(LogReply::PropertiesSet { ticket, result }));
+            effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
     }
 }

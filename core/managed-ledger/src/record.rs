@@ -33,7 +33,7 @@ pub(crate) struct Part {
 }
 
 /// Cuts a record into entries of at most `part_bytes_max` (of the room's bytes) each.
-pub(crate) fn cut(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) -> Vec<Bytes> {
+pub(crate) fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) -> Vec<Bytes> {
     let part_bytes_max = part_bytes_max.max(1);
     let parts = body.len().div_ceil(part_bytes_max).max(1);
     (0..parts)
@@ -97,7 +97,7 @@ impl Part {
     }
 
     /// More parts of the same record follow.
-    pub(crate) fn is_followed(&self) -> bool {
+    pub(crate) fn has_more_parts(&self) -> bool {
         self.part + 1 < self.parts
     }
 }
@@ -136,7 +136,7 @@ pub(crate) fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> 
             continue;
         }
         open.extend_from_slice(&part.bytes);
-        if part.is_followed() {
+        if part.has_more_parts() {
             expected = Some(Part {
                 bytes: Bytes::new(),
                 ..part

@@ -1,16 +1,16 @@
-use crate::record::{Kind, Part, State, assemble, cut};
+use crate::record::{Kind, Part, State, assemble, split};
 use bytes::Bytes;
 
 fn entries(records: &[(Kind, i64, &str)]) -> Vec<Bytes> {
     records
         .iter()
-        .flat_map(|(kind, base, text)| cut(*kind, *base, &Bytes::from(text.to_string()), 4))
+        .flat_map(|(kind, base, text)| split(*kind, *base, &Bytes::from(text.to_string()), 4))
         .collect()
 }
 
 #[test]
 fn the_layout_is_fixed() {
-    let [entry] = &cut(Kind::Delta, 258, &Bytes::from_static(b"abc"), 100)[..] else {
+    let [entry] = &split(Kind::Delta, 258, &Bytes::from_static(b"abc"), 100)[..] else {
         panic!("one part")
     };
     assert_eq!(
@@ -27,7 +27,7 @@ fn the_layout_is_fixed() {
 }
 
 #[test]
-fn records_are_cut_and_put_together() {
+fn records_are_split_and_reassembled() {
     let all = entries(&[
         (Kind::Snapshot, 0, "0123456789"),
         (Kind::Delta, 0, ""),
@@ -54,7 +54,7 @@ fn records_are_cut_and_put_together() {
 }
 
 #[test]
-fn entries_in_the_wrong_place_are_refused() {
+fn misordered_entries_are_rejected() {
     let fine = entries(&[(Kind::Snapshot, 0, "01234567"), (Kind::Delta, 0, "a")]);
     for swapped in [[1, 0, 2], [0, 2, 1], [2, 0, 1], [0, 0, 2]] {
         let order = swapped.iter().map(|at: &usize| fine[*at].clone()).collect();
@@ -64,7 +64,7 @@ fn entries_in_the_wrong_place_are_refused() {
 }
 
 #[test]
-fn hostile_entries_are_errors() {
+fn malformed_entries_are_errors() {
     let good = entries(&[(Kind::Snapshot, 0, "x")]).remove(0);
     for end in 0..18 {
         assert!(Part::decode(0, good.slice(..end)).is_err());

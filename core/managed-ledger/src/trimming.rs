@@ -1,59 +1,61 @@
 //! When ledgers go: whenever they may, and at once where somebody waits for it.
 
-use crate::machine::{ManagedLedger, Phase};
-use crate::roll::CurrentLedger;
+use crate::context::Effect;
+use crate::retention::{self, TrimDecision};
+use crate::rollover::CurrentLedger;
 use crate::settings::Settings;
-use crate::trim::{self, Trim};
-use crate::turn::Effect;
-use hulse_events::log::Ticket;
+use crate::state_machine::{ManagedLedger, Phase};
+use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply};
 use hulse_model::{Now, Position};
 use std::time::Duration;
 
 /// A trim that somebody waits for.
 #[derive(Debug)]
-pub(crate) struct AskedTrim {
-    pub(crate) ticket: Ticket,
+pub(crate) struct TrimRequest {
+    pub(crate) op_id: OpId,
     pub(crate) up_to: Position,
     /// Retention keeps nothing.
-    pub(crate) regardless: bool,
+    pub(crate) ignore_retention: bool,
 }
 
 impl ManagedLedger {
-    pub(crate) fn trim_now(&mut self, now: Now, asked: AskedTrim, effects: &mut Vec<Effect>) {
+    pub(crate) fn trim_now(&mut self, now: Now, request: TrimRequest, effects: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Open) {
-            let (ticket, text) = (
-                asked.ticket,
+            let (op_id, text) = (
+                request.op_id,
                 format!("the log of {} is not open", self.topic),
             );
             let result = Err(LogError::Io(text));
-            return effects.push(Effect::Reply(LogReply::TrimDone { ticket, result }));
+            return effects.push(Effect::Reply(LogReply::TrimDone { op_id, result }));
         }
-        self.trims.push_back(asked);
+        self.trims.push_back(request);
         self.advance(now, effects);
     }
 
     /// Ends the open ledger if everything in it is consumed: only closed ones can go.
-    pub(crate) fn leave_consumed_ledger(&mut self, consumed: Position) {
+    pub(crate) fn close_consumed_ledger(&mut self, consumed: Position) {
         if let Some(current) = &mut self.current
-            && self.waiting.is_empty()
-            && current.is_settled()
+            && self.queued_appends.is_empty()
+            && current.is_drained()
             && current.confirmed().0 >= 0
             && Position::new(current.ledger, current.confirmed().0) <= consumed
         {
-            current.end();
+            current.start_closing();
         }
     }
 
     /// What may go now.
-    pub(crate) fn trim(&mut self, now: Now) -> Trim {
-        let asked = self.trims.front();
-        let consumed = match (asked, self.consumed) {
+    pub(crate) fn trim(&mut self, now: Now) -> TrimDecision {
+        let request = self.trims.front();
+        let consumed = match (request, self.consumed) {
             // Somebody may have subscribed since that was asked for.
-            (Some(asked), Some(mark)) if !asked.regardless => asked.up_to.min(mark),
-            (Some(asked), _) => asked.up_to,
-            (None, Some(mark)) => mark,
-            (None, None) => return Trim::default(),
+            (Some(request), Some(mark_delete)) if !request.ignore_retention => {
+                request.up_to.min(mark_delete)
+            }
+            (Some(request), _) => request.up_to,
+            (None, Some(mark_delete)) => mark_delete,
+            (None, None) => return TrimDecision::default(),
         };
         // The last ledger of a terminated log stays: it says where the log ended.
         let is_last_kept = self.current.is_some() || self.list.terminated.is_some();
@@ -65,45 +67,45 @@ impl ManagedLedger {
         let current = self.current.as_ref().map(CurrentLedger::confirmed);
         let bytes_open = current.map_or(0, |(_, bytes)| bytes);
         let sealed = self.list.ledgers.get(..sealed).unwrap_or_default();
-        if asked.is_some_and(|asked| asked.regardless) {
-            let nothing_kept = Settings {
+        if request.is_some_and(|request| request.ignore_retention) {
+            let no_retention = Settings {
                 retention_age: Some(Duration::ZERO),
                 retention_bytes: Some(0),
                 ..Settings::clone(&self.settings)
             };
-            return trim::decide(sealed, bytes_open, consumed, &nothing_kept, now.wall);
+            return retention::decide(sealed, bytes_open, consumed, &no_retention, now.wall);
         }
-        let waiting =
-            (asked.is_none() && self.no_subscription).then(|| for_those_to_come(&self.settings));
-        let settings = waiting.as_ref().unwrap_or(&self.settings);
-        let trim = trim::decide(sealed, bytes_open, consumed, settings, now.wall);
-        self.trim_again_at = trim.look_again.map(|pause| now.moment.after(pause));
+        let extended = (request.is_none() && self.no_subscription)
+            .then(|| retention_without_subscription(&self.settings));
+        let settings = extended.as_ref().unwrap_or(&self.settings);
+        let trim = retention::decide(sealed, bytes_open, consumed, settings, now.wall);
+        self.trim_again_at = trim.recheck_after.map(|pause| now.instant.after(pause));
         trim
     }
 
     /// Nothing more may go: whoever waited for that hears it, and the next one has its turn.
-    pub(crate) fn trims_done(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if let Some(AskedTrim { ticket, .. }) = self.trims.pop_front() {
+    pub(crate) fn complete_trim_request(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Some(TrimRequest { op_id, .. }) = self.trims.pop_front() {
             let result = Ok(());
-            effects.push(Effect::Reply(LogReply::TrimDone { ticket, result }));
+            effects.push(Effect::Reply(LogReply::TrimDone { op_id, result }));
             self.advance(now, effects);
         }
     }
 
     pub(crate) fn fail_trims(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
-        for AskedTrim { ticket, .. } in self.trims.drain(..) {
+        for TrimRequest { op_id, .. } in self.trims.drain(..) {
             let result = Err(error.clone());
-            effects.push(Effect::Reply(LogReply::TrimDone { ticket, result }));
+            effects.push(Effect::Reply(LogReply::TrimDone { op_id, result }));
         }
     }
 }
 
 /// What nobody subscribes to yet is kept for as long as an open ledger at most, however soon ledgers are closed: somebody
 /// who publishes, starts the broker again and only then subscribes finds everything.
-pub(crate) fn for_those_to_come(settings: &Settings) -> Settings {
-    let nothing = (Some(Duration::ZERO), Some(0));
+pub(crate) fn retention_without_subscription(settings: &Settings) -> Settings {
+    let no_retention = (Some(Duration::ZERO), Some(0));
     let mut settings = settings.clone();
-    if (settings.retention_age, settings.retention_bytes) == nothing {
+    if (settings.retention_age, settings.retention_bytes) == no_retention {
         settings.retention_age = Some(settings.rollover_age_max);
         settings.retention_bytes = None;
     }

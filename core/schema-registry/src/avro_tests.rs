@@ -1,12 +1,12 @@
-use crate::avro::read;
+use crate::avro::validate;
 use serde_json::{Value, from_str};
 
 fn check(text: &str) -> Result<String, String> {
-    read(&from_str::<Value>(text).unwrap())
+    validate(&from_str::<Value>(text).unwrap())
 }
 
 #[test]
-fn what_javas_library_reads_is_a_schema() {
+fn schemas_valid_in_java_are_accepted() {
     for (text, kind) in [
         (r#""int""#, "int"),
         (
@@ -45,7 +45,7 @@ fn what_javas_library_reads_is_a_schema() {
 }
 
 #[test]
-fn what_it_cannot_read_is_none_and_is_told_why() {
+fn invalid_schemas_are_rejected_with_a_reason() {
     for (text, part) in [
         (r#"{"type": "recrd"}"#, "'recrd' is no type"),
         (r#""Int""#, "'Int' is no type"),

@@ -5,32 +5,32 @@
 //! space, the order of keys, `doc` or `aliases`. All others are compared byte by byte, as Pulsar compares their hashes.
 
 use crate::avro::is_primitive;
-use crate::kinds::{STRING, is_avro};
-use hulse_events::SchemaText;
+use crate::schema_type::{STRING, is_avro};
+use hulse_events::SchemaData;
 use serde_json::{Map, Value, json};
 
 /// Whether both are one schema.
 #[must_use]
-pub fn are_equal(one: &SchemaText, other: &SchemaText) -> bool {
+pub fn are_equal(one: &SchemaData, other: &SchemaData) -> bool {
     if one.kind != other.kind {
         return false;
     }
-    if one.data == other.data || is_plain_text(one) && is_plain_text(other) {
+    if one.data == other.data || is_plain_string(one) && is_plain_string(other) {
         return true;
     }
     is_avro(one.kind)
-        && match (normal(&one.data), normal(&other.data)) {
+        && match (normalized(&one.data), normalized(&other.data)) {
             (Some(one), Some(other)) => one == other,
             _ => false,
         }
 }
 
 /// Expectation: a text has no definition, and Python clients write that as JSON.
-fn is_plain_text(schema: &SchemaText) -> bool {
+fn is_plain_string(schema: &SchemaData) -> bool {
     schema.kind == STRING && [&b""[..], b"null"].contains(&&schema.data[..])
 }
 
-fn normal(data: &[u8]) -> Option<Value> {
+fn normalized(data: &[u8]) -> Option<Value> {
     let parsed = serde_json::from_slice(data).ok()?;
     Some(schema(&parsed, ""))
 }
@@ -40,26 +40,26 @@ fn schema(value: &Value, namespace: &str) -> Value {
     match value {
         Value::String(name) => json!(full_name(name, namespace)),
         Value::Array(union) => union.iter().map(|one| schema(one, namespace)).collect(),
-        Value::Object(object) => of_object(object, namespace),
+        Value::Object(object) => normalize_object(object, namespace),
         other => other.clone(),
     }
 }
 
-fn of_object(object: &Map<String, Value>, around: &str) -> Value {
+fn normalize_object(object: &Map<String, Value>, enclosing: &str) -> Value {
     let kind = match object.get("type") {
         Some(Value::String(kind)) => kind.as_str(),
-        Some(inner) if object.len() == 1 => return schema(inner, around),
+        Some(inner) if object.len() == 1 => return schema(inner, enclosing),
         _ => return Value::Object(object.clone()),
     };
     let is_named = matches!(kind, "record" | "error" | "enum" | "fixed");
-    let mut normal = Map::new();
-    let mut namespace = around;
+    let mut normalized = Map::new();
+    let mut namespace = enclosing;
     if is_named {
         if let Some(own) = object.get("namespace").and_then(Value::as_str) {
             namespace = own;
         }
         let name = object.get("name").and_then(Value::as_str).unwrap_or("");
-        normal.insert("name".to_owned(), json!(full_name(name, namespace)));
+        normalized.insert("name".to_owned(), json!(full_name(name, namespace)));
         if let Some((own, _)) = name.rsplit_once('.') {
             namespace = own;
         }
@@ -73,11 +73,11 @@ fn of_object(object: &Map<String, Value>, around: &str) -> Value {
             ("array", "items") | ("map", "values") => schema(value, namespace),
             _ => value.clone(),
         };
-        normal.insert(key.clone(), value);
+        normalized.insert(key.clone(), value);
     }
-    match normal.len() {
-        1 => json!(full_name(kind, around)),
-        _ => Value::Object(normal),
+    match normalized.len() {
+        1 => json!(full_name(kind, enclosing)),
+        _ => Value::Object(normalized),
     }
 }
 
@@ -87,15 +87,15 @@ fn fields(value: &Value, namespace: &str) -> Value {
     };
     fields
         .iter()
-        .map(|field| one_field(field, namespace))
+        .map(|field| normalize_field(field, namespace))
         .collect()
 }
 
-fn one_field(field: &Value, namespace: &str) -> Value {
+fn normalize_field(field: &Value, namespace: &str) -> Value {
     let Value::Object(object) = field else {
         return field.clone();
     };
-    let mut normal = Map::new();
+    let mut normalized = Map::new();
     for (key, value) in object {
         let value = match key.as_str() {
             "doc" | "aliases" => continue,
@@ -103,9 +103,9 @@ fn one_field(field: &Value, namespace: &str) -> Value {
             "type" => schema(value, namespace),
             _ => value.clone(),
         };
-        normal.insert(key.clone(), value);
+        normalized.insert(key.clone(), value);
     }
-    Value::Object(normal)
+    Value::Object(normalized)
 }
 
 fn full_name(name: &str, namespace: &str) -> String {

@@ -1,9 +1,9 @@
 use crate::equality::are_equal;
 use bytes::Bytes;
-use hulse_events::SchemaText;
+use hulse_events::SchemaData;
 
-fn schema(kind: i32, data: &str) -> SchemaText {
-    SchemaText {
+fn schema(kind: i32, data: &str) -> SchemaData {
+    SchemaData {
         kind,
         data: Bytes::copy_from_slice(data.as_bytes()),
         properties: Vec::new(),
@@ -18,7 +18,7 @@ const RECORD: &str = r#"{"type":"record","name":"R","namespace":"a.b","fields":[
     {"name":"x","type":["null","string"],"default":null},{"name":"y","type":{"type":"array","items":"E"}}]}"#;
 
 #[test]
-fn what_says_the_same_in_other_words_is_equal() {
+fn equivalent_avro_definitions_are_equal() {
     for other in [
         r#"{"fields":[{"type":["null","string"],"name":"x","default":null},
             {"name":"y","type":{"items":"E","type":"array"}}],"name":"R","namespace":"a.b","type":"record"}"#,
@@ -35,7 +35,7 @@ fn what_says_the_same_in_other_words_is_equal() {
 }
 
 #[test]
-fn what_says_something_else_is_not() {
+fn different_avro_definitions_are_not_equal() {
     for other in [
         RECORD.replace("\"x\"", "\"xx\""),
         RECORD.replace("a.b", "a.c"),
@@ -58,7 +58,7 @@ fn what_says_something_else_is_not() {
 }
 
 #[test]
-fn types_count_and_other_schemas_are_compared_byte_by_byte() {
+fn types_must_match_and_non_avro_compares_bytes() {
     assert!(!are_equal(&schema(4, RECORD), &schema(2, RECORD)));
     assert!(are_equal(&schema(1, ""), &schema(1, "")));
     assert!(!are_equal(&schema(15, "{}"), &schema(15, "{ }")));
@@ -66,7 +66,7 @@ fn types_count_and_other_schemas_are_compared_byte_by_byte() {
 }
 
 #[test]
-fn a_text_without_a_definition_is_the_same_however_a_client_writes_none() {
+fn empty_and_null_string_definitions_are_equal() {
     assert!(are_equal(&schema(1, ""), &schema(1, "null")));
     assert!(!are_equal(&schema(1, ""), &schema(1, "{}")));
     assert!(

@@ -1,7 +1,7 @@
 //! Owns: the schemas of topics: which two are equal, which version each has, and how versions are kept.
 //! Never: judges whether one schema can read what another wrote: whatever is not equal is incompatible, for now.
-//! Told: questions ([`hulse_events::SchemaAsk`]) and answers of storage. Says: answers and calls to storage ([`Effect`]).
-//! Read first: [`registry`], then [`equality`]; [`forms`] are the stored bytes, which are Pulsar's.
+//! Told: questions ([`hulse_events::SchemaRequest`]) and answers of storage. Says: answers and calls to storage ([`Effect`]).
+//! Read first: [`registry`], then [`equality`]; [`formats`] are the stored bytes, which are Pulsar's.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -10,14 +10,14 @@
 pub mod registry;
 
 mod avro;
-mod book;
 pub mod equality;
-pub mod forms;
-mod kinds;
+pub mod formats;
+mod history;
+mod schema_type;
 mod sha256;
 
-pub use kinds::{AUTO_CONSUME, NONE, kind_name, kind_of};
 pub use registry::{Effect, Registry};
+pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};
 
 #[cfg(test)]
 mod avro_tests;

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_standards_examples_come_out() {
+    fn matches_the_fips_test_vectors() {
         let empty = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         assert_eq!(hex(b""), empty);
         let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";

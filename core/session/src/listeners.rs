@@ -1,7 +1,7 @@
 //! Under which addresses clients reach this broker. Networks see it differently, so addresses have the names of
 //! listeners, and a LOOKUP is answered with that of one.
 
-use hulse_events::{Refusal, RefusalCode};
+use hulse_events::{BrokerError, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,39 +35,39 @@ pub struct Listeners {
     /// `advertisedListeners`.
     pub named: BTreeMap<String, Arc<ServiceAddress>>,
     /// The listener of the port that a session's client came by (`bindAddresses`).
-    pub of_port: Option<String>,
+    pub port_listener: Option<String>,
 }
 
 impl Listeners {
     /// One address for all.
     #[must_use]
-    pub fn only(address: ServiceAddress) -> Listeners {
+    pub fn single(address: ServiceAddress) -> Listeners {
         Listeners {
             main: Arc::new(address),
             named: BTreeMap::new(),
-            of_port: None,
+            port_listener: None,
         }
     }
 
     /// The address for who has not asked, if there is no doubt which one he means.
-    pub(crate) fn only_one(&self) -> Option<&Arc<ServiceAddress>> {
-        let is_sure = self.of_port.is_some() || self.named.len() <= 1;
-        is_sure.then(|| self.address("").ok())?
+    pub(crate) fn unambiguous_address(&self) -> Option<&Arc<ServiceAddress>> {
+        let is_unambiguous = self.port_listener.is_some() || self.named.len() <= 1;
+        is_unambiguous.then(|| self.address("").ok())?
     }
 
     /// The address for who asks for that listener; `Expectation:` Go always asks, for one without a name.
     ///
     /// # Errors
     /// There is no such listener. The words are Pulsar's: C++ clients know them.
-    pub fn address(&self, asked: &str) -> Result<&Arc<ServiceAddress>, Refusal> {
-        let asked = Some(asked).filter(|name| !name.trim().is_empty());
-        let Some(name) = asked.or(self.of_port.as_deref()) else {
+    pub fn address(&self, requested: &str) -> Result<&Arc<ServiceAddress>, BrokerError> {
+        let requested = Some(requested).filter(|name| !name.trim().is_empty());
+        let Some(name) = requested.or(self.port_listener.as_deref()) else {
             return Ok(&self.main);
         };
         self.named.get(name).ok_or_else(|| {
             let name: String = name.chars().take(NAME_MAX).collect();
             let text = format!("the broker do not have {name} listener");
-            Refusal::new(RefusalCode::ServiceNotReady, text)
+            BrokerError::new(ErrorCode::ServiceNotReady, text)
         })
     }
 }

@@ -28,26 +28,29 @@ fn only_loopback_addresses_are_proxied() {
 }
 
 #[test]
-fn who_asks_for_a_listener_gets_it_before_that_of_the_port() {
-    let mut listeners = Listeners::only(address("pulsar://main:1"));
+fn requested_listener_overrides_port_listener() {
+    let mut listeners = Listeners::single(address("pulsar://main:1"));
     for name in ["inside", "outside"] {
         let one = Arc::new(address(&format!("pulsar://{name}:1")));
         listeners.named.insert(name.to_owned(), one);
     }
-    let asked = |listeners: &Listeners, name: &str| {
+    let resolve = |listeners: &Listeners, name: &str| {
         let found = listeners.address(name).map(|address| address.url.clone());
-        found.map(Option::unwrap).map_err(|no| no.message)
+        found.map(Option::unwrap).map_err(|error| error.message)
     };
-    assert_eq!(asked(&listeners, ""), Ok("pulsar://main:1".to_owned()));
-    listeners.of_port = Some("outside".to_owned());
-    assert_eq!(asked(&listeners, " "), Ok("pulsar://outside:1".to_owned()));
+    assert_eq!(resolve(&listeners, ""), Ok("pulsar://main:1".to_owned()));
+    listeners.port_listener = Some("outside".to_owned());
     assert_eq!(
-        asked(&listeners, "inside"),
+        resolve(&listeners, " "),
+        Ok("pulsar://outside:1".to_owned())
+    );
+    assert_eq!(
+        resolve(&listeners, "inside"),
         Ok("pulsar://inside:1".to_owned())
     );
     assert_eq!(
-        asked(&listeners, "beside"),
+        resolve(&listeners, "beside"),
         Err("the broker do not have beside listener".to_owned())
     );
-    assert!(asked(&listeners, &"x".repeat(1 << 20)).unwrap_err().len() < 1000);
+    assert!(resolve(&listeners, &"x".repeat(1 << 20)).unwrap_err().len() < 1000);
 }

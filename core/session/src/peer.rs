@@ -1,6 +1,6 @@
 //! Who is at the other end, as it said in CONNECT.
 
-use crate::gate::Principal;
+use crate::authorization::Principal;
 
 /// The newest protocol version this broker speaks.
 pub(crate) const PROTOCOL_VERSION: i32 = 21;
@@ -18,7 +18,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub fn at(address: String) -> Peer {
+    pub fn new(address: String) -> Peer {
         Peer {
             address,
             principal: Principal::Anonymous,
@@ -27,43 +27,43 @@ impl Peer {
         }
     }
 
-    pub fn introduced(&mut self, client_version: &str, protocol_version: i32) {
+    pub fn set_versions(&mut self, client_version: &str, protocol_version: i32) {
         self.client_version = client_version.chars().take(CLIENT_VERSION_MAX).collect();
         self.protocol_version = protocol_version;
     }
 
-    pub fn knows_ping(&self) -> bool {
+    pub fn supports_ping(&self) -> bool {
         self.protocol_version >= 1
     }
 
     /// `Expectation:` pulsar-rs takes a CLOSE_PRODUCER from the broker for an answer nobody waits for, and its
     /// producer never learns of it; a closed connection it understands.
-    pub fn knows_close_producer(&self) -> bool {
+    pub fn supports_close_producer(&self) -> bool {
         self.protocol_version >= 5 && !self.client_version.starts_with("pulsar-rs")
     }
 
-    pub fn knows_close_consumer(&self) -> bool {
+    pub fn supports_close_consumer(&self) -> bool {
         self.protocol_version >= 5
     }
 
     /// `Expectation:` the Go client forgets a consumer that was closed after it has told it so. One that knows where its topic is
     /// may be back by then, on the same connection and with the same number: it is forgotten, and waits for good. To look the
     /// topic up first takes long enough.
-    pub fn follows_consumers_address(&self) -> bool {
+    pub fn supports_assigned_consumer_url(&self) -> bool {
         !self.client_version.starts_with("Pulsar-Go")
     }
 
-    pub fn knows_active_consumer_change(&self) -> bool {
+    pub fn supports_active_consumer_change(&self) -> bool {
         self.protocol_version >= 12
     }
 
-    pub fn knows_topic_migrated(&self) -> bool {
+    pub fn supports_topic_migrated(&self) -> bool {
         self.protocol_version >= 20
     }
 
     /// `Expectation:` the clients of Go and C++ (so those of Python and Node too) close their connection when they get a
     /// REACHED_END_OF_TOPIC, come back, and get it again; without it they just wait.
-    pub fn knows_end_of_topic(&self) -> bool {
+    pub fn supports_end_of_topic(&self) -> bool {
         let is_known = |name| self.client_version.starts_with(name);
         self.protocol_version >= 9 && ["Pulsar-Java", "pulsar-rs"].into_iter().any(is_known)
     }

@@ -1,6 +1,6 @@
 //! Topics that ask whether the peer is alive, because somebody wants a place it holds.
 
-use hulse_model::{Moment, TopicName};
+use hulse_model::{Instant, TopicName};
 use std::time::Duration;
 
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct Probes {
 pub(crate) struct Probe {
     pub topic: TopicName,
     pub token: u64,
-    deadline: Moment,
+    deadline: Instant,
 }
 
 impl Probes {
@@ -24,7 +24,7 @@ impl Probes {
         }
     }
 
-    pub fn asked(&mut self, topic: TopicName, token: u64, now: Moment) {
+    pub fn start(&mut self, topic: TopicName, token: u64, now: Instant) {
         self.open.push(Probe {
             topic,
             token,
@@ -33,15 +33,15 @@ impl Probes {
     }
 
     /// The probes that are answered by a sign of life.
-    pub fn answered(&mut self) -> Vec<Probe> {
+    pub fn take_all(&mut self) -> Vec<Probe> {
         std::mem::take(&mut self.open)
     }
 
-    pub fn next_deadline(&self) -> Option<Moment> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         self.open.iter().map(|probe| probe.deadline).min()
     }
 
-    pub fn missed(&self, now: Moment) -> bool {
+    pub fn has_timed_out(&self, now: Instant) -> bool {
         self.next_deadline().is_some_and(|deadline| deadline <= now)
     }
 

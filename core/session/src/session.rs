@@ -1,21 +1,23 @@
 //! The session itself: what it holds, and how an input finds its rule.
 
+use crate::authorization::{Action, AuthorizationProvider, Resource};
+use crate::backpressure::{Backpressure, Change};
 use crate::commands;
-use crate::commands::schema::Held;
-use crate::face::{CloseReason, OutFrame, SessionEffect, SessionInput, WriteToken, WrittenFrames};
-use crate::gate::{Action, Gate, Resource};
+use crate::commands::schema::SchemaCheck;
+use crate::event_dispatch;
+use crate::handles::{Consumers, HandleState, Producers};
+use crate::interface::{
+    CloseReason, OutFrame, SessionEffect, SessionInput, WriteToken, WrittenFrames,
+};
 use crate::keepalive::{Keepalive, Tick};
-use crate::letterbox;
 use crate::listeners::ServiceAddress;
-use crate::parting;
 use crate::peer::Peer;
-use crate::pressure::{Change, Pressure};
+use crate::pending::{OpId, PendingRequest, PendingRequests};
 use crate::probes::Probes;
 use crate::settings::SessionSettings;
-use crate::tables::{Consumers, Producers, Standing};
-use crate::waiting::{Ticket, Waiter, Waiting};
-use hulse_events::{Refusal, ToTopic, TopicLetter};
-use hulse_model::{Domain, Moment, Now, Position, SessionId, TopicName};
+use crate::shutdown;
+use hulse_events::{BrokerError, ToTopic, TopicCommand};
+use hulse_model::{Domain, Instant, Now, Position, SessionId, TopicName};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
@@ -25,42 +27,42 @@ use std::sync::Arc;
 
 /// What an answer costs beside its command while it waits to be written: a PONG is four bytes long, and a million of them
 /// take more than four million.
-const ANSWER_BYTES: u64 = 64;
+const RESPONSE_OVERHEAD_BYTES: u64 = 64;
 
 /// One connection, broker side.
 pub struct Session {
     pub(crate) id: SessionId,
     pub(crate) settings: Arc<SessionSettings>,
-    gate: Arc<dyn Gate>,
+    authorization: Arc<dyn AuthorizationProvider>,
     pub(crate) peer: Peer,
     pub(crate) phase: Phase,
     pub(crate) keepalive: Keepalive,
     pub(crate) probes: Probes,
-    pub(crate) waiting: Waiting,
+    pub(crate) pending: PendingRequests,
     /// Who waits for the registry of schemas before its topic hears of it.
-    pub(crate) held: BTreeMap<Ticket, Held>,
+    pub(crate) schema_checks: BTreeMap<OpId, SchemaCheck>,
     pub(crate) producers: Producers,
     pub(crate) consumers: Consumers,
-    pub(crate) pressure: Pressure,
+    pub(crate) backpressure: Backpressure,
     pub(crate) counters: SessionCounters,
     /// Lists of topics that the client watches, by its own numbers: the last request that began each.
-    pub(crate) watches: BTreeMap<u64, Ticket>,
+    pub(crate) watches: BTreeMap<u64, OpId>,
     /// What the last LOOKUP was answered with.
-    pub(crate) reached_at: Option<Arc<ServiceAddress>>,
-    woken_at: Option<Moment>,
+    pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
+    scheduled_deadline: Option<Instant>,
 }
 
 /// What happened that no answer tells of; for metrics and the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionCounters {
     /// Acks by which a client reported an entry it could not read.
-    pub acks_of_unreadable_entries: u64,
+    pub acks_with_validation_error: u64,
     /// ACK, FLOW and REDELIVER that were passed over: consumer unknown, numbers impossible, or not allowed.
     pub requests_ignored: u64,
     /// SENDs of producers that had been closed a moment before.
     pub sends_dropped: u64,
     /// Letters for producers, consumers and requests that are no more.
-    pub letters_dropped: u64,
+    pub events_dropped: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,83 +70,83 @@ pub(crate) enum Phase {
     AwaitingConnect,
     Connected,
     /// The broker shuts down; the session waits until its topics have let go.
-    Parting,
+    ShuttingDown,
     Closed,
 }
 
 /// One call of `handle`: the time it happens at and where its effects go.
-pub(crate) struct Turn<'a> {
+pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<SessionEffect>,
 }
 
 impl Session {
-    /// A session for a connection that was just opened. Nothing is due before [`Session::wakes_at`]; the first call
+    /// A session for a connection that was just opened. Nothing is due before [`Session::next_deadline`]; the first call
     /// of `handle`, with whatever input, says `WakeAt` too.
     pub fn new(
         id: SessionId,
         settings: Arc<SessionSettings>,
-        gate: Arc<dyn Gate>,
+        authorization: Arc<dyn AuthorizationProvider>,
         peer_address: String,
         now: Now,
     ) -> Session {
         Session {
             id,
-            gate,
-            peer: Peer::at(peer_address),
+            authorization,
+            peer: Peer::new(peer_address),
             phase: Phase::AwaitingConnect,
-            keepalive: Keepalive::new(settings.keepalive_interval, now.moment),
+            keepalive: Keepalive::new(settings.keepalive_interval, now.instant),
             probes: Probes::new(settings.liveness_probe_timeout),
-            waiting: Waiting::default(),
-            held: BTreeMap::new(),
+            pending: PendingRequests::default(),
+            schema_checks: BTreeMap::new(),
             producers: Producers::default(),
             consumers: Consumers::default(),
-            pressure: Pressure::new(&settings),
+            backpressure: Backpressure::new(&settings),
             counters: SessionCounters::default(),
             watches: BTreeMap::new(),
-            reached_at: None,
-            woken_at: None,
+            lookup_address: None,
+            scheduled_deadline: None,
             settings,
         }
     }
 
     /// Tells the session what happened; what is to be done about it is pushed to `effects`.
     pub fn handle(&mut self, now: Now, input: SessionInput, effects: &mut Vec<SessionEffect>) {
-        let turn = &mut Turn { now, effects };
+        let ctx = &mut Context { now, effects };
         if self.phase == Phase::Closed {
             return;
         }
         match input {
-            SessionInput::FrameArrived(frame) => self.frame_arrived(turn, frame),
-            SessionInput::FrameRefused(error) => self.close(turn, CloseReason::FrameRefused(error)),
-            SessionInput::LetterCame(letter) => letterbox::take(self, turn, letter),
-            SessionInput::FramesWritten(written) => self.frames_written(turn, &written),
-            SessionInput::TimeCame => self.time_came(turn),
-            SessionInput::PeerNotHeard => {
-                self.keepalive.heard();
-                self.answer_probes(turn);
+            SessionInput::Frame(frame) => self.handle_frame(ctx, frame),
+            SessionInput::InvalidFrame(error) => self.close(ctx, CloseReason::InvalidFrame(error)),
+            SessionInput::Event(event) => event_dispatch::dispatch(self, ctx, event),
+            SessionInput::FramesWritten(written) => self.on_frames_written(ctx, &written),
+            SessionInput::Timeout => self.handle_timeout(ctx),
+            SessionInput::ReadSuspended => {
+                self.keepalive.record_activity();
+                self.confirm_liveness(ctx);
             }
-            SessionInput::FrameComes => self.keepalive.heard(),
-            SessionInput::PeerGone => parting::leave_topics(self, turn),
-            SessionInput::ShutdownBegan => parting::shutdown_began(self, turn),
+            SessionInput::PartialFrame => self.keepalive.record_activity(),
+            SessionInput::Disconnected => shutdown::detach_from_topics(self, ctx),
+            SessionInput::Shutdown => shutdown::begin_shutdown(self, ctx),
         }
-        self.settle(turn);
+        self.finish_input(ctx);
     }
 
     /// What of the peer's work is under way: what is counted, how much there is, and above how much reading pauses.
     #[must_use]
-    pub fn under_way(&self) -> [(&'static str, u64, u64); 5] {
-        self.pressure.levels()
+    pub fn backpressure_levels(&self) -> [(&'static str, u64, u64); 5] {
+        self.backpressure.levels()
     }
 
     /// Requests that wait for an answer. None are left when nothing is under way.
     #[must_use]
-    pub fn waiting_requests(&self) -> usize {
-        self.waiting.len() + self.held.len()
+    pub fn pending_requests(&self) -> usize {
+        self.pending.len() + self.schema_checks.len()
     }
 
     /// The moment at which `TimeCame` is due, if nothing else happens before.
-    pub fn wakes_at(&self) -> Moment {
+    pub fn next_deadline(&self) -> Instant {
         let tick = self.keepalive.next_tick();
         self.probes
             .next_deadline()
@@ -167,8 +169,8 @@ impl Session {
     }
 
     /// Bytes of messages that have no answer yet, and of those that wait for a schema.
-    pub fn unanswered_bytes(&self) -> u64 {
-        self.pressure.publish_bytes.level()
+    pub fn pending_publish_bytes(&self) -> u64 {
+        self.backpressure.publish_bytes.level()
     }
 
     /// How many producers and consumers the connection has, those on their way in or out included.
@@ -176,139 +178,149 @@ impl Session {
         (self.producers.len(), self.consumers.len())
     }
 
-    fn frame_arrived(&mut self, turn: &mut Turn<'_>, frame: Frame) {
-        self.keepalive.heard();
-        self.answer_probes(turn);
+    fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame) {
+        self.keepalive.record_activity();
+        self.confirm_liveness(ctx);
         let Some(command) = frame.command.cmd else {
             // A whole frame has a body; one that was put together by hand may not.
-            return self.close(turn, CloseReason::NotConnected("a command without body"));
+            return self.close(ctx, CloseReason::NotConnected("a command without body"));
         };
-        let first = matches!(command, Cmd::Connect(_));
-        match (self.phase, first) {
+        let is_connect = matches!(command, Cmd::Connect(_));
+        match (self.phase, is_connect) {
             // Pulsar answers strangers that far: whoever watches a port need not introduce himself.
             (Phase::AwaitingConnect, false) if matches!(command, Cmd::Ping(_) | Cmd::Pong(_)) => {
-                commands::take(self, turn, command, None);
+                commands::dispatch(self, ctx, command, None);
             }
             (Phase::AwaitingConnect, false) => {
                 let name = command.command_type().as_str_name();
-                self.close(turn, CloseReason::NotConnected(name));
+                self.close(ctx, CloseReason::NotConnected(name));
             }
-            (Phase::Connected | Phase::Parting, true) => {
-                self.close(turn, CloseReason::SecondConnect)
+            (Phase::Connected | Phase::ShuttingDown, true) => {
+                self.close(ctx, CloseReason::SecondConnect)
             }
-            _ => commands::take(self, turn, command, frame.payload),
+            _ => commands::dispatch(self, ctx, command, frame.payload),
         }
     }
 
-    fn time_came(&mut self, turn: &mut Turn<'_>) {
-        let now = turn.now.moment;
-        if self.probes.missed(now) {
-            if !self.pressure.paused() {
-                return self.close(turn, CloseReason::ProbeMissed(self.probes.timeout()));
+    fn handle_timeout(&mut self, ctx: &mut Context<'_>) {
+        let now = ctx.now.instant;
+        if self.probes.has_timed_out(now) {
+            if !self.backpressure.paused() {
+                return self.close(ctx, CloseReason::ProbeTimeout(self.probes.timeout()));
             }
             // We do not listen, so silence proves nothing: better to keep the old than to admit a second.
-            self.answer_probes(turn);
+            self.confirm_liveness(ctx);
         }
         let connecting = self.phase == Phase::AwaitingConnect;
         let interval = self.settings.keepalive_interval;
-        match self.keepalive.time_came(now, self.pressure.paused()) {
+        match self
+            .keepalive
+            .handle_timeout(now, self.backpressure.paused())
+        {
             Tick::NotYet => {}
             Tick::Ping | Tick::Missed if connecting => {
-                self.close(turn, CloseReason::ConnectDeadline(interval))
+                self.close(ctx, CloseReason::ConnectTimeout(interval))
             }
-            Tick::Missed => self.close(turn, CloseReason::KeepaliveMissed(interval)),
-            Tick::Ping if self.peer.knows_ping() => self.send(turn, Cmd::Ping(CommandPing {})),
-            Tick::Ping => self.keepalive.heard(),
+            Tick::Missed => self.close(ctx, CloseReason::KeepaliveTimeout(interval)),
+            Tick::Ping if self.peer.supports_ping() => self.send(ctx, Cmd::Ping(CommandPing {})),
+            Tick::Ping => self.keepalive.record_activity(),
         }
-        self.producers.forget_closed(now);
+        self.producers.expire_recently_closed(now);
     }
 
-    fn answer_probes(&mut self, turn: &mut Turn<'_>) {
-        for probe in self.probes.answered() {
-            self.write(
-                turn,
+    fn confirm_liveness(&mut self, ctx: &mut Context<'_>) {
+        for probe in self.probes.take_all() {
+            self.send_to_topic(
+                ctx,
                 &probe.topic,
-                TopicLetter::StillHere { token: probe.token },
+                TopicCommand::ConnectionAlive { token: probe.token },
             );
         }
     }
 
     /// Where the entry of a frame that was not written yet can be read again. `None`: nowhere, or its consumer has left.
     #[must_use]
-    pub fn kept_at(&self, token: &WriteToken) -> Option<(TopicName, Position)> {
+    pub fn stored_position(&self, token: &WriteToken) -> Option<(TopicName, Position)> {
         let (id, incarnation) = token.delivered_to?;
         let consumer = self.consumers.get(id)?;
-        let is_kept = consumer.topic.domain() == Domain::Persistent;
-        (is_kept && consumer.incarnation == incarnation)
+        let is_persistent = consumer.topic.domain() == Domain::Persistent;
+        (is_persistent && consumer.incarnation == incarnation)
             .then(|| (consumer.topic.clone(), token.position))
     }
 
-    fn frames_written(&mut self, turn: &mut Turn<'_>, written: &WrittenFrames) {
-        self.pressure.answer_bytes.fall(written.answer_bytes);
+    fn on_frames_written(&mut self, ctx: &mut Context<'_>, written: &WrittenFrames) {
+        self.backpressure
+            .response_bytes
+            .decrease(written.response_bytes);
         for (consumer_id, incarnation, bytes) in written.delivered.iter().copied() {
             let Some(consumer) = self.consumers.get(consumer_id) else {
                 continue;
             };
-            if consumer.incarnation == incarnation && consumer.standing == Standing::Ready {
+            if consumer.incarnation == incarnation && consumer.state == HandleState::Ready {
                 let topic = consumer.topic.clone();
-                self.write(turn, &topic, TopicLetter::Written { consumer_id, bytes });
+                self.send_to_topic(ctx, &topic, TopicCommand::Written { consumer_id, bytes });
             }
         }
     }
 
     /// What is said at the end of every turn.
-    fn settle(&mut self, turn: &mut Turn<'_>) {
-        if self.phase == Phase::Parting {
-            parting::finish(self, turn);
+    fn finish_input(&mut self, ctx: &mut Context<'_>) {
+        if self.phase == Phase::ShuttingDown {
+            shutdown::close_if_drained(self, ctx);
         }
         if self.phase == Phase::Closed {
             return;
         }
-        match self.pressure.settle() {
-            Some(Change::Pause) => turn.effects.push(SessionEffect::PauseReading),
+        match self.backpressure.update() {
+            Some(Change::Pause) => ctx.effects.push(SessionEffect::PauseReading),
             Some(Change::Resume) => {
                 // The silence so far was ours.
-                self.keepalive.heard();
-                turn.effects.push(SessionEffect::ResumeReading);
+                self.keepalive.record_activity();
+                ctx.effects.push(SessionEffect::ResumeReading);
             }
             None => {}
         }
-        let next = self.wakes_at();
-        if self.woken_at != Some(next) {
-            self.woken_at = Some(next);
-            turn.effects.push(SessionEffect::WakeAt(next));
+        let next = self.next_deadline();
+        if self.scheduled_deadline != Some(next) {
+            self.scheduled_deadline = Some(next);
+            ctx.effects.push(SessionEffect::WakeAt(next));
         }
     }
 
     /// Where this client finds a topic that is still here, as a LOOKUP would tell it; `None`: it is not to be told, or
     /// there are several addresses and it has not said which it means.
     pub(crate) fn assigned_address(&self) -> Option<Arc<ServiceAddress>> {
-        let told = self.settings.assigned_addresses_told;
-        let known = self.reached_at.as_ref();
-        let known = known.or_else(|| self.settings.listeners.only_one());
-        known.filter(|_| told).cloned()
+        let enabled = self.settings.send_assigned_broker_url;
+        let known = self.lookup_address.as_ref();
+        let known = known.or_else(|| self.settings.listeners.unambiguous_address());
+        known.filter(|_| enabled).cloned()
     }
 
-    pub(crate) fn may(&self, action: Action, resource: Resource<'_>) -> Result<(), Refusal> {
-        self.gate.may(&self.peer.principal, action, resource)
+    pub(crate) fn authorize(
+        &self,
+        action: Action,
+        resource: Resource<'_>,
+    ) -> Result<(), BrokerError> {
+        self.authorization
+            .authorize(&self.peer.principal, action, resource)
     }
 
     /// Sends a command that carries no entry.
-    pub(crate) fn send(&mut self, turn: &mut Turn<'_>, command: Cmd) {
+    pub(crate) fn send(&mut self, ctx: &mut Context<'_>, command: Cmd) {
         let command = BaseCommand::new(command);
-        let bytes = command.encoded_len() as u64 + ANSWER_BYTES;
-        self.pressure.answer_bytes.rise(bytes);
-        let token = WriteToken::of_answer(bytes);
-        turn.effects.push(SessionEffect::SendFrame(OutFrame {
+        let bytes = command.encoded_len() as u64 + RESPONSE_OVERHEAD_BYTES;
+        self.backpressure.response_bytes.increase(bytes);
+        let token = WriteToken::for_response(bytes);
+        ctx.effects.push(SessionEffect::SendFrame(OutFrame {
             command,
             payload: None,
             token,
         }));
     }
 
-    pub(crate) fn send_success(&mut self, turn: &mut Turn<'_>, request_id: u64) {
+    pub(crate) fn send_success(&mut self, ctx: &mut Context<'_>, request_id: u64) {
         self.send(
-            turn,
+            ctx,
             Cmd::Success(CommandSuccess {
                 request_id: Some(request_id),
                 schema: None,
@@ -316,77 +328,89 @@ impl Session {
         );
     }
 
-    pub(crate) fn send_error(&mut self, turn: &mut Turn<'_>, request_id: u64, refusal: Refusal) {
+    pub(crate) fn send_error(
+        &mut self,
+        ctx: &mut Context<'_>,
+        request_id: u64,
+        cause: BrokerError,
+    ) {
         let error = CommandError {
             request_id: Some(request_id),
-            error: Some(refusal.code as i32),
-            message: Some(refusal.message),
+            error: Some(cause.code as i32),
+            message: Some(cause.message),
         };
-        self.send(turn, Cmd::Error(error));
+        self.send(ctx, Cmd::Error(error));
     }
 
     /// Sends what a command is to be answered with when it is refused, if anything.
-    pub(crate) fn refuse(&mut self, turn: &mut Turn<'_>, answer: Option<Cmd>) {
-        match answer {
-            Some(answer) => self.send(turn, answer),
+    pub(crate) fn reject(&mut self, ctx: &mut Context<'_>, response: Option<Cmd>) {
+        match response {
+            Some(response) => self.send(ctx, response),
             None => self.counters.requests_ignored += 1,
         }
     }
 
-    pub(crate) fn write(&self, turn: &mut Turn<'_>, topic: &TopicName, letter: TopicLetter) {
-        let letter = ToTopic {
+    pub(crate) fn send_to_topic(
+        &self,
+        ctx: &mut Context<'_>,
+        topic: &TopicName,
+        command: TopicCommand,
+    ) {
+        let command = ToTopic {
             topic: topic.clone(),
             session: self.id,
-            letter,
+            command,
         };
-        turn.effects.push(SessionEffect::WriteLetter(letter));
+        ctx.effects.push(SessionEffect::Command(command));
     }
 
     /// Notes that a request waits for a topic.
-    pub(crate) fn await_answer(&mut self, waiter: Waiter) -> Ticket {
-        self.pressure.requests.rise(1);
-        if waiter.expects_much() {
-            self.pressure.large_requests.rise(1);
+    pub(crate) fn add_pending(&mut self, pending: PendingRequest) -> OpId {
+        self.backpressure.requests.increase(1);
+        if pending.has_large_response() {
+            self.backpressure.large_requests.increase(1);
         }
-        self.waiting.add(waiter)
+        self.pending.add(pending)
     }
 
     /// The request that waited under this ticket.
-    pub(crate) fn answered(&mut self, ticket: Ticket) -> Option<Waiter> {
-        let waiter = self.waiting.take(ticket);
-        self.forget_held(ticket);
-        match &waiter {
+    pub(crate) fn take_pending(&mut self, op_id: OpId) -> Option<PendingRequest> {
+        let pending = self.pending.take(op_id);
+        self.take_schema_check(op_id);
+        match &pending {
             // It counts no more since its first answer.
-            Some(Waiter::Producer { told: true, .. }) => {}
-            Some(waiter) => {
-                self.pressure.requests.fall(1);
-                if waiter.expects_much() {
-                    self.pressure.large_requests.fall(1);
+            Some(PendingRequest::Producer {
+                is_queued: true, ..
+            }) => {}
+            Some(pending) => {
+                self.backpressure.requests.decrease(1);
+                if pending.has_large_response() {
+                    self.backpressure.large_requests.decrease(1);
                 }
             }
-            None => self.counters.letters_dropped += 1,
+            None => self.counters.events_dropped += 1,
         }
-        waiter
+        pending
     }
 
     /// It waits for no schema any more.
-    pub(crate) fn forget_held(&mut self, ticket: Ticket) -> Option<Held> {
-        let held = self.held.remove(&ticket)?;
-        self.pressure.publish_bytes.fall(held.bytes());
-        Some(held)
+    pub(crate) fn take_schema_check(&mut self, op_id: OpId) -> Option<SchemaCheck> {
+        let check = self.schema_checks.remove(&op_id)?;
+        self.backpressure.publish_bytes.decrease(check.bytes());
+        Some(check)
     }
 
     pub(crate) fn remove_producer(&mut self, id: u64) {
-        let forgotten = self.producers.remove(id);
-        self.pressure.publishes.fall(forgotten);
+        let discarded = self.producers.remove(id);
+        self.backpressure.publishes.decrease(discarded);
     }
 
-    pub(crate) fn close(&mut self, turn: &mut Turn<'_>, reason: CloseReason) {
+    pub(crate) fn close(&mut self, ctx: &mut Context<'_>, reason: CloseReason) {
         if self.phase == Phase::Closed {
             return;
         }
-        parting::leave_topics(self, turn);
-        turn.effects.push(SessionEffect::Close { reason });
+        shutdown::detach_from_topics(self, ctx);
+        ctx.effects.push(SessionEffect::Close { reason });
     }
 }
 

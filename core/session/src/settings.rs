@@ -23,34 +23,34 @@ pub struct SessionSettings {
     pub pending_publish_bytes_max: u64,
     /// SENDs to non-persistent topics without an answer; more are dropped:
     /// `maxConcurrentNonPersistentMessagePerConnection`.
-    pub passing_publishes_max: usize,
+    pub non_persistent_publishes_max: usize,
     /// Other requests without an answer at which reading pauses; it resumes at half.
     pub pending_requests_max: u64,
     /// The same for requests whose answers may be as large as a frame: lists of topics, schemas. Once asked, nothing
     /// keeps their answers back.
     pub pending_large_requests_max: u64,
     /// Bytes of answers that the connection has not taken yet, what it takes to keep them included, at which reading pauses; it resumes at half.
-    pub unwritten_answer_bytes_max: u64,
+    pub unwritten_response_bytes_max: u64,
     /// Producers, and consumers, that one connection may hold.
     pub handles_max: usize,
     /// Bytes of key-value pairs and hash ranges that the open producers of a connection may say of themselves, all together;
     /// its consumers too.
-    pub handles_said_bytes_max: usize,
+    pub handles_metadata_bytes_max: usize,
     /// Lists of topics that one connection may watch.
     pub watches_max: usize,
     /// Bytes of a consumer's own key-value pairs: `maxConsumerMetadataSize`.
     pub consumer_metadata_bytes_max: usize,
     /// Whether the broker applies patterns of topic names for the client: `enableBrokerSideSubscriptionPatternEvaluation`.
-    pub topics_patterns_evaluated: bool,
+    pub pattern_evaluation_enabled: bool,
     /// Whether clients are told that they may watch lists of topics: `enableBrokerTopicListWatcher`.
-    pub topic_watchers_offered: bool,
+    pub topic_watchers_enabled: bool,
     /// Longest pattern of topic names that the broker applies for the client, bytes: `subscriptionPatternMaxLength`.
     pub topics_pattern_length_max: usize,
     /// Where clients reach this broker: what LOOKUP answers.
     pub listeners: Listeners,
     /// Whether clients of an unloaded topic are told where it is, so that they need not look it up: `loadManagerClassName`
     /// and `loadBalancerMultiPhaseBundleUnload`.
-    pub assigned_addresses_told: bool,
+    pub send_assigned_broker_url: bool,
     /// Whether producers may give a topic its schema: `isAllowAutoUpdateSchemaEnabled`.
     pub schema_updates_allowed: bool,
     /// Whether topics with a schema refuse producers without one: `isSchemaValidationEnforced`.
@@ -61,7 +61,7 @@ pub struct SessionSettings {
 
 impl SessionSettings {
     /// Pulsar's defaults, with these addresses advertised.
-    pub fn advertising(
+    pub fn with_service_urls(
         broker_service_url: String,
         broker_service_url_tls: Option<String>,
     ) -> SessionSettings {
@@ -72,22 +72,22 @@ impl SessionSettings {
             liveness_probe_timeout: Duration::from_secs(5),
             pending_publishes_max: 1000,
             pending_publish_bytes_max: 64 * 1024 * 1024,
-            passing_publishes_max: 1000,
+            non_persistent_publishes_max: 1000,
             pending_requests_max: 1000,
             pending_large_requests_max: 16,
-            unwritten_answer_bytes_max: 8 * 1024 * 1024,
+            unwritten_response_bytes_max: 8 * 1024 * 1024,
             handles_max: 100_000,
-            handles_said_bytes_max: 32 * 1024 * 1024,
+            handles_metadata_bytes_max: 32 * 1024 * 1024,
             watches_max: 1000,
             consumer_metadata_bytes_max: 1024,
-            topics_patterns_evaluated: true,
-            topic_watchers_offered: true,
+            pattern_evaluation_enabled: true,
+            topic_watchers_enabled: true,
             topics_pattern_length_max: 50,
-            listeners: Listeners::only(ServiceAddress {
+            listeners: Listeners::single(ServiceAddress {
                 url: Some(broker_service_url),
                 url_tls: broker_service_url_tls,
             }),
-            assigned_addresses_told: false,
+            send_assigned_broker_url: false,
             schema_updates_allowed: true,
             schema_validation_enforced: false,
             message_permits_enabled: true,

@@ -1,9 +1,9 @@
 //! Whatever a client sends and whenever topics answer: no panic, exactly one answer per request, receipts in order,
 //! and in the end the session and the topics agree on who is there.
 
-mod crowd;
+mod fixture;
 
-use crowd::{Crowd, Step};
+use fixture::{Fixture, Step};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
@@ -12,7 +12,7 @@ fn step() -> impl Strategy<Value = Step> {
     let topic = 0usize..2;
     prop_oneof![
         4 => (id.clone(), topic.clone()).prop_map(|(id, topic)| Step::Producer { id, topic }),
-        8 => (id.clone(), any::<bool>()).prop_map(|(id, damaged)| Step::Send { id, damaged }),
+        8 => (id.clone(), any::<bool>()).prop_map(|(id, damaged)| Step::Send { id, corrupt: damaged }),
         2 => id.clone().prop_map(Step::CloseProducer),
         4 => (id.clone(), topic.clone()).prop_map(|(id, topic)| Step::Subscribe { id, topic }),
         2 => id.clone().prop_map(Step::Flow),
@@ -27,7 +27,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => topic.clone().prop_map(Step::Partitions),
         1 => Just(Step::ListTopics),
         1 => Just(Step::Ping),
-        20 => (topic.clone(), proptest::bool::weighted(0.8)).prop_map(|(topic, well)| Step::TopicAnswers { topic, well }),
+        20 => (topic.clone(), proptest::bool::weighted(0.8)).prop_map(|(topic, succeed)| Step::TopicResponds { topic, succeed }),
         1 => (topic.clone(), id.clone(), any::<bool>()).prop_map(|(topic, id, drops_first)| Step::TopicClosesProducer { topic, id, drops_first }),
         1 => (topic.clone(), id.clone()).prop_map(|(topic, id)| Step::TopicClosesConsumer { topic, id }),
         2 => (topic.clone(), id).prop_map(|(topic, id)| Step::TopicDelivers { topic, id }),
@@ -46,22 +46,22 @@ proptest! {
     })]
 
     #[test]
-    fn everybody_gets_one_answer(steps in proptest::collection::vec(step(), 1..200), shutdown in any::<bool>()) {
-        let mut crowd = Crowd::new();
+    fn every_request_gets_one_response(steps in proptest::collection::vec(step(), 1..200), shutdown in any::<bool>()) {
+        let mut fixture = Fixture::new();
         for step in steps {
-            crowd.take(step);
+            fixture.apply(step);
         }
-        crowd.settle();
-        prop_assert_eq!(crowd.unanswered(), Vec::<u64>::new());
-        if !crowd.closed() {
-            prop_assert_eq!(crowd.of_session(), crowd.of_topics());
-            prop_assert!(!crowd.paused);
+        fixture.run_until_idle();
+        prop_assert_eq!(fixture.wrong_response_counts(), Vec::<u64>::new());
+        if !fixture.closed() {
+            prop_assert_eq!(fixture.session_handle_counts(), fixture.topic_handle_counts());
+            prop_assert!(!fixture.paused);
         }
         if shutdown {
-            crowd.shut_down();
-            crowd.settle();
-            prop_assert!(crowd.closed());
-            prop_assert_eq!(crowd.of_topics(), (0, 0));
+            fixture.shut_down();
+            fixture.run_until_idle();
+            prop_assert!(fixture.closed());
+            prop_assert_eq!(fixture.topic_handle_counts(), (0, 0));
         }
     }
 }

@@ -6,7 +6,7 @@ mod notation;
 use std::path::{Path, PathBuf};
 
 #[test]
-fn the_conversations_go_as_written() {
+fn transcripts_match() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../conversations/session");
     let entries = std::fs::read_dir(&folder).expect("conversations/session");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();
@@ -20,20 +20,20 @@ fn the_conversations_go_as_written() {
     let update = std::env::var_os("UPDATE_CONVERSATIONS").is_some();
     let mut different = Vec::new();
     for file in files {
-        let written = std::fs::read_to_string(&file).expect("a conversation");
-        let played = play(&written);
-        if played == written {
+        let expected = std::fs::read_to_string(&file).expect("a conversation");
+        let actual = play(&expected);
+        if actual == expected {
             continue;
         }
         if update {
-            std::fs::write(&file, &played).expect("a writable folder");
+            std::fs::write(&file, &actual).expect("a writable folder");
         } else {
             let name = file
                 .file_name()
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into_owned();
-            different.push(format!("{name}: now it goes\n{played}"));
+            different.push(format!("{name}: now it goes\n{actual}"));
         }
     }
     assert!(
@@ -44,14 +44,14 @@ fn the_conversations_go_as_written() {
 }
 
 /// The conversation with its expected lines replaced by what is said now.
-fn play(written: &str) -> String {
-    let mut stage = notation::Stage::new();
+fn play(expected: &str) -> String {
+    let mut runner = notation::TranscriptRunner::new();
     let mut out = String::new();
-    for line in written.lines() {
-        let said_by_session = ["B: ", "T< ", "D< ", "=> "]
+    for line in expected.lines() {
+        let is_expectation = ["B: ", "T< ", "D< ", "=> "]
             .iter()
             .any(|start| line.starts_with(start));
-        if said_by_session {
+        if is_expectation {
             continue;
         }
         out += line;
@@ -59,8 +59,8 @@ fn play(written: &str) -> String {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        for said in stage.play(line) {
-            out += &said;
+        for output in runner.play(line) {
+            out += &output;
             out += "\n";
         }
     }

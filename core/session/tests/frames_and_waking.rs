@@ -1,8 +1,8 @@
 //! What is no whole frame ends the session, and the session is woken when something is due.
 
 use bytes::BytesMut;
-use hulse_events::SessionLetter;
-use hulse_model::{Moment, Now, SessionId, TopicName, WallTime};
+use hulse_events::SessionEvent;
+use hulse_model::{Instant, Now, SessionId, TopicName, WallTime};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::frame::{Frame, decode_frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn session() -> Session {
-    let settings = SessionSettings::advertising("pulsar://localhost:6650".to_owned(), None);
-    let (settings, gate) = (Arc::new(settings), Arc::new(AllowAll));
+    let settings = SessionSettings::with_service_urls("pulsar://localhost:6650".to_owned(), None);
+    let (settings, authorization) = (Arc::new(settings), Arc::new(AllowAll));
     Session::new(
         SessionId(1),
         settings,
-        gate,
+        authorization,
         "client:1".to_owned(),
         Now::at_millis(0),
     )
@@ -35,14 +35,14 @@ fn connect() -> Cmd {
     })
 }
 
-fn tell(session: &mut Session, millis: u64, input: SessionInput) -> Vec<SessionEffect> {
+fn handle(session: &mut Session, millis: u64, input: SessionInput) -> Vec<SessionEffect> {
     let mut effects = Vec::new();
     session.handle(Now::at_millis(millis), input, &mut effects);
     effects
 }
 
 fn frame(command: Cmd) -> SessionInput {
-    SessionInput::FrameArrived(Frame {
+    SessionInput::Frame(Frame {
         command: BaseCommand::new(command),
         payload: None,
     })
@@ -56,8 +56,8 @@ fn from_peer(command: &BaseCommand) -> SessionInput {
     bytes.extend_from_slice(&length.to_be_bytes());
     bytes.extend_from_slice(&command.encode_to_vec());
     match decode_frame(&mut bytes, 1_000_000) {
-        Ok(frame) => SessionInput::FrameArrived(frame.expect("whole")),
-        Err(error) => SessionInput::FrameRefused(error),
+        Ok(frame) => SessionInput::Frame(frame.expect("whole")),
+        Err(error) => SessionInput::InvalidFrame(error),
     }
 }
 
@@ -65,7 +65,7 @@ fn closes(effects: &[SessionEffect]) -> bool {
     matches!(
         effects.last(),
         Some(SessionEffect::Close {
-            reason: CloseReason::FrameRefused(_)
+            reason: CloseReason::InvalidFrame(_)
         })
     )
 }
@@ -90,7 +90,7 @@ fn each_required_field_that_is_missing_ends_the_connection() {
         consumer_id: Some(1),
         message_permits: Some(1),
     };
-    let lame: Vec<Cmd> = vec![
+    let incomplete: Vec<Cmd> = vec![
         Cmd::Producer(CommandProducer {
             topic: None,
             ..producer.clone()
@@ -137,17 +137,17 @@ fn each_required_field_that_is_missing_ends_the_connection() {
             ..flow
         }),
     ];
-    for command in lame {
+    for command in incomplete {
         let mut session = session();
-        tell(&mut session, 0, frame(connect()));
-        let effects = tell(
+        handle(&mut session, 0, frame(connect()));
+        let effects = handle(
             &mut session,
             1,
             from_peer(&BaseCommand::new(command.clone())),
         );
         assert!(closes(&effects), "{command:?}: {effects:?}");
         assert!(
-            tell(&mut session, 2, frame(Cmd::Ping(CommandPing {}))).is_empty(),
+            handle(&mut session, 2, frame(Cmd::Ping(CommandPing {}))).is_empty(),
             "nothing follows Close"
         );
     }
@@ -157,8 +157,8 @@ fn each_required_field_that_is_missing_ends_the_connection() {
         Cmd::Flow(flow),
     ] {
         let mut session = session();
-        tell(&mut session, 0, frame(connect()));
-        assert!(!closes(&tell(
+        handle(&mut session, 0, frame(connect()));
+        assert!(!closes(&handle(
             &mut session,
             1,
             from_peer(&BaseCommand::new(command))
@@ -169,59 +169,69 @@ fn each_required_field_that_is_missing_ends_the_connection() {
 #[test]
 fn a_connect_without_client_version_ends_the_connection() {
     let command = BaseCommand::new(Cmd::Connect(CommandConnect::default()));
-    assert!(closes(&tell(&mut session(), 0, from_peer(&command))));
+    assert!(closes(&handle(&mut session(), 0, from_peer(&command))));
 }
 
-fn wakes(effects: &[SessionEffect]) -> Option<Moment> {
+fn last_deadline(effects: &[SessionEffect]) -> Option<Instant> {
     effects.iter().rev().find_map(|effect| match effect {
-        SessionEffect::WakeAt(moment) => Some(*moment),
+        SessionEffect::WakeAt(instant) => Some(*instant),
         _ => None,
     })
 }
 
 #[test]
-fn the_session_says_when_it_must_be_woken() {
+fn session_reports_its_next_deadline() {
     let mut session = session();
-    let seconds = |seconds: u64| Moment(seconds * 1_000_000_000);
-    assert_eq!(session.wakes_at(), seconds(30));
-    let effects = tell(&mut session, 1_000, frame(connect()));
-    assert_eq!(wakes(&effects), Some(seconds(30)));
+    let seconds = |seconds: u64| Instant(seconds * 1_000_000_000);
+    assert_eq!(session.next_deadline(), seconds(30));
+    let effects = handle(&mut session, 1_000, frame(connect()));
+    assert_eq!(last_deadline(&effects), Some(seconds(30)));
     // Said once.
     assert_eq!(
-        wakes(&tell(&mut session, 2_000, frame(Cmd::Ping(CommandPing {})))),
+        last_deadline(&handle(
+            &mut session,
+            2_000,
+            frame(Cmd::Ping(CommandPing {}))
+        )),
         None
     );
-    let effects = tell(&mut session, 30_000, SessionInput::TimeCame);
-    assert_eq!(wakes(&effects), Some(seconds(60)));
+    let effects = handle(&mut session, 30_000, SessionInput::Timeout);
+    assert_eq!(last_deadline(&effects), Some(seconds(60)));
     // A probe is due sooner, until it is answered.
     let topic = TopicName::parse("t").expect("a name");
-    let probe = SessionInput::LetterCame(SessionLetter::AreYouThere { topic, token: 1 });
-    assert_eq!(wakes(&tell(&mut session, 40_000, probe)), Some(seconds(45)));
-    let effects = tell(&mut session, 41_000, frame(Cmd::Pong(CommandPong {})));
-    assert_eq!(wakes(&effects), Some(seconds(60)));
+    let probe = SessionInput::Event(SessionEvent::CheckLiveness { topic, token: 1 });
+    assert_eq!(
+        last_deadline(&handle(&mut session, 40_000, probe)),
+        Some(seconds(45))
+    );
+    let effects = handle(&mut session, 41_000, frame(Cmd::Pong(CommandPong {})));
+    assert_eq!(last_deadline(&effects), Some(seconds(60)));
     // Early calls do nothing.
-    assert!(tell(&mut session, 59_999, SessionInput::TimeCame).is_empty());
+    assert!(handle(&mut session, 59_999, SessionInput::Timeout).is_empty());
 }
 
 #[test]
-fn a_peer_that_is_not_read_from_is_not_given_up() {
+fn keepalive_does_not_expire_while_reads_are_suspended() {
     let mut session = session();
-    tell(&mut session, 0, frame(connect()));
+    handle(&mut session, 0, frame(connect()));
     for tick in 1..5 {
-        tell(&mut session, tick * 30_000, SessionInput::PeerNotHeard);
-        let effects = tell(&mut session, tick * 30_000, SessionInput::TimeCame);
+        handle(&mut session, tick * 30_000, SessionInput::ReadSuspended);
+        let effects = handle(&mut session, tick * 30_000, SessionInput::Timeout);
         assert!(matches!(effects[0], SessionEffect::SendFrame(_)));
     }
-    let effects = tell(&mut session, 150_000, SessionInput::TimeCame);
-    let gone = CloseReason::KeepaliveMissed(Duration::from_secs(30));
-    assert_eq!(effects.last(), Some(&SessionEffect::Close { reason: gone }));
+    let effects = handle(&mut session, 150_000, SessionInput::Timeout);
+    let timeout = CloseReason::KeepaliveTimeout(Duration::from_secs(30));
+    assert_eq!(
+        effects.last(),
+        Some(&SessionEffect::Close { reason: timeout })
+    );
 }
 
 #[test]
-fn what_no_answer_tells_is_counted() {
+fn ignored_requests_and_dropped_events_are_counted() {
     let mut session = session();
-    tell(&mut session, 0, frame(connect()));
-    tell(
+    handle(&mut session, 0, frame(connect()));
+    handle(
         &mut session,
         0,
         frame(Cmd::Flow(CommandFlow {
@@ -229,13 +239,10 @@ fn what_no_answer_tells_is_counted() {
             message_permits: Some(1),
         })),
     );
-    let letter = SessionLetter::CloseConsumer { consumer_id: 5 };
-    tell(&mut session, 0, SessionInput::LetterCame(letter));
+    let event = SessionEvent::CloseConsumer { consumer_id: 5 };
+    handle(&mut session, 0, SessionInput::Event(event));
     let counters = session.counters();
-    assert_eq!(
-        (counters.requests_ignored, counters.letters_dropped),
-        (1, 1)
-    );
+    assert_eq!((counters.requests_ignored, counters.events_dropped), (1, 1));
 }
 
 /// A clock that was set makes nobody silent.
@@ -248,11 +255,11 @@ fn keepalive_does_not_look_at_the_wall_clock() {
     };
     for jumped in [9 * DAY, 11 * DAY] {
         let mut session = session();
-        tell(&mut session, 0, frame(connect()));
+        handle(&mut session, 0, frame(connect()));
         let mut effects = Vec::new();
-        session.handle(now(1000, jumped), SessionInput::TimeCame, &mut effects);
+        session.handle(now(1000, jumped), SessionInput::Timeout, &mut effects);
         assert_eq!(effects, []);
-        session.handle(now(40_000, 10 * DAY), SessionInput::TimeCame, &mut effects);
+        session.handle(now(40_000, 10 * DAY), SessionInput::Timeout, &mut effects);
         let pings = effects.iter().filter(|effect| match effect {
             SessionEffect::SendFrame(frame) => matches!(frame.command.cmd, Some(Cmd::Ping(_))),
             _ => false,

@@ -1,59 +1,60 @@
 //! Owns: all topics of one shard: which are awake, when each wants to be woken, who their letters go to.
 //! Never: awaits, reads a clock, holds a rule of Pulsar's (those live in `topic`).
 //! Told: letters of sessions, replies of logs, that time came. Says: letters to sessions, requests to logs, when to wake it.
-//! Read first: [`Desk::handle`], then [`recording`], which turns a desk's inputs into a file and back.
+//! Read first: [`TopicManager::handle`], then [`recording`], which turns a desk's inputs into a file and back.
 
-mod alarm;
-mod closing;
-mod hierarchy;
+mod maintenance;
+mod policy_hierarchy;
 pub mod recording;
-mod register;
-mod sleepers;
+mod shutdown;
+mod stats_registry;
+mod timers;
 
-pub use register::TopicFigures;
+pub use stats_registry::TopicStatsEntry;
 
-use alarm::Queue;
-use closing::refuse_at_shutdown;
-use hierarchy::Hierarchy;
-use hulse_collections::Shelves;
+use hulse_collections::SegmentedMap;
 use hulse_events::{
-    Forward, Forwarded, LogReply, LogRequest, Policies, ToSession, ToTopic, TopicLetter,
+    DeadLetterRequest, DeadLetterResponse, LogReply, LogRequest, Policies, ToSession, ToTopic,
+    TopicCommand,
 };
-use hulse_model::{Moment, Now, TopicName};
-use hulse_topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
-use register::Register;
+use hulse_model::{Instant, Now, TopicName};
+use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
+use maintenance::MaintenanceSchedule;
+use policy_hierarchy::PolicyHierarchy;
 use serde::{Deserialize, Serialize};
-use sleepers::Sleepers;
+use shutdown::reject_at_shutdown;
+use stats_registry::StatsRegistry;
 use std::sync::Arc;
+use timers::TimerQueue;
 
 #[cfg(test)]
-mod desk_tests;
+mod manager_tests;
 
-/// Topics that are woken for one [`DeskInput::TimeCame`]. A hundred thousand may want it at the same moment, and letters
+/// Topics that are woken for one [`ManagerInput::Timeout`]. A hundred thousand may want it at the same moment, and letters
 /// of others wait behind them.
-const WOKEN_AT_ONCE: usize = 16;
+const TIMEOUT_BATCH_SIZE: usize = 16;
 
 /// One thing that happened, as a desk is told it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum DeskInput {
+pub enum ManagerInput {
     /// A session wrote to a topic.
-    LetterCame(ToTopic),
+    Command(ToTopic),
     /// A log answered.
-    LogAnswered {
+    LogReply {
         /// Whose log.
         topic: TopicName,
         /// What it said.
         reply: LogReply,
     },
     /// The courier answered.
-    Forwarded {
+    DeadLetterResponse {
         /// Who gave something up.
         topic: TopicName,
         /// What came of it.
-        answer: Forwarded,
+        response: DeadLetterResponse,
     },
-    /// The moment asked for with [`Desk::wake_at`] is here (or earlier: then nothing happens).
-    TimeCame,
+    /// The moment asked for with [`TopicManager::next_deadline`] is here (or earlier: then nothing happens).
+    Timeout,
     /// A topic has something on disk that it may have kept for a while only: told of each after a start.
     LogFound {
         /// Whose log.
@@ -74,9 +75,9 @@ pub enum DeskInput {
         policies: Box<Policies>,
     },
     /// Somebody wants all topics held to their backlog quotas now.
-    BacklogsToCheck,
+    CheckBacklogQuotas,
     /// The disk will be nearly full soon.
-    RoomWanted,
+    ReclaimSpace,
     /// The disk is nearly full from now on, or has room again.
     DiskChanged {
         /// Which.
@@ -88,14 +89,14 @@ pub enum DeskInput {
         share: Option<u64>,
     },
     /// The process is about to end: tell everyone, save everything.
-    ShutdownBegan,
+    Shutdown,
 }
 
 /// One thing a desk says.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum DeskEffect {
+pub enum ManagerEffect {
     /// Hand this to its session.
-    Letter(ToSession),
+    Event(ToSession),
     /// Hand this to the topic's log.
     Log {
         /// Whose log.
@@ -104,14 +105,14 @@ pub enum DeskEffect {
         request: LogRequest,
     },
     /// Hand this to the courier.
-    Forward {
+    DeadLetterRequest {
         /// Who gives it up.
         topic: TopicName,
         /// What, and where to.
-        forward: Box<Forward>,
+        request: Box<DeadLetterRequest>,
     },
     /// The courier shall carry back what it has not sent yet.
-    Recall {
+    CancelDeadLetters {
         /// Of which topic.
         topic: TopicName,
     },
@@ -125,40 +126,40 @@ pub enum DeskEffect {
 }
 
 /// A topic in memory.
-struct Awake {
+struct LoadedTopic {
     /// Boxed: when a shelf grows, all that lies on it is moved.
     topic: Box<Topic>,
     /// Where it stands in the queue of those that want to be woken.
-    rings_at: Option<Moment>,
+    deadline: Option<Instant>,
 }
 
 /// All topics of one shard.
-pub struct Desk {
-    hierarchy: Hierarchy,
-    names: Arc<NameSource>,
-    topics: Shelves<TopicName, Awake>,
-    register: Register,
+pub struct TopicManager {
+    hierarchy: PolicyHierarchy,
+    names: Arc<ProducerNameGenerator>,
+    topics: SegmentedMap<TopicName, LoadedTopic>,
+    registry: StatsRegistry,
     /// Who wants to be woken.
-    alarm: Queue,
-    sleepers: Sleepers,
-    effects_of_topic: Vec<TopicEffect>,
+    timers: TimerQueue,
+    maintenance: MaintenanceSchedule,
+    topic_effects: Vec<TopicEffect>,
     disk_is_full: bool,
     unacked_share: Option<u64>,
     shutting_down: bool,
 }
 
-impl Desk {
+impl TopicManager {
     /// A desk without topics; they wake when a letter comes for them.
     #[must_use]
-    pub fn new(settings: Arc<TopicSettings>, names: Arc<NameSource>) -> Desk {
-        Desk {
-            hierarchy: Hierarchy::new(settings),
+    pub fn new(settings: Arc<TopicSettings>, names: Arc<ProducerNameGenerator>) -> TopicManager {
+        TopicManager {
+            hierarchy: PolicyHierarchy::new(settings),
             names,
-            topics: Shelves::default(),
-            register: Register::default(),
-            alarm: Queue::default(),
-            sleepers: Sleepers::default(),
-            effects_of_topic: Vec::new(),
+            topics: SegmentedMap::default(),
+            registry: StatsRegistry::default(),
+            timers: TimerQueue::default(),
+            maintenance: MaintenanceSchedule::default(),
+            topic_effects: Vec::new(),
             disk_is_full: false,
             unacked_share: None,
             shutting_down: false,
@@ -166,95 +167,98 @@ impl Desk {
     }
 
     /// Takes one input and decides; what it says is added to `effects`, in order.
-    pub fn handle(&mut self, now: Now, input: DeskInput, effects: &mut Vec<DeskEffect>) {
+    pub fn handle(&mut self, now: Now, input: ManagerInput, effects: &mut Vec<ManagerEffect>) {
         match input {
-            DeskInput::LetterCame(letter) => self.letter_came(now, letter, effects),
-            DeskInput::LogAnswered { topic, reply } => {
+            ManagerInput::Command(command) => self.handle_command(now, command, effects),
+            ManagerInput::LogReply { topic, reply } => {
                 // A reply for a topic that went to sleep has nobody left who waits for it.
-                self.visit(&topic, effects, |topic, said| {
-                    topic.handle(now, TopicInput::Log(reply), said);
+                self.with_topic(&topic, effects, |topic, topic_effects| {
+                    topic.handle(now, TopicInput::Log(reply), topic_effects);
                 });
             }
-            DeskInput::Forwarded { topic, answer } => {
-                self.visit(&topic, effects, |topic, said| {
-                    topic.handle(now, TopicInput::Forwarded(answer), said);
+            ManagerInput::DeadLetterResponse { topic, response } => {
+                self.with_topic(&topic, effects, |topic, topic_effects| {
+                    topic.handle(now, TopicInput::DeadLetterResponse(response), topic_effects);
                 });
             }
-            DeskInput::TimeCame => self.time_came(now, effects),
-            DeskInput::LogFound { topic } => match self.topics.get_mut(&topic) {
-                Some(awake) => awake.topic.remind(Some(now.moment)),
-                None => self.sleepers.set(&topic, now.moment),
+            ManagerInput::Timeout => self.handle_timeout(now, effects),
+            ManagerInput::LogFound { topic } => match self.topics.get_mut(&topic) {
+                Some(loaded) => loaded.topic.schedule_maintenance(Some(now.instant)),
+                None => self.maintenance.set(&topic, now.instant),
             },
-            DeskInput::PoliciesChanged {
+            ManagerInput::PoliciesChanged {
                 namespace,
                 policies,
             } => {
                 self.hierarchy.set_namespace(namespace.clone(), &policies);
-                let is_meant = |name: &TopicName| name.namespace().as_str() == namespace;
-                self.settings_changed(now, is_meant, effects);
+                let predicate = |name: &TopicName| name.namespace().as_str() == namespace;
+                self.settings_changed(now, predicate, effects);
             }
-            DeskInput::TopicPoliciesChanged { topic, policies } => {
+            ManagerInput::TopicPoliciesChanged { topic, policies } => {
                 self.hierarchy.set_topic(topic.clone(), *policies);
                 self.settings_changed(now, |name| name.base() == topic, effects);
             }
-            DeskInput::BacklogsToCheck => {
-                self.visit_all(
+            ManagerInput::CheckBacklogQuotas => {
+                self.for_each_topic(
                     effects,
                     |_| true,
-                    |topic, said| topic.check_backlog_now(now, said),
+                    |topic, topic_effects| topic.check_backlog_now(now, topic_effects),
                 );
             }
-            DeskInput::RoomWanted => {
-                self.visit_all(
+            ManagerInput::ReclaimSpace => {
+                self.for_each_topic(
                     effects,
                     |_| true,
-                    |topic, said| topic.make_room_ahead(now, said),
+                    |topic, topic_effects| topic.trim_if_unsubscribed(now, topic_effects),
                 );
             }
-            DeskInput::DiskChanged { is_full } => {
+            ManagerInput::DiskChanged { is_full } => {
                 self.disk_is_full = is_full;
                 if is_full {
-                    self.sleepers.call(|_| true, now.moment);
+                    self.maintenance.schedule_now(|_| true, now.instant);
                 }
-                self.visit_all(
+                self.for_each_topic(
                     effects,
                     |_| true,
-                    |topic, said| topic.disk_changed(now, is_full, said),
+                    |topic, topic_effects| topic.set_disk_full(now, is_full, topic_effects),
                 );
             }
-            DeskInput::UnackedLimited { share } => {
+            ManagerInput::UnackedLimited { share } => {
                 self.unacked_share = share;
-                self.visit_all(
+                self.for_each_topic(
                     effects,
                     |_| true,
-                    |topic, said| topic.limit_unacked(now, share, said),
+                    |topic, topic_effects| topic.limit_unacked(now, share, topic_effects),
                 );
             }
-            DeskInput::ShutdownBegan => self.shutdown_began(now, effects),
+            ManagerInput::Shutdown => self.begin_shutdown(now, effects),
         }
     }
 
-    /// When this desk next wants [`DeskInput::TimeCame`].
+    /// When this desk next wants [`ManagerInput::Timeout`].
     #[must_use]
-    pub fn wake_at(&self) -> Option<Moment> {
-        let sleepers = self.sleepers.next().filter(|_| !self.shutting_down);
-        Moment::earliest(&[self.alarm.next(), sleepers])
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let maintenance = self
+            .maintenance
+            .next_deadline()
+            .filter(|_| !self.shutting_down);
+        Instant::earliest(&[self.timers.next_deadline(), maintenance])
     }
 
     /// Topics that are in memory, in no order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
-        self.topics.iter().map(|(_, awake)| awake.topic.as_ref())
+        self.topics.iter().map(|(_, loaded)| loaded.topic.as_ref())
     }
 
     /// A topic, if it is in memory.
     #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
-        self.topics.get(name).map(|awake| awake.topic.as_ref())
+        self.topics.get(name).map(|loaded| loaded.topic.as_ref())
     }
 
     /// How many topics are in memory.
     #[must_use]
-    pub fn awake(&self) -> usize {
+    pub fn loaded_count(&self) -> usize {
         self.topics.len()
     }
 
@@ -264,123 +268,126 @@ impl Desk {
         self.topics.is_empty()
     }
 
-    fn letter_came(&mut self, now: Now, to: ToTopic, effects: &mut Vec<DeskEffect>) {
+    fn handle_command(&mut self, now: Now, to: ToTopic, effects: &mut Vec<ManagerEffect>) {
         let ToTopic {
             topic: name,
             session,
-            letter,
+            command,
         } = to;
-        let mut letter = Some(letter);
-        self.visit(&name, effects, |topic, said| {
-            if let Some(letter) = letter.take() {
-                topic.handle(now, TopicInput::Letter { session, letter }, said);
+        let mut command = Some(command);
+        self.with_topic(&name, effects, |topic, topic_effects| {
+            if let Some(command) = command.take() {
+                topic.handle(now, TopicInput::Command { session, command }, topic_effects);
             }
         });
-        let letter = match letter {
+        let command = match command {
             // A farewell to a topic that is not awake wakes nobody.
-            None | Some(TopicLetter::SessionGone) => return,
-            Some(letter) => letter,
+            None | Some(TopicCommand::SessionClosed) => return,
+            Some(command) => command,
         };
         if self.shutting_down {
-            return refuse_at_shutdown(&name, session, &letter, effects);
+            return reject_at_shutdown(&name, session, &command, effects);
         }
-        self.wake(now, &name);
-        self.visit(&name, effects, |topic, said| {
-            topic.handle(now, TopicInput::Letter { session, letter }, said);
+        self.load(now, &name);
+        self.with_topic(&name, effects, |topic, topic_effects| {
+            topic.handle(now, TopicInput::Command { session, command }, topic_effects);
         });
     }
 
-    fn wake(&mut self, now: Now, name: &TopicName) {
-        let settings = self.hierarchy.of(name);
+    fn load(&mut self, now: Now, name: &TopicName) {
+        let settings = self.hierarchy.settings_for(name);
         let mut topic = Topic::new(name.clone(), settings, Arc::clone(&self.names));
-        topic.remind(self.sleepers.forget(name));
-        if let Some(keepsake) = self.register.wake(name) {
-            topic.remember(keepsake);
+        topic.schedule_maintenance(self.maintenance.cancel(name));
+        if let Some(unloaded_stats) = self.registry.mark_loaded(name) {
+            topic.restore_unloaded_stats(unloaded_stats);
         }
-        topic.disk_changed(now, self.disk_is_full, &mut self.effects_of_topic);
+        topic.set_disk_full(now, self.disk_is_full, &mut self.topic_effects);
         if self.unacked_share.is_some() {
-            topic.limit_unacked(now, self.unacked_share, &mut self.effects_of_topic);
+            topic.limit_unacked(now, self.unacked_share, &mut self.topic_effects);
         }
-        let awake = Awake {
+        let loaded = LoadedTopic {
             topic: Box::new(topic),
-            rings_at: None,
+            deadline: None,
         };
-        self.topics.insert(name.clone(), awake);
+        self.topics.insert(name.clone(), loaded);
     }
 
     /// Something happens to a topic, if it is awake, and what it says is carried out. Looks the name up once: of many topics,
     /// most of what one visit costs is finding it and its parts in memory.
-    fn visit(
+    fn with_topic(
         &mut self,
         name: &TopicName,
-        effects: &mut Vec<DeskEffect>,
-        act: impl FnOnce(&mut Topic, &mut Vec<TopicEffect>),
+        effects: &mut Vec<ManagerEffect>,
+        action: impl FnOnce(&mut Topic, &mut Vec<TopicEffect>),
     ) {
-        let crowd = self.topics.len();
-        let Some(Awake { topic, rings_at }) = self.topics.get_mut(name) else {
+        let loaded_count = self.topics.len();
+        let Some(LoadedTopic { topic, deadline }) = self.topics.get_mut(name) else {
             return;
         };
-        topic.look_about(crowd);
-        act(topic, &mut self.effects_of_topic);
-        if *rings_at != topic.wake_at() {
-            self.alarm.change(name, *rings_at, topic.wake_at());
-            *rings_at = topic.wake_at();
+        topic.set_loaded_topic_count(loaded_count);
+        action(topic, &mut self.topic_effects);
+        if *deadline != topic.next_deadline() {
+            self.timers
+                .reschedule(name, *deadline, topic.next_deadline());
+            *deadline = topic.next_deadline();
         }
-        let mut asleep = None;
-        for effect in self.effects_of_topic.drain(..) {
+        let mut unloaded = None;
+        for effect in self.topic_effects.drain(..) {
             match effect {
-                TopicEffect::Letter(letter) => effects.push(DeskEffect::Letter(letter)),
-                TopicEffect::Log(request) => effects.push(DeskEffect::Log {
+                TopicEffect::Event(event) => effects.push(ManagerEffect::Event(event)),
+                TopicEffect::Log(request) => effects.push(ManagerEffect::Log {
                     topic: name.clone(),
                     request,
                 }),
-                TopicEffect::Forward(forward) => effects.push(DeskEffect::Forward {
+                TopicEffect::DeadLetterRequest(request) => {
+                    effects.push(ManagerEffect::DeadLetterRequest {
+                        topic: name.clone(),
+                        request,
+                    })
+                }
+                TopicEffect::CancelDeadLetters => effects.push(ManagerEffect::CancelDeadLetters {
                     topic: name.clone(),
-                    forward,
                 }),
-                TopicEffect::Recall => effects.push(DeskEffect::Recall {
-                    topic: name.clone(),
-                }),
-                TopicEffect::Report { text } => effects.push(DeskEffect::Report {
+                TopicEffect::Report { text } => effects.push(ManagerEffect::Report {
                     topic: name.clone(),
                     text,
                 }),
-                TopicEffect::Asleep { due } => asleep = Some(due),
+                TopicEffect::Unloaded { due } => unloaded = Some(due),
             }
         }
-        if let Some(due) = asleep {
-            self.fall_asleep(name, due);
+        if let Some(due) = unloaded {
+            self.unload(name, due);
         }
     }
 
     /// Nothing wakes it any more but a letter, or what it left on disk.
-    fn fall_asleep(&mut self, name: &TopicName, due: Option<Moment>) {
-        let awake = self.topics.remove(name);
-        let keepsake = awake.and_then(|mut awake| awake.topic.keepsake());
-        self.register.sleep(name, keepsake);
+    fn unload(&mut self, name: &TopicName, due: Option<Instant>) {
+        let loaded = self.topics.remove(name);
+        let unloaded_stats = loaded.and_then(|mut loaded| loaded.topic.take_unloaded_stats());
+        self.registry.mark_unloaded(name, unloaded_stats);
         if let Some(due) = due {
-            self.sleepers.set(name, due);
+            self.maintenance.set(name, due);
         }
     }
 
-    fn time_came(&mut self, now: Now, effects: &mut Vec<DeskEffect>) {
+    fn handle_timeout(&mut self, now: Now, effects: &mut Vec<ManagerEffect>) {
         // Those who ask again for a moment that is already here are served in the next turn, so that a
         // topic that is always in a hurry cannot keep the desk from everybody else. So is who comes behind a crowd.
-        for name in self.alarm.take_due(now.moment, WOKEN_AT_ONCE) {
-            if let Some(awake) = self.topics.get_mut(&name) {
-                awake.rings_at = None;
+        for name in self.timers.take_due(now.instant, TIMEOUT_BATCH_SIZE) {
+            if let Some(loaded) = self.topics.get_mut(&name) {
+                loaded.deadline = None;
             }
-            self.visit(&name, effects, |topic, said| {
-                topic.handle(now, TopicInput::TimeCame, said);
+            self.with_topic(&name, effects, |topic, topic_effects| {
+                topic.handle(now, TopicInput::Timeout, topic_effects);
             });
         }
         if self.shutting_down {
             return;
         }
-        for name in self.sleepers.take_due(now.moment) {
-            self.wake(now, &name);
-            self.visit(&name, effects, |topic, said| {
-                topic.look_after_log(now, said);
+        for name in self.maintenance.take_due(now.instant) {
+            self.load(now, &name);
+            self.with_topic(&name, effects, |topic, topic_effects| {
+                topic.open_for_maintenance(now, topic_effects);
             });
         }
     }
@@ -389,43 +396,43 @@ impl Desk {
     fn settings_changed(
         &mut self,
         now: Now,
-        is_meant: impl Fn(&TopicName) -> bool,
-        effects: &mut Vec<DeskEffect>,
+        predicate: impl Fn(&TopicName) -> bool,
+        effects: &mut Vec<ManagerEffect>,
     ) {
-        self.sleepers.call(&is_meant, now.moment);
-        for name in self.sorted(is_meant) {
-            let settings = self.hierarchy.of(&name);
-            self.visit(&name, effects, |topic, said| {
-                topic.change_settings(now, settings, said);
+        self.maintenance.schedule_now(&predicate, now.instant);
+        for name in self.sorted_names(predicate) {
+            let settings = self.hierarchy.settings_for(&name);
+            self.with_topic(&name, effects, |topic, topic_effects| {
+                topic.change_settings(now, settings, topic_effects);
             });
         }
     }
 
-    fn shutdown_began(&mut self, now: Now, effects: &mut Vec<DeskEffect>) {
+    fn begin_shutdown(&mut self, now: Now, effects: &mut Vec<ManagerEffect>) {
         self.shutting_down = true;
-        self.visit_all(
+        self.for_each_topic(
             effects,
             |_| true,
-            |topic, said| topic.begin_shutdown(now, said),
+            |topic, topic_effects| topic.begin_shutdown(now, topic_effects),
         );
     }
 
-    fn sorted(&self, is_meant: impl Fn(&TopicName) -> bool) -> Vec<TopicName> {
+    fn sorted_names(&self, predicate: impl Fn(&TopicName) -> bool) -> Vec<TopicName> {
         let names = self.topics.iter().map(|(name, _)| name);
-        let mut names: Vec<TopicName> = names.filter(|name| is_meant(name)).cloned().collect();
+        let mut names: Vec<TopicName> = names.filter(|name| predicate(name)).cloned().collect();
         names.sort();
         names
     }
 
     /// Does something with each topic in memory that is meant, in the order of their names.
-    fn visit_all(
+    fn for_each_topic(
         &mut self,
-        effects: &mut Vec<DeskEffect>,
-        is_meant: impl Fn(&TopicName) -> bool,
-        visit: impl Fn(&mut Topic, &mut Vec<TopicEffect>),
+        effects: &mut Vec<ManagerEffect>,
+        predicate: impl Fn(&TopicName) -> bool,
+        action: impl Fn(&mut Topic, &mut Vec<TopicEffect>),
     ) {
-        for name in self.sorted(is_meant) {
-            self.visit(&name, effects, &visit);
+        for name in self.sorted_names(predicate) {
+            self.with_topic(&name, effects, &action);
         }
     }
 }

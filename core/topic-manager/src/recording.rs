@@ -4,7 +4,7 @@
 //! postcard: `(Now, DeskInput)`. A desk is told the time and draws no dice, so the same inputs give the
 //! same effects; a test holds it to that.
 
-use crate::{Desk, DeskEffect, DeskInput};
+use crate::{ManagerEffect, ManagerInput, TopicManager};
 use hulse_model::Now;
 
 const MAGIC: &[u8; 4] = b"HDR1";
@@ -22,10 +22,10 @@ pub enum RecordingError {
     Magic,
     /// Ends in the middle of an input.
     #[error("the desk recording is cut off {0} bytes in")]
-    CutOff(usize),
+    Truncated(usize),
     /// An input cannot be understood.
     #[error("the desk recording is damaged {0} bytes in: {1}")]
-    Damaged(usize, String),
+    Corrupt(usize, String),
 }
 
 impl Default for Recorder {
@@ -38,12 +38,12 @@ impl Default for Recorder {
 
 impl Recorder {
     /// Adds one input, before the desk is told it.
-    pub fn record(&mut self, now: Now, input: &DeskInput) -> Result<(), RecordingError> {
+    pub fn record(&mut self, now: Now, input: &ManagerInput) -> Result<(), RecordingError> {
         let at = self.bytes.len();
         let body = postcard::to_stdvec(&(now, input))
-            .map_err(|e| RecordingError::Damaged(at, e.to_string()))?;
+            .map_err(|e| RecordingError::Corrupt(at, e.to_string()))?;
         let length = u32::try_from(body.len())
-            .map_err(|_| RecordingError::Damaged(at, "an input of more than 4 GiB".to_owned()))?;
+            .map_err(|_| RecordingError::Corrupt(at, "an input of more than 4 GiB".to_owned()))?;
         self.bytes.extend_from_slice(&length.to_le_bytes());
         self.bytes.extend_from_slice(&body);
         Ok(())
@@ -56,29 +56,29 @@ impl Recorder {
 }
 
 /// Reads a recording back.
-pub fn read(bytes: &[u8]) -> Result<Vec<(Now, DeskInput)>, RecordingError> {
+pub fn read(bytes: &[u8]) -> Result<Vec<(Now, ManagerInput)>, RecordingError> {
     let mut rest = bytes.strip_prefix(MAGIC).ok_or(RecordingError::Magic)?;
     let mut inputs = Vec::new();
     while !rest.is_empty() {
         let at = bytes.len() - rest.len();
-        let (length, behind) = rest
+        let (length, tail) = rest
             .split_first_chunk::<4>()
-            .ok_or(RecordingError::CutOff(at))?;
+            .ok_or(RecordingError::Truncated(at))?;
         let length = u32::from_le_bytes(*length) as usize;
-        let body = behind.get(..length).ok_or(RecordingError::CutOff(at))?;
+        let body = tail.get(..length).ok_or(RecordingError::Truncated(at))?;
         let input =
-            postcard::from_bytes(body).map_err(|e| RecordingError::Damaged(at, e.to_string()))?;
+            postcard::from_bytes(body).map_err(|e| RecordingError::Corrupt(at, e.to_string()))?;
         inputs.push(input);
-        rest = &behind[length..];
+        rest = &tail[length..];
     }
     Ok(inputs)
 }
 
 /// Tells a desk all of a recording and returns what it said.
-pub fn replay(desk: &mut Desk, inputs: Vec<(Now, DeskInput)>) -> Vec<DeskEffect> {
+pub fn replay(manager: &mut TopicManager, inputs: Vec<(Now, ManagerInput)>) -> Vec<ManagerEffect> {
     let mut effects = Vec::new();
     for (now, input) in inputs {
-        desk.handle(now, input, &mut effects);
+        manager.handle(now, input, &mut effects);
     }
     effects
 }

@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use hulse_events::{
-    AckId, AckKind, AddConsumer, AddProducer, Delivery, Publish, SessionLetter, SubscriptionType,
-    TopicLetter,
+    AckId, AckKind, AddConsumer, AddProducer, Delivery, Publish, SessionEvent, SubscriptionType,
+    TopicCommand,
 };
-use hulse_model::{Moment, Now, SessionId, TopicName, WallTime};
+use hulse_model::{Instant, Now, SessionId, TopicName, WallTime};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::MessageMetadata;
-use hulse_topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
+use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +22,13 @@ const CONSUMERS: u64 = 50;
 const KEYS: usize = 100_000;
 const MESSAGES: usize = 400_000;
 /// Published before anything is delivered: what a shard finds in its queue under load.
-const AT_ONCE: usize = 200;
+const PUBLISH_BURST: usize = 200;
 const ROUNDS: usize = 7;
 
 /// A consumer's receiver queue: what clients have if nobody says otherwise.
-const QUEUE: u32 = 1000;
+const RECEIVER_QUEUE_SIZE: u32 = 1000;
 /// Clients gather acks for 100 ms: at 1000 messages a second for each, so many.
-const ACKED_AT_ONCE: usize = 100;
+const ACK_GROUP_SIZE: usize = 100;
 
 #[derive(Default)]
 struct Client {
@@ -47,7 +47,7 @@ struct Bench {
 impl Bench {
     fn new(kind: SubscriptionType) -> Bench {
         let name = TopicName::parse("persistent://public/default/t").expect("a name");
-        let names = Arc::new(NameSource::new("standalone", 0, 1));
+        let names = Arc::new(ProducerNameGenerator::new("standalone", 0, 1));
         let mut bench = Bench {
             topic: Topic::new(name, Arc::new(TopicSettings::default()), names),
             log: log::MemoryLog::new(),
@@ -55,18 +55,18 @@ impl Bench {
             clients: (0..=CONSUMERS).map(|_| Client::default()).collect(),
             delivered: 0,
         };
-        bench.tell(0, TopicLetter::AddProducer(Box::new(producer())));
+        bench.send(0, TopicCommand::AddProducer(Box::new(producer())));
         bench.run();
         for session in 1..=CONSUMERS {
-            bench.tell(
+            bench.send(
                 session,
-                TopicLetter::AddConsumer(Box::new(consumer(session, kind))),
+                TopicCommand::AddConsumer(Box::new(consumer(session, kind))),
             );
             bench.run();
-            let (consumer_id, permits) = (1, QUEUE);
-            bench.tell(
+            let (consumer_id, permits) = (1, RECEIVER_QUEUE_SIZE);
+            bench.send(
                 session,
-                TopicLetter::Flow {
+                TopicCommand::Flow {
                     consumer_id,
                     permits,
                 },
@@ -76,14 +76,15 @@ impl Bench {
         bench
     }
 
-    fn tell(&mut self, session: u64, letter: TopicLetter) {
+    fn send(&mut self, session: u64, command: TopicCommand) {
         let session = SessionId(session);
-        self.inbox.push_back(TopicInput::Letter { session, letter });
+        self.inbox
+            .push_back(TopicInput::Command { session, command });
     }
 
     fn run(&mut self) {
         let now = Now {
-            moment: Moment(1),
+            instant: Instant(1),
             wall: WallTime(1),
         };
         let mut effects = Vec::new();
@@ -97,11 +98,11 @@ impl Bench {
             for effect in effects.drain(..) {
                 match effect {
                     TopicEffect::Log(request) => self.log.requests.push_back(request),
-                    TopicEffect::Letter(to) => {
-                        if let SessionLetter::Deliver { deliveries, .. } = to.letter {
+                    TopicEffect::Event(to) => {
+                        if let SessionEvent::Deliver { deliveries, .. } = to.event {
                             self.delivered += deliveries.len();
                             if let Some(client) = self.clients.get_mut(to.session.0 as usize) {
-                                client.take(to.session, &deliveries, &mut self.inbox);
+                                client.on_deliveries(to.session, &deliveries, &mut self.inbox);
                             }
                         }
                     }
@@ -109,7 +110,7 @@ impl Bench {
                 }
             }
             while !self.log.requests.is_empty() {
-                self.inbox.extend(self.log.answer(0).map(TopicInput::Log));
+                self.inbox.extend(self.log.complete(0).map(TopicInput::Log));
             }
         }
     }
@@ -118,32 +119,32 @@ impl Bench {
 impl Client {
     /// What a connection and a client say when they got something: it is written at once, acknowledged in groups, and as
     /// much more may come when half of the queue is used up.
-    fn take(
+    fn on_deliveries(
         &mut self,
         session: SessionId,
         deliveries: &[Delivery],
         inbox: &mut VecDeque<TopicInput>,
     ) {
-        let mut say = |letter| inbox.push_back(TopicInput::Letter { session, letter });
+        let mut send = |command| inbox.push_back(TopicInput::Command { session, command });
         let consumer_id = 1;
         let bytes = deliveries.iter().map(|one| one.entry.len() as u64).sum();
-        say(TopicLetter::Written { consumer_id, bytes });
+        send(TopicCommand::Written { consumer_id, bytes });
         self.used += deliveries.len() as u32;
         self.to_ack.extend(deliveries.iter().map(|one| AckId {
             position: one.position,
             remaining: None,
         }));
-        if self.to_ack.len() >= ACKED_AT_ONCE {
-            say(TopicLetter::Ack {
+        if self.to_ack.len() >= ACK_GROUP_SIZE {
+            send(TopicCommand::Ack {
                 consumer_id,
                 request_id: None,
                 kind: AckKind::Individual,
                 ids: std::mem::take(&mut self.to_ack),
             });
         }
-        if self.used >= QUEUE / 2 {
+        if self.used >= RECEIVER_QUEUE_SIZE / 2 {
             let permits = std::mem::take(&mut self.used);
-            say(TopicLetter::Flow {
+            send(TopicCommand::Flow {
                 consumer_id,
                 permits,
             });
@@ -155,14 +156,14 @@ fn producer() -> AddProducer {
     AddProducer {
         name: Some("p".to_owned()),
         user_provided_name: true,
-        ..AddProducer::plain(1)
+        ..AddProducer::with_defaults(1)
     }
 }
 
 fn consumer(number: u64, kind: SubscriptionType) -> AddConsumer {
     AddConsumer {
         name: format!("c{number}"),
-        ..AddConsumer::plain(1, "sub", kind)
+        ..AddConsumer::with_defaults(1, "sub", kind)
     }
 }
 
@@ -181,7 +182,7 @@ fn entries() -> Vec<Bytes> {
 }
 
 /// Of this thread, as the scheduler counts it.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = stat.split_whitespace().next().map(str::parse);
     Duration::from_nanos(nanos.expect("a number").expect("a number"))
@@ -190,7 +191,7 @@ fn processor_time() -> Duration {
 /// Nanoseconds per message.
 fn measure(kind: SubscriptionType, entries: &[Bytes]) -> f64 {
     let mut bench = Bench::new(kind);
-    let begun = processor_time();
+    let start = cpu_time();
     for (number, entry) in entries.iter().enumerate() {
         let publish = Publish {
             producer_id: 1,
@@ -200,36 +201,36 @@ fn measure(kind: SubscriptionType, entries: &[Bytes]) -> f64 {
             deliver_at_ms: None,
             entry: entry.clone(),
         };
-        bench.tell(0, TopicLetter::Publish(publish));
-        if (number + 1) % AT_ONCE == 0 {
+        bench.send(0, TopicCommand::Publish(publish));
+        if (number + 1) % PUBLISH_BURST == 0 {
             bench.run();
         }
     }
     bench.run();
-    let took = processor_time().saturating_sub(begun);
+    let elapsed = cpu_time().saturating_sub(start);
     assert_eq!(
         bench.delivered,
         entries.len(),
         "messages that were delivered"
     );
-    took.as_nanos() as f64 / entries.len() as f64
+    elapsed.as_nanos() as f64 / entries.len() as f64
 }
 
 fn main() {
     let entries = entries();
-    let (mut shared, mut by_key) = (Vec::new(), Vec::new());
+    let (mut shared, mut key_shared) = (Vec::new(), Vec::new());
     // In turns, so that whatever else the machine does falls on both.
     for _ in 0..ROUNDS {
         shared.push(measure(SubscriptionType::Shared, &entries));
-        by_key.push(measure(SubscriptionType::KeyShared, &entries));
+        key_shared.push(measure(SubscriptionType::KeyShared, &entries));
     }
-    let middle = |figures: &mut Vec<f64>| {
-        figures.sort_by(f64::total_cmp);
-        figures.get(ROUNDS / 2).copied().unwrap_or_default()
+    let median = |samples: &mut Vec<f64>| {
+        samples.sort_by(f64::total_cmp);
+        samples.get(ROUNDS / 2).copied().unwrap_or_default()
     };
-    let (shared, by_key) = (middle(&mut shared), middle(&mut by_key));
+    let (shared, key_shared) = (median(&mut shared), median(&mut key_shared));
     println!(
-        "Shared {shared:.0} ns a message, Key_Shared {by_key:.0} ns: {:.2} times",
-        by_key / shared
+        "Shared {shared:.0} ns a message, Key_Shared {key_shared:.0} ns: {:.2} times",
+        key_shared / shared
     );
 }

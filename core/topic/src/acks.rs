@@ -1,22 +1,22 @@
 //! Acks: what is acknowledged leaves the consumer that holds it, whoever sent the ack.
 
 use crate::TopicSettings;
-use crate::seek::refuse_ack;
-use crate::subscription::{Subscription, View};
-use crate::turn::{Seat, Turn, refusal};
-use hulse_cursor::{AckRefusal, Acked, Extent};
-use hulse_events::{AckId, AckKind, Refusal, RefusalCode};
+use crate::context::{ClientKey, Context, broker_error};
+use crate::seek::reset_in_progress_error;
+use crate::subscription::{Subscription, TopicView};
+use hulse_cursor::{AckError, AckOutcome, EntryRanges};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{Position, WallTime};
 use std::borrow::Cow;
 
 /// Who holds what an ACK speaks of.
-struct Owners {
+struct OwnerLookup {
     /// The index of the consumer that sent it.
-    speaker: Option<usize>,
+    sender: Option<usize>,
     /// How many others were asked for entries that it does not hold.
-    asked: u64,
+    probes: u64,
     /// Once that has cost more than looking through everything, what that found.
-    all: Option<Vec<(Position, usize)>>,
+    index: Option<Vec<(Position, usize)>>,
 }
 
 impl Subscription {
@@ -24,14 +24,14 @@ impl Subscription {
     /// change nothing and succeed.
     pub fn ack(
         &mut self,
-        by: Seat,
+        sender_key: ClientKey,
         kind: AckKind,
         ids: &[AckId],
-        view: &View<'_>,
+        view: &TopicView<'_>,
         now: WallTime,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), BrokerError> {
         if kind == AckKind::Cumulative
-            && self.is_individual()
+            && self.is_individual_ack_mode()
             && let Some(shared) = self.kind
         {
             let text = format!(
@@ -39,82 +39,86 @@ impl Subscription {
                 shared.name(),
                 self.name
             );
-            return Err(refusal(RefusalCode::NotAllowedError, text));
+            return Err(broker_error(ErrorCode::NotAllowedError, text));
         }
         if self.is_being_reset()
             && let Some(first) = ids.first()
         {
             self.totals.acks_ignored += 1;
-            return Err(refuse_ack(first.position));
+            return Err(reset_in_progress_error(first.position));
         }
-        let mut refused = None;
-        let mark = self.cursor.mark();
-        let mut owners = Owners {
-            speaker: self.index_of(by),
-            asked: 0,
-            all: None,
+        let mut first_error = None;
+        let mark_delete = self.cursor.mark_delete();
+        let mut lookup = OwnerLookup {
+            sender: self.index_of(sender_key),
+            probes: 0,
+            index: None,
         };
         for id in ids {
-            let Some(id) = as_far_as_allowed(kind, id, view.settings) else {
+            let Some(id) = effective_ack(kind, id, view.settings) else {
                 continue;
             };
             let id = &*id;
             let acked = match kind {
-                AckKind::Individual => self.ack_one(&mut owners, id, view),
+                AckKind::Individual => self.ack_one(&mut lookup, id, view),
                 AckKind::Cumulative => {
                     let remaining = id.remaining.as_ref();
                     self.cursor
-                        .ack_cumulative(view.extent, id.position, remaining, None)
+                        .ack_cumulative(view.entry_ranges, id.position, remaining, None)
                 }
             };
             let acked = acked.map(|acked| acked.entries.max(u64::from(acked.messages)));
-            if let Some(consumer) = owners.speaker.and_then(|at| self.consumers.get_mut(at)) {
+            if let Some(consumer) = lookup.sender.and_then(|at| self.consumers.get_mut(at)) {
                 consumer.totals.acked += acked.as_ref().map_or(0, |count| *count);
                 consumer.last.acked = now;
             }
             if let Err(error) = acked {
                 self.totals.acks_ignored += 1;
-                let was_there = !matches!(error, AckRefusal::BeyondLast { .. });
-                refused = refused.or(was_there.then_some(error));
+                let exists = !matches!(error, AckError::BeyondLast { .. });
+                first_error = first_error.or(exists.then_some(error));
             }
         }
-        self.saving.acked_just_now = true;
-        if self.cursor.mark() > mark {
-            self.totals.marked_at = now;
+        self.persistence.acked_just_now = true;
+        if self.cursor.mark_delete() > mark_delete {
+            self.totals.mark_delete_advanced_at = now;
             if kind == AckKind::Cumulative {
-                self.forget_to(self.cursor.mark());
+                self.untrack_up_to(self.cursor.mark_delete());
             }
         }
-        match refused {
-            Some(error) => Err(refusal(RefusalCode::NotAllowedError, error.to_string())),
+        match first_error {
+            Some(error) => Err(broker_error(ErrorCode::NotAllowedError, error.to_string())),
             None => Ok(()),
         }
     }
 
     fn ack_one(
         &mut self,
-        owners: &mut Owners,
+        lookup: &mut OwnerLookup,
         id: &AckId,
-        view: &View<'_>,
-    ) -> Result<Acked, AckRefusal> {
+        view: &TopicView<'_>,
+    ) -> Result<AckOutcome, AckError> {
         let position = id.position;
-        let owner = self.owner_of(position, owners, view.extent);
-        let held = owner.and_then(|at| self.consumers.get(at)?.pending.get(&position).copied());
+        let owner = self.owner_of(position, lookup, view.entry_ranges);
+        let held =
+            owner.and_then(|at| self.consumers.get(at)?.pending_acks.get(&position).copied());
         let batch_size = held.map(|pending| pending.batch_size);
-        let acked = self
-            .cursor
-            .ack(view.extent, position, id.remaining.as_ref(), batch_size)?;
+        let acked = self.cursor.ack(
+            view.entry_ranges,
+            position,
+            id.remaining.as_ref(),
+            batch_size,
+        )?;
         if self.cursor.is_acked(position) {
-            self.forget(position);
+            self.untrack(position);
         }
         let (Some(at), Some(pending)) = (owner, held) else {
             if let Some(retries) = &mut self.retries {
-                retries.maybe_acked();
+                retries.on_untracked_ack();
             }
             if acked.entries > 0 {
-                self.delayed.maybe_acked(&self.cursor);
-                if let Some(keys) = &mut self.keys {
-                    keys.maybe_acked(&self.cursor, &self.consumers);
+                self.delayed.on_untracked_ack(&self.cursor);
+                if let Some(keys) = &mut self.key_shared {
+                    keys.on_untracked_ack(&self.cursor, &self.consumers);
                 }
             }
             return Ok(acked);
@@ -124,48 +128,58 @@ impl Subscription {
             false => self
                 .cursor
                 .remaining(position)
-                .map_or(pending.left, |set| set.count_within(pending.batch_size)),
+                .map_or(pending.remaining, |set| {
+                    set.count_within(pending.batch_size)
+                }),
         };
         if left == 0 {
-            self.let_go(at, position);
+            self.release_pending_ack(at, position);
         } else if let Some(consumer) = self.consumers.get_mut(at) {
-            let gone = consumer.release_part(position, left);
-            self.unacked -= u64::from(gone);
+            let removed = consumer.reduce_pending_ack(position, left);
+            self.unacked -= u64::from(removed);
         }
-        self.unblock_where_due(at, view.settings);
+        self.maybe_unblock(at, view.settings);
         Ok(acked)
     }
 
     /// The index of the consumer that holds an entry; mostly the one that speaks of it.
-    fn owner_of(&self, position: Position, owners: &mut Owners, extent: &Extent) -> Option<usize> {
+    fn owner_of(
+        &self,
+        position: Position,
+        lookup: &mut OwnerLookup,
+        entry_ranges: &EntryRanges,
+    ) -> Option<usize> {
         let holds = |at: &usize| {
             self.consumers
                 .get(*at)
-                .is_some_and(|consumer| consumer.pending.contains_key(&position))
+                .is_some_and(|consumer| consumer.pending_acks.contains_key(&position))
         };
         if self.unacked == 0 {
             return None;
         }
-        if let Some(speaker) = owners.speaker.filter(holds) {
-            return Some(speaker);
+        if let Some(sender) = lookup.sender.filter(holds) {
+            return Some(sender);
         }
-        if self.cursor.is_acked(position) || !extent.contains(position) {
+        if self.cursor.is_acked(position) || !entry_ranges.contains(position) {
             return None;
         }
-        owners.asked += self.consumers.len() as u64;
-        if owners.asked <= self.unacked {
+        lookup.probes += self.consumers.len() as u64;
+        if lookup.probes <= self.unacked {
             return (0..self.consumers.len()).find(holds);
         }
-        let all = owners.all.get_or_insert_with(|| self.all_held());
+        let all = lookup.index.get_or_insert_with(|| self.pending_ack_index());
         let found = all.binary_search_by_key(&position, |(held, _)| *held);
         found.ok().and_then(|at| Some(all.get(at)?.1)).filter(holds)
     }
 
     /// Each entry that a consumer holds, and the consumer's index; in order.
-    fn all_held(&self) -> Vec<(Position, usize)> {
+    fn pending_ack_index(&self) -> Vec<(Position, usize)> {
         let consumers = self.consumers.iter().enumerate();
         let held = consumers.flat_map(|(at, consumer)| {
-            consumer.pending.keys().map(move |position| (*position, at))
+            consumer
+                .pending_acks
+                .keys()
+                .map(move |position| (*position, at))
         });
         let mut held = Vec::from_iter(held);
         held.sort_unstable();
@@ -173,72 +187,77 @@ impl Subscription {
     }
 
     /// An entry that no consumer has to see.
-    pub(crate) fn ack_by_us(&mut self, position: Position, view: &View<'_>, turn: &mut Turn<'_>) {
-        match self.cursor.ack(view.extent, position, None, None) {
-            Ok(_) => self.totals.acked_by_us += 1,
-            Err(error) => turn.report(format!(
+    pub(crate) fn ack_by_broker(
+        &mut self,
+        position: Position,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
+        match self.cursor.ack(view.entry_ranges, position, None, None) {
+            Ok(_) => self.totals.acked_by_broker += 1,
+            Err(error) => ctx.report(format!(
                 "{}: subscription '{}': {error}",
                 view.topic, self.name
             )),
         }
-        self.forget(position);
+        self.untrack(position);
     }
 
     /// An entry was acknowledged, and matters to nobody any more.
-    fn forget(&mut self, position: Position) {
-        self.replay.acked(position);
-        self.chunks.acked(position);
-        let half_seen = self.parts.acked(position);
-        if let Some(keys) = &mut self.keys {
-            keys.acked(position, &self.consumers);
-            if let Some(message) = half_seen {
-                keys.chunks_gone(message, &self.consumers);
+    fn untrack(&mut self, position: Position) {
+        self.replay.on_acked(position);
+        self.chunks.on_acked(position);
+        let incomplete = self.chunked_messages.on_acked(position);
+        if let Some(keys) = &mut self.key_shared {
+            keys.on_acked(position, &self.consumers);
+            if let Some(message) = incomplete {
+                keys.on_chunks_abandoned(message, &self.consumers);
             }
         }
         let retries = self.retries.as_mut();
-        let freed = retries.map_or_else(Vec::new, |retries| retries.acked(position));
-        self.put_all_back(freed);
+        let freed = retries.map_or_else(Vec::new, |retries| retries.on_acked(position));
+        self.requeue_all(freed);
     }
 
     /// Nobody holds what lies up to the mark, and it matters to nobody.
-    pub(crate) fn let_go_to_mark(&mut self, settings: &TopicSettings) {
-        let mark = self.cursor.mark();
+    pub(crate) fn release_to_mark_delete(&mut self, settings: &TopicSettings) {
+        let mark_delete = self.cursor.mark_delete();
         for at in 0..self.consumers.len() {
             let Some(consumer) = self.consumers.get(at) else {
                 break;
             };
-            let held = consumer.pending.range(..=mark);
+            let held = consumer.pending_acks.range(..=mark_delete);
             let held: Vec<Position> = held.map(|(position, _)| *position).collect();
             for position in held {
-                self.let_go(at, position);
+                self.release_pending_ack(at, position);
             }
-            self.unblock_where_due(at, settings);
+            self.maybe_unblock(at, settings);
         }
-        self.forget_to(mark);
-        self.delayed.forget_acked(&self.cursor);
-        if let Some(keys) = &mut self.keys {
-            keys.forget_acked(&self.cursor, &self.consumers);
+        self.untrack_up_to(mark_delete);
+        self.delayed.remove_acked(&self.cursor);
+        if let Some(keys) = &mut self.key_shared {
+            keys.remove_acked(&self.cursor, &self.consumers);
         }
     }
 
     /// The same of everything up to here.
-    pub(crate) fn forget_to(&mut self, mark: Position) {
-        self.replay.acked_to(mark);
-        self.chunks.acked_to(mark);
-        for message in self.parts.acked_to(mark) {
-            if let Some(keys) = &mut self.keys {
-                keys.chunks_gone(message, &self.consumers);
+    pub(crate) fn untrack_up_to(&mut self, mark_delete: Position) {
+        self.replay.on_mark_delete(mark_delete);
+        self.chunks.on_mark_delete(mark_delete);
+        for message in self.chunked_messages.on_mark_delete(mark_delete) {
+            if let Some(keys) = &mut self.key_shared {
+                keys.on_chunks_abandoned(message, &self.consumers);
             }
         }
         let retries = self.retries.as_mut();
-        let freed = retries.map_or_else(Vec::new, |retries| retries.acked_to(mark));
-        self.put_all_back(freed);
+        let freed = retries.map_or_else(Vec::new, |retries| retries.on_mark_delete(mark_delete));
+        self.requeue_all(freed);
     }
 }
 
 /// What an ack comes to: where `acknowledgmentAtBatchIndexLevelEnabled` is off, an individual ack of part of a batch
 /// is nothing (the client acks the whole entry in the end), a cumulative one reaches up to the entry before.
-fn as_far_as_allowed<'a>(
+fn effective_ack<'a>(
     kind: AckKind,
     id: &'a AckId,
     settings: &TopicSettings,

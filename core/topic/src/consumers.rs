@@ -1,14 +1,14 @@
 //! Who may consume, and what consumers say.
 
 use crate::Topic;
+use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor};
 use crate::consumer::Consumer;
-use crate::dispatch::keys::admission::KeyRefusal;
+use crate::context::{ClientKey, Context, broker_error};
+use crate::cursor_persistence::AckWaiter;
+use crate::dispatch::key_shared::admission::KeySharingError;
 use crate::dispatch::retries::check_properties;
-use crate::newcomers::{Newcomer, WaitsFor, Wish};
-use crate::saving::Waiter;
-use crate::turn::{Seat, Turn, refusal};
 use hulse_events::{
-    AckId, AckKind, AddConsumer, RefusalCode, SeekTarget, SessionLetter, SubscriptionType,
+    AckId, AckKind, AddConsumer, ErrorCode, SeekTarget, SessionEvent, SubscriptionType,
 };
 use hulse_model::{ConsumerId, Position, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,11 +29,11 @@ pub(crate) fn is_reserved(name: &str) -> bool {
 }
 
 /// What becomes of a newcomer.
-enum Answer {
+enum Admission {
     Admit,
-    Refuse(RefusalCode, String),
+    Reject(ErrorCode, String),
     Wait(WaitsFor),
-    Create,
+    CreateSubscription,
 }
 
 impl Topic {
@@ -42,43 +42,49 @@ impl Topic {
         &mut self,
         session: SessionId,
         mut add: Box<AddConsumer>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        self.without_place(&mut add);
-        if self.newcomers.has_consumer((session, add.consumer_id)) {
+        self.adapt_for_non_persistent(&mut add);
+        if self
+            .admission_queue
+            .has_consumer((session, add.consumer_id))
+        {
             let text = format!(
                 "Consumer {} is already being created on the connection",
                 add.consumer_id
             );
-            refuse(session, add, RefusalCode::ServiceNotReady, &text, turn);
+            reject(session, add, ErrorCode::ServiceNotReady, &text, ctx);
             return;
         }
-        if let Some(refusal) = self.refuses_domain().or_else(|| self.refuses_at_end()) {
-            refuse(session, add, refusal.code, &refusal.message, turn);
+        if let Some(error) = self
+            .domain_disabled_error()
+            .or_else(|| self.deletion_error())
+        {
+            reject(session, add, error.code, &error.message, ctx);
             return;
         }
-        if add.read_compacted && self.only_passes() {
+        if add.read_compacted && self.is_non_persistent() {
             let text = "readCompacted only valid on persistent topics";
-            refuse(session, add, RefusalCode::NotAllowedError, text, turn);
+            reject(session, add, ErrorCode::NotAllowedError, text, ctx);
             return;
         }
-        if let Err((code, text)) = servable(&add) {
-            refuse(session, add, code, text, turn);
+        if let Err((code, text)) = validate_request(&add) {
+            reject(session, add, code, text, ctx);
             return;
         }
         let properties = &add.properties;
         if let Err(text) = check_properties(&self.name, &add.subscription, properties) {
-            return refuse(session, add, RefusalCode::NotAllowedError, &text, turn);
+            return reject(session, add, ErrorCode::NotAllowedError, &text, ctx);
         }
-        if let Err(text) = self.may_subscribe(&add, turn.now.moment) {
-            return refuse(session, add, RefusalCode::NotAllowedError, &text, turn);
+        if let Err(text) = self.check_subscribe_limits(&add, ctx.now.instant) {
+            return reject(session, add, ErrorCode::NotAllowedError, &text, ctx);
         }
-        if !self.is_open_to(turn) {
-            self.wait(session, Wish::Consumer(add), WaitsFor::Log, turn);
-            self.open_where_wanted(turn);
+        if !self.ensure_ready(ctx) {
+            self.enqueue_admission(session, AdmissionRequest::Consumer(add), WaitsFor::Log, ctx);
+            self.open_if_needed(ctx);
             return;
         }
-        self.admit_consumer(session, add, None, turn);
+        self.admit_consumer(session, add, None, ctx);
     }
 
     /// `alive`: a session known to be alive, whose places are not up for grabs.
@@ -86,137 +92,142 @@ impl Topic {
         &mut self,
         session: SessionId,
         add: Box<AddConsumer>,
-        alive: Option<SessionId>,
-        turn: &mut Turn<'_>,
+        live_session: Option<SessionId>,
+        ctx: &mut Context<'_>,
     ) {
         let (request_id, consumer_id) = (add.request_id, add.consumer_id);
         if self.consumers.contains_key(&(session, consumer_id)) {
-            turn.tell(
+            ctx.send_event(
                 session,
-                SessionLetter::Subscribed {
+                SessionEvent::Subscribed {
                     request_id,
                     consumer_id,
                 },
             );
             return;
         }
-        if self.has_nothing_new_for(&add) {
-            return self.send_consumer_on(session, add, turn);
+        if self.should_redirect_new_subscription(&add) {
+            return self.redirect_consumer(session, add, ctx);
         }
-        match self.judge_consumer(session, &add, alive) {
-            Answer::Refuse(code, text) => refuse(session, add, code, &text, turn),
-            Answer::Wait(WaitsFor::Probe(holder)) => {
-                self.wait_for_probe(session, Wish::Consumer(add), holder, turn)
+        match self.evaluate_consumer(session, &add, live_session) {
+            Admission::Reject(code, text) => reject(session, add, code, &text, ctx),
+            Admission::Wait(WaitsFor::Probe(owner)) => {
+                self.wait_for_probe(session, AdmissionRequest::Consumer(add), owner, ctx)
             }
-            Answer::Wait(waits_for) => {
-                self.wait(session, Wish::Consumer(add), waits_for, turn);
+            Admission::Wait(waits_for) => {
+                self.enqueue_admission(session, AdmissionRequest::Consumer(add), waits_for, ctx);
             }
-            Answer::Create => {
+            Admission::CreateSubscription => {
                 let name = add.subscription.clone();
-                if !add.durable && self.create_reading(&add, turn) {
-                    self.seat_or_rewind(session, add, turn);
-                } else if add.durable && self.create_subscription_for(&add, turn) {
-                    self.wait(
+                if !add.durable && self.create_non_durable(&add, ctx) {
+                    self.attach_or_roll_back(session, add, ctx);
+                } else if add.durable && self.create_subscription_for(&add, ctx) {
+                    self.enqueue_admission(
                         session,
-                        Wish::Consumer(add),
+                        AdmissionRequest::Consumer(add),
                         WaitsFor::Subscription(name),
-                        turn,
+                        ctx,
                     );
                 } else {
                     let text = format!(
                         "Exceed the maximum number of subscriptions of the topic: {}",
                         self.name
                     );
-                    refuse(session, add, RefusalCode::NotAllowedError, &text, turn);
+                    reject(session, add, ErrorCode::NotAllowedError, &text, ctx);
                 }
             }
-            Answer::Admit => self.seat_or_rewind(session, add, turn),
+            Admission::Admit => self.attach_or_roll_back(session, add, ctx),
         }
     }
 
     /// Lets a consumer in; one that starts by time after a seek to there.
-    fn seat_or_rewind(
+    fn attach_or_roll_back(
         &mut self,
         session: SessionId,
         mut add: Box<AddConsumer>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let Some(seconds) = add.start_rollback_seconds.take() else {
-            return self.seat_consumer(session, add, turn);
+            return self.attach_consumer(session, add, ctx);
         };
-        let time_ms = turn.now.wall.0.saturating_sub(seconds.saturating_mul(1000));
+        let time_ms = ctx.now.wall.0.saturating_sub(seconds.saturating_mul(1000));
         let name = add.subscription.clone();
         let waits_for = WaitsFor::Subscription(name.clone());
-        self.wait(session, Wish::Consumer(add), waits_for, turn);
-        self.start_seek(&name, None, SeekTarget::Time(time_ms), turn);
+        self.enqueue_admission(session, AdmissionRequest::Consumer(add), waits_for, ctx);
+        self.start_seek(&name, None, SeekTarget::Time(time_ms), ctx);
     }
 
-    fn seat_consumer(&mut self, session: SessionId, add: Box<AddConsumer>, turn: &mut Turn<'_>) {
-        if self.is_emptied(&add.subscription) {
+    fn attach_consumer(
+        &mut self,
+        session: SessionId,
+        add: Box<AddConsumer>,
+        ctx: &mut Context<'_>,
+    ) {
+        if self.should_redirect_subscription(&add.subscription) {
             let name = add.subscription.clone();
-            self.send_consumer_on(session, add, turn);
-            return self.vanish_where_due(&name, turn);
+            self.redirect_consumer(session, add, ctx);
+            return self.remove_unused_non_durable(&name, ctx);
         }
         let (request_id, consumer_id) = (add.request_id, add.consumer_id);
-        let seat = (session, consumer_id);
-        let how = (add.subscription_type, add.keys.clone());
+        let client_key = (session, consumer_id);
+        let mode = (add.subscription_type, add.keys.clone());
         let (filter, share) = (add.filter.clone(), self.unacked_share);
         let Some(name) = self
             .subscriptions
             .get(add.subscription.as_str())
-            .map(|found| found.name.clone())
+            .map(|subscription| subscription.name.clone())
         else {
             return;
         };
-        let consumer = Consumer::new(seat, *add, self.settings.unwritten_bytes_max, turn.now);
-        self.consumers.insert(seat, name.clone());
-        turn.tell(
+        let consumer = Consumer::new(client_key, *add, self.settings.unwritten_bytes_max, ctx.now);
+        self.consumers.insert(client_key, name.clone());
+        ctx.send_event(
             session,
-            SessionLetter::Subscribed {
+            SessionEvent::Subscribed {
                 request_id,
                 consumer_id,
             },
         );
-        self.with(&name, turn, |subscription, view, turn| {
+        self.with_subscription(&name, ctx, |subscription, view, ctx| {
             if subscription.consumers.is_empty() {
-                subscription.begin_filter(filter);
-                subscription.hold_to_share(share, view.settings);
+                subscription.set_consumer_filter(filter);
+                subscription.set_unacked_share(share, view.settings);
             }
-            subscription.join(consumer, how, view, turn)
+            subscription.add_consumer(consumer, mode, view, ctx)
         });
     }
 
-    fn judge_consumer(
+    fn evaluate_consumer(
         &self,
         session: SessionId,
         add: &AddConsumer,
-        alive: Option<SessionId>,
-    ) -> Answer {
-        let limit = |text: &str| Answer::Refuse(RefusalCode::ConsumerBusy, text.to_owned());
-        let most = self.settings.consumers_max;
-        if most > 0 && self.consumers.len() >= most {
+        live_session: Option<SessionId>,
+    ) -> Admission {
+        let limit = |text: &str| Admission::Reject(ErrorCode::ConsumerBusy, text.to_owned());
+        let max = self.settings.consumers_max;
+        if max > 0 && self.consumers.len() >= max {
             return limit("Topic reached max consumers limit");
         }
         let Some(subscription) = self.subscriptions.get(add.subscription.as_str()) else {
             if add.durable && !self.settings.auto_create_subscriptions {
                 let text = "Subscription does not exist".to_owned();
-                return Answer::Refuse(RefusalCode::SubscriptionNotFound, text);
+                return Admission::Reject(ErrorCode::SubscriptionNotFound, text);
             }
-            return Answer::Create;
+            return Admission::CreateSubscription;
         };
         if subscription.cursor.is_durable() != add.durable {
-            let there = if add.durable { "NonDurable" } else { "Durable" };
-            let text = format!("{there} subscription with the same name already exists.");
-            return Answer::Refuse(RefusalCode::NotAllowedError, text);
+            let existing = if add.durable { "NonDurable" } else { "Durable" };
+            let text = format!("{existing} subscription with the same name already exists.");
+            return Admission::Reject(ErrorCode::NotAllowedError, text);
         }
         if !subscription.is_ready() || subscription.is_fenced() {
-            return Answer::Wait(WaitsFor::Subscription(add.subscription.clone()));
+            return Admission::Wait(WaitsFor::Subscription(add.subscription.clone()));
         }
-        if let Some(text) = subscription.refuses_filter(add) {
-            return Answer::Refuse(RefusalCode::NotAllowedError, text);
+        if let Some(text) = subscription.subscription_filter_conflict(add) {
+            return Admission::Reject(ErrorCode::NotAllowedError, text);
         }
         let Some(first) = subscription.consumers.first() else {
-            return self.judge_keys(session, add, alive);
+            return self.evaluate_key_sharing(session, add, live_session);
         };
         if let Some(kind) = subscription
             .kind
@@ -228,147 +239,156 @@ impl Topic {
                 kind.name(),
                 add.subscription_type.name()
             );
-            return Answer::Refuse(RefusalCode::ConsumerBusy, text);
+            return Admission::Reject(ErrorCode::ConsumerBusy, text);
         }
         if add.subscription_type == SubscriptionType::Exclusive {
-            let holder = first.seat.0;
-            if holder == session || Some(holder) == alive {
+            let owner = first.client_key.0;
+            if owner == session || Some(owner) == live_session {
                 return limit("Exclusive consumer is already connected");
             }
-            return Answer::Wait(WaitsFor::Probe(holder));
+            return Admission::Wait(WaitsFor::Probe(owner));
         }
-        if let Some(text) = subscription.refuses_other_filter(add) {
+        if let Some(text) = subscription.consumer_filter_conflict(add) {
             return limit(&text);
         }
-        let most = self.settings.consumers_per_subscription_max;
-        if most > 0 && subscription.consumers.len() >= most {
+        let max = self.settings.consumers_per_subscription_max;
+        if max > 0 && subscription.consumers.len() >= max {
             return limit("Subscription reached max consumers limit");
         }
-        self.judge_keys(session, add, alive)
+        self.evaluate_key_sharing(session, add, live_session)
     }
 
     /// The last question, about a subscription that is there.
-    fn judge_keys(
+    fn evaluate_key_sharing(
         &self,
         session: SessionId,
         add: &AddConsumer,
-        alive: Option<SessionId>,
-    ) -> Answer {
+        live_session: Option<SessionId>,
+    ) -> Admission {
         let Some(subscription) = self.subscriptions.get(add.subscription.as_str()) else {
-            return Answer::Create;
+            return Admission::CreateSubscription;
         };
-        match subscription.judge_keys(add) {
-            Ok(()) => Answer::Admit,
-            Err(KeyRefusal::Refused(code, text)) => Answer::Refuse(code, text),
-            Err(KeyRefusal::Taken((holder, _))) if holder != session && Some(holder) != alive => {
-                Answer::Wait(WaitsFor::Probe(holder))
+        match subscription.check_key_sharing(add) {
+            Ok(()) => Admission::Admit,
+            Err(KeySharingError::Rejected(code, text)) => Admission::Reject(code, text),
+            Err(KeySharingError::RangeConflict((owner, _)))
+                if owner != session && Some(owner) != live_session =>
+            {
+                Admission::Wait(WaitsFor::Probe(owner))
             }
-            Err(KeyRefusal::Taken(seat)) => {
-                let (code, text) = subscription.refuse_taken(seat);
-                Answer::Refuse(code, text)
+            Err(KeySharingError::RangeConflict(client_key)) => {
+                let (code, text) = subscription.range_conflict_error(client_key);
+                Admission::Reject(code, text)
             }
         }
     }
 
     /// FLOW came.
-    pub(crate) fn flow(
+    pub(crate) fn handle_flow(
         &mut self,
         session: SessionId,
         consumer_id: ConsumerId,
         permits: u32,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, consumer_id);
-        let Some(name) = self.consumers.get(&seat).cloned() else {
+        let client_key = (session, consumer_id);
+        let Some(name) = self.consumers.get(&client_key).cloned() else {
             return;
         };
-        self.with(&name, turn, |subscription, _, turn| {
-            let now = turn.now.wall;
-            subscription.totals.granted_at = now;
-            if let Some(consumer) = subscription.consumer(seat) {
-                consumer.grant(permits, now);
+        self.with_subscription(&name, ctx, |subscription, _, ctx| {
+            let now = ctx.now.wall;
+            subscription.totals.last_flow_at = now;
+            if let Some(consumer) = subscription.consumer(client_key) {
+                consumer.add_permits(permits, now);
             }
-            subscription.tell_role_first(seat, turn);
+            subscription.notify_on_first_flow(client_key, ctx);
         });
     }
 
     /// The connection has taken some of what was delivered.
-    pub(crate) fn written(
+    pub(crate) fn handle_written(
         &mut self,
         session: SessionId,
         consumer_id: ConsumerId,
         bytes: u64,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, consumer_id);
-        let Some(name) = self.consumers.get(&seat).cloned() else {
+        let client_key = (session, consumer_id);
+        let Some(name) = self.consumers.get(&client_key).cloned() else {
             return;
         };
-        self.with(&name, turn, |subscription, _, _| {
-            if let Some(consumer) = subscription.consumer(seat) {
-                consumer.written(bytes);
+        self.with_subscription(&name, ctx, |subscription, _, _| {
+            if let Some(consumer) = subscription.consumer(client_key) {
+                consumer.on_written(bytes);
             }
         });
     }
 
     /// ACK came.
-    pub(crate) fn ack(
+    pub(crate) fn handle_ack(
         &mut self,
         session: SessionId,
         consumer_id: ConsumerId,
         request_id: Option<RequestId>,
         kind: AckKind,
         ids: &[AckId],
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, consumer_id);
-        let Some(name) = self.consumers.get(&seat).cloned() else {
+        let client_key = (session, consumer_id);
+        let Some(name) = self.consumers.get(&client_key).cloned() else {
             if let Some(request_id) = request_id {
                 let text = format!("Consumer {consumer_id} is not connected to {}", self.name);
-                let refusal = Some(refusal(RefusalCode::ConsumerNotFound, text));
-                turn.tell(
+                let error = Some(broker_error(ErrorCode::ConsumerNotFound, text));
+                ctx.send_event(
                     session,
-                    SessionLetter::AckDone {
+                    SessionEvent::AckDone {
                         request_id,
                         consumer_id,
-                        refusal,
+                        error,
                     },
                 );
             }
             return;
         };
-        if self.only_passes() {
-            let found = self.subscriptions.get_mut(&name);
-            if let Some(consumer) = found.and_then(|found| found.consumer(seat)) {
-                consumer.last.acked = turn.now.wall;
+        if self.is_non_persistent() {
+            let subscription = self.subscriptions.get_mut(&name);
+            if let Some(consumer) =
+                subscription.and_then(|subscription| subscription.consumer(client_key))
+            {
+                consumer.last.acked = ctx.now.wall;
             }
             if let Some(request_id) = request_id {
-                let refusal = None;
-                let letter = SessionLetter::AckDone {
+                let error = None;
+                let event = SessionEvent::AckDone {
                     request_id,
                     consumer_id,
-                    refusal,
+                    error,
                 };
-                turn.tell(session, letter);
+                ctx.send_event(session, event);
             }
             return;
         }
-        let most = self.settings.ack_waiters_max;
-        self.with(&name, turn, |subscription, view, turn| {
-            let acked = subscription.ack(seat, kind, ids, view, turn.now.wall);
+        let max = self.settings.ack_waiters_max;
+        self.with_subscription(&name, ctx, |subscription, view, ctx| {
+            let acked = subscription.ack(client_key, kind, ids, view, ctx.now.wall);
             let Some(request_id) = request_id else { return };
             match acked {
-                Ok(()) => subscription
-                    .saving
-                    .wait(Waiter { seat, request_id }, most, turn),
-                Err(refusal) => {
-                    let refusal = Some(refusal);
-                    turn.tell(
+                Ok(()) => subscription.persistence.add_waiter(
+                    AckWaiter {
+                        client_key,
+                        request_id,
+                    },
+                    max,
+                    ctx,
+                ),
+                Err(error) => {
+                    let error = Some(error);
+                    ctx.send_event(
                         session,
-                        SessionLetter::AckDone {
+                        SessionEvent::AckDone {
                             request_id,
                             consumer_id,
-                            refusal,
+                            error,
                         },
                     );
                 }
@@ -377,26 +397,26 @@ impl Topic {
     }
 
     /// REDELIVER_UNACKNOWLEDGED_MESSAGES came.
-    pub(crate) fn redeliver(
+    pub(crate) fn handle_redeliver(
         &mut self,
         session: SessionId,
         consumer_id: ConsumerId,
         positions: &[Position],
         epoch: Option<u64>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, consumer_id);
+        let client_key = (session, consumer_id);
         let Some(name) = self
             .consumers
-            .get(&seat)
+            .get(&client_key)
             .cloned()
-            .filter(|_| !self.only_passes())
+            .filter(|_| !self.is_non_persistent())
         else {
             return;
         };
-        self.with(&name, turn, |subscription, view, turn| {
-            let now = turn.now.moment;
-            subscription.redeliver(seat, positions, epoch, view.settings, now)
+        self.with_subscription(&name, ctx, |subscription, view, ctx| {
+            let now = ctx.now.instant;
+            subscription.redeliver(client_key, positions, epoch, view.settings, now)
         });
     }
 
@@ -406,73 +426,73 @@ impl Topic {
         session: SessionId,
         consumer_id: ConsumerId,
         request_id: RequestId,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, consumer_id);
-        self.cancel_consumer(seat, turn);
-        turn.tell(
+        let client_key = (session, consumer_id);
+        self.cancel_consumer(client_key, ctx);
+        ctx.send_event(
             session,
-            SessionLetter::ConsumerLeft {
+            SessionEvent::ConsumerClosed {
                 request_id,
                 consumer_id,
             },
         );
-        self.remove_consumers(&[seat], turn);
+        self.remove_consumers(&[client_key], ctx);
     }
 
     /// Consumers are gone, all at once, so that none is given what another of them held; who wanted a place of theirs
     /// may have it.
-    pub(crate) fn remove_consumers(&mut self, seats: &[Seat], turn: &mut Turn<'_>) {
-        let mut leaving: BTreeMap<Arc<str>, BTreeSet<Seat>> = BTreeMap::new();
-        for seat in seats {
-            if let Some(name) = self.consumers.remove(seat) {
-                leaving.entry(name).or_default().insert(*seat);
+    pub(crate) fn remove_consumers(&mut self, client_keys: &[ClientKey], ctx: &mut Context<'_>) {
+        let mut leaving: BTreeMap<Arc<str>, BTreeSet<ClientKey>> = BTreeMap::new();
+        for client_key in client_keys {
+            if let Some(name) = self.consumers.remove(client_key) {
+                leaving.entry(name).or_default().insert(*client_key);
             }
         }
-        for (name, seats) in leaving {
-            self.with(&name, turn, |subscription, view, turn| {
-                subscription.leave(&seats, view, turn);
+        for (name, client_keys) in leaving {
+            self.with_subscription(&name, ctx, |subscription, view, ctx| {
+                subscription.remove_consumers(&client_keys, view, ctx);
             });
-            self.vanish_where_due(&name, turn);
-            self.readmit(|newcomer| newcomer.wants_place_in(&name), turn);
+            self.remove_unused_non_durable(&name, ctx);
+            self.retry_admissions(|pending| pending.conflicts_on_subscription(&name), ctx);
         }
     }
 }
 
 /// What cannot be served whatever the topic's state.
-fn servable(add: &AddConsumer) -> Result<(), (RefusalCode, &'static str)> {
+fn validate_request(add: &AddConsumer) -> Result<(), (ErrorCode, &'static str)> {
     if add.subscription.is_empty() {
-        return Err((RefusalCode::ProducerBusy, "Empty subscription name"));
+        return Err((ErrorCode::ProducerBusy, "Empty subscription name"));
     }
     if is_reserved(&add.subscription) {
         return Err((
-            RefusalCode::ProducerBusy,
+            ErrorCode::ProducerBusy,
             "Subscription with reserved subscription name attempted",
         ));
     }
     // No topic is ever compacted here, and of one that was not the compacted view is all there is. Table views ask for it.
-    let is_alone = matches!(
+    let is_single_active = matches!(
         add.subscription_type,
         SubscriptionType::Exclusive | SubscriptionType::Failover
     );
-    if add.read_compacted && !is_alone {
+    if add.read_compacted && !is_single_active {
         let text = "readCompacted only allowed on failover or exclusive subscriptions";
-        return Err((RefusalCode::NotAllowedError, text));
+        return Err((ErrorCode::NotAllowedError, text));
     }
     Ok(())
 }
 
-fn refuse(
+fn reject(
     session: SessionId,
     add: Box<AddConsumer>,
-    code: RefusalCode,
+    code: ErrorCode,
     text: &str,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
 ) {
-    Newcomer {
+    PendingAdmission {
         session,
-        wish: Wish::Consumer(add),
+        request: AdmissionRequest::Consumer(add),
         waits_for: WaitsFor::Log,
     }
-    .refuse(code, text, turn);
+    .reject(code, text, ctx);
 }

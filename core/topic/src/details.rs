@@ -1,9 +1,9 @@
 //! What somebody may see who looks at one topic closely: more than `stats`, and too much for every page of metrics.
 
 use crate::Topic;
+use crate::admin::is_replicated;
 use crate::subscription::Subscription;
-use crate::tasks::is_replicated;
-use hulse_cursor::{Extent, Run};
+use hulse_cursor::{EntryRanges, Run};
 use hulse_model::Position;
 
 /// Runs of acknowledged entries that are listed; there may be millions.
@@ -15,7 +15,7 @@ pub struct TopicDetails {
     /// Entries that are there.
     pub entries: u64,
     /// Appends under way.
-    pub appending: usize,
+    pub pending_appends: usize,
     /// By name.
     pub subscriptions: Vec<SubscriptionDetails>,
 }
@@ -32,7 +32,7 @@ pub struct SubscriptionDetails {
     /// The entry that is read next.
     pub read_position: Position,
     /// The runs of entries acknowledged ahead of the mark, the first thousand.
-    pub acked_ahead: Vec<Run>,
+    pub individually_acked: Vec<Run>,
     /// A read for it is under way.
     pub is_reading: bool,
 }
@@ -42,31 +42,36 @@ impl Topic {
     #[must_use]
     pub fn details(&self) -> TopicDetails {
         TopicDetails {
-            entries: self.extent.count(self.extent.start(), self.extent.end()),
-            appending: self.producers.appending.len(),
+            entries: self
+                .entry_ranges
+                .count(self.entry_ranges.start(), self.entry_ranges.end()),
+            pending_appends: self.producers.pending_appends.len(),
             subscriptions: self
                 .subscriptions
                 .values()
-                .map(|found| of_subscription(found, &self.extent))
+                .map(|subscription| subscription_details(subscription, &self.entry_ranges))
                 .collect(),
         }
     }
 }
 
-fn of_subscription(subscription: &Subscription, extent: &Extent) -> SubscriptionDetails {
+fn subscription_details(
+    subscription: &Subscription,
+    entry_ranges: &EntryRanges,
+) -> SubscriptionDetails {
     let cursor = &subscription.cursor;
     let pairs = cursor.string_properties().iter();
-    let read_to = subscription.reader.read_to.max(cursor.mark());
+    let read_to = subscription.reader.read_to.max(cursor.mark_delete());
     SubscriptionDetails {
         name: subscription.name.to_string(),
         properties: pairs
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect(),
         is_replicated: is_replicated(cursor),
-        read_position: extent
+        read_position: entry_ranges
             .next_valid(read_to)
             .unwrap_or_else(|| read_to.after()),
-        acked_ahead: cursor.acked_runs().take(RUNS_MAX).collect(),
-        is_reading: subscription.reader.under_way.is_some(),
+        individually_acked: cursor.acked_runs().take(RUNS_MAX).collect(),
+        is_reading: subscription.reader.in_flight.is_some(),
     }
 }

@@ -4,74 +4,74 @@
 //! through at once, and one with something left to expire stays open for it, unless it is one of very many.
 
 use crate::Topic;
-use crate::old::TooOld;
-use crate::turn::Turn;
-use hulse_model::{Moment, Position};
+use crate::age_search::AgeLimit;
+use crate::context::Context;
+use hulse_model::{Instant, Position};
 use std::sync::Arc;
 
 /// When messages are looked for that are too old.
 #[derive(Debug, Default)]
-pub(crate) struct Expiry {
+pub(crate) struct ExpiryCheck {
     /// The next time; `None`: nothing can be too old.
-    pub due: Option<Moment>,
+    pub due: Option<Instant>,
 }
 
 impl Topic {
-    fn expires(&self) -> bool {
-        !self.lifetime().is_zero() && !self.only_passes()
+    fn has_ttl(&self) -> bool {
+        !self.effective_ttl().is_zero() && !self.is_non_persistent()
     }
 
     /// Something waits, or the settings say something else.
-    pub(crate) fn note_expiry(&mut self, turn: &Turn<'_>) {
-        self.expiry.due = match (self.expires(), self.expiry.due) {
+    pub(crate) fn schedule_expiry_check(&mut self, ctx: &Context<'_>) {
+        self.expiry.due = match (self.has_ttl(), self.expiry.due) {
             (false, _) => None,
             (true, Some(due)) => Some(due),
-            (true, None) => Some(turn.now.moment.after(self.settings.expiry_check_interval)),
+            (true, None) => Some(ctx.now.instant.after(self.settings.expiry_check_interval)),
         };
     }
 
     /// The topic was opened: what became too old meanwhile need not wait.
-    pub(crate) fn expire_first(&mut self, turn: &mut Turn<'_>) {
-        self.expiry.due = self.expires().then_some(turn.now.moment);
-        self.expire_when_due(turn);
+    pub(crate) fn expire_on_open(&mut self, ctx: &mut Context<'_>) {
+        self.expiry.due = self.has_ttl().then_some(ctx.now.instant);
+        self.expire_if_due(ctx);
     }
 
-    pub(crate) fn expire_when_due(&mut self, turn: &mut Turn<'_>) {
-        if !self.is_open() || self.expiry.due.is_none_or(|at| at > turn.now.moment) {
+    pub(crate) fn expire_if_due(&mut self, ctx: &mut Context<'_>) {
+        if !self.is_open() || self.expiry.due.is_none_or(|at| at > ctx.now.instant) {
             return;
         }
         self.expiry.due = None;
-        let is_behind = self
-            .wanted_after()
-            .is_some_and(|mark| mark < self.extent.end());
-        if self.expires() && is_behind {
-            let ttl_ms = u64::try_from(self.lifetime().as_millis()).unwrap_or(u64::MAX);
-            let time_ms = turn.now.wall.0.saturating_sub(ttl_ms);
-            self.find_old(time_ms, TooOld::Expired, turn);
-            self.note_expiry(turn);
+        let has_backlog = self
+            .backlog_start()
+            .is_some_and(|mark_delete| mark_delete < self.entry_ranges.end());
+        if self.has_ttl() && has_backlog {
+            let ttl_ms = u64::try_from(self.effective_ttl().as_millis()).unwrap_or(u64::MAX);
+            let time_ms = ctx.now.wall.0.saturating_sub(ttl_ms);
+            self.start_age_search(time_ms, AgeLimit::Ttl, ctx);
+            self.schedule_expiry_check(ctx);
         }
     }
 
     /// Takes them as acknowledged by these subscriptions.
     pub(crate) fn expire_to(
         &mut self,
-        behind: Vec<Arc<str>>,
+        names: Vec<Arc<str>>,
         up_to: Position,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        self.give_up_unclaimed(up_to, turn);
-        for name in behind {
-            self.with(&name, turn, |found, view, turn| {
-                let before = found.cursor.backlog(view.extent);
-                match found.ack_to(up_to, view) {
+        self.release_dead_letters(up_to, ctx);
+        for name in names {
+            self.with_subscription(&name, ctx, |subscription, view, ctx| {
+                let before = subscription.cursor.backlog(view.entry_ranges);
+                match subscription.ack_to(up_to, view) {
                     Ok(()) => {
-                        let after = found.cursor.backlog(view.extent);
-                        found.totals.expired += before.saturating_sub(after);
-                        found.totals.expired_at = turn.now.wall;
+                        let after = subscription.cursor.backlog(view.entry_ranges);
+                        subscription.totals.expired += before.saturating_sub(after);
+                        subscription.totals.expired_at = ctx.now.wall;
                     }
-                    Err(error) => turn.report(format!(
+                    Err(error) => ctx.report(format!(
                         "{}: subscription '{}': old messages cannot expire: {error}",
-                        view.topic, found.name
+                        view.topic, subscription.name
                     )),
                 }
             });

@@ -1,130 +1,154 @@
 //! Which room takes which letter, and which answer of the log.
 
 use crate::Topic;
+use crate::context::{Caller, Context, PendingOp};
 use crate::deduplication;
-use crate::delays::unread::Unread;
+use crate::delayed_index::unindexed::UnindexedLedgers;
+use crate::ledger_sizes::LedgerSizes;
+use crate::message_counts::MessageCounts;
 use crate::phase::Phase;
-use crate::tally::Tally;
-use crate::turn::{Asker, Quest, Turn};
-use crate::volume::Volume;
-use hulse_events::{LogReply, TopicLetter};
+use hulse_events::{LogReply, TopicCommand};
 use hulse_model::SessionId;
 
 impl Topic {
     /// A session wrote.
-    pub(crate) fn letter(&mut self, session: SessionId, letter: TopicLetter, turn: &mut Turn<'_>) {
-        match letter {
-            TopicLetter::FindTopic {
+    pub(crate) fn handle_command(
+        &mut self,
+        session: SessionId,
+        command: TopicCommand,
+        ctx: &mut Context<'_>,
+    ) {
+        match command {
+            TopicCommand::FindTopic {
                 request_id,
                 may_create,
-            } => self.find(session, request_id, may_create, turn),
-            TopicLetter::Prepare {
+            } => self.handle_lookup(session, request_id, may_create, ctx),
+            TopicCommand::Prepare {
                 request_id,
                 may_create,
-            } => self.prepare(session, request_id, may_create, turn),
+            } => self.prepare(session, request_id, may_create, ctx),
             // For the registry beside the topics.
-            TopicLetter::Schema { .. } => {}
-            TopicLetter::DeleteTopic { request_id, force } => {
-                self.delete(session, request_id, force, turn);
+            TopicCommand::Schema { .. } => {}
+            TopicCommand::DeleteTopic { request_id, force } => {
+                self.delete(session, request_id, force, ctx);
             }
-            TopicLetter::DoTask { request_id, task } => {
-                self.do_task(session, request_id, task, turn);
+            TopicCommand::Admin { request_id, op } => {
+                self.handle_admin_op(session, request_id, op, ctx);
             }
-            TopicLetter::AddProducer(add) => self.add_producer(session, add, turn),
-            TopicLetter::Publish(publish) => self.publish(session, publish, turn),
-            TopicLetter::PublishesDropped {
+            TopicCommand::AddProducer(add) => self.add_producer(session, add, ctx),
+            TopicCommand::Publish(publish) => self.handle_publish(session, publish, ctx),
+            TopicCommand::PublishesDropped {
                 producer_id,
                 messages,
             } => self.count_dropped((session, producer_id), messages),
-            TopicLetter::CloseProducer {
+            TopicCommand::CloseProducer {
                 request_id,
                 producer_id,
             } => {
-                self.close_producer(session, producer_id, request_id, turn);
+                self.close_producer(session, producer_id, request_id, ctx);
             }
-            TopicLetter::AddConsumer(add) => self.add_consumer(session, add, turn),
-            TopicLetter::Flow {
+            TopicCommand::AddConsumer(add) => self.add_consumer(session, add, ctx),
+            TopicCommand::Flow {
                 consumer_id,
                 permits,
-            } => self.flow(session, consumer_id, permits, turn),
-            TopicLetter::Written { consumer_id, bytes } => {
-                self.written(session, consumer_id, bytes, turn)
+            } => self.handle_flow(session, consumer_id, permits, ctx),
+            TopicCommand::Written { consumer_id, bytes } => {
+                self.handle_written(session, consumer_id, bytes, ctx)
             }
-            TopicLetter::Ack {
+            TopicCommand::Ack {
                 consumer_id,
                 request_id,
                 kind,
                 ids,
             } => {
-                self.ack(session, consumer_id, request_id, kind, &ids, turn);
+                self.handle_ack(session, consumer_id, request_id, kind, &ids, ctx);
             }
-            TopicLetter::Redeliver {
+            TopicCommand::Redeliver {
                 consumer_id,
                 positions,
                 epoch,
             } => {
-                self.redeliver(session, consumer_id, &positions, epoch, turn);
+                self.handle_redeliver(session, consumer_id, &positions, epoch, ctx);
             }
-            TopicLetter::CloseConsumer {
+            TopicCommand::CloseConsumer {
                 request_id,
                 consumer_id,
             } => {
-                self.close_consumer(session, consumer_id, request_id, turn);
+                self.close_consumer(session, consumer_id, request_id, ctx);
             }
-            TopicLetter::Unsubscribe {
+            TopicCommand::Unsubscribe {
                 request_id,
                 consumer_id,
                 force,
             } => {
-                let seat = (session, consumer_id);
-                self.unsubscribe(Asker { seat, request_id }, force, turn);
+                let client_key = (session, consumer_id);
+                self.handle_unsubscribe(
+                    Caller {
+                        client_key,
+                        request_id,
+                    },
+                    force,
+                    ctx,
+                );
             }
-            TopicLetter::Seek {
+            TopicCommand::Seek {
                 request_id,
                 consumer_id,
                 target,
             } => {
-                let seat = (session, consumer_id);
-                let asker = Asker { seat, request_id };
-                match self.only_passes() {
-                    true => self.passes_over(asker, turn),
-                    false => self.seek(asker, target, turn),
+                let client_key = (session, consumer_id);
+                let caller = Caller {
+                    client_key,
+                    request_id,
+                };
+                match self.is_non_persistent() {
+                    true => self.ignore_seek(caller, ctx),
+                    false => self.handle_seek(caller, target, ctx),
                 }
             }
-            TopicLetter::GetLastMessageId {
+            TopicCommand::GetLastMessageId {
                 request_id,
                 consumer_id,
             } => {
-                let seat = (session, consumer_id);
-                let asker = Asker { seat, request_id };
-                match self.only_passes() {
-                    true => self.refuse_last_id(asker, turn),
-                    false => self.get_last_message_id(asker, turn),
+                let client_key = (session, consumer_id);
+                let caller = Caller {
+                    client_key,
+                    request_id,
+                };
+                match self.is_non_persistent() {
+                    true => self.reject_last_message_id(caller, ctx),
+                    false => self.get_last_message_id(caller, ctx),
                 }
             }
-            TopicLetter::ReadConsumerStats {
+            TopicCommand::ReadConsumerStats {
                 request_id,
                 consumer_id,
             } => {
-                let seat = (session, consumer_id);
-                self.report_consumer(Asker { seat, request_id }, turn);
+                let client_key = (session, consumer_id);
+                self.handle_consumer_stats(
+                    Caller {
+                        client_key,
+                        request_id,
+                    },
+                    ctx,
+                );
             }
-            TopicLetter::StillHere { token } => self.still_here(session, token, turn),
-            TopicLetter::SessionGone => self.session_gone(session, turn),
+            TopicCommand::ConnectionAlive { token } => self.on_probe_reply(session, token, ctx),
+            TopicCommand::SessionClosed => self.on_session_closed(session, ctx),
         }
     }
 
     /// The log answered.
-    pub(crate) fn log_replied(&mut self, reply: LogReply, turn: &mut Turn<'_>) {
+    pub(crate) fn handle_log_reply(&mut self, reply: LogReply, ctx: &mut Context<'_>) {
         match reply {
-            LogReply::Found { ticket, result } => {
+            LogReply::Found { op_id, result } => {
                 if let Phase::Opening { create, .. } = self.phase {
-                    self.looked_around(ticket, &result, create, turn);
+                    self.on_existence_checked(op_id, &result, create, ctx);
                 }
-                self.found(ticket, result, turn);
+                self.on_lookup_reply(op_id, result, ctx);
             }
             LogReply::Opened {
-                extent,
+                entry_ranges,
                 bytes,
                 messages,
                 delayed,
@@ -134,74 +158,84 @@ impl Topic {
                 properties,
                 terminated,
             } => {
-                self.volume = Volume::new(bytes);
-                self.tally = Tally::new(&extent, &messages);
-                self.unread = Unread::of(delayed);
+                self.ledger_sizes = LedgerSizes::new(bytes);
+                self.message_counts = MessageCounts::new(&entry_ranges, &messages);
+                self.unindexed = UnindexedLedgers::new(delayed);
                 self.sealed = sealed;
-                self.opened(extent, cursors, buckets, properties, terminated, turn);
+                self.on_log_opened(entry_ranges, cursors, buckets, properties, terminated, ctx);
             }
-            LogReply::OpenFailed { error } => self.open_failed(&error, turn),
-            LogReply::Stored { ticket, position } => self.stored(ticket, position, turn),
-            LogReply::NotStored { ticket, error } => self.not_stored(ticket, &error, turn),
+            LogReply::OpenFailed { error } => self.on_open_failed(&error, ctx),
+            LogReply::Stored { op_id, position } => self.on_append_complete(op_id, position, ctx),
+            LogReply::NotStored { op_id, error } => self.on_append_failed(op_id, &error, ctx),
             LogReply::Read {
-                ticket,
+                op_id,
                 result,
                 damaged,
             } => {
-                match turn.errands.quests.remove(&ticket) {
-                    Some(Quest::Time(name)) => return self.searched(&name, ticket, result, turn),
-                    Some(Quest::LastId) => return self.last_entries_read(ticket, result, turn),
-                    Some(Quest::Date(dating)) => return self.dated(*dating, result, turn),
-                    Some(Quest::Entry(asker)) => return Topic::entry_read(asker, result, turn),
-                    Some(Quest::Oldest(position)) => {
-                        return self.oldest_read(position, result, turn);
+                match ctx.shared.pending_ops.remove(&op_id) {
+                    Some(PendingOp::SeekSearch(name)) => {
+                        return self.on_seek_search_read(&name, op_id, result, ctx);
                     }
-                    Some(Quest::Old(search)) => {
-                        return self.old_read(search, result, turn);
+                    Some(PendingOp::LastMessageId) => {
+                        return self.on_last_entries_read(op_id, result, ctx);
                     }
-                    Some(Quest::Sequences) => return self.sequences_read(result, &damaged, turn),
-                    Some(Quest::Count(counting)) => {
-                        return self.counted(counting, result, &damaged, turn);
+                    Some(PendingOp::AdminTimeSearch(search)) => {
+                        return self.on_time_search_read(*search, result, ctx);
                     }
-                    Some(Quest::Trim(_) | Quest::Properties(..)) | None => {}
+                    Some(PendingOp::AdminRead(caller)) => {
+                        return Topic::on_admin_entry_read(caller, result, ctx);
+                    }
+                    Some(PendingOp::BacklogAge(position)) => {
+                        return self.on_oldest_read(position, result, ctx);
+                    }
+                    Some(PendingOp::AgeSearch(search)) => {
+                        return self.on_age_search_read(search, result, ctx);
+                    }
+                    Some(PendingOp::DeduplicationReplay) => {
+                        return self.on_sequences_read(result, &damaged, ctx);
+                    }
+                    Some(PendingOp::Recount(recount)) => {
+                        return self.on_recount_read(recount, result, &damaged, ctx);
+                    }
+                    Some(PendingOp::Trim(_) | PendingOp::Properties(..)) | None => {}
                 }
                 // An answer that nobody waits for is of a log that was lost.
-                let Some(name) = turn.errands.readers.remove(&ticket) else {
+                let Some(name) = ctx.shared.reads.remove(&op_id) else {
                     return;
                 };
-                self.with(&name, turn, |subscription, view, turn| {
-                    subscription.read_done(ticket, result, damaged, view, turn);
+                self.with_subscription(&name, ctx, |subscription, view, ctx| {
+                    subscription.on_read_complete(op_id, result, damaged, view, ctx);
                 });
             }
             LogReply::CursorSaved {
-                ticket,
+                op_id,
                 name,
                 result,
-            } => match name == deduplication::CURSOR {
-                true => self.sequences_saved(ticket, result, turn),
-                false => self.cursor_saved(ticket, &name, result, turn),
+            } => match name == deduplication::CURSOR_NAME {
+                true => self.on_sequences_saved(op_id, result, ctx),
+                false => self.on_cursor_saved(op_id, &name, result, ctx),
             },
-            LogReply::PropertiesSet { ticket, result } => {
-                match turn.errands.quests.remove(&ticket) {
-                    Some(Quest::Properties(asker, changes)) => {
-                        self.properties_changed(asker, changes, result, turn);
+            LogReply::PropertiesSet { op_id, result } => {
+                match ctx.shared.pending_ops.remove(&op_id) {
+                    Some(PendingOp::Properties(caller, changes)) => {
+                        self.on_properties_stored(caller, changes, result, ctx);
                     }
-                    _ => self.epoch_set(ticket, result, turn),
+                    _ => self.on_epoch_stored(op_id, result, ctx),
                 }
             }
-            LogReply::BucketWritten { ticket, result } => self.bucket_written(ticket, result, turn),
-            LogReply::BlockRead { ticket, result } => self.block_read(ticket, result, turn),
+            LogReply::BucketWritten { op_id, result } => self.on_bucket_written(op_id, result, ctx),
+            LogReply::BlockRead { op_id, result } => self.on_block_read(op_id, result, ctx),
             LogReply::CursorDeleted {
-                ticket,
+                op_id,
                 name,
                 result,
-            } => self.cursor_deleted(ticket, &name, result, turn),
-            LogReply::Trimmed { first } => self.trimmed(first, turn),
-            LogReply::TrimDone { ticket, result } => self.trim_done(ticket, result, turn),
-            LogReply::Terminated { result } => self.terminated(result, turn),
-            LogReply::Deleted { result } => self.log_deleted(result, turn),
-            LogReply::Closed { due } => self.closed(due, turn),
-            LogReply::Lost { error } => self.lost(&error, turn),
+            } => self.on_cursor_deleted(op_id, &name, result, ctx),
+            LogReply::Trimmed { first } => self.on_trimmed(first, ctx),
+            LogReply::TrimDone { op_id, result } => self.on_trim_complete(op_id, result, ctx),
+            LogReply::Terminated { result } => self.on_terminated(result, ctx),
+            LogReply::Deleted { result } => self.on_log_deleted(result, ctx),
+            LogReply::Closed { due } => self.on_log_closed(due, ctx),
+            LogReply::Lost { error } => self.on_log_lost(&error, ctx),
         }
     }
 }

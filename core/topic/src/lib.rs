@@ -7,74 +7,76 @@
 mod inputs;
 mod topic;
 
-mod counting;
-mod crew;
+mod admission_queue;
+mod age_search;
+mod consumer_list;
 mod deduplication;
-mod delays;
-mod ending;
+mod delayed_index;
+mod deletion;
 mod expiry;
-mod find;
-mod keepsake;
 mod lag;
-mod last_id;
-mod migrating;
-mod needed;
-mod newcomers;
-mod old;
+mod last_message_id;
+mod lookup;
+mod migration;
 mod phase;
+mod recount;
+mod trimming;
+mod unloaded_stats;
 
+mod backlog_quota;
+mod ledger_sizes;
+mod message_counts;
 mod prefetch;
 mod producers;
-mod quota;
-mod rate;
-mod tally;
-mod volume;
+mod rate_limiter;
 
 mod acks;
+mod admin;
 mod consumer;
 mod consumers;
-mod creating;
-mod disk;
+mod creation;
+mod cursor_persistence;
+mod dead_letter_retention;
+mod disk_space;
 mod dispatch;
-mod passing;
-mod per_entry;
+mod maintenance;
+mod messages_per_entry;
+mod non_durable;
+mod non_persistent;
 mod properties;
-mod readers;
-mod redeliver;
-mod saving;
+mod redelivery;
 mod seek;
-mod subscribers;
+mod subscribe_limits;
 mod subscription;
-mod tasks;
-mod tending;
-mod terminating;
+mod termination;
 mod time_search;
-mod unclaimed;
 mod unsubscribe;
 
-mod check;
+mod consumer_stats;
 mod details;
-mod left_over;
-mod reports;
+mod invariants;
+mod leak_check;
 mod stats;
 mod why;
 
+mod context;
 mod settings;
 mod timers;
-mod turn;
 
 pub use details::{SubscriptionDetails, TopicDetails};
 pub use dispatch::filtering::FilterTotals;
-pub use keepsake::Keepsake;
 pub use lag::Lag;
-pub use prefetch::Side;
-pub use properties::{expect_properties, is_told_by_broker};
-pub use settings::{DeduplicationSettings, KeySettings, NameSource, TopicSettings};
+pub use prefetch::PrefetchScope;
+pub use properties::{is_broker_property, validate_topic_properties};
+pub use settings::{
+    DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,
+};
 pub use stats::{
-    BacklogStats, ConsumerStats, DrainingSlot, KeyStats, ProducerStats, SubscriptionStats,
+    BacklogStats, ConsumerStats, DrainingHash, KeySharedStats, ProducerStats, SubscriptionStats,
     TopicStats,
 };
 pub use topic::{Topic, TopicEffect, TopicInput};
+pub use unloaded_stats::UnloadedStats;
 
 #[cfg(test)]
 mod tests;

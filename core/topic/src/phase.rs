@@ -1,31 +1,31 @@
 //! From asleep to open and back: when the log is opened and closed, and what happens to who waits.
 
 use crate::Topic;
+use crate::admission_queue::{AdmissionQueue, WaitsFor};
+use crate::context::{ClientKey, Context};
+use crate::cursor_persistence::CursorPersistence;
 use crate::deduplication::{self, Deduplication};
-use crate::delays::unread::Unread;
-use crate::expiry::Expiry;
-use crate::newcomers::{Newcomers, WaitsFor};
+use crate::delayed_index::unindexed::UnindexedLedgers;
+use crate::expiry::ExpiryCheck;
+use crate::ledger_sizes::LedgerSizes;
+use crate::message_counts::MessageCounts;
 use crate::producers::exclusive::EPOCH_PROPERTY;
-use crate::saving::Saving;
 use crate::subscription::Subscription;
-use crate::tally::Tally;
-use crate::terminating::Termination;
+use crate::termination::Termination;
 use crate::timers::Timers;
-use crate::turn::{Seat, Turn};
-use crate::volume::Volume;
-use hulse_cursor::{Cursor, CursorError, Extent};
+use hulse_cursor::{Cursor, CursorError, EntryRanges};
 use hulse_events::log::SavedBucket;
-use hulse_events::{LogError, LogRequest, RefusalCode, SavedCursor, SessionLetter};
-use hulse_model::{ConsumerId, Moment, Position};
+use hulse_events::{ErrorCode, LogError, LogRequest, SavedCursor, SessionEvent};
+use hulse_model::{ConsumerId, Instant, Position};
 use std::collections::BTreeMap;
 
 /// How far the topic's log is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Closed.
-    Asleep,
+    Unloaded,
     /// Asked to open.
-    Opening { create: bool, since: Moment },
+    Opening { create: bool, since: Instant },
     /// Open.
     Ready,
     /// Open; cursors are being saved before it is closed.
@@ -36,13 +36,13 @@ pub(crate) enum Phase {
 
 impl Topic {
     /// Whether somebody new can be admitted now. A topic that was about to sleep stays awake.
-    pub(crate) fn is_open_to(&mut self, turn: &mut Turn<'_>) -> bool {
+    pub(crate) fn ensure_ready(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase == Phase::Draining && !self.shutting_down && self.unloading.is_empty() {
             self.phase = Phase::Ready;
             for subscription in self.subscriptions.values_mut() {
-                subscription.saving.flush(false);
+                subscription.persistence.set_flushing(false);
             }
-            self.settle_all(turn);
+            self.drive_subscriptions(ctx);
         }
         self.phase == Phase::Ready
     }
@@ -57,212 +57,218 @@ impl Topic {
     }
 
     /// Opens the log, if it is closed and somebody waits for it. Nobody waits for one that was shut down.
-    pub(crate) fn open_where_wanted(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn open_if_needed(&mut self, ctx: &mut Context<'_>) {
         if self.shutting_down {
-            self.refuse_newcomers(
-                RefusalCode::ServiceNotReady,
+            self.reject_pending_admissions(
+                ErrorCode::ServiceNotReady,
                 "The broker is shutting down",
-                turn,
+                ctx,
             );
             return;
         }
-        if self.phase == Phase::Asleep && !self.newcomers.is_empty() {
-            let wanted = self.newcomers.iter().any(|newcomer| newcomer.may_create());
-            let by_hand = self.newcomers.iter().any(|newcomer| newcomer.is_to_make());
-            let create = wanted && (by_hand || self.makes_topics());
-            let since = turn.now.moment;
+        if self.phase == Phase::Unloaded && !self.admission_queue.is_empty() {
+            let wanted = self
+                .admission_queue
+                .iter()
+                .any(|pending| pending.may_create());
+            let is_explicit = self
+                .admission_queue
+                .iter()
+                .any(|pending| pending.is_create_request());
+            let create = wanted && (is_explicit || self.allows_auto_creation());
+            let since = ctx.now.instant;
             self.phase = Phase::Opening { create, since };
             let is_partition = self.name.partition().is_some();
-            match self.only_passes() || (wanted && is_partition) {
-                true => self.look_around(turn),
-                false => turn.ask(LogRequest::Open { create }),
+            match self.is_non_persistent() || (wanted && is_partition) {
+                true => self.check_existence(ctx),
+                false => ctx.send_log_request(LogRequest::Open { create }),
             }
         }
     }
 
     /// The log is open.
-    pub(crate) fn opened(
+    pub(crate) fn on_log_opened(
         &mut self,
-        extent: Vec<(i64, i64)>,
+        entry_ranges: Vec<(i64, i64)>,
         cursors: Vec<SavedCursor>,
         buckets: Vec<SavedBucket>,
         properties: Vec<(String, String)>,
         terminated: Option<Position>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         if !matches!(self.phase, Phase::Opening { .. }) {
             return;
         }
-        if self.ending.is_some() {
-            return self.end_log(turn);
+        if self.deletion.is_some() {
+            return self.delete_log(ctx);
         }
-        self.extent = Extent::new(extent);
-        self.sealed_to = self.extent.last();
-        self.restore_delays(buckets, turn);
-        self.termination = Termination::found(terminated);
+        self.entry_ranges = EntryRanges::new(entry_ranges);
+        self.sealed_to = self.entry_ranges.last();
+        self.restore_delayed_index(buckets, ctx);
+        self.termination = Termination::restored(terminated);
         if let Err(text) = self.producers.exclusive.restore(&properties) {
-            return self.cannot_be_opened(&text, turn);
+            return self.abort_open(&text, ctx);
         }
         let given = properties.into_iter();
         self.properties = given.filter(|(key, _)| key != EPOCH_PROPERTY).collect();
-        self.restore_unclaimed();
-        let (of_sequences, cursors): (Vec<_>, Vec<_>) = cursors
+        self.restore_dead_letter_retention();
+        let (dedup_cursors, cursors): (Vec<_>, Vec<_>) = cursors
             .into_iter()
-            .partition(|saved| saved.name == deduplication::CURSOR);
+            .partition(|saved| saved.name == deduplication::CURSOR_NAME);
         for saved in cursors {
-            match self.restored(&saved, turn) {
+            match self.restore_subscription(&saved, ctx) {
                 Ok(subscription) => {
                     self.subscriptions
                         .insert(subscription.name.clone(), Box::new(subscription));
                 }
                 Err(error) => {
                     let text = format!("subscription '{}': {error}", saved.name);
-                    self.cannot_be_opened(&text, turn);
+                    self.abort_open(&text, ctx);
                     return;
                 }
             }
         }
-        self.give_figures_back();
+        self.restore_subscription_stats();
         self.phase = if self.shutting_down {
             Phase::Draining
         } else {
             Phase::Ready
         };
-        self.restore_deduplication(of_sequences.first(), turn);
-        self.expire_first(turn);
-        self.settle_all(turn);
-        self.readmit(|newcomer| newcomer.waits_for == WaitsFor::Log, turn);
-        if !self.only_passes() {
-            self.trim_where_possible(turn);
+        self.restore_deduplication(dedup_cursors.first(), ctx);
+        self.expire_on_open(ctx);
+        self.drive_subscriptions(ctx);
+        self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);
+        if !self.is_non_persistent() {
+            self.update_trim_position(ctx);
         }
     }
 
     /// A cursor as it was saved. One that is damaged begins at what is left of it, or at the first entry: better twice
     /// than never.
-    fn restored(
+    fn restore_subscription(
         &self,
         saved: &SavedCursor,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) -> Result<Subscription, CursorError> {
         let lost = saved.lost.as_deref();
         let mut cursor = match Cursor::restore(&saved.snapshot, &saved.deltas) {
             Ok(mut cursor) => {
-                if let Some(why) = lost {
-                    turn.report(format!(
-                        "{}: subscription '{}': its newest acknowledgements are lost ({why}); it begins again after \
+                if let Some(reason) = lost {
+                    ctx.report(format!(
+                        "{}: subscription '{}': its newest acknowledgements are lost ({reason}); it begins again after \
                          {}, and what was acknowledged since then comes again",
                         self.name,
                         saved.name,
-                        cursor.mark()
+                        cursor.mark_delete()
                     ));
                     cursor.save_failed();
                 }
                 cursor
             }
             Err(_) if lost.is_some() && saved.snapshot.is_empty() => {
-                turn.report(format!(
+                ctx.report(format!(
                     "{}: subscription '{}': its acknowledgements are lost ({}); it begins again at the first entry",
                     self.name,
                     saved.name,
                     lost.unwrap_or_default()
                 ));
-                let mut cursor = Cursor::at(self.extent.start());
+                let mut cursor = Cursor::at(self.entry_ranges.start());
                 cursor.save_failed();
                 cursor
             }
             Err(error @ CursorError::Version { .. }) => return Err(error),
             Err(error) => {
-                turn.report(format!(
+                ctx.report(format!(
                     "{}: subscription '{}': {error}; it begins again at the first entry",
                     self.name, saved.name
                 ));
-                let mut cursor = Cursor::at(self.extent.start());
+                let mut cursor = Cursor::at(self.entry_ranges.start());
                 cursor.save_failed();
                 cursor
             }
         };
-        cursor.clamp(&self.extent);
-        let mark = cursor.mark();
+        cursor.clamp(&self.entry_ranges);
+        let mark_delete = cursor.mark_delete();
         let mut subscription = Subscription::new(
             saved.name.as_str().into(),
             cursor,
-            Saving::restored(mark),
+            CursorPersistence::restored(mark_delete),
             self.settings.dispatch_rate_of(&saved.name),
         );
-        self.read_filter_of(&mut subscription, turn);
+        self.load_subscription_filter(&mut subscription, ctx);
         Ok(subscription)
     }
 
     /// A newer version has been here, or what is stored makes no sense: nothing is touched.
-    fn cannot_be_opened(&mut self, problem: &str, turn: &mut Turn<'_>) {
+    fn abort_open(&mut self, problem: &str, ctx: &mut Context<'_>) {
         let text = format!("{}: {problem}", self.name);
         self.subscriptions.clear();
-        self.refuse_newcomers(RefusalCode::PersistenceError, &text, turn);
-        turn.report(text);
+        self.reject_pending_admissions(ErrorCode::PersistenceError, &text, ctx);
+        ctx.report(text);
         self.phase = Phase::Closing;
-        turn.ask(LogRequest::Close);
+        ctx.send_log_request(LogRequest::Close);
     }
 
     /// The log could not be opened.
-    pub(crate) fn open_failed(&mut self, error: &LogError, turn: &mut Turn<'_>) {
+    pub(crate) fn on_open_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let Phase::Opening { create, .. } = self.phase else {
             return;
         };
-        self.phase = Phase::Asleep;
+        self.phase = Phase::Unloaded;
         if matches!(
             error,
             LogError::NoSuchTopic(_) | LogError::NoSuchNamespace(_)
         ) {
-            self.forget_figures();
-            self.log_due = None;
+            self.reset_stats();
+            self.maintenance_due = None;
         }
-        if self.ending.is_some() {
-            return self.not_opened_to_end(error, turn);
+        if self.deletion.is_some() {
+            return self.on_open_for_deletion_failed(error, ctx);
         }
         let missing = matches!(error, LogError::NoSuchTopic(_));
-        let by_hand = self.newcomers.iter().any(|one| one.is_to_make());
-        if missing && !create && (by_hand || self.makes_topics()) {
+        let is_explicit = self
+            .admission_queue
+            .iter()
+            .any(|pending| pending.is_create_request());
+        if missing && !create && (is_explicit || self.allows_auto_creation()) {
             // Who may create the topic has come meanwhile, and shall have it.
-            for newcomer in self.newcomers.take(|newcomer| !newcomer.may_create()) {
-                newcomer.refuse(RefusalCode::TopicNotFound, &error.to_string(), turn);
+            for pending in self.admission_queue.take(|pending| !pending.may_create()) {
+                pending.reject(ErrorCode::TopicNotFound, &error.to_string(), ctx);
             }
-            self.open_where_wanted(turn);
+            self.open_if_needed(ctx);
             return;
         }
         if missing {
-            self.send_newcomers_on(turn);
+            self.redirect_pending_admissions(ctx);
         }
         let code = match error {
-            LogError::NoSuchTopic(_) | LogError::NoSuchNamespace(_) => RefusalCode::TopicNotFound,
-            LogError::IsPartitioned(_) => RefusalCode::NotAllowedError,
-            LogError::Fenced(_) | LogError::Timeout(_) => RefusalCode::ServiceNotReady,
+            LogError::NoSuchTopic(_) | LogError::NoSuchNamespace(_) => ErrorCode::TopicNotFound,
+            LogError::IsPartitioned(_) => ErrorCode::NotAllowedError,
+            LogError::Fenced(_) | LogError::Timeout(_) => ErrorCode::ServiceNotReady,
             LogError::Full(_)
             | LogError::Damaged(_)
             | LogError::Io(_)
-            | LogError::Terminated(_) => RefusalCode::PersistenceError,
+            | LogError::Terminated(_) => ErrorCode::PersistenceError,
         };
-        if !matches!(
-            code,
-            RefusalCode::TopicNotFound | RefusalCode::NotAllowedError
-        ) {
-            turn.report(format!("{}: cannot be opened: {error}", self.name));
+        if !matches!(code, ErrorCode::TopicNotFound | ErrorCode::NotAllowedError) {
+            ctx.report(format!("{}: cannot be opened: {error}", self.name));
         }
-        self.refuse_newcomers(code, &error.to_string(), turn);
+        self.reject_pending_admissions(code, &error.to_string(), ctx);
     }
 
     /// A record of a cursor is on disk, or not.
-    pub(crate) fn cursor_saved(
+    pub(crate) fn on_cursor_saved(
         &mut self,
-        ticket: u64,
+        op_id: u64,
         name: &str,
         result: Result<(), LogError>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         // An older answer is of a log that was lost.
         let known = self
             .subscriptions
             .get(name)
-            .filter(|_| ticket > self.ignored_tickets);
+            .filter(|_| op_id > self.last_stale_op_id);
         let Some(subscription) = known else {
             return;
         };
@@ -273,48 +279,48 @@ impl Topic {
                 "Subscription '{name}' cannot be created on {}: {error}",
                 self.name
             );
-            let waits = |newcomer: &crate::newcomers::Newcomer| matches!(&newcomer.waits_for, WaitsFor::Subscription(waited) if waited == name);
-            for newcomer in self.newcomers.take(waits) {
-                newcomer.refuse(RefusalCode::PersistenceError, &text, turn);
+            let waits = |pending: &crate::admission_queue::PendingAdmission| matches!(&pending.waits_for, WaitsFor::Subscription(waited) if waited == name);
+            for pending in self.admission_queue.take(waits) {
+                pending.reject(ErrorCode::PersistenceError, &text, ctx);
             }
-            turn.report(text);
+            ctx.report(text);
             // The log may have been told of what it would have needed.
-            return self.trim_where_possible(turn);
+            return self.update_trim_position(ctx);
         }
-        self.with(name, turn, |subscription, view, turn| {
-            subscription.saved(ticket, result, view, turn)
+        self.with_subscription(name, ctx, |subscription, view, ctx| {
+            subscription.on_cursor_saved(op_id, result, view, ctx)
         });
-        self.readmit_when_unfenced(name, turn);
+        self.retry_admissions_if_unfenced(name, ctx);
         // Also where no mark moved, or nothing was saved: a seek back that waited for this record begins with its
         // answer, and wants again what the log was told that nobody needs.
-        self.trim_where_possible(turn);
+        self.update_trim_position(ctx);
         if self
-            .wanted_after()
-            .is_some_and(|mark| mark < self.extent.end())
+            .backlog_start()
+            .is_some_and(|mark_delete| mark_delete < self.entry_ranges.end())
         {
             // It may be old: whoever went back, or begins at the first entry, is held to the same terms.
-            self.note_expiry(turn);
-            self.note_backlog(turn);
+            self.schedule_expiry_check(ctx);
+            self.schedule_backlog_check(ctx);
         }
     }
 
     /// Notes since when nobody is here.
-    pub(crate) fn note_idleness(&mut self, turn: &Turn<'_>) {
+    pub(crate) fn update_idle_state(&mut self, ctx: &Context<'_>) {
         let idle = self.phase == Phase::Ready
             && self.producers.is_empty()
             && !self.producers.exclusive.is_granting()
             && self.consumers.is_empty()
-            && self.newcomers.is_empty()
-            && self.finds.is_empty()
-            && turn.errands.quests.is_empty()
-            && turn.errands.forwards.is_empty()
-            && self.producers.appending.is_empty()
+            && self.admission_queue.is_empty()
+            && self.lookups.is_empty()
+            && ctx.shared.pending_ops.is_empty()
+            && ctx.shared.dead_letters.is_empty()
+            && self.producers.pending_appends.is_empty()
             && !self.waits_for_readers();
         if idle && self.idle_since.is_none() {
-            self.let_go_of_room();
+            self.release_memory();
         }
         self.idle_since = match (idle, self.idle_since) {
-            (true, None) => Some(turn.now.moment),
+            (true, None) => Some(ctx.now.instant),
             (true, since) => since,
             (false, _) => None,
         };
@@ -323,196 +329,197 @@ impl Topic {
     /// A reader that was sent away by its seek is about to come back to where it went.
     fn waits_for_readers(&self) -> bool {
         let mut subscriptions = self.subscriptions.values();
-        subscriptions.any(|subscription| subscription.abandoned_at.is_some())
+        subscriptions.any(|subscription| subscription.reconnect_deadline.is_some())
     }
 
     /// Most topics are at rest most of the time, and an emptied tree keeps room for eleven.
-    fn let_go_of_room(&mut self) {
-        self.producers.let_go_of_room();
-        self.finds = BTreeMap::new();
-        self.newcomers = Newcomers::default();
+    fn release_memory(&mut self) {
+        self.producers.release_memory();
+        self.lookups = BTreeMap::new();
+        self.admission_queue = AdmissionQueue::default();
     }
 
     /// When it will sleep if nobody comes.
-    pub(crate) fn idle_deadline(&self) -> Option<Moment> {
+    pub(crate) fn idle_deadline(&self) -> Option<Instant> {
         // Asked after every input: mostly somebody is here, and there is nothing to find out.
         let since = self.idle_since?;
-        let patience = match self.is_in_crowd || !self.has_visitors {
-            true => self.settings.idle_before_sleep_in_crowd,
-            false if self.would_lose_something() => self.settings.idle_before_sleep_after_writing,
-            false => self.settings.idle_before_sleep,
+        let timeout = match self.many_topics_loaded || !self.has_client_activity {
+            true => self.settings.idle_timeout_under_pressure,
+            false if self.is_unload_costly() => self.settings.idle_timeout_after_write,
+            false => self.settings.idle_timeout,
         };
-        let at = since.after(patience);
+        let at = since.after(timeout);
         Some(match self.expiry.due {
-            Some(due) if !self.is_in_crowd => at.max(due.after(patience)),
+            Some(due) if !self.many_topics_loaded => at.max(due.after(timeout)),
             _ => at,
         })
     }
 
-    fn would_lose_something(&self) -> bool {
+    fn is_unload_costly(&self) -> bool {
         let mut subscriptions = self.subscriptions.values();
-        subscriptions.any(|found| found.counts_for_later())
-            || self.is_among_few && self.would_leave_a_ledger()
+        subscriptions.any(|subscription| subscription.has_redelivery_counts())
+            || self.few_topics_loaded && self.would_retain_partial_ledger()
     }
 
     /// Whether there is a ledger that takes more entries, and would stay if it took none.
-    fn would_leave_a_ledger(&self) -> bool {
-        let last = self.extent.last();
-        let is_needed = || self.needed_by_nobody() < last.unwrap_or(Position::EARLIEST);
+    fn would_retain_partial_ledger(&self) -> bool {
+        let last = self.entry_ranges.last();
+        let is_needed = || self.trim_position() < last.unwrap_or(Position::EARLIEST);
         let has_written = last > self.sealed_to;
-        has_written && (self.settings.is_retained || !self.has_durable() || is_needed())
+        has_written
+            && (self.settings.has_retention || !self.has_durable_subscription() || is_needed())
     }
 
-    pub(crate) fn sleep_when_idle(&mut self, turn: &mut Turn<'_>) {
-        if self.idle_deadline().is_some_and(|at| at <= turn.now.moment) {
-            self.drain(turn);
+    pub(crate) fn unload_if_idle(&mut self, ctx: &mut Context<'_>) {
+        if self.idle_deadline().is_some_and(|at| at <= ctx.now.instant) {
+            self.drain(ctx);
         }
     }
 
     /// Saves what is unsaved; the log is closed when that is done.
-    pub(crate) fn drain(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn drain(&mut self, ctx: &mut Context<'_>) {
         self.phase = Phase::Draining;
         for subscription in self.subscriptions.values_mut() {
-            subscription.saving.flush(true);
+            subscription.persistence.set_flushing(true);
         }
-        self.save_sequences(turn);
-        self.call_back_forwards(turn);
-        self.settle_all(turn);
+        self.save_sequences(ctx);
+        self.cancel_unsent_dead_letters(ctx);
+        self.drive_subscriptions(ctx);
     }
 
     /// Closes the log when nothing is on its way to it.
-    pub(crate) fn close_when_drained(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn close_if_drained(&mut self, ctx: &mut Context<'_>) {
         let drained = self.phase == Phase::Draining
-            && self.producers.appending.is_empty()
-            && self.sequences_rest()
-            && turn.errands.receipts_due(turn.now.moment).is_none()
+            && self.producers.pending_appends.is_empty()
+            && self.is_sequence_snapshot_idle()
+            && ctx.shared.dead_letter_deadline(ctx.now.instant).is_none()
             && self
                 .subscriptions
                 .values()
                 .all(|subscription| subscription.is_drained());
         if drained {
-            self.give_up_receipts(turn);
+            self.report_unconfirmed_dead_letters(ctx);
             self.phase = Phase::Closing;
-            match self.only_passes() {
-                true => self.closed(None, turn),
-                false => turn.ask(LogRequest::Close),
+            match self.is_non_persistent() {
+                true => self.on_log_closed(None, ctx),
+                false => ctx.send_log_request(LogRequest::Close),
             }
         }
     }
 
     /// The log is closed. `due`: when it is to be looked after, if nobody comes.
-    pub(crate) fn closed(&mut self, due: Option<Moment>, turn: &mut Turn<'_>) {
+    pub(crate) fn on_log_closed(&mut self, due: Option<Instant>, ctx: &mut Context<'_>) {
         if self.phase != Phase::Closing {
             return;
         }
-        self.log_due = due;
-        self.forget_log(turn, "The topic was closed");
-        if self.ending.is_some() {
-            return self.open_to_end(turn);
+        self.maintenance_due = due;
+        self.clear_log_state(ctx, "The topic was closed");
+        if self.deletion.is_some() {
+            return self.open_for_deletion(ctx);
         }
-        self.open_where_wanted(turn);
+        self.open_if_needed(ctx);
     }
 
     /// Everybody is told to go elsewhere.
-    pub(crate) fn shut_down(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn shut_down(&mut self, ctx: &mut Context<'_>) {
         self.shutting_down = true;
-        self.refuse_newcomers(
-            RefusalCode::ServiceNotReady,
+        self.reject_pending_admissions(
+            ErrorCode::ServiceNotReady,
             "The broker is shutting down",
-            turn,
+            ctx,
         );
-        self.throw_out_consumers(turn);
-        self.drop_held_back(turn);
-        let idle: Vec<Seat> = self
+        self.disconnect_consumers(ctx);
+        self.drop_throttled(ctx);
+        let idle: Vec<ClientKey> = self
             .producers
             .iter()
             .filter(|producer| producer.pending == 0)
-            .map(|producer| producer.seat)
+            .map(|producer| producer.client_key)
             .collect();
         for (session, producer_id) in idle {
-            turn.tell(session, SessionLetter::CloseProducer { producer_id });
-            self.remove_producer((session, producer_id), turn);
+            ctx.send_event(session, SessionEvent::CloseProducer { producer_id });
+            self.remove_producer((session, producer_id), ctx);
         }
         if self.phase == Phase::Ready || self.phase == Phase::Draining {
-            self.drain(turn);
+            self.drain(ctx);
         }
     }
 
-    pub(crate) fn throw_out_consumers(&mut self, turn: &mut Turn<'_>) {
-        self.part_with_consumers(
-            |consumer_id| SessionLetter::CloseConsumer { consumer_id },
-            turn,
+    pub(crate) fn disconnect_consumers(&mut self, ctx: &mut Context<'_>) {
+        self.disconnect_consumers_with(
+            |consumer_id| SessionEvent::CloseConsumer { consumer_id },
+            ctx,
         );
     }
 
-    pub(crate) fn part_with_consumers(
+    pub(crate) fn disconnect_consumers_with(
         &mut self,
-        farewell: fn(ConsumerId) -> SessionLetter,
-        turn: &mut Turn<'_>,
+        close_event: fn(ConsumerId) -> SessionEvent,
+        ctx: &mut Context<'_>,
     ) {
         for subscription in self.subscriptions.values_mut() {
-            subscription.leave_all();
+            subscription.remove_all_consumers();
         }
         for (session, consumer_id) in std::mem::take(&mut self.consumers).into_keys() {
-            turn.tell(session, farewell(consumer_id));
+            ctx.send_event(session, close_event(consumer_id));
         }
     }
 
     /// The log belongs to somebody else now, or is beyond use.
-    pub(crate) fn lost(&mut self, error: &LogError, turn: &mut Turn<'_>) {
+    pub(crate) fn on_log_lost(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let text = format!(
             "{}: the log was lost: {error}; clients are told to look the topic up again",
             self.name
         );
-        turn.report(text);
-        self.refuse_newcomers(RefusalCode::ServiceNotReady, &error.to_string(), turn);
-        self.throw_out_producers(turn);
-        self.throw_out_consumers(turn);
-        self.forget_log(turn, &error.to_string());
-        self.end(Err(error.clone()), turn);
+        ctx.report(text);
+        self.reject_pending_admissions(ErrorCode::ServiceNotReady, &error.to_string(), ctx);
+        self.disconnect_producers(ctx);
+        self.disconnect_consumers(ctx);
+        self.clear_log_state(ctx, &error.to_string());
+        self.finish_deletion(Err(error.clone()), ctx);
     }
 
     /// Nothing of what was known of the log counts any more.
-    pub(crate) fn forget_log(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(crate) fn clear_log_state(&mut self, ctx: &mut Context<'_>, reason: &str) {
         for subscription in self.subscriptions.values_mut() {
-            subscription.saving.give_up(reason, turn);
+            subscription.persistence.fail_all(reason, ctx);
             if let Some(seek) = subscription.seek.take() {
-                seek.refuse(reason, turn);
+                seek.reject(reason, ctx);
             }
             if let Some(deletion) = subscription.deletion.take() {
                 deletion
-                    .asker
-                    .refuse(RefusalCode::ServiceNotReady, reason, turn);
+                    .caller
+                    .reject(ErrorCode::ServiceNotReady, reason, ctx);
             }
         }
-        self.last_ids.give_up(reason, turn);
-        Topic::give_up_quests(reason, turn);
-        self.unloaded(turn);
-        self.forget_termination(reason, turn);
-        self.keep_figures();
+        self.last_message_lookup.fail_all(reason, ctx);
+        Topic::fail_pending_ops(reason, ctx);
+        self.finish_unload(ctx);
+        self.clear_termination(reason, ctx);
+        self.save_stats();
         self.subscriptions.clear();
         self.timers = Timers::default();
-        self.producers.appending.clear();
-        self.producers.appending_bytes = 0;
+        self.producers.pending_appends.clear();
+        self.producers.pending_bytes = 0;
         self.producers.fenced = false;
-        self.producers.exclusive.forget();
+        self.producers.exclusive.reset();
         self.deduplication = Deduplication::default();
-        self.extent = Extent::default();
-        self.volume = Volume::default();
-        self.delays = None;
-        self.unread = Unread::default();
-        self.tally = Tally::default();
-        self.backlog.forget_log();
-        self.expiry = Expiry::default();
-        self.is_made = false;
-        self.unclaimed_to = Position::EARLIEST;
+        self.entry_ranges = EntryRanges::default();
+        self.ledger_sizes = LedgerSizes::default();
+        self.delayed_index = None;
+        self.unindexed = UnindexedLedgers::default();
+        self.message_counts = MessageCounts::default();
+        self.backlog.reset();
+        self.expiry = ExpiryCheck::default();
+        self.is_explicitly_created = false;
+        self.dead_letters_released_to = Position::EARLIEST;
         self.trimmed_to = (Position::EARLIEST, false);
-        self.ignored_tickets = turn.ticket();
-        turn.errands.readers.clear();
-        turn.errands.forwards.clear();
-        turn.errands.forwards_until = None;
-        turn.errands.quests.clear();
-        self.phase = Phase::Asleep;
+        self.last_stale_op_id = ctx.next_op_id();
+        ctx.shared.reads.clear();
+        ctx.shared.dead_letters.clear();
+        ctx.shared.dead_letters_until = None;
+        ctx.shared.pending_ops.clear();
+        self.phase = Phase::Unloaded;
         self.idle_since = None;
     }
 }

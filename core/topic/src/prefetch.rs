@@ -6,7 +6,7 @@ use hulse_collections::prefetch;
 
 /// Which side of a topic an input is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Side {
+pub enum PrefetchScope {
     /// A publish.
     Producers,
     /// What a consumer says.
@@ -17,26 +17,26 @@ pub enum Side {
 
 impl Topic {
     /// These topics will have an input soon. A hint: it changes nothing.
-    pub fn prefetch(topics: &[(&Topic, Side)]) {
+    pub fn prefetch(topics: &[(&Topic, PrefetchScope)]) {
         // Each round follows the pointers that the one before has asked for.
         topics.iter().for_each(|(topic, _)| prefetch(*topic));
-        for (topic, side) in topics {
-            if *side != Side::Consumers {
+        for (topic, scope) in topics {
+            if *scope != PrefetchScope::Consumers {
                 topic.producers.iter().take(1).for_each(prefetch);
             }
-            if *side == Side::Both {
-                topic.tally.prefetch();
+            if *scope == PrefetchScope::Both {
+                topic.message_counts.prefetch();
             }
-            if *side != Side::Producers
+            if *scope != PrefetchScope::Producers
                 && let Some((name, subscription)) = topic.subscriptions.first_key_value()
             {
-                topic.extent.prefetch();
+                topic.entry_ranges.prefetch();
                 prefetch(&**name);
                 prefetch(&**subscription);
             }
         }
-        for (topic, side) in topics {
-            if *side != Side::Producers
+        for (topic, scope) in topics {
+            if *scope != PrefetchScope::Producers
                 && let Some((_, subscription)) = topic.subscriptions.first_key_value()
             {
                 subscription.consumers.iter().take(1).for_each(prefetch);

@@ -1,23 +1,23 @@
 //! Properties that people give a topic. They are kept with its log, beside the epoch, which is the broker's own.
 
 use crate::Topic;
+use crate::context::{Caller, Context, PendingOp};
+use crate::dead_letter_retention::DEAD_LETTERS_PROPERTY;
 use crate::producers::exclusive::EPOCH_PROPERTY;
-use crate::turn::{Asker, Quest, Turn};
-use crate::unclaimed::DEAD_LETTERS_PROPERTY;
-use hulse_events::{LogError, LogRequest, RefusalCode, TaskResult};
+use hulse_events::{AdminResult, ErrorCode, LogError, LogRequest};
 
 /// What all of them may weigh together, bytes: they are written anew with every change of the list of ledgers.
 const BYTES_MAX: usize = 256 * 1024;
 
 /// How the names begin that the broker keeps for itself: the log has marks of its own in the same place.
-const OWN_NAMES: &str = "hulse.";
+const RESERVED_PREFIX: &str = "hulse.";
 
 /// Properties to be kept, and some to be forgotten (`None`).
-pub(crate) type Changes = Vec<(String, Option<String>)>;
+pub(crate) type PropertyChanges = Vec<(String, Option<String>)>;
 
 /// Whether the broker keeps this one itself, and tells it with the others: whoever copies a topic brings it along.
 #[must_use]
-pub fn is_told_by_broker(key: &str) -> bool {
+pub fn is_broker_property(key: &str) -> bool {
     [EPOCH_PROPERTY, DEAD_LETTERS_PROPERTY].contains(&key)
 }
 
@@ -25,18 +25,18 @@ pub fn is_told_by_broker(key: &str) -> bool {
 ///
 /// # Errors
 /// What to tell whoever gives them.
-pub fn expect_properties(changes: &[(String, Option<String>)]) -> Result<(), String> {
-    expect_free_names(changes)?;
-    expect_light(changes.iter().map(weight_of_change).sum())
+pub fn validate_topic_properties(changes: &[(String, Option<String>)]) -> Result<(), String> {
+    validate_names(changes)?;
+    validate_size(changes.iter().map(change_size).sum())
 }
 
-fn expect_free_names(changes: &[(String, Option<String>)]) -> Result<(), String> {
-    let is_own = |key: &str| key == EPOCH_PROPERTY || key.starts_with(OWN_NAMES);
-    let own = changes.iter().find(|(key, _)| is_own(key));
-    own.map_or(Ok(()), |(key, _)| Err(format!("{key} is the broker's own")))
+fn validate_names(changes: &[(String, Option<String>)]) -> Result<(), String> {
+    let is_reserved = |key: &str| key == EPOCH_PROPERTY || key.starts_with(RESERVED_PREFIX);
+    let reserved = changes.iter().find(|(key, _)| is_reserved(key));
+    reserved.map_or(Ok(()), |(key, _)| Err(format!("{key} is the broker's own")))
 }
 
-fn expect_light(bytes: usize) -> Result<(), String> {
+fn validate_size(bytes: usize) -> Result<(), String> {
     match bytes > BYTES_MAX {
         true => Err(format!(
             "The properties of a topic may have {BYTES_MAX} bytes together"
@@ -45,54 +45,54 @@ fn expect_light(bytes: usize) -> Result<(), String> {
     }
 }
 
-fn weight_of_change((key, value): &(String, Option<String>)) -> usize {
+fn change_size((key, value): &(String, Option<String>)) -> usize {
     value.as_ref().map_or(0, |value| key.len() + value.len())
 }
 
 impl Topic {
     /// All of them.
-    pub(crate) fn show_properties(&self, asker: Asker, turn: &mut Turn<'_>) {
+    pub(crate) fn get_properties(&self, caller: Caller, ctx: &mut Context<'_>) {
         let epoch = self.producers.exclusive.epoch;
         let epoch = epoch.map(|epoch| (EPOCH_PROPERTY.to_owned(), epoch.to_string()));
         let given = self.properties.clone().into_iter();
-        let result = TaskResult::Properties {
+        let result = AdminResult::Properties {
             properties: given.chain(epoch).collect(),
             is_replicated: false,
         };
-        asker.end_task(Ok(result), turn);
+        caller.respond(Ok(result), ctx);
     }
 
     /// Answers when they are on disk.
     pub(crate) fn change_properties(
         &mut self,
-        asker: Asker,
-        changes: Changes,
-        turn: &mut Turn<'_>,
+        caller: Caller,
+        changes: PropertyChanges,
+        ctx: &mut Context<'_>,
     ) {
         let kept = self.properties.iter();
         let kept = kept.filter(|(key, _)| !changes.iter().any(|(changed, _)| changed == *key));
         let bytes = kept.map(|(key, value)| key.len() + value.len());
-        let bytes = bytes.chain(changes.iter().map(weight_of_change)).sum();
-        if let Err(text) = expect_free_names(&changes).and_then(|()| expect_light(bytes)) {
-            return asker.refuse(RefusalCode::NotAllowedError, text, turn);
+        let bytes = bytes.chain(changes.iter().map(change_size)).sum();
+        if let Err(text) = validate_names(&changes).and_then(|()| validate_size(bytes)) {
+            return caller.reject(ErrorCode::NotAllowedError, text, ctx);
         }
-        let ticket = turn.ticket();
-        let quest = Quest::Properties(asker, changes.clone());
-        turn.errands.quests.insert(ticket, quest);
-        turn.ask(LogRequest::SetProperties { ticket, changes });
+        let op_id = ctx.next_op_id();
+        let op = PendingOp::Properties(caller, changes.clone());
+        ctx.shared.pending_ops.insert(op_id, op);
+        ctx.send_log_request(LogRequest::SetProperties { op_id, changes });
     }
 
     /// They are on disk, or not.
-    pub(crate) fn properties_changed(
+    pub(crate) fn on_properties_stored(
         &mut self,
-        asker: Asker,
-        changes: Changes,
+        caller: Caller,
+        changes: PropertyChanges,
         result: Result<(), LogError>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         if let Err(error) = result {
             let text = format!("The properties of {} are not stored: {error}", self.name);
-            return asker.refuse(RefusalCode::PersistenceError, text, turn);
+            return caller.reject(ErrorCode::PersistenceError, text, ctx);
         }
         for (key, value) in changes {
             match value {
@@ -100,6 +100,6 @@ impl Topic {
                 None => self.properties.remove(&key),
             };
         }
-        asker.end_task(Ok(TaskResult::Done), turn);
+        caller.respond(Ok(AdminResult::Done), ctx);
     }
 }

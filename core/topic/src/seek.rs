@@ -3,22 +3,22 @@
 //! old position or the new one, never a mix.
 
 use crate::Topic;
-use crate::newcomers::WaitsFor;
-use crate::saving::Save;
-use crate::subscription::{Subscription, View};
+use crate::admission_queue::WaitsFor;
+use crate::context::{Caller, ClientKey, Context, PendingOp, broker_error};
+use crate::cursor_persistence::PendingSave;
+use crate::subscription::{Subscription, TopicView};
 use crate::time_search::{Step, TimeSearch};
-use crate::turn::{Asker, Quest, Seat, Turn, refusal};
-use hulse_cursor::{Cursor, Extent};
+use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::{
-    LogError, LogRequest, RefusalCode, SeekTarget, SessionLetter, StoredEntry, SubscriptionType,
+    ErrorCode, LogError, LogRequest, SeekTarget, SessionEvent, StoredEntry, SubscriptionType,
 };
-use hulse_model::{AckSet, Moment, Position};
+use hulse_model::{AckSet, Instant, Position};
 
 /// A seek under way.
 #[derive(Debug)]
 pub(crate) struct Seek {
     /// `None`: a SUBSCRIBE that starts by time, which goes on either way.
-    asker: Option<Asker>,
+    caller: Option<Caller>,
     /// Pulsar says so in its errors.
     by_time: bool,
     stage: Stage,
@@ -38,16 +38,16 @@ enum Stage {
 
 impl Seek {
     /// Says no to who asked.
-    pub fn refuse(self, reason: &str, turn: &mut Turn<'_>) {
-        if let Some(asker) = self.asker {
-            asker.refuse(RefusalCode::UnknownError, text(self.by_time, reason), turn);
+    pub fn reject(self, reason: &str, ctx: &mut Context<'_>) {
+        if let Some(caller) = self.caller {
+            caller.reject(ErrorCode::UnknownError, text(self.by_time, reason), ctx);
         }
     }
 
     /// The old position is fitted to what was trimmed, too.
-    pub fn clamp(&mut self, extent: &Extent) {
+    pub fn clamp(&mut self, entry_ranges: &EntryRanges) {
         if let Stage::Saving(before) = &mut self.stage {
-            before.clamp(extent);
+            before.clamp(entry_ranges);
         }
     }
 
@@ -66,69 +66,74 @@ fn text(by_time: bool, reason: &str) -> String {
 
 impl Topic {
     /// SEEK came.
-    pub(crate) fn seek(&mut self, asker: Asker, target: SeekTarget, turn: &mut Turn<'_>) {
-        let Some(name) = self.consumers.get(&asker.seat).cloned() else {
-            return asker.refuse_unknown(turn);
+    pub(crate) fn handle_seek(
+        &mut self,
+        caller: Caller,
+        target: SeekTarget,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(name) = self.consumers.get(&caller.client_key).cloned() else {
+            return caller.reject_unknown_consumer(ctx);
         };
-        self.start_seek(&name, Some(asker), target, turn);
+        self.start_seek(&name, Some(caller), target, ctx);
     }
 
     /// Begins a seek; a second one at a time is refused.
     pub(crate) fn start_seek(
         &mut self,
         name: &str,
-        asker: Option<Asker>,
+        caller: Option<Caller>,
         target: SeekTarget,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        self.with(name, turn, |subscription, view, turn| {
-            subscription.begin_seek(asker, target, view, turn)
+        self.with_subscription(name, ctx, |subscription, view, ctx| {
+            subscription.begin_seek(caller, target, view, ctx)
         });
-        self.go_on_seeking(name, turn);
+        self.continue_seek(name, ctx);
     }
 
     /// A read that a search asked for was answered.
-    pub(crate) fn searched(
+    pub(crate) fn on_seek_search_read(
         &mut self,
         name: &str,
-        ticket: u64,
+        op_id: u64,
         result: Result<Vec<StoredEntry>, LogError>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        self.with(name, turn, |subscription, view, turn| {
-            subscription.searched(ticket, result, view, turn)
+        self.with_subscription(name, ctx, |subscription, view, ctx| {
+            subscription.on_seek_search_read(op_id, result, view, ctx)
         });
-        self.go_on_seeking(name, turn);
+        self.continue_seek(name, ctx);
     }
 
     /// Disconnects who has to go once it is known where to, then lets the subscription reset itself.
-    fn go_on_seeking(&mut self, name: &str, turn: &mut Turn<'_>) {
+    fn continue_seek(&mut self, name: &str, ctx: &mut Context<'_>) {
         let found = self.subscriptions.get(name);
         if found.is_some_and(|found| found.seek.as_ref().is_some_and(Seek::is_found)) {
-            let gone = self.with(name, turn, |subscription, view, turn| {
-                subscription.disconnect_for_seek(view, turn)
+            let removed = self.with_subscription(name, ctx, |subscription, view, ctx| {
+                subscription.disconnect_for_seek(view, ctx)
             });
-            for seat in gone.into_iter().flatten() {
-                self.consumers.remove(&seat);
+            for client_key in removed.into_iter().flatten() {
+                self.consumers.remove(&client_key);
             }
-            self.with(name, turn, |subscription, _, _| {
-                subscription.consumers_are_gone()
+            self.with_subscription(name, ctx, |subscription, _, _| {
+                subscription.on_consumers_disconnected()
             });
-            self.trim_where_possible(turn);
+            self.update_trim_position(ctx);
         }
-        self.readmit_when_unfenced(name, turn);
+        self.retry_admissions_if_unfenced(name, ctx);
     }
 
     /// Who waited for the end of a seek or a deletion has its turn.
-    pub(crate) fn readmit_when_unfenced(&mut self, name: &str, turn: &mut Turn<'_>) {
+    pub(crate) fn retry_admissions_if_unfenced(&mut self, name: &str, ctx: &mut Context<'_>) {
         let is_open = self
             .subscriptions
             .get(name)
-            .is_none_or(|found| found.is_ready() && !found.is_fenced());
+            .is_none_or(|subscription| subscription.is_ready() && !subscription.is_fenced());
         if is_open {
             let waits = WaitsFor::Subscription(name.to_owned());
-            self.readmit(|newcomer| newcomer.waits_for == waits, turn);
-            self.readmit(|newcomer| newcomer.wants_place_in(name), turn);
+            self.retry_admissions(|pending| pending.waits_for == waits, ctx);
+            self.retry_admissions(|pending| pending.conflicts_on_subscription(name), ctx);
         }
     }
 }
@@ -136,96 +141,102 @@ impl Topic {
 impl Subscription {
     fn begin_seek(
         &mut self,
-        asker: Option<Asker>,
+        caller: Option<Caller>,
         target: SeekTarget,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let by_time = matches!(target, SeekTarget::Time(_));
         if self.is_fenced() {
-            if let Some(asker) = asker {
+            if let Some(caller) = caller {
                 let text = text(by_time, "Failed to fence subscription");
-                asker.refuse(RefusalCode::UnknownError, text, turn);
+                caller.reject(ErrorCode::UnknownError, text, ctx);
             }
             return;
         }
         let stage = match target {
             SeekTarget::Id(position, remaining) => Stage::Found(position, remaining),
-            SeekTarget::Time(time_ms) => Stage::Searching(TimeSearch::new(time_ms, view.extent)),
+            SeekTarget::Time(time_ms) => {
+                Stage::Searching(TimeSearch::new(time_ms, view.entry_ranges))
+            }
         };
         self.seek = Some(Seek {
-            asker,
+            caller,
             by_time,
             stage,
         });
-        self.go_on_searching(view, turn);
+        self.continue_search(view, ctx);
     }
 
-    fn go_on_searching(&mut self, view: &View<'_>, turn: &mut Turn<'_>) {
+    fn continue_search(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         let Some(seek) = &mut self.seek else { return };
         let Stage::Searching(search) = &mut seek.stage else {
             return;
         };
-        match search.step(view.extent) {
+        match search.step(view.entry_ranges) {
             Step::Found(older_to) => seek.stage = Stage::Found(older_to.after(), None),
             Step::Read(positions) => {
-                let ticket = turn.ticket();
-                search.ticket = ticket;
-                turn.errands
-                    .quests
-                    .insert(ticket, Quest::Time(self.name.clone()));
-                turn.ask(LogRequest::ReadAt { ticket, positions });
+                let op_id = ctx.next_op_id();
+                search.op_id = op_id;
+                ctx.shared
+                    .pending_ops
+                    .insert(op_id, PendingOp::SeekSearch(self.name.clone()));
+                ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
             }
         }
     }
 
-    fn searched(
+    fn on_seek_search_read(
         &mut self,
-        ticket: u64,
+        op_id: u64,
         result: Result<Vec<StoredEntry>, LogError>,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let Some(seek) = &mut self.seek else { return };
         let Stage::Searching(search) = &mut seek.stage else {
             return;
         };
-        if search.ticket != ticket {
+        if search.op_id != op_id {
             return;
         }
         match result {
             Ok(entries) => {
-                search.take_published(&entries);
-                self.go_on_searching(view, turn);
+                search.advance_by_publish_time(&entries);
+                self.continue_search(view, ctx);
             }
-            Err(error) => self.end_seek(Err(error.to_string()), view, turn),
+            Err(error) => self.end_seek(Err(error.to_string()), view, ctx),
         }
     }
 
     /// Takes out who has to go: everybody of a Shared subscription, the active one of the others, as in Pulsar.
-    fn disconnect_for_seek(&mut self, view: &View<'_>, turn: &mut Turn<'_>) -> Vec<Seat> {
-        let gone: Vec<Seat> = match self.kind {
+    fn disconnect_for_seek(
+        &mut self,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> Vec<ClientKey> {
+        let removed: Vec<ClientKey> = match self.kind {
             Some(SubscriptionType::Exclusive | SubscriptionType::Failover) => {
-                self.active.seat.into_iter().collect()
+                self.active.client_key.into_iter().collect()
             }
             _ => self
                 .consumers
                 .iter()
-                .map(|consumer| consumer.seat)
+                .map(|consumer| consumer.client_key)
                 .collect(),
         };
-        for (session, consumer_id) in gone.iter().copied() {
-            turn.tell(session, SessionLetter::CloseConsumer { consumer_id });
+        for (session, consumer_id) in removed.iter().copied() {
+            ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
         }
-        if gone.len() == self.consumers.len() {
-            self.leave_all();
+        if removed.len() == self.consumers.len() {
+            self.remove_all_consumers();
         } else {
-            self.leave(&gone.iter().copied().collect(), view, turn);
+            self.remove_consumers(&removed.iter().copied().collect(), view, ctx);
         }
-        gone
+        removed
     }
 
-    fn consumers_are_gone(&mut self) {
+    fn on_consumers_disconnected(&mut self) {
         if let Some(seek) = self.seek.take() {
             let stage = match seek.stage {
                 Stage::Found(target, remaining) => Stage::Resetting(target, remaining),
@@ -236,45 +247,49 @@ impl Subscription {
     }
 
     /// Resets the cursor when no record of it is under way, and sends the record of that.
-    pub(crate) fn reset_where_due(&mut self, view: &View<'_>, turn: &mut Turn<'_>) {
+    pub(crate) fn maybe_reset_cursor(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         let Some(seek) = &mut self.seek else { return };
         let Stage::Resetting(target, remaining) = &seek.stage else {
             return;
         };
-        if self.saving.is_under_way() {
+        if self.persistence.is_in_flight() {
             return;
         }
         let before = Box::new(self.cursor.clone());
-        if let Err(error) = self.cursor.seek(view.extent, *target, remaining.as_ref()) {
-            return self.end_seek(Err(error.to_string()), view, turn);
+        if let Err(error) = self
+            .cursor
+            .seek(view.entry_ranges, *target, remaining.as_ref())
+        {
+            return self.end_seek(Err(error.to_string()), view, ctx);
         }
-        let Some(record) = self.cursor.take_record(view.extent) else {
+        let Some(record) = self.cursor.take_record(view.entry_ranges) else {
             // A reader's: there is nothing to save.
-            return self.end_seek(Ok(()), view, turn);
+            return self.end_seek(Ok(()), view, ctx);
         };
         seek.stage = Stage::Saving(before);
-        let ticket = turn.ticket();
-        self.saving.begin(Save {
-            ticket,
-            mark: self.cursor.mark(),
+        let op_id = ctx.next_op_id();
+        self.persistence.begin(PendingSave {
+            op_id,
+            mark_delete: self.cursor.mark_delete(),
             waiters: Vec::new(),
         });
         // Either of the two may be on disk from now on.
-        let mark = self.cursor.mark();
-        self.saving.durable_mark = self.saving.durable_mark.min(mark);
-        turn.ask(LogRequest::SaveCursor {
-            ticket,
+        let mark_delete = self.cursor.mark_delete();
+        self.persistence.persisted_mark_delete =
+            self.persistence.persisted_mark_delete.min(mark_delete);
+        ctx.send_log_request(LogRequest::SaveCursor {
+            op_id,
             name: self.name.to_string(),
             record,
         });
     }
 
     /// The record under way is on disk, or not: if it is that of a seek, the seek is over.
-    pub(crate) fn reset_saved(
+    pub(crate) fn on_reset_saved(
         &mut self,
         result: Result<(), &LogError>,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let Some(Seek {
             stage: Stage::Saving(before),
@@ -284,43 +299,48 @@ impl Subscription {
             return;
         };
         if let Err(error) = result {
-            let wanted = self.cursor.mark();
+            let wanted = self.cursor.mark_delete();
             self.cursor = (**before).clone();
             let reason =
                 format!("unable to persist readPosition for cursor reset after {wanted}: {error}");
-            return self.end_seek(Err(reason), view, turn);
+            return self.end_seek(Err(reason), view, ctx);
         }
-        self.saving.durable_mark = self.cursor.mark();
-        self.end_seek(Ok(()), view, turn);
+        self.persistence.persisted_mark_delete = self.cursor.mark_delete();
+        self.end_seek(Ok(()), view, ctx);
     }
 
     /// If this is the subscription of a reader that was sent away, it is kept so long for its return.
-    pub(crate) fn wait_for_reader(&mut self, until: Moment) {
+    pub(crate) fn retain_for_reconnect(&mut self, until: Instant) {
         if !self.cursor.is_durable() && self.consumers.is_empty() {
-            self.abandoned_at = Some(until);
+            self.reconnect_deadline = Some(until);
         }
     }
 
-    fn end_seek(&mut self, result: Result<(), String>, view: &View<'_>, turn: &mut Turn<'_>) {
+    fn end_seek(
+        &mut self,
+        result: Result<(), String>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
         let Some(seek) = self.seek.take() else { return };
-        self.wait_for_reader(turn.now.moment.after(view.settings.idle_before_sleep));
+        self.retain_for_reconnect(ctx.now.instant.after(view.settings.idle_timeout));
         if !matches!(seek.stage, Stage::Searching(_)) {
             if let Some(retries) = &mut self.retries {
-                retries.begin_anew();
+                retries.reset();
             }
             self.rewind();
-            self.replay.forget_counts();
+            self.replay.clear_counts();
             if let Some(filtering) = &mut self.filtering {
-                filtering.forget_rejected();
+                filtering.clear_rejected();
             }
         }
-        match (result, seek.asker) {
-            (Err(reason), _) => seek.refuse(&reason, turn),
-            (Ok(()), Some(asker)) => turn.tell(
-                asker.seat.0,
-                SessionLetter::SeekDone {
-                    request_id: asker.request_id,
-                    consumer_id: asker.seat.1,
+        match (result, seek.caller) {
+            (Err(reason), _) => seek.reject(&reason, ctx),
+            (Ok(()), Some(caller)) => ctx.send_event(
+                caller.client_key.0,
+                SessionEvent::SeekDone {
+                    request_id: caller.request_id,
+                    consumer_id: caller.client_key.1,
                 },
             ),
             (Ok(()), None) => {}
@@ -346,7 +366,7 @@ impl Subscription {
 }
 
 /// Refusal of an ack while the cursor is being moved, in Pulsar's words.
-pub(crate) fn refuse_ack(position: Position) -> hulse_events::Refusal {
+pub(crate) fn reset_in_progress_error(position: Position) -> hulse_events::BrokerError {
     let text = format!("Reset cursor in progress - unable to mark delete position {position}");
-    refusal(RefusalCode::UnknownError, text)
+    broker_error(ErrorCode::UnknownError, text)
 }

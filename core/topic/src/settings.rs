@@ -15,9 +15,9 @@ pub struct TopicSettings {
     /// `allowAutoTopicCreationType` and `defaultNumPartitions`: how many partitions it is made with; 0: it has none.
     pub auto_partitions: u32,
     /// `enablePersistentTopics`: persistent topics are served.
-    pub serve_persistent: bool,
+    pub persistent_enabled: bool,
     /// `enableNonPersistentTopics`: non-persistent topics are served.
-    pub serve_non_persistent: bool,
+    pub non_persistent_enabled: bool,
     /// `allowAutoSubscriptionCreation`: a missing subscription is made by its first consumer.
     pub auto_create_subscriptions: bool,
     /// `maxProducersPerTopic`; 0: no limit.
@@ -43,27 +43,27 @@ pub struct TopicSettings {
     /// `dispatchThrottlingRatePerSubscriptionInMsg`, `dispatchThrottlingRatePerSubscriptionInByte`.
     pub subscription_dispatch_rate: Rate,
     /// Rates of single subscriptions, by their names, in place of the one above.
-    pub rates_of_subscriptions: Vec<(String, Rate)>,
+    pub subscription_rate_overrides: Vec<(String, Rate)>,
     /// `dispatchThrottlingOnBatchMessageEnabled`: a batch counts as one message.
-    pub dispatch_rate_of_entries: bool,
+    pub throttle_by_entries: bool,
     /// `dispatchThrottlingForFilteredEntriesEnabled`: what no subscription wants of it counts, too.
-    pub dispatch_rate_of_filtered: bool,
+    pub throttle_filtered_entries: bool,
     /// `entryFilterNames`, `entryFilters`: subscriptions get only messages that this chooses.
     pub entry_filter: Option<Filter>,
     /// `allowOverrideEntryFilters=false` beside `entryFilterNames`: policies cannot put another one in its place. Where the
     /// broker has none they can; Pulsar, whose filters are code, does not let them.
-    pub keeps_its_filter: bool,
+    pub entry_filter_locked: bool,
     /// `subscribeThrottlingRatePerConsumer`, `subscribeRatePeriodPerConsumerInSecond`.
     pub subscribe_rate: Rate,
     /// `delayedDeliveryEnabled`, `delayedDeliveryTickTimeMillis`, `delayedDeliveryMaxDelayInMillis`.
     pub delayed_delivery: DelayedDelivery,
     /// `isDelayedDeliveryDeliverAtTimeStrict`: no message comes before its time, not even by less than a tick.
-    pub delayed_strictly: bool,
+    pub delayed_delivery_strict: bool,
     /// `ttlDurationDefaultInSeconds`: messages that are older are taken as acknowledged; zero: none are.
     pub message_ttl: Duration,
     /// `hulse.deadLettersKeptMinutes`: how long a topic for dead letters keeps them while nobody has subscribed; `None`: for
     /// ever, zero: no longer than any other topic.
-    pub dead_letters_kept: Option<Duration>,
+    pub dead_letter_retention: Option<Duration>,
     /// `messageExpiryCheckIntervalInMinutes`: how often they are looked for.
     pub expiry_check_interval: Duration,
     /// `brokerDeduplicationEnabled` and what belongs to it.
@@ -90,28 +90,28 @@ pub struct TopicSettings {
     /// `dispatcherMaxRoundRobinBatchSize`: entries that one Shared consumer gets before the next has its turn.
     pub round_robin_entries_max: u32,
     /// How Key_Shared subscriptions share out keys.
-    pub keys: KeySettings,
+    pub key_shared: KeySharedSettings,
     /// `activeConsumerFailoverDelayTimeMillis`: how long a new active Failover consumer waits for acks of the old one.
     pub failover_delay: Duration,
     /// How long an ack that nobody waits for may stay in memory only. Pulsar allows itself a minute; we do not.
     pub ack_save_delay: Duration,
     /// How long a topic without producers and consumers keeps its log open.
-    pub idle_before_sleep: Duration,
+    pub idle_timeout: Duration,
     /// The same where somebody has published meanwhile and the entries stay: a log that was closed goes on in another ledger, and each
     /// is listed for as long as its entries. As long as a ledger may take entries, so that a topic has no more of them than one
     /// that never sleeps.
-    pub idle_before_sleep_after_writing: Duration,
+    pub idle_timeout_after_write: Duration,
     /// Sealed ledgers stay for a while, or for ever, though nobody needs them.
-    pub is_retained: bool,
+    pub has_retention: bool,
     /// The same where more than `crowd` topics are awake: each takes some kilobytes.
-    pub idle_before_sleep_in_crowd: Duration,
+    pub idle_timeout_under_pressure: Duration,
     /// So many topics of a shard stay awake for as long as they like, and a tenth of them also after writing.
-    pub crowd: usize,
+    pub loaded_topics_threshold: usize,
     /// Producers and consumers that may wait to be admitted (for the log, a probe, a new subscription); more are
     /// refused with ServiceNotReady.
-    pub newcomers_max: usize,
+    pub pending_admissions_max: usize,
     /// FindTopic questions that may wait for the log; more are refused with TooManyRequests.
-    pub finds_max: usize,
+    pub pending_lookups_max: usize,
     /// Messages that one subscription may set aside until the time they name; then it reads nothing new before one of
     /// them is due. As many take 12 MB. Pulsar knows no limit, and runs out of memory in the end.
     pub delayed_max: usize,
@@ -122,7 +122,7 @@ pub struct TopicSettings {
     pub delayed_buckets_max: usize,
     /// Entries of one subscription that may rest after they were given back, wait to be moved to its dead-letter topic, or (as
     /// chunks) for the one consumer that has the others; with more it reads nothing new before one of them goes on.
-    pub resting_max: usize,
+    pub deferred_max: usize,
     /// Acks with a receipt that may wait for the disk, per subscription; more are refused with TooManyRequests
     /// (the ack itself counts).
     pub ack_waiters_max: usize,
@@ -132,13 +132,13 @@ pub struct TopicSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeduplicationSettings {
     /// `brokerDeduplicationEnabled`: whether it does.
-    pub is_active: bool,
+    pub is_enabled: bool,
     /// `brokerDeduplicationEntriesInterval`: sequence ids are written down after so many entries, at least 1.
     pub snapshot_entries: u64,
     /// `brokerDeduplicationSnapshotIntervalSeconds`: and after this time; zero: not for their age.
     pub snapshot_interval: Duration,
     /// `brokerDeduplicationProducerInactivityTimeoutMinutes`: who has been away for longer is forgotten.
-    pub patience: Duration,
+    pub inactivity_timeout: Duration,
     /// `brokerDeduplicationMaxNumberOfProducers`: of more, those are forgotten who left longest ago.
     pub producers_max: usize,
 }
@@ -146,10 +146,10 @@ pub struct DeduplicationSettings {
 impl Default for DeduplicationSettings {
     fn default() -> DeduplicationSettings {
         DeduplicationSettings {
-            is_active: false,
+            is_enabled: false,
             snapshot_entries: 1000,
             snapshot_interval: Duration::from_secs(120),
-            patience: Duration::from_secs(360 * 60),
+            inactivity_timeout: Duration::from_secs(360 * 60),
             producers_max: 10_000,
         }
     }
@@ -157,32 +157,32 @@ impl Default for DeduplicationSettings {
 
 /// How Key_Shared subscriptions share out keys. What is under way goes on as it began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeySettings {
+pub struct KeySharedSettings {
     /// `subscriptionKeySharedEnable`: Key_Shared subscriptions are served, if their type is enabled, too.
-    pub are_shared: bool,
+    pub is_enabled: bool,
     /// `subscriptionKeySharedUseConsistentHashing`; otherwise each newcomer is given half of the widest range.
-    pub uses_ring: bool,
+    pub use_consistent_hashing: bool,
     /// `subscriptionKeySharedConsistentHashingReplicaPoints`: points of each consumer on the ring.
-    pub ring_points: u32,
+    pub replica_points: u32,
     /// `keySharedLookAheadMsgInReplayThresholdPerConsumer`: entries for each consumer that may wait before nothing new is
     /// read; 0: only the next one counts.
-    pub ahead_per_consumer_max: usize,
+    pub look_ahead_per_consumer_max: usize,
     /// `keySharedLookAheadMsgInReplayThresholdPerSubscription`: the same for all together; both 0: the limits of
     /// unacknowledged messages count.
-    pub ahead_per_subscription_max: usize,
+    pub look_ahead_per_subscription_max: usize,
     /// Entries that wait for their consumers with all that is known of them. Beyond, those behind others of their key are packed.
-    pub at_hand_max: usize,
+    pub unpacked_max: usize,
 }
 
-impl Default for KeySettings {
-    fn default() -> KeySettings {
-        KeySettings {
-            are_shared: true,
-            uses_ring: true,
-            ring_points: 100,
-            ahead_per_consumer_max: 2000,
-            ahead_per_subscription_max: 20_000,
-            at_hand_max: if cfg!(test) { 8 } else { 500 },
+impl Default for KeySharedSettings {
+    fn default() -> KeySharedSettings {
+        KeySharedSettings {
+            is_enabled: true,
+            use_consistent_hashing: true,
+            replica_points: 100,
+            look_ahead_per_consumer_max: 2000,
+            look_ahead_per_subscription_max: 20_000,
+            unpacked_max: if cfg!(test) { 8 } else { 500 },
         }
     }
 }
@@ -192,8 +192,8 @@ impl Default for TopicSettings {
         TopicSettings {
             auto_create_topics: true,
             auto_partitions: 0,
-            serve_persistent: true,
-            serve_non_persistent: true,
+            persistent_enabled: true,
+            non_persistent_enabled: true,
             auto_create_subscriptions: true,
             producers_max: 0,
             consumers_max: 0,
@@ -206,11 +206,11 @@ impl Default for TopicSettings {
             publish_rate: Rate::UNLIMITED,
             dispatch_rate: Rate::UNLIMITED,
             subscription_dispatch_rate: Rate::UNLIMITED,
-            rates_of_subscriptions: Vec::new(),
-            dispatch_rate_of_entries: false,
-            dispatch_rate_of_filtered: false,
+            subscription_rate_overrides: Vec::new(),
+            throttle_by_entries: false,
+            throttle_filtered_entries: false,
             entry_filter: None,
-            keeps_its_filter: false,
+            entry_filter_locked: false,
             subscribe_rate: Rate {
                 period: Duration::from_secs(30),
                 ..Rate::UNLIMITED
@@ -220,9 +220,9 @@ impl Default for TopicSettings {
                 tick: Duration::from_secs(1),
                 delay_max: Duration::ZERO,
             },
-            delayed_strictly: false,
+            delayed_delivery_strict: false,
             message_ttl: Duration::ZERO,
-            dead_letters_kept: Some(Duration::from_secs(30 * 24 * 3600)),
+            dead_letter_retention: Some(Duration::from_secs(30 * 24 * 3600)),
             expiry_check_interval: Duration::from_secs(300),
             deduplication: DeduplicationSettings::default(),
             backlog_bytes: BacklogQuota::UNLIMITED,
@@ -234,20 +234,20 @@ impl Default for TopicSettings {
             read_entries_max: 100,
             read_bytes_max: 5 * 1024 * 1024,
             round_robin_entries_max: 20,
-            keys: KeySettings::default(),
+            key_shared: KeySharedSettings::default(),
             failover_delay: Duration::from_millis(1000),
             ack_save_delay: Duration::from_millis(500),
-            idle_before_sleep: Duration::from_secs(60),
-            idle_before_sleep_after_writing: Duration::from_secs(60),
-            is_retained: false,
-            idle_before_sleep_in_crowd: Duration::from_secs(1),
-            crowd: 10_000,
-            newcomers_max: 10_000,
-            finds_max: 50_000,
+            idle_timeout: Duration::from_secs(60),
+            idle_timeout_after_write: Duration::from_secs(60),
+            has_retention: false,
+            idle_timeout_under_pressure: Duration::from_secs(1),
+            loaded_topics_threshold: 10_000,
+            pending_admissions_max: 10_000,
+            pending_lookups_max: 50_000,
             delayed_max: 500_000,
             delayed_bucket_entries: 50_000,
             delayed_buckets_max: 50,
-            resting_max: 10_000,
+            deferred_max: 10_000,
             ack_waiters_max: 100_000,
         }
     }
@@ -256,65 +256,65 @@ impl Default for TopicSettings {
 impl TopicSettings {
     /// The settings of the topics of a namespace, or of one topic: what its policies say, or else what these say.
     #[must_use]
-    pub fn under(&self, policies: &Policies) -> TopicSettings {
+    pub fn with_policies(&self, policies: &Policies) -> TopicSettings {
         let mut settings = self.clone();
         if let Some(topics) = policies.auto_topics {
             settings.auto_create_topics = topics.allowed;
             settings.auto_partitions = topics.partitions;
         }
-        put(
+        apply_override(
             &mut settings.auto_create_subscriptions,
             &policies.auto_subscriptions,
         );
-        put(&mut settings.producers_max, &policies.producers_max);
-        put(&mut settings.consumers_max, &policies.consumers_max);
-        put(
+        apply_override(&mut settings.producers_max, &policies.producers_max);
+        apply_override(&mut settings.consumers_max, &policies.consumers_max);
+        apply_override(
             &mut settings.consumers_per_subscription_max,
             &policies.consumers_per_subscription_max,
         );
-        put(&mut settings.subscriptions_max, &policies.subscriptions_max);
-        put(
+        apply_override(&mut settings.subscriptions_max, &policies.subscriptions_max);
+        apply_override(
             &mut settings.unacked_per_consumer_max,
             &policies.unacked_per_consumer_max,
         );
-        put(
+        apply_override(
             &mut settings.unacked_per_subscription_max,
             &policies.unacked_per_subscription_max,
         );
-        put(
+        apply_override(
             &mut settings.subscription_types,
             &policies.subscription_types,
         );
-        put(&mut settings.publish_rate, &policies.publish_rate);
-        put(&mut settings.dispatch_rate, &policies.dispatch_rate);
-        put(
+        apply_override(&mut settings.publish_rate, &policies.publish_rate);
+        apply_override(&mut settings.dispatch_rate, &policies.dispatch_rate);
+        apply_override(
             &mut settings.subscription_dispatch_rate,
             &policies.subscription_dispatch_rate,
         );
-        if !policies.rates_of_subscriptions.is_empty() {
+        if !policies.subscription_rate_overrides.is_empty() {
             settings
-                .rates_of_subscriptions
-                .clone_from(&policies.rates_of_subscriptions);
+                .subscription_rate_overrides
+                .clone_from(&policies.subscription_rate_overrides);
         }
-        if policies.entry_filter.is_some() && !self.keeps_its_filter {
+        if policies.entry_filter.is_some() && !self.entry_filter_locked {
             settings.entry_filter.clone_from(&policies.entry_filter);
         }
-        put(&mut settings.subscribe_rate, &policies.subscribe_rate);
-        put(&mut settings.delayed_delivery, &policies.delayed_delivery);
-        put(&mut settings.message_ttl, &policies.message_ttl);
-        put(
-            &mut settings.deduplication.is_active,
+        apply_override(&mut settings.subscribe_rate, &policies.subscribe_rate);
+        apply_override(&mut settings.delayed_delivery, &policies.delayed_delivery);
+        apply_override(&mut settings.message_ttl, &policies.message_ttl);
+        apply_override(
+            &mut settings.deduplication.is_enabled,
             &policies.deduplication,
         );
-        put(
+        apply_override(
             &mut settings.deduplication.snapshot_interval,
             &policies.deduplication_snapshot_interval,
         );
         if let Some(retention) = policies.retention {
-            settings.is_retained = retention.keeps_something();
+            settings.has_retention = retention.is_enabled();
         }
-        put(&mut settings.backlog_bytes, &policies.backlog_bytes);
-        put(&mut settings.backlog_age, &policies.backlog_age);
+        apply_override(&mut settings.backlog_bytes, &policies.backlog_bytes);
+        apply_override(&mut settings.backlog_age, &policies.backlog_age);
         if policies.migrated_to.is_some() {
             settings.migrated_to.clone_from(&policies.migrated_to);
         }
@@ -323,15 +323,15 @@ impl TopicSettings {
 
     /// How fast one subscription may deliver.
     pub(crate) fn dispatch_rate_of(&self, subscription: &str) -> Rate {
-        let mut own = self.rates_of_subscriptions.iter();
+        let mut own = self.subscription_rate_overrides.iter();
         let own = own.find(|(name, _)| name == subscription);
         own.map_or(self.subscription_dispatch_rate, |(_, rate)| *rate)
     }
 }
 
-fn put<T: Clone>(place: &mut T, value: &Option<T>) {
+fn apply_override<T: Clone>(target: &mut T, value: &Option<T>) {
     if let Some(value) = value {
-        place.clone_from(value);
+        target.clone_from(value);
     }
 }
 
@@ -340,21 +340,21 @@ fn put<T: Clone>(place: &mut T, value: &Option<T>) {
 /// A shard has one, shared by its topics: the counter then depends on that shard's inputs alone, so that a replay
 /// gives the same names.
 #[derive(Debug)]
-pub struct NameSource {
+pub struct ProducerNameGenerator {
     prefix: String,
     next: AtomicU64,
     step: u64,
     topics: AtomicU64,
 }
 
-impl NameSource {
+impl ProducerNameGenerator {
     /// `prefix`: `<cluster>-<instance>`, where the instance is unique to this start of the process. Shard `first` of
     /// `step` shards counts `first`, `first + step`, ...
     #[must_use]
-    pub fn new(prefix: impl Into<String>, first: u64, step: u64) -> NameSource {
+    pub fn new(prefix: impl Into<String>, first: u64, step: u64) -> ProducerNameGenerator {
         // Invariant: a counter that stands still would give every producer the same name.
         assert!(step > 0, "a name source counts in steps of at least 1");
-        NameSource {
+        ProducerNameGenerator {
             prefix: prefix.into(),
             next: AtomicU64::new(first),
             step,
@@ -364,7 +364,7 @@ impl NameSource {
 
     /// Where a topic that is loaded begins to count its tickets: far from where any topic before it did, so that a
     /// late answer to a topic that lost its log is never taken for one to the topic of that name loaded next.
-    pub(crate) fn next_ticket_base(&self) -> u64 {
+    pub(crate) fn next_op_id_base(&self) -> u64 {
         self.topics.fetch_add(1, Ordering::Relaxed) << 40
     }
 

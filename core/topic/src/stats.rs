@@ -5,7 +5,7 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::producers::Producer;
 use crate::subscription::Subscription;
 use crate::{Lag, Topic};
-use hulse_cursor::Extent;
+use hulse_cursor::EntryRanges;
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 
@@ -31,7 +31,7 @@ pub struct TopicStats {
     /// Appends that failed.
     pub publish_failures: u64,
     /// Publishes that had to wait because they came faster than the topic's rate.
-    pub publishes_held_back: u64,
+    pub publishes_throttled: u64,
     /// Bytes of the entries that its log holds, acknowledged ones too.
     pub bytes_stored: u64,
     /// What waits to be acknowledged, and what may.
@@ -43,7 +43,7 @@ pub struct TopicStats {
     /// Bytes of entries on their way to the log.
     pub pending_bytes: u64,
     /// Producers and consumers that wait to be admitted.
-    pub newcomers: usize,
+    pub pending_admissions: usize,
     /// By session, then id.
     pub producers: Vec<ProducerStats>,
     /// By name.
@@ -105,9 +105,9 @@ pub struct SubscriptionStats {
     /// How it is shared; `None` until the first consumer.
     pub kind: Option<SubscriptionType>,
     /// Every entry up to here is acknowledged.
-    pub mark: Position,
+    pub mark_delete: Position,
     /// As `mark`, on disk.
-    pub durable_mark: Position,
+    pub persisted_mark_delete: Position,
     /// Entries that were too old to be kept for it, and when that was last.
     pub expired: (u64, WallTime),
     /// Entries not acknowledged.
@@ -115,7 +115,7 @@ pub struct SubscriptionStats {
     /// The same in messages, and in time.
     pub lag: Lag,
     /// Entries acknowledged ahead of the mark.
-    pub acked_ahead_entries: u64,
+    pub individually_acked_entries: u64,
     /// Messages delivered and not acknowledged (Shared only).
     pub unacked_messages: u64,
     /// Too many of those: nothing new is delivered.
@@ -135,9 +135,9 @@ pub struct SubscriptionStats {
     /// Bytes delivered.
     pub bytes_out: u64,
     /// When a consumer last asked for more; 0: never.
-    pub granted_at: WallTime,
+    pub last_flow_at: WallTime,
     /// When an ack last moved the mark; 0: never.
-    pub marked_at: WallTime,
+    pub mark_delete_advanced_at: WallTime,
     /// Messages for which nobody had permits (non-persistent topics).
     pub messages_dropped: u64,
     /// Acks that named no entry.
@@ -147,7 +147,7 @@ pub struct SubscriptionStats {
     /// What came of its entry filters, messages.
     pub filtered: FilterTotals,
     /// Times a damaged entry was met and skipped.
-    pub damaged_entries_met: u64,
+    pub damaged_entries_seen: u64,
     /// Cursor records saved.
     pub cursor_saves: u64,
     /// Cursor records not saved.
@@ -155,14 +155,14 @@ pub struct SubscriptionStats {
     /// The active consumer (Exclusive and Failover).
     pub active: Option<(SessionId, ConsumerId)>,
     /// How keys are shared out (Key_Shared with consumers).
-    pub keys: Option<KeyStats>,
+    pub key_shared: Option<KeySharedStats>,
     /// In the order that decides among them.
     pub consumers: Vec<ConsumerStats>,
 }
 
 /// What the consumers of a Key_Shared subscription agree on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyStats {
+pub struct KeySharedStats {
     /// They say which slots they take.
     pub is_sticky: bool,
     /// Messages of a key may overtake each other.
@@ -171,13 +171,13 @@ pub struct KeyStats {
 
 /// A slot that went to another consumer and is not free yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DrainingSlot {
+pub struct DrainingHash {
     /// Which.
-    pub slot: u16,
+    pub hash: u16,
     /// Entries of it that the consumer holds.
     pub entries: u32,
     /// Times that an entry had to wait for that.
-    pub waits: u32,
+    pub blocked_attempts: u32,
 }
 
 /// A consumer.
@@ -192,7 +192,7 @@ pub struct ConsumerStats {
     pub name: String,
     pub priority_level: i32,
     pub permits: i64,
-    pub parked_permits: u64,
+    pub permits_while_blocked: u64,
     pub blocked_on_unacked: bool,
     pub unacked_messages: u64,
     pub unwritten_bytes: u64,
@@ -204,17 +204,17 @@ pub struct ConsumerStats {
     pub entries_redelivered: u64,
     pub acked: u64,
     /// When it last asked for more; 0: never.
-    pub granted_at: WallTime,
+    pub last_flow_at: WallTime,
     /// When it was last given something; 0: never.
     pub delivered_at: WallTime,
     /// When it last acknowledged something; 0: never.
     pub acked_at: WallTime,
     /// First and last slots that it gets (Key_Shared).
-    pub slots: Vec<(i32, i32)>,
+    pub hash_ranges: Vec<(i32, i32)>,
     /// Slots that it has to give up.
-    pub draining: Vec<DrainingSlot>,
+    pub draining: Vec<DrainingHash>,
     /// Slots that it gave up.
-    pub slots_drained: u64,
+    pub hashes_drained: u64,
     pub metadata: Vec<(String, String)>,
     pub client_version: String,
     pub address: String,
@@ -225,24 +225,26 @@ impl Topic {
     /// The topic as it is now.
     #[must_use]
     pub fn stats_at(&self, now: Now) -> TopicStats {
-        self.stats_until(self.settings.due_until(now.wall))
+        self.stats_with_cutoff(self.settings.delivery_cutoff(now.wall))
     }
 
     /// The topic as it was when it was last told anything: whose time has come since still waits for it.
     #[must_use]
     pub fn stats(&self) -> TopicStats {
-        self.stats_until(self.due_until)
+        self.stats_with_cutoff(self.delivery_cutoff)
     }
 
-    fn stats_until(&self, due_until: u64) -> TopicStats {
+    fn stats_with_cutoff(&self, delivery_cutoff: u64) -> TopicStats {
         let (mut messages_out, mut bytes_out) = (
             self.totals.messages_out_before,
             self.totals.bytes_out_before,
         );
-        let subscriptions: Vec<SubscriptionStats> = match &self.kept {
-            Some(kept) => kept.stats(),
+        let subscriptions: Vec<SubscriptionStats> = match &self.unloaded_subscriptions {
+            Some(unloaded) => unloaded.stats(),
             None => (self.subscriptions.values())
-                .map(|found| of_subscription(found, &self.extent, self.lag(found, due_until)))
+                .map(|found| {
+                    subscription_stats(found, &self.entry_ranges, self.lag(found, delivery_cutoff))
+                })
                 .collect(),
         };
         for subscription in &subscriptions {
@@ -251,7 +253,7 @@ impl Topic {
         }
         TopicStats {
             is_open: self.is_open(),
-            last_position: self.extent.last(),
+            last_position: self.entry_ranges.last(),
             messages_in: self.totals.messages_in,
             entries_in: self.totals.entries_in,
             bytes_in: self.totals.bytes_in,
@@ -259,23 +261,26 @@ impl Topic {
             bytes_out,
             messages_dropped: self.totals.messages_dropped,
             publish_failures: self.totals.publish_failures,
-            publishes_held_back: self.totals.publishes_held_back,
+            publishes_throttled: self.totals.publishes_throttled,
             bytes_stored: self.bytes_stored(),
             backlog: self.backlog_stats(),
-            delayed_index_bytes: self.delays.as_ref().map_or(0, |delays| delays.bytes()),
+            delayed_index_bytes: self
+                .delayed_index
+                .as_ref()
+                .map_or(0, |delayed_index| delayed_index.bytes()),
             deduplication: self.deduplication.status(),
-            pending_bytes: self.producers.appending_bytes,
-            newcomers: self.newcomers.len(),
-            producers: self.producers.iter().map(of_producer).collect(),
+            pending_bytes: self.producers.pending_bytes,
+            pending_admissions: self.admission_queue.len(),
+            producers: self.producers.iter().map(producer_stats).collect(),
             subscriptions,
         }
     }
 }
 
-fn of_producer(producer: &Producer) -> ProducerStats {
+fn producer_stats(producer: &Producer) -> ProducerStats {
     ProducerStats {
-        session: producer.seat.0,
-        producer_id: producer.seat.1,
+        session: producer.client_key.0,
+        producer_id: producer.client_key.1,
         name: producer.name.clone(),
         user_provided_name: producer.user_provided_name,
         epoch: producer.epoch,
@@ -293,16 +298,20 @@ fn of_producer(producer: &Producer) -> ProducerStats {
     }
 }
 
-fn of_subscription(subscription: &Subscription, extent: &Extent, lag: Lag) -> SubscriptionStats {
+fn subscription_stats(
+    subscription: &Subscription,
+    entry_ranges: &EntryRanges,
+    lag: Lag,
+) -> SubscriptionStats {
     SubscriptionStats {
         name: subscription.name.to_string(),
         is_durable: subscription.cursor.is_durable(),
         kind: subscription.kind,
-        mark: subscription.cursor.mark(),
-        durable_mark: subscription.saving.durable_mark,
-        backlog_entries: subscription.cursor.backlog(extent),
+        mark_delete: subscription.cursor.mark_delete(),
+        persisted_mark_delete: subscription.persistence.persisted_mark_delete,
+        backlog_entries: subscription.cursor.backlog(entry_ranges),
         lag,
-        acked_ahead_entries: subscription.cursor.acked_ahead_count(),
+        individually_acked_entries: subscription.cursor.individually_acked_count(),
         unacked_messages: subscription.unacked,
         blocked_on_unacked: subscription.unacked_limit_reached,
         replay_entries: subscription.replay_entries(),
@@ -312,37 +321,37 @@ fn of_subscription(subscription: &Subscription, extent: &Extent, lag: Lag) -> Su
         delayed_index_bytes: subscription.delayed.bytes(),
         messages_out: subscription.totals.messages_out,
         bytes_out: subscription.totals.bytes_out,
-        granted_at: subscription.totals.granted_at,
-        marked_at: subscription.totals.marked_at,
+        last_flow_at: subscription.totals.last_flow_at,
+        mark_delete_advanced_at: subscription.totals.mark_delete_advanced_at,
         messages_dropped: subscription.totals.messages_dropped,
         expired: (subscription.totals.expired, subscription.totals.expired_at),
         acks_ignored: subscription.totals.acks_ignored,
-        acked_by_broker: subscription.totals.acked_by_us,
+        acked_by_broker: subscription.totals.acked_by_broker,
         filtered: subscription
             .filtering
             .as_ref()
             .map_or_else(FilterTotals::default, |filtering| filtering.totals),
-        damaged_entries_met: subscription.reader.damaged_met,
-        cursor_saves: subscription.saving.saved,
-        cursor_save_failures: subscription.saving.failed,
-        active: subscription.active.seat,
-        keys: subscription.keys.as_ref().map(|keys| KeyStats {
+        damaged_entries_seen: subscription.reader.damaged_seen,
+        cursor_saves: subscription.persistence.saved,
+        cursor_save_failures: subscription.persistence.failed,
+        active: subscription.active.client_key,
+        key_shared: subscription.key_shared.as_ref().map(|keys| KeySharedStats {
             is_sticky: keys.sharing.is_sticky,
             out_of_order: keys.sharing.out_of_order,
         }),
-        consumers: of_consumers(subscription),
+        consumers: all_consumer_stats(subscription),
     }
 }
 
-fn of_consumers(subscription: &Subscription) -> Vec<ConsumerStats> {
+fn all_consumer_stats(subscription: &Subscription) -> Vec<ConsumerStats> {
     let consumers = &subscription.consumers;
-    let mut stats: Vec<ConsumerStats> = consumers.iter().map(of_consumer).collect();
-    let Some(keys) = &subscription.keys else {
+    let mut stats: Vec<ConsumerStats> = consumers.iter().map(consumer_stats).collect();
+    let Some(keys) = &subscription.key_shared else {
         return stats;
     };
     for (first, last, at) in keys.owners() {
         if let Some(consumer) = stats.get_mut(at) {
-            consumer.slots.push((first, last));
+            consumer.hash_ranges.push((first, last));
         }
     }
     for (at, draining) in keys.draining(consumers) {
@@ -353,14 +362,14 @@ fn of_consumers(subscription: &Subscription) -> Vec<ConsumerStats> {
     stats
 }
 
-fn of_consumer(consumer: &Consumer) -> ConsumerStats {
+fn consumer_stats(consumer: &Consumer) -> ConsumerStats {
     ConsumerStats {
-        session: consumer.seat.0,
-        consumer_id: consumer.seat.1,
+        session: consumer.client_key.0,
+        consumer_id: consumer.client_key.1,
         name: consumer.name.clone(),
         priority_level: consumer.priority_level,
         permits: consumer.permits,
-        parked_permits: consumer.parked_permits,
+        permits_while_blocked: consumer.permits_while_blocked,
         blocked_on_unacked: consumer.blocked,
         unacked_messages: consumer.unacked,
         unwritten_bytes: consumer.unwritten_bytes,
@@ -369,16 +378,16 @@ fn of_consumer(consumer: &Consumer) -> ConsumerStats {
         bytes_out: consumer.totals.bytes_out,
         entries_redelivered: consumer.totals.redelivered,
         acked: consumer.totals.acked,
-        messages_per_entry: consumer.per_entry.average(),
-        granted_at: consumer.last.granted,
+        messages_per_entry: consumer.messages_per_entry.average(),
+        last_flow_at: consumer.last.granted,
         delivered_at: consumer.last.delivered,
         acked_at: consumer.last.acked,
-        slots: Vec::new(),
+        hash_ranges: Vec::new(),
         draining: Vec::new(),
-        slots_drained: consumer.totals.slots_drained,
-        metadata: consumer.facts.metadata.clone(),
-        client_version: consumer.facts.client_version.clone(),
-        address: consumer.facts.address.clone(),
-        connected_since: consumer.facts.connected_since,
+        hashes_drained: consumer.totals.hashes_drained,
+        metadata: consumer.info.metadata.clone(),
+        client_version: consumer.info.client_version.clone(),
+        address: consumer.info.address.clone(),
+        connected_since: consumer.info.connected_since,
     }
 }

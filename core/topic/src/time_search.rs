@@ -6,14 +6,14 @@
 //! before it halves; but where what is found will be given up, the last one is not asked for all: it may have come from a
 //! producer whose clock is slow.
 
-use hulse_cursor::Extent;
+use hulse_cursor::EntryRanges;
 use hulse_events::StoredEntry;
 use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 
 /// Entries asked for at a time behind one that cannot be read.
-const DETOUR_ENTRIES_MAX: usize = 64;
+const FALLBACK_ENTRIES_MAX: usize = 64;
 
 /// A search under way.
 #[derive(Debug)]
@@ -24,19 +24,19 @@ pub(crate) struct TimeSearch {
     /// Entries from here on are not, or came after the search began.
     until: Position,
     steps: u32,
-    asks_last: bool,
+    probes_last: bool,
     /// The entry at hand, then those behind it while none can be read.
     probe: Option<Position>,
-    asked: Vec<Position>,
+    requested: Vec<Position>,
     /// Of the read under way.
-    pub ticket: u64,
+    pub op_id: u64,
 }
 
 /// How old an entry is, beside the time that is looked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Age {
     Older,
-    Younger,
+    Newer,
     /// It says nothing that can be believed.
     Unknown,
 }
@@ -52,10 +52,10 @@ pub(crate) enum Step {
 
 impl TimeSearch {
     /// Among all entries.
-    pub fn new(time_ms: u64, extent: &Extent) -> TimeSearch {
+    pub fn new(time_ms: u64, entry_ranges: &EntryRanges) -> TimeSearch {
         TimeSearch {
-            asks_last: true,
-            ..TimeSearch::between(time_ms, extent.start(), extent.end().after())
+            probes_last: true,
+            ..TimeSearch::between(time_ms, entry_ranges.start(), entry_ranges.end().after())
         }
     }
 
@@ -66,45 +66,51 @@ impl TimeSearch {
             older_to: after,
             until,
             steps: 0,
-            asks_last: false,
+            probes_last: false,
             probe: None,
-            asked: Vec::new(),
-            ticket: 0,
+            requested: Vec::new(),
+            op_id: 0,
         }
     }
 
     /// What to do now.
-    pub fn step(&mut self, extent: &Extent) -> Step {
+    pub fn step(&mut self, entry_ranges: &EntryRanges) -> Step {
         if let Some(probe) = self.probe {
-            let behind = self.asked.last().copied().unwrap_or(probe);
-            self.asked = self.following(extent, behind);
-            if !self.asked.is_empty() {
-                return Step::Read(self.asked.clone());
+            let after = self.requested.last().copied().unwrap_or(probe);
+            self.requested = self.following(entry_ranges, after);
+            if !self.requested.is_empty() {
+                return Step::Read(self.requested.clone());
             }
             // None of them can be read: better too early than too late.
             self.until = probe;
         }
-        let left = extent.count(self.older_to, self.until.before());
+        let left = entry_ranges.count(self.older_to, self.until.before());
         let index = match self.steps {
             0 => 0,
-            1 if self.asks_last => left.saturating_sub(1),
+            1 if self.probes_last => left.saturating_sub(1),
             _ => left / 2,
         };
         self.steps = self.steps.saturating_add(1);
-        self.probe = extent.nth_after(self.older_to, index).filter(|_| left > 0);
+        self.probe = entry_ranges
+            .nth_after(self.older_to, index)
+            .filter(|_| left > 0);
         match self.probe {
             Some(probe) => {
-                self.asked = vec![probe];
-                Step::Read(self.asked.clone())
+                self.requested = vec![probe];
+                Step::Read(self.requested.clone())
             }
             None => Step::Found(self.older_to),
         }
     }
 
-    fn following(&self, extent: &Extent, behind: Position) -> Vec<Position> {
-        let next = |at: &Position| extent.next_valid(*at).filter(|next| *next < self.until);
-        std::iter::successors(next(&behind), next)
-            .take(DETOUR_ENTRIES_MAX)
+    fn following(&self, entry_ranges: &EntryRanges, after: Position) -> Vec<Position> {
+        let next = |at: &Position| {
+            entry_ranges
+                .next_valid(*at)
+                .filter(|next| *next < self.until)
+        };
+        std::iter::successors(next(&after), next)
+            .take(FALLBACK_ENTRIES_MAX)
             .collect()
     }
 
@@ -114,18 +120,18 @@ impl TimeSearch {
     }
 
     /// What was asked for, as far as it can be read, in order; each is as old as it says.
-    pub fn take_published(&mut self, entries: &[StoredEntry]) {
+    pub fn advance_by_publish_time(&mut self, entries: &[StoredEntry]) {
         let time_ms = self.time_ms;
-        self.take(entries, |entry| match is_older(&entry.body, time_ms) {
+        self.advance(entries, |entry| match is_older(&entry.body, time_ms) {
             true => Age::Older,
-            false => Age::Younger,
+            false => Age::Newer,
         });
     }
 
     /// The same, with somebody who judges how old each is.
-    pub fn take(&mut self, entries: &[StoredEntry], age_of: impl Fn(&StoredEntry) -> Age) {
+    pub fn advance(&mut self, entries: &[StoredEntry], age_of: impl Fn(&StoredEntry) -> Age) {
         let Some(probe) = self.probe else { return };
-        let is_detour = self.asked.first() != Some(&probe);
+        let is_fallback = self.requested.first() != Some(&probe);
         let mut is_unknown = false;
         for entry in entries {
             match age_of(entry) {
@@ -134,8 +140,8 @@ impl TimeSearch {
                     self.probe = None;
                 }
                 // What could not be read before it is nobody's.
-                Age::Younger => {
-                    return self.ends_at(match self.probe {
+                Age::Newer => {
+                    return self.set_upper_bound(match self.probe {
                         Some(_) => probe,
                         None => entry.position,
                     });
@@ -144,13 +150,13 @@ impl TimeSearch {
                 Age::Unknown => is_unknown = true,
             }
         }
-        if is_unknown && is_detour && self.probe.is_some() {
+        if is_unknown && is_fallback && self.probe.is_some() {
             // None of them knows either, and all might have to be read.
-            self.ends_at(probe);
+            self.set_upper_bound(probe);
         }
     }
 
-    fn ends_at(&mut self, position: Position) {
+    fn set_upper_bound(&mut self, position: Position) {
         self.until = self.until.min(position);
         self.probe = None;
     }

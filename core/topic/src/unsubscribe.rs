@@ -1,35 +1,40 @@
 //! UNSUBSCRIBE: a subscription ends. Its consumer hears of it when the deletion is on disk, and is gone with it.
 
 use crate::Topic;
+use crate::context::{Caller, Context};
 use crate::subscription::Subscription;
-use crate::turn::{Asker, Turn};
-use hulse_events::{LogError, LogRequest, RefusalCode, SessionLetter};
+use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
 use std::sync::Arc;
 
 /// A deletion that was asked for.
 #[derive(Debug)]
-pub(crate) struct Deletion {
-    pub asker: Asker,
+pub(crate) struct SubscriptionDeletion {
+    pub caller: Caller,
     /// Of the request to the log; `None` while a record or a seek is still under way.
-    ticket: Option<u64>,
+    op_id: Option<u64>,
 }
 
 impl Topic {
     /// UNSUBSCRIBE came. Who is not alone may only with `force`, which throws the others out.
-    pub(crate) fn unsubscribe(&mut self, asker: Asker, force: bool, turn: &mut Turn<'_>) {
-        let Some(name) = self.consumers.get(&asker.seat).cloned() else {
-            return asker.refuse_unknown(turn);
+    pub(crate) fn handle_unsubscribe(
+        &mut self,
+        caller: Caller,
+        force: bool,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(name) = self.consumers.get(&caller.client_key).cloned() else {
+            return caller.reject_unknown_consumer(ctx);
         };
-        self.unsubscribe_from(asker, &name, force, 1, turn);
+        self.start_unsubscribe(caller, &name, force, 1, ctx);
     }
 
     /// A task ends a subscription: one with consumers only with `force`, which throws them out.
-    pub(crate) fn unsubscribe_for(
+    pub(crate) fn admin_delete_subscription(
         &mut self,
-        asker: Asker,
+        caller: Caller,
         name: &str,
         force: bool,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let found = self.subscriptions.get(name);
         let Some(name) = found.map(|found| found.name.clone()) else {
@@ -37,44 +42,44 @@ impl Topic {
         };
         if !force && found.is_some_and(|found| !found.consumers.is_empty()) {
             let text = "Subscription has active connected consumers";
-            return asker.refuse(RefusalCode::ConsumerBusy, text, turn);
+            return caller.reject(ErrorCode::ConsumerBusy, text, ctx);
         }
-        self.unsubscribe_from(asker, &name, force, 0, turn);
+        self.start_unsubscribe(caller, &name, force, 0, ctx);
     }
 
-    fn unsubscribe_from(
+    fn start_unsubscribe(
         &mut self,
-        asker: Asker,
+        caller: Caller,
         name: &Arc<str>,
         force: bool,
         consumers_max: usize,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let Some(found) = self.subscriptions.get_mut(name) else {
             return;
         };
         if found.deletion.is_some() || (found.consumers.len() > consumers_max && !force) {
             let text = "Unconnected or shared consumer attempting to unsubscribe";
-            return asker.refuse(RefusalCode::MetadataError, text, turn);
+            return caller.reject(ErrorCode::MetadataError, text, ctx);
         }
         if !found.cursor.is_durable() {
-            return self.end_subscription(name, asker, turn);
+            return self.finish_unsubscribe(name, caller, ctx);
         }
-        self.with(name, turn, |subscription, _, _| {
-            subscription.deletion = Some(Deletion {
-                asker,
-                ticket: None,
+        self.with_subscription(name, ctx, |subscription, _, _| {
+            subscription.deletion = Some(SubscriptionDeletion {
+                caller,
+                op_id: None,
             });
         });
     }
 
     /// A cursor is deleted, or not.
-    pub(crate) fn cursor_deleted(
+    pub(crate) fn on_cursor_deleted(
         &mut self,
-        ticket: u64,
+        op_id: u64,
         name: &str,
         result: Result<(), LogError>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let Some((name, found)) = self.subscriptions.get_key_value(name) else {
             return;
@@ -83,86 +88,82 @@ impl Topic {
         let Some(deletion) = found
             .deletion
             .as_ref()
-            .filter(|deletion| deletion.ticket == Some(ticket))
+            .filter(|deletion| deletion.op_id == Some(op_id))
         else {
             return;
         };
-        let asker = deletion.asker;
+        let caller = deletion.caller;
         let Err(error) = result else {
-            return self.end_subscription(&name, asker, turn);
+            return self.finish_unsubscribe(&name, caller, ctx);
         };
         let text = format!("Subscription '{name}' cannot be deleted: {error}");
-        turn.report(format!("{}: {text}", self.name));
-        asker.refuse(RefusalCode::UnknownError, text, turn);
-        self.with(&name, turn, |subscription, _, _| {
+        ctx.report(format!("{}: {text}", self.name));
+        caller.reject(ErrorCode::UnknownError, text, ctx);
+        self.with_subscription(&name, ctx, |subscription, _, _| {
             subscription.deletion = None;
             // Whether anything is left of it is unknown.
             subscription.cursor.save_failed();
         });
-        self.readmit_when_unfenced(&name, turn);
+        self.retry_admissions_if_unfenced(&name, ctx);
     }
 
     /// It is gone: so are its consumers. Who waited to be let in finds none, and may make a new one.
-    fn end_subscription(&mut self, name: &Arc<str>, asker: Asker, turn: &mut Turn<'_>) {
-        let Some(gone) = self.forget_subscription(name, turn) else {
+    fn finish_unsubscribe(&mut self, name: &Arc<str>, caller: Caller, ctx: &mut Context<'_>) {
+        let Some(removed) = self.remove_subscription(name, ctx) else {
             return;
         };
-        for consumer in gone.consumers.iter() {
-            let (session, consumer_id) = consumer.seat;
-            self.consumers.remove(&consumer.seat);
-            if consumer.seat != asker.seat {
-                turn.tell(session, SessionLetter::CloseConsumer { consumer_id });
+        for consumer in removed.consumers.iter() {
+            let (session, consumer_id) = consumer.client_key;
+            self.consumers.remove(&consumer.client_key);
+            if consumer.client_key != caller.client_key {
+                ctx.send_event(session, SessionEvent::CloseConsumer { consumer_id });
             }
         }
-        turn.tell(
-            asker.seat.0,
-            SessionLetter::Unsubscribed {
-                request_id: asker.request_id,
-                consumer_id: asker.seat.1,
+        ctx.send_event(
+            caller.client_key.0,
+            SessionEvent::Unsubscribed {
+                request_id: caller.request_id,
+                consumer_id: caller.client_key.1,
             },
         );
-        self.trim_where_possible(turn);
-        self.readmit_when_unfenced(name, turn);
+        self.update_trim_position(ctx);
+        self.retry_admissions_if_unfenced(name, ctx);
     }
 
     /// Takes a subscription out. What waits for it is answered: nothing that was acknowledged comes again.
-    pub(crate) fn forget_subscription(
+    pub(crate) fn remove_subscription(
         &mut self,
         name: &str,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) -> Option<Subscription> {
-        let mut gone = self.subscriptions.remove(name)?;
-        self.timers.forget(&gone);
-        self.totals.messages_out_before += gone.totals.messages_out;
-        self.totals.bytes_out_before += gone.totals.bytes_out;
-        gone.saving.conclude(turn);
-        if let Some(seek) = gone.seek.take() {
-            seek.refuse("the subscription is gone", turn);
+        let mut removed = self.subscriptions.remove(name)?;
+        self.timers.remove(&removed);
+        self.totals.messages_out_before += removed.totals.messages_out;
+        self.totals.bytes_out_before += removed.totals.bytes_out;
+        removed.persistence.confirm_all(ctx);
+        if let Some(seek) = removed.seek.take() {
+            seek.reject("the subscription is gone", ctx);
         }
-        if gone.cursor.is_durable() {
-            self.keep_letters_after(gone.cursor.mark(), turn);
+        if removed.cursor.is_durable() {
+            self.retain_dead_letters_after(removed.cursor.mark_delete(), ctx);
         }
-        Some(*gone)
+        Some(*removed)
     }
 }
 
 impl Subscription {
     /// Asks the log for the deletion when no record is under way and no seek.
-    pub(crate) fn delete_where_due(&mut self, turn: &mut Turn<'_>) {
-        if self.saving.is_under_way() || self.seek.is_some() {
+    pub(crate) fn maybe_delete_cursor(&mut self, ctx: &mut Context<'_>) {
+        if self.persistence.is_in_flight() || self.seek.is_some() {
             return;
         }
-        let Some(deletion) = self
-            .deletion
-            .as_mut()
-            .filter(|found| found.ticket.is_none())
-        else {
+        let Some(deletion) = self.deletion.as_mut().filter(|found| found.op_id.is_none()) else {
             return;
         };
-        let ticket = turn.ticket();
-        deletion.ticket = Some(ticket);
-        turn.ask(LogRequest::DeleteCursor {
-            ticket,
+        let op_id = ctx.next_op_id();
+        deletion.op_id = Some(op_id);
+        ctx.send_log_request(LogRequest::DeleteCursor {
+            op_id,
             name: self.name.to_string(),
         });
     }

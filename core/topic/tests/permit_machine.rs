@@ -5,19 +5,19 @@
 //! beside it, and a new topic takes them again before it takes the next one.
 
 // A program of its own: beside what stateright brings, other tests would have to say more about their types.
+#[path = "../src/tests/fixture.rs"]
+#[expect(dead_code, reason = "the model needs a part of it")]
+mod fixture;
 #[path = "../src/tests/log.rs"]
 mod log;
-#[path = "../src/tests/world.rs"]
-#[expect(dead_code, reason = "the model needs a part of it")]
-mod world;
 
-use hulse_events::{SessionLetter, SubscriptionType};
+use hulse_events::{SessionEvent, SubscriptionType};
 use stateright::{Checker, Model, Property};
 use std::hash::{Hash, Hasher};
 // The made-up world of the topic's own tests finds these here.
+use fixture::{Fixture, entry, subscribe};
 use hulse_model::Position;
-use hulse_topic::{NameSource, Topic, TopicEffect, TopicInput, TopicSettings};
-use world::{World, entry, subscribe};
+use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
 
 /// Messages of the entries that wait from the beginning.
 const BATCHES: [i32; 4] = [1, 3, 2, 1];
@@ -29,12 +29,12 @@ const UNACKED_PER_SUBSCRIPTION_MAX: u64 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    Come(u64),
-    Leave(u64),
-    Grant(u64, u32),
+    Subscribe(u64),
+    Close(u64),
+    Flow(u64, u32),
     /// The first entry that it holds.
     Ack(u64),
-    GiveBack(u64),
+    Redeliver(u64),
 }
 
 /// One incarnation of a consumer, as its client and as the broker sees it.
@@ -53,7 +53,7 @@ struct Account {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Seen {
+struct Observation {
     accounts: Vec<Account>,
     /// Of the subscription.
     unacked: u64,
@@ -70,7 +70,7 @@ struct Seen {
 #[derive(Clone, Debug, Default)]
 struct State {
     steps: Vec<Step>,
-    seen: Seen,
+    seen: Observation,
 }
 
 impl PartialEq for State {
@@ -94,40 +94,40 @@ impl Permits {
         self.kind != SubscriptionType::Failover
     }
 
-    fn after(&self, steps: &[Step]) -> Seen {
-        let mut world = World::with(|settings| {
+    fn replay(&self, steps: &[Step]) -> Observation {
+        let mut fixture = Fixture::with(|settings| {
             settings.unacked_per_consumer_max = UNACKED_PER_CONSUMER_MAX;
             settings.unacked_per_subscription_max = UNACKED_PER_SUBSCRIPTION_MAX;
             settings.round_robin_entries_max = 1;
         });
-        world.producer(900, 1, None);
+        fixture.producer(900, 1, None);
         // Somebody has to keep what comes before the first consumer.
-        world.consumer(800, 1, self.kind);
+        fixture.consumer(800, 1, self.kind);
         for (sequence_id, messages) in (0..).zip(BATCHES) {
-            world.publish_entry(900, 1, sequence_id, entry(sequence_id, messages));
+            fixture.publish_entry(900, 1, sequence_id, entry(sequence_id, messages));
         }
-        world.leave(800, 1);
-        world.said.clear();
-        let mut table = Table::default();
+        fixture.close_consumer(800, 1);
+        fixture.events.clear();
+        let mut clients = Clients::default();
         steps
             .iter()
-            .for_each(|step| table.take(*step, self.kind, &mut world));
-        table.look(&world)
+            .for_each(|step| clients.apply(*step, self.kind, &mut fixture));
+        clients.observe(&fixture)
     }
 }
 
 /// What clients know.
 #[derive(Default)]
-struct Table {
+struct Clients {
     accounts: Vec<Account>,
     emitted: i64,
     is_overdrawn: bool,
 }
 
-impl Table {
-    fn take(&mut self, step: Step, kind: SubscriptionType, world: &mut World) {
+impl Clients {
+    fn apply(&mut self, step: Step, kind: SubscriptionType, fixture: &mut Fixture) {
         match step {
-            Step::Come(session) => {
+            Step::Subscribe(session) => {
                 self.accounts.push(Account {
                     session,
                     granted: 0,
@@ -141,33 +141,33 @@ impl Table {
                 self.accounts.sort_by_key(|account| account.session);
                 let mut add = subscribe(1, kind);
                 add.name = format!("c{session}");
-                world.subscribe(session, add);
+                fixture.subscribe(session, add);
             }
-            Step::Leave(session) => {
+            Step::Close(session) => {
                 self.accounts.retain(|account| account.session != session);
-                world.leave(session, 1);
+                fixture.close_consumer(session, 1);
             }
-            Step::Grant(session, permits) => {
-                if let Some(account) = self.of(session) {
+            Step::Flow(session, permits) => {
+                if let Some(account) = self.account_mut(session) {
                     account.granted += i64::from(permits);
                 }
-                world.flow(session, 1, permits);
+                fixture.flow(session, 1, permits);
             }
             Step::Ack(session) => {
-                if let Some(account) = self.of(session) {
+                if let Some(account) = self.account_mut(session) {
                     let (position, _) = account.held.remove(0);
-                    world.ack(session, 1, &[position]);
+                    fixture.ack(session, 1, &[position]);
                 }
             }
-            Step::GiveBack(session) => {
-                if let Some(account) = self.of(session) {
+            Step::Redeliver(session) => {
+                if let Some(account) = self.account_mut(session) {
                     account.held.clear();
                 }
-                world.redeliver(session, 1, &[], None);
+                fixture.redeliver(session, 1, &[], None);
             }
         }
-        for (session, letter) in world.heard() {
-            if let SessionLetter::Deliver { deliveries, .. } = letter {
+        for (session, event) in fixture.take_events() {
+            if let SessionEvent::Deliver { deliveries, .. } = event {
                 for delivery in deliveries {
                     self.delivered(session, delivery.position, delivery.permits);
                 }
@@ -177,7 +177,7 @@ impl Table {
 
     fn delivered(&mut self, session: u64, position: Position, permits: u32) {
         self.emitted += i64::from(permits);
-        if let Some(account) = self.of(session) {
+        if let Some(account) = self.account_mut(session) {
             let had = account.granted - account.emitted;
             account.emitted += i64::from(permits);
             account.held.push((position, permits));
@@ -186,30 +186,30 @@ impl Table {
         }
     }
 
-    fn of(&mut self, session: u64) -> Option<&mut Account> {
+    fn account_mut(&mut self, session: u64) -> Option<&mut Account> {
         let mut all = self.accounts.iter_mut();
         all.find(|account| account.session == session)
     }
 
-    fn look(mut self, world: &World) -> Seen {
-        let stats = world.topic.stats();
+    fn observe(mut self, fixture: &Fixture) -> Observation {
+        let stats = fixture.topic.stats();
         let subscription = &stats.subscriptions[0];
         for consumer in &subscription.consumers {
-            if let Some(account) = self.of(consumer.session.0) {
+            if let Some(account) = self.account_mut(consumer.session.0) {
                 account.available = consumer.permits;
-                account.parked = consumer.parked_permits;
+                account.parked = consumer.permits_while_blocked;
                 account.is_blocked = consumer.blocked_on_unacked;
                 account.unacked = consumer.unacked_messages;
             }
         }
-        Seen {
+        Observation {
             accounts: self.accounts,
             unacked: subscription.unacked_messages,
             is_blocked: subscription.blocked_on_unacked,
             backlog: subscription.backlog_entries,
             uncounted: subscription.messages_out as i64 - self.emitted,
             is_overdrawn: self.is_overdrawn,
-            stalled: world.topic.find_stalled(),
+            stalled: fixture.topic.find_stalled(),
         }
     }
 }
@@ -220,7 +220,7 @@ impl Model for Permits {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            seen: self.after(&[]),
+            seen: self.replay(&[]),
             steps: Vec::new(),
         }]
     }
@@ -232,16 +232,16 @@ impl Model for Permits {
         for session in 1..=CONSUMERS {
             let mut all = state.seen.accounts.iter();
             let Some(account) = all.find(|account| account.session == session) else {
-                steps.push(Step::Come(session));
+                steps.push(Step::Subscribe(session));
                 continue;
             };
-            steps.push(Step::Leave(session));
+            steps.push(Step::Close(session));
             // A client that asked for so much has no reason to ask for more.
             if account.granted - account.emitted < 3 {
-                steps.extend([Step::Grant(session, 1), Step::Grant(session, 3)]);
+                steps.extend([Step::Flow(session, 1), Step::Flow(session, 3)]);
             }
             if !account.held.is_empty() {
-                steps.extend([Step::Ack(session), Step::GiveBack(session)]);
+                steps.extend([Step::Ack(session), Step::Redeliver(session)]);
             }
         }
     }
@@ -249,7 +249,7 @@ impl Model for Permits {
     fn next_state(&self, state: &State, step: Step) -> Option<State> {
         let mut steps = state.steps.clone();
         steps.push(step);
-        let seen = self.after(&steps);
+        let seen = self.replay(&steps);
         Some(State { steps, seen })
     }
 

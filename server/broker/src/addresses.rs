@@ -35,43 +35,48 @@ pub struct BindAddress {
 /// of `advertisedAddress` and a port.
 fn main_address(
     settings: &BrokerSettings,
-    of: fn(&AdvertisedListener) -> Option<&String>,
-    own: Option<String>,
+    select: fn(&AdvertisedListener) -> Option<&String>,
+    fallback: Option<String>,
 ) -> Option<String> {
     let all = &settings.advertised_listeners;
-    let is_internal =
-        |one: &&AdvertisedListener| Some(&one.name) == settings.internal_listener.as_ref();
-    let internal = all.iter().find(is_internal).and_then(of);
-    let found = internal.or_else(|| all.iter().find_map(of));
-    found.cloned().or(own)
+    let is_internal = |listener: &&AdvertisedListener| {
+        Some(&listener.name) == settings.internal_listener.as_ref()
+    };
+    let internal = all.iter().find(is_internal).and_then(select);
+    let found = internal.or_else(|| all.iter().find_map(select));
+    found.cloned().or(fallback)
 }
 
 /// Where clients find the binary protocol. `own`: where they do without any listeners.
-pub fn binary(settings: &BrokerSettings, own: String) -> Listeners {
-    let mut listeners = Listeners::only(ServiceAddress {
-        url: main_address(settings, |one| one.binary.as_ref(), Some(own)),
-        url_tls: main_address(settings, |one| one.binary_tls.as_ref(), None),
+pub fn binary(settings: &BrokerSettings, fallback: String) -> Listeners {
+    let mut listeners = Listeners::single(ServiceAddress {
+        url: main_address(
+            settings,
+            |listener| listener.binary.as_ref(),
+            Some(fallback),
+        ),
+        url_tls: main_address(settings, |listener| listener.binary_tls.as_ref(), None),
     });
     let named = settings.advertised_listeners.iter();
-    let named = named.filter(|one| one.binary.is_some() || one.binary_tls.is_some());
+    let named = named.filter(|listener| listener.binary.is_some() || listener.binary_tls.is_some());
     listeners.named = named
-        .map(|one| {
+        .map(|listener| {
             let address = ServiceAddress {
-                url: one.binary.clone(),
-                url_tls: one.binary_tls.clone(),
+                url: listener.binary.clone(),
+                url_tls: listener.binary_tls.clone(),
             };
-            (one.name.clone(), Arc::new(address))
+            (listener.name.clone(), Arc::new(address))
         })
         .collect::<BTreeMap<_, _>>();
     listeners
 }
 
 /// Where clients find the pages, without and with TLS. `own`: where they do without any listeners.
-pub fn web(settings: &BrokerSettings, own: String) -> (String, Option<String>) {
-    let url = main_address(settings, |one| one.web.as_ref(), None).unwrap_or(own);
+pub fn web(settings: &BrokerSettings, fallback: String) -> (String, Option<String>) {
+    let url = main_address(settings, |listener| listener.web.as_ref(), None).unwrap_or(fallback);
     (
         url,
-        main_address(settings, |one| one.web_tls.as_ref(), None),
+        main_address(settings, |listener| listener.web_tls.as_ref(), None),
     )
 }
 

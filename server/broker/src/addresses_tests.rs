@@ -15,7 +15,7 @@ fn main_of(settings: &BrokerSettings) -> (Option<String>, Option<String>) {
 }
 
 #[test]
-fn who_asks_for_none_gets_the_internal_listener_as_far_as_it_goes() {
+fn default_address_prefers_the_internal_listener() {
     let some = |text: &str| Some(text.to_owned());
     let mut settings = BrokerSettings::default();
     assert_eq!(main_of(&settings), (some("own"), None));

@@ -3,18 +3,18 @@
 
 use crate::connection::CONNECTION_READ_BYTES_MAX;
 use crate::http::{BODIES_BYTES_MAX, MESSAGES_BYTES_MAX};
-use crate::listener::Files;
-use crate::memory_room::{ARRIVING_BYTES_MAX, LEAVING_BYTES_MAX};
-use crate::running::METADATA_CACHE_BYTES;
+use crate::listener::FileBudget;
+use crate::memory_manager::{INBOUND_BYTES_MAX, OUTBOUND_BYTES_MAX};
+use crate::server::METADATA_CACHE_BYTES;
 use crate::settings::BrokerSettings;
-use crate::threads::desk_inbox::{LETTER_BYTES_MAX, READ_BYTES_MAX};
+use crate::threads::shard_inbox::{COMMAND_BYTES_MAX, READ_BYTES_MAX};
 use hulse_shard::DEAD_LETTER_BYTES_MAX;
 
 /// One of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
     /// What it holds.
-    pub what: &'static str,
+    pub description: &'static str,
     /// The most it holds, bytes.
     pub bytes: u64,
     /// The key that changes it, if one does.
@@ -23,19 +23,23 @@ pub struct Budget {
 
 /// What is there without any message, and what the allocator holds beside what is in use: seen in `hulse bench`. A topic
 /// takes some 1.5 kB, a connection some 10.
-const PROGRAM_BYTES: u64 = 80 * 1024 * 1024;
+const BASELINE_BYTES: u64 = 80 * 1024 * 1024;
 
 /// Old segments of the log that stay open for whoever reads them, of all the files that this process may open now. The log may
 /// have any number more.
 #[must_use]
-pub fn segment_files() -> usize {
-    Files::new(hulse_os_io::limits::open_files()).for_segments()
+pub fn open_segments_max() -> usize {
+    FileBudget::new(hulse_os_io::limits::open_files()).for_segments()
 }
 
 /// What all clients together may fill, and the program itself.
 #[must_use]
 pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
-    let budget = |what, bytes, key| Budget { what, bytes, key };
+    let budget = |description, bytes, key| Budget {
+        description,
+        bytes,
+        key,
+    };
     vec![
         budget(
             "entries just written, for those who read along",
@@ -44,7 +48,7 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
         ),
         budget(
             "large messages that are being read",
-            u64::from(ARRIVING_BYTES_MAX),
+            u64::from(INBOUND_BYTES_MAX),
             None,
         ),
         budget(
@@ -57,12 +61,12 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
         ),
         budget(
             "entries and answers that clients have not read",
-            LEAVING_BYTES_MAX,
+            OUTBOUND_BYTES_MAX,
             None,
         ),
         budget(
             "requests in front of the desks",
-            u64::from(LETTER_BYTES_MAX) * u64::from(settings.shards),
+            u64::from(COMMAND_BYTES_MAX) * u64::from(settings.shards),
             Some("hulse.shards"),
         ),
         budget(
@@ -85,25 +89,25 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
         budget("pages of the metadata", METADATA_CACHE_BYTES as u64, None),
         budget(
             "the program, some thousands of topics and connections (an estimate)",
-            PROGRAM_BYTES,
+            BASELINE_BYTES,
             None,
         ),
     ]
 }
 
 /// What a topic remembers of one message that was delivered, or waits for its time, with what a tree takes beside it, bytes.
-const REMEMBERED_BYTES: u64 = 48;
+const TRACKED_MESSAGE_BYTES: u64 = 48;
 
 /// What it remembers of a producer's name, bytes.
-const NAME_BYTES: u64 = 150;
+const PRODUCER_NAME_BYTES: u64 = 150;
 
 /// What single topics, subscriptions and connections may remember of messages and clients: estimates, and no part of [`budgets`], since
 /// there may be any number of them.
 #[must_use]
-pub fn budgets_of_each(settings: &BrokerSettings) -> Vec<Budget> {
+pub fn per_entity_budgets(settings: &BrokerSettings) -> Vec<Budget> {
     let topics = &settings.topics;
-    let budget = |what, count: u64, bytes, key| Budget {
-        what,
+    let budget = |description, count: u64, bytes, key| Budget {
+        description,
         bytes: count.saturating_mul(bytes),
         key: Some(key),
     };
@@ -117,28 +121,28 @@ pub fn budgets_of_each(settings: &BrokerSettings) -> Vec<Budget> {
                 }
             },
             unacked,
-            REMEMBERED_BYTES,
+            TRACKED_MESSAGE_BYTES,
             "maxUnackedMessagesPerSubscription",
         ),
         budget(
             "messages of a topic that wait for their time and are in no bucket yet",
             topics.delayed_max as u64,
-            REMEMBERED_BYTES,
+            TRACKED_MESSAGE_BYTES,
             "delayedDeliveryMinIndexCountPerBucket",
         ),
         budget(
             "names of a topic's producers, with deduplication",
             topics.deduplication.producers_max as u64,
-            NAME_BYTES,
+            PRODUCER_NAME_BYTES,
             "brokerDeduplicationMaxNumberOfProducers",
         ),
         budget(
             "messages of a Key_Shared subscription that wait for their consumers",
-            match topics.keys.ahead_per_subscription_max {
+            match topics.key_shared.look_ahead_per_subscription_max {
                 0 => unacked,
-                most => most as u64,
+                max => max as u64,
             },
-            REMEMBERED_BYTES,
+            TRACKED_MESSAGE_BYTES,
             "keySharedLookAheadMsgInReplayThresholdPerSubscription",
         ),
         budget(
@@ -148,7 +152,7 @@ pub fn budgets_of_each(settings: &BrokerSettings) -> Vec<Budget> {
             "dispatcherMaxReadSizeBytes",
         ),
         Budget {
-            what: "what a busy connection reads at once",
+            description: "what a busy connection reads at once",
             bytes: CONNECTION_READ_BYTES_MAX as u64,
             key: None,
         },

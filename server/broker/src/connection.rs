@@ -3,32 +3,32 @@
 //! In a turn of its loop it decodes what was read, takes the letters that came, hands on what the session said, and
 //! writes as much as the socket takes. It never waits in the middle of that: all waiting is in [`Connection::wait`].
 
+mod close;
+mod command_queue;
 mod effects;
-mod farewell;
 mod inbound;
 mod memory;
 mod outbox;
-mod parcels;
-mod stake;
+mod reservation;
 
+use crate::context::{BrokerContext, to_std_instant};
 use crate::counters::add;
-use crate::house::{House, instant_of};
-use crate::memory_room::Waiting;
-use crate::registry::{Batch, Letterbox};
-use crate::visits::end_of_visit;
-pub use farewell::linger;
-use hulse_events::SessionLetter;
-use hulse_model::{Moment, SessionId};
+use crate::inline_poll::yield_if_inline;
+use crate::memory_manager::OutboundKind;
+use crate::registry::{EventBatch, Mailbox};
+pub use close::linger;
+use command_queue::CommandQueue;
+use hulse_events::SessionEvent;
+use hulse_model::SessionId;
 use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_session::{
     CloseReason, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
 };
 pub use inbound::READ_BYTES_MAX as CONNECTION_READ_BYTES_MAX;
-use inbound::{Inbound, Read};
-use memory::may_write;
+use inbound::{Inbound, ReadOutcome};
+use memory::wait_writable;
 use outbox::Outbox;
-use parcels::Parcels;
-use stake::Stake;
+use reservation::MemoryReservation;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -37,93 +37,93 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 #[cfg(test)]
+mod command_queue_tests;
+#[cfg(test)]
 mod outbox_tests;
 #[cfg(test)]
-mod parcels_tests;
-#[cfg(test)]
-mod stake_tests;
+mod reservation_tests;
 
 /// Batches of letters taken in one turn, so that writing gets its turn too.
-const BATCHES_PER_TURN_MAX: usize = 64;
+const BATCHES_PER_ITERATION_MAX: usize = 64;
 
 /// What the process wants of its connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
+pub enum BrokerStage {
     /// Serve.
     Serving,
     /// Say farewell: the session takes leave of its topics and tells its client.
-    Leaving,
+    Draining,
     /// Go now.
-    Gone,
+    Stopped,
 }
 
 /// One connection.
 pub struct Connection {
-    house: Arc<House>,
+    broker: Arc<BrokerContext>,
     socket: TcpStream,
     peer: SocketAddr,
     id: SessionId,
     session: Session,
-    letterbox: Letterbox,
+    mailbox: Mailbox,
     inbound: Inbound,
     outbox: Outbox,
-    parcels: Parcels,
-    stake: Stake,
+    commands: CommandQueue,
+    reservation: MemoryReservation,
     /// An entry that was put away was asked for.
-    brings_back: bool,
+    is_reloading: bool,
     /// A message has come as a whole since the last look at its share.
-    arrived: bool,
-    /// Not read from until a receipt has come; see [`Stake::has_enough_under_way`].
-    is_held_up: bool,
+    frame_received: bool,
+    /// Not read from until a receipt has come; see [`MemoryReservation::should_throttle`].
+    is_throttled: bool,
     effects: Vec<SessionEffect>,
-    wake_at: Option<Moment>,
+    wake_at: Option<hulse_model::Instant>,
     reading_paused: bool,
     undecoded: bool,
     closing: Option<CloseReason>,
-    given_up: Option<String>,
-    stage: watch::Receiver<Stage>,
+    abort_reason: Option<String>,
+    stage: watch::Receiver<BrokerStage>,
 }
 
 /// Why a wait ended.
-enum Woken {
-    Letters(Batch),
-    HandedIn,
+enum WakeReason {
+    Events(EventBatch),
+    Submitted,
     Writable,
     Readable,
     /// It has a share of the memory for large messages.
-    Share,
+    PermitAcquired,
     /// There is memory for messages again.
-    Plenty,
+    PublishBufferAvailable,
     /// Others need the memory that it keeps.
-    Squeezed,
+    WriteStalled,
     /// Others wait for the rest of a message that does not come.
-    InTheWay,
-    Time,
-    Stage(Stage),
+    ReadStalled,
+    Timeout,
+    BrokerStage(BrokerStage),
 }
 
 /// Why the loop of a connection ended.
-enum End {
+enum ExitReason {
     /// The session said so, and all was written.
     Closed(CloseReason),
     /// The peer closed or broke the connection.
-    PeerGone(Option<io::Error>),
+    Disconnected(Option<io::Error>),
     /// This peer cannot be served any longer.
-    GivenUp(String),
+    Aborted(String),
     /// The process has no more time, or no more desk.
-    Abandoned,
+    Shutdown,
 }
 
 impl Connection {
     /// A connection that was let in at a port with these settings.
     pub fn new(
-        house: Arc<House>,
+        broker: Arc<BrokerContext>,
         settings: Arc<SessionSettings>,
         socket: TcpStream,
         peer: SocketAddr,
         id: SessionId,
-        letterbox: Letterbox,
-        mut stage: watch::Receiver<Stage>,
+        mailbox: Mailbox,
+        mut stage: watch::Receiver<BrokerStage>,
     ) -> Connection {
         // A farewell that was said while the connection came in must not be missed.
         stage.mark_changed();
@@ -131,152 +131,166 @@ impl Connection {
         let session = Session::new(
             id,
             settings,
-            Arc::clone(&house.gate),
+            Arc::clone(&broker.authorization),
             peer.to_string(),
-            house.now(),
+            broker.now(),
         );
-        let stake = Stake::new(Arc::clone(&house.memory));
+        let reservation = MemoryReservation::new(Arc::clone(&broker.memory));
         Connection {
-            house,
+            broker,
             socket,
             peer,
             id,
             session,
-            letterbox,
+            mailbox,
             inbound,
             outbox: Outbox::default(),
-            parcels: Parcels::default(),
-            stake,
-            brings_back: false,
-            arrived: false,
-            is_held_up: false,
+            commands: CommandQueue::default(),
+            reservation,
+            is_reloading: false,
+            frame_received: false,
+            is_throttled: false,
             effects: Vec::new(),
             wake_at: None,
             reading_paused: false,
             undecoded: false,
             closing: None,
-            given_up: None,
+            abort_reason: None,
             stage,
         }
     }
 
     /// Serves the peer until one side closes.
     pub async fn serve(mut self) {
-        let end = self.converse().await;
+        let end = self.run().await;
         match &end {
-            End::Closed(reason) => {
+            ExitReason::Closed(reason) => {
                 tracing::info!("closed the connection of {}: {reason}", self.peer)
             }
-            End::PeerGone(None) => tracing::debug!("{} closed its connection", self.peer),
-            End::PeerGone(Some(error)) => {
+            ExitReason::Disconnected(None) => {
+                tracing::debug!("{} closed its connection", self.peer)
+            }
+            ExitReason::Disconnected(Some(error)) => {
                 tracing::info!("lost the connection of {}: {error}", self.peer)
             }
-            End::GivenUp(why) => tracing::warn!("closed the connection of {}: {why}", self.peer),
-            End::Abandoned => tracing::debug!("dropped the connection of {}", self.peer),
+            ExitReason::Aborted(cause) => {
+                tracing::warn!("closed the connection of {}: {cause}", self.peer)
+            }
+            ExitReason::Shutdown => tracing::debug!("dropped the connection of {}", self.peer),
         }
-        if matches!(end, End::PeerGone(_) | End::GivenUp(_)) {
-            self.tell(SessionInput::PeerGone);
+        if matches!(end, ExitReason::Disconnected(_) | ExitReason::Aborted(_)) {
+            self.handle_input(SessionInput::Disconnected);
         }
-        self.obey();
-        self.hand_in_rest().await;
-        self.house.registry.leave(self.id, self.peer.ip());
-        self.house.clerk.watchers.session_gone(self.id);
-        self.count();
-        if matches!(end, End::Closed(_)) {
+        self.apply_effects();
+        self.submit_remaining().await;
+        self.broker.registry.unregister(self.id, self.peer.ip());
+        self.broker.resources.watchers.remove_session(self.id);
+        self.record_counters();
+        if matches!(end, ExitReason::Closed(_)) {
             linger(self.socket).await;
         }
     }
 
-    fn count(&self) {
-        let (counters, own) = (&self.house.counters, self.session.counters());
+    fn record_counters(&self) {
+        let (counters, session_counters) = (&self.broker.counters, self.session.counters());
         add(&counters.connections_closed, 1);
-        add(&counters.requests_ignored, own.requests_ignored);
-        add(&counters.sends_dropped, own.sends_dropped);
+        add(
+            &counters.requests_ignored,
+            session_counters.requests_ignored,
+        );
+        add(&counters.sends_dropped, session_counters.sends_dropped);
         add(
             &counters.acks_of_unreadable_entries,
-            own.acks_of_unreadable_entries,
+            session_counters.acks_with_validation_error,
         );
     }
 
-    async fn converse(&mut self) -> End {
+    async fn run(&mut self) -> ExitReason {
         let sleep = sleep_until(Instant::now());
         tokio::pin!(sleep);
         let mut sleeping_until = None;
         // Nothing is due yet, but the session says when it will be.
-        self.tell(SessionInput::TimeCame);
-        self.obey();
+        self.handle_input(SessionInput::Timeout);
+        self.apply_effects();
         loop {
             loop {
                 self.decode();
-                self.take_letters();
-                if self.parcels.hand_in(&self.house).is_err() {
-                    return End::Abandoned;
+                self.drain_mailbox();
+                if self.commands.submit_ready(&self.broker).is_err() {
+                    return ExitReason::Shutdown;
                 }
-                self.settle_share();
+                self.update_reservation();
                 match self.write() {
                     Ok(true) => {}
                     // A letter taken since may have said that reading goes on. Nobody wakes us for frames that are
                     // here already.
                     Ok(false) if self.may_decode() => {}
                     Ok(false) => break,
-                    Err(error) => return End::PeerGone(Some(error)),
+                    Err(error) => return ExitReason::Disconnected(Some(error)),
                 }
             }
-            if let Some(why) = self.given_up.take() {
-                return End::GivenUp(why);
+            if let Some(cause) = self.abort_reason.take() {
+                return ExitReason::Aborted(cause);
             }
             if let Some(reason) = &self.closing {
                 let reason = reason.clone();
-                return self.last_words(reason).await;
+                return self.final_flush(reason).await;
             }
             if self.wake_at != sleeping_until {
                 sleeping_until = self.wake_at;
-                if let Some(moment) = self.wake_at {
+                if let Some(instant) = self.wake_at {
                     sleep
                         .as_mut()
-                        .reset(instant_of(&self.house.clock, moment).into());
+                        .reset(to_std_instant(&self.broker.clock, instant).into());
                 }
             }
             match self.wait(sleep.as_mut(), sleeping_until.is_some()).await {
-                Ok(Woken::Letters(letters)) => {
-                    if self.is_held_up {
-                        self.tell(SessionInput::PeerNotHeard);
+                Ok(WakeReason::Events(events)) => {
+                    if self.is_throttled {
+                        self.handle_input(SessionInput::ReadSuspended);
                     }
-                    self.tell_letters(letters);
+                    self.handle_events(events);
                 }
-                Ok(Woken::HandedIn | Woken::Share | Woken::Plenty) => {
-                    self.tell(SessionInput::PeerNotHeard);
-                    self.obey();
+                Ok(
+                    WakeReason::Submitted
+                    | WakeReason::PermitAcquired
+                    | WakeReason::PublishBufferAvailable,
+                ) => {
+                    self.handle_input(SessionInput::ReadSuspended);
+                    self.apply_effects();
                 }
-                Ok(Woken::Writable) => self.bring_back(),
-                Ok(Woken::Squeezed) => self.make_room(),
-                Ok(Woken::InTheWay) => {
-                    let why = "it stopped in the middle of a large message while others wait for the memory";
-                    return End::GivenUp(why.to_owned());
+                Ok(WakeReason::Writable) => self.start_reload(),
+                Ok(WakeReason::WriteStalled) => self.evict_or_abort(),
+                Ok(WakeReason::ReadStalled) => {
+                    let cause = "it stopped in the middle of a large message while others wait for the memory";
+                    return ExitReason::Aborted(cause.to_owned());
                 }
-                Ok(Woken::Readable) => match self.read() {
+                Ok(WakeReason::Readable) => match self.read() {
                     Ok(true) => {}
-                    Ok(false) => return End::PeerGone(None),
-                    Err(error) => return End::PeerGone(Some(error)),
+                    Ok(false) => return ExitReason::Disconnected(None),
+                    Err(error) => return ExitReason::Disconnected(Some(error)),
                 },
-                Ok(Woken::Time) => {
+                Ok(WakeReason::Timeout) => {
                     self.wake_at = None;
                     sleeping_until = None;
-                    if self.inbound.has_come_on() && self.session.is_connected() {
-                        self.tell(SessionInput::FrameComes);
+                    if self.inbound.take_partial_progress() && self.session.is_connected() {
+                        self.handle_input(SessionInput::PartialFrame);
                     }
-                    if self.stake.awaits_share() || self.parcels.is_waiting() || self.is_held_up {
-                        self.tell(SessionInput::PeerNotHeard);
+                    if self.reservation.awaits_permit()
+                        || self.commands.is_waiting()
+                        || self.is_throttled
+                    {
+                        self.handle_input(SessionInput::ReadSuspended);
                     }
-                    self.tell(SessionInput::TimeCame);
-                    self.obey();
+                    self.handle_input(SessionInput::Timeout);
+                    self.apply_effects();
                 }
-                Ok(Woken::Stage(Stage::Serving)) => {}
-                Ok(Woken::Stage(Stage::Leaving)) => {
-                    self.tell(SessionInput::ShutdownBegan);
-                    self.obey();
+                Ok(WakeReason::BrokerStage(BrokerStage::Serving)) => {}
+                Ok(WakeReason::BrokerStage(BrokerStage::Draining)) => {
+                    self.handle_input(SessionInput::Shutdown);
+                    self.apply_effects();
                 }
-                Ok(Woken::Stage(Stage::Gone)) => return End::Abandoned,
+                Ok(WakeReason::BrokerStage(BrokerStage::Stopped)) => return ExitReason::Shutdown,
                 Err(end) => return end,
             }
         }
@@ -286,58 +300,69 @@ impl Connection {
     async fn wait(
         &mut self,
         sleep: std::pin::Pin<&mut Sleep>,
-        has_alarm: bool,
-    ) -> Result<Woken, End> {
-        self.is_held_up = self.stake.has_enough_under_way();
+        has_deadline: bool,
+    ) -> Result<WakeReason, ExitReason> {
+        self.is_throttled = self.reservation.should_throttle();
         let may_read = !self.reading_paused
-            && !self.is_held_up
-            && !self.parcels.is_waiting()
+            && !self.is_throttled
+            && !self.commands.is_waiting()
             && !self.undecoded
-            && !self.stake.awaits_share();
-        let must_write = !self.outbox.is_empty() && !self.brings_back;
-        let is_away = self.outbox.wanted().is_some();
-        let waiting = self.stake.waiting(&self.outbox).filter(|_| must_write);
-        let keeps_share = self.stake.keeps_share(may_read, &self.outbox);
-        let (stuck_since, silent_since) = (self.stake.stuck_since, self.stake.silent_since);
-        let memory = Arc::clone(&self.house.memory);
-        let socket_gone = |error| End::PeerGone(Some(error));
-        end_of_visit().await;
+            && !self.reservation.awaits_permit();
+        let must_write = !self.outbox.is_empty() && !self.is_reloading;
+        let is_evicted = self.outbox.next_to_reload().is_some();
+        let waiting = self
+            .reservation
+            .outbound_kind(&self.outbox)
+            .filter(|_| must_write);
+        let is_holding_permit = self
+            .reservation
+            .is_peer_holding_permit(may_read, &self.outbox);
+        let (last_write_progress, last_read_progress) = (
+            self.reservation.last_write_progress,
+            self.reservation.last_read_progress,
+        );
+        let memory = Arc::clone(&self.broker.memory);
+        let disconnected = |error| ExitReason::Disconnected(Some(error));
+        yield_if_inline().await;
         tokio::select! {
             biased;
             changed = self.stage.changed() => match changed {
-                Ok(()) => Ok(Woken::Stage(*self.stage.borrow_and_update())),
-                Err(_) => Err(End::Abandoned),
+                Ok(()) => Ok(WakeReason::BrokerStage(*self.stage.borrow_and_update())),
+                Err(_) => Err(ExitReason::Shutdown),
             },
-            letters = self.letterbox.recv() => letters.map(Woken::Letters).ok_or(End::Abandoned),
-            handed = self.parcels.hand_in_first(&self.house) => {
-                handed.map(|()| Woken::HandedIn).map_err(|_| End::Abandoned)
+            events = self.mailbox.recv() => events.map(WakeReason::Events).ok_or(ExitReason::Shutdown),
+            submitted = self.commands.submit_next(&self.broker) => {
+                submitted.map(|()| WakeReason::Submitted).map_err(|_| ExitReason::Shutdown)
             }
-            () = self.stake.share_comes() => Ok(Woken::Share),
-            () = memory.is_plentiful(), if self.is_held_up => Ok(Woken::Plenty),
-            ready = may_write(&self.socket, is_away, &memory), if must_write => {
-                ready.map(|()| Woken::Writable).map_err(socket_gone)
+            () = self.reservation.wait_for_permit() => Ok(WakeReason::PermitAcquired),
+            () = memory.wait_for_publish_buffer(), if self.is_throttled => Ok(WakeReason::PublishBufferAvailable),
+            ready = wait_writable(&self.socket, is_evicted, &memory), if must_write => {
+                ready.map(|()| WakeReason::Writable).map_err(disconnected)
             }
-            ready = self.socket.readable(), if may_read => ready.map(|()| Woken::Readable).map_err(socket_gone),
-            () = sleep, if has_alarm => Ok(Woken::Time),
-            () = memory.runs_out_of_patience(stuck_since, waiting.unwrap_or(Waiting::OnlyHere)), if waiting.is_some() => {
-                Ok(Woken::Squeezed)
+            ready = self.socket.readable(), if may_read => ready.map(|()| WakeReason::Readable).map_err(disconnected),
+            () = sleep, if has_deadline => Ok(WakeReason::Timeout),
+            () = memory.wait_for_write_stall(last_write_progress, waiting.unwrap_or(OutboundKind::NonEvictable)), if waiting.is_some() => {
+                Ok(WakeReason::WriteStalled)
             }
-            () = memory.is_in_the_way(silent_since), if keeps_share => Ok(Woken::InTheWay),
+            () = memory.wait_for_read_stall(last_read_progress), if is_holding_permit => Ok(WakeReason::ReadStalled),
         }
     }
 
     /// Reads once; false: the peer has closed its side.
     fn read(&mut self) -> io::Result<bool> {
-        let (has_share, is_scarce) = (self.stake.has_share(), self.stake.is_scarce());
-        match self.inbound.read(&self.socket, has_share, is_scarce)? {
-            Read::Some(count) => {
-                self.stake.heard(count);
-                add(&self.house.counters.bytes_read, count as u64);
+        let (has_permit, is_memory_low) = (
+            self.reservation.has_permit(),
+            self.reservation.is_publish_buffer_full(),
+        );
+        match self.inbound.read(&self.socket, has_permit, is_memory_low)? {
+            ReadOutcome::Bytes(count) => {
+                self.reservation.record_read(count);
+                add(&self.broker.counters.bytes_read, count as u64);
                 self.undecoded = true;
                 Ok(true)
             }
-            Read::None => Ok(true),
-            Read::End => Ok(false),
+            ReadOutcome::WouldBlock => Ok(true),
+            ReadOutcome::Eof => Ok(false),
         }
     }
 
@@ -346,84 +371,84 @@ impl Connection {
         while self.may_decode() {
             match self.inbound.next_frame(self.session.is_connected()) {
                 Ok(Some(frame)) => {
-                    self.arrived = true;
-                    self.tell(SessionInput::FrameArrived(frame));
+                    self.frame_received = true;
+                    self.handle_input(SessionInput::Frame(frame));
                 }
                 Ok(None) => self.undecoded = false,
                 Err(error) => {
                     self.undecoded = false;
-                    self.tell(SessionInput::FrameRefused(error));
+                    self.handle_input(SessionInput::InvalidFrame(error));
                 }
             }
-            self.obey();
+            self.apply_effects();
         }
     }
 
     fn may_decode(&self) -> bool {
         self.undecoded
             && !self.reading_paused
-            && !self.parcels.is_waiting()
+            && !self.commands.is_waiting()
             && self.closing.is_none()
     }
 
-    fn take_letters(&mut self) {
-        for _ in 0..BATCHES_PER_TURN_MAX {
-            match self.letterbox.try_recv() {
-                Ok(letters) => self.tell_letters(letters),
+    fn drain_mailbox(&mut self) {
+        for _ in 0..BATCHES_PER_ITERATION_MAX {
+            match self.mailbox.try_recv() {
+                Ok(events) => self.handle_events(events),
                 Err(_) => break,
             }
         }
     }
 
-    fn tell_letters(&mut self, batch: Batch) {
-        for letter in batch.letters {
-            match letter {
+    fn handle_events(&mut self, batch: EventBatch) {
+        for event in batch.events {
+            match event {
                 // The session never asks for tasks.
-                SessionLetter::TaskDone { result, .. } => self.is_back(result),
+                SessionEvent::AdminDone { result, .. } => self.handle_reloaded(result),
                 // Nor has it a request 0: the topic went away while it looked for an entry.
-                SessionLetter::RequestRefused {
+                SessionEvent::RequestRejected {
                     request_id: 0,
-                    refusal,
-                } => self.is_back(Err(refusal)),
-                letter => self.tell(SessionInput::LetterCame(letter)),
+                    error,
+                } => self.handle_reloaded(Err(error)),
+                event => self.handle_input(SessionInput::Event(event)),
             }
         }
-        self.obey();
+        self.apply_effects();
         // From here on they count as what waits for this socket.
-        self.stake.note_leaving(&self.outbox);
-        drop(batch.held);
+        self.reservation.update_outbound(&self.outbox);
+        drop(batch.memory_guard);
     }
 
     /// Writes what the socket takes and tells the session; true if that gave the session something to say.
     fn write(&mut self) -> io::Result<bool> {
-        if self.outbox.is_empty() || self.brings_back {
-            self.stake.note_leaving(&self.outbox);
+        if self.outbox.is_empty() || self.is_reloading {
+            self.reservation.update_outbound(&self.outbox);
             return Ok(false);
         }
         let before = self.outbox.written_bytes();
         let mut written = WrittenFrames::new();
         let outcome = self.outbox.write(&self.socket, &mut written);
         add(
-            &self.house.counters.bytes_written,
+            &self.broker.counters.bytes_written,
             self.outbox.written_bytes() - before,
         );
         outcome?;
         if self.outbox.written_bytes() > before {
-            self.stake.stuck_since = Instant::now();
+            self.reservation.last_write_progress = Instant::now();
         }
-        self.stake.note_leaving(&self.outbox);
+        self.reservation.update_outbound(&self.outbox);
         if written.is_empty() {
             return Ok(false);
         }
-        self.tell(SessionInput::FramesWritten(written));
-        let has_news = !self.effects.is_empty();
-        self.obey();
-        Ok(has_news)
+        self.handle_input(SessionInput::FramesWritten(written));
+        let has_effects = !self.effects.is_empty();
+        self.apply_effects();
+        Ok(has_effects)
     }
 
-    fn tell(&mut self, input: SessionInput) {
+    fn handle_input(&mut self, input: SessionInput) {
         if self.closing.is_none() {
-            let now = self.house.now();
+            let now = self.broker.now();
             self.session.handle(now, input, &mut self.effects);
         }
     }

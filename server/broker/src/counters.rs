@@ -11,7 +11,7 @@ pub struct Counters {
     /// Connections that ended.
     pub connections_closed: AtomicU64,
     /// Connections that were turned away at the door.
-    pub connections_refused: AtomicU64,
+    pub connections_rejected: AtomicU64,
     /// Bytes read from clients.
     pub bytes_read: AtomicU64,
     /// Bytes written to clients.
@@ -25,9 +25,9 @@ pub struct Counters {
     /// What was free on the disk when it was last looked at.
     pub disk_free_bytes: AtomicU64,
     /// How long the turns of desks took. Of one longer than a millisecond, what its thread has worked.
-    pub desk_turn: Histogram,
+    pub shard_iteration: Histogram,
     /// Inputs that desks took.
-    pub desk_inputs: AtomicU64,
+    pub shard_inputs: AtomicU64,
     /// How long the commits of the journal took, sync included.
     pub journal_commit: Histogram,
     /// How long the commits of the metadata store took.

@@ -19,8 +19,8 @@ pub struct Histogram {
 
 impl Histogram {
     /// Counts one duration.
-    pub fn record(&self, took: Duration) {
-        let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
+    pub fn record(&self, elapsed: Duration) {
+        let nanos = u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX);
         let bucket = BOUNDS_MICROS
             .iter()
             .position(|bound| nanos <= bound * 1_000);
@@ -32,7 +32,7 @@ impl Histogram {
     }
 
     /// Writes the samples of a Prometheus histogram in seconds; `labels` without braces.
-    pub fn render(&self, name: &str, labels: &str, page: &mut String) {
+    pub fn render(&self, name: &str, labels: &str, output: &mut String) {
         let bounds = BOUNDS_MICROS.map(|bound| (bound as f64 / 1e6).to_string());
         let bounds = bounds.iter().map(String::as_str).chain(["+Inf"]);
         // The count is the sum of what is read here: what is recorded meanwhile would look as if it had taken for ever.
@@ -40,10 +40,10 @@ impl Histogram {
         // Writing to a string cannot fail.
         for (bucket, bound) in self.buckets.iter().zip(bounds) {
             count += bucket.load(Ordering::Relaxed);
-            let _ = writeln!(page, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
+            let _ = writeln!(output, "{name}_bucket{{{labels},le=\"{bound}\"}} {count}");
         }
         let sum = self.sum_nanos.load(Ordering::Relaxed) as f64 / 1e9;
-        let _ = writeln!(page, "{name}_sum{{{labels}}} {sum}");
-        let _ = writeln!(page, "{name}_count{{{labels}}} {count}");
+        let _ = writeln!(output, "{name}_sum{{{labels}}} {sum}");
+        let _ = writeln!(output, "{name}_count{{{labels}}} {count}");
     }
 }

@@ -4,46 +4,46 @@
 //! decoded exactly once.
 
 mod admin;
-mod answer;
 mod brokers;
-mod claims;
+mod connections;
+mod limiter;
 mod metrics;
 mod migration;
 mod namespaces;
-mod pieces;
-mod places;
 mod policies;
+mod response;
 mod stats;
+mod streaming_body;
+mod topic_locks;
 mod topics;
-mod visitors;
 
-use crate::asks::Asks;
-use crate::connection::Stage;
-use crate::finder::Finder;
-use crate::house::House;
-use crate::threads::journal::JournalDoor;
-pub use claims::Claims;
-pub use metrics::MetricsRoom;
-use places::Places;
+use crate::connection::BrokerStage;
+use crate::context::BrokerContext;
+use crate::shard_client::ShardClient;
+use crate::threads::journal::JournalHandle;
+use crate::topic_admin_client::TopicAdminClient;
+use limiter::RequestLimiter;
+pub use metrics::MetricsManager;
+pub use topic_locks::TopicLocks;
 
-use admin::Call;
-use answer::Answer;
+use admin::AdminCall;
 use axum::Router;
 use axum::body::{Bytes, HttpBody, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::Method;
 use axum::http::request::Parts;
-use hulse_shard::ShardAsk;
+use connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
+use hulse_shard::ShardRequest;
+use response::HttpResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 use topics::TopicPath;
-use visitors::{VISITORS_MAX, Visitors, Wishes};
 
 /// How long a page waits for a disk.
-const DISK_WAIT: Duration = Duration::from_secs(10);
+const JOURNAL_PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest body that is read, bytes: policies of a namespace are the largest.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -56,7 +56,7 @@ const LARGE_BODIES_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Bodies of all requests at a time, bytes.
 pub(crate) const BODIES_BYTES_MAX: u64 =
-    LARGE_BODIES_BYTES_MAX as u64 + VISITORS_MAX as u64 * SMALL_BODY_BYTES as u64;
+    LARGE_BODIES_BYTES_MAX as u64 + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
 
 /// Messages that are shown at a time, ...
 const MESSAGES_MAX: usize = 2;
@@ -68,48 +68,52 @@ const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 pub(crate) const MESSAGES_BYTES_MAX: u64 = (MESSAGES_MAX * MESSAGE_BYTES_MAX) as u64;
 
 /// What pages can ask.
-pub struct Pages {
+pub struct HttpApi {
     /// Settings, registry, desks.
-    pub house: Arc<House>,
+    pub broker: Arc<BrokerContext>,
     /// Questions to shards.
-    pub asks: Arc<Asks>,
+    pub shard_client: Arc<ShardClient>,
     /// Questions to topics.
-    pub finder: Arc<Finder>,
+    pub topic_admin: Arc<TopicAdminClient>,
     /// Topics that are being deleted or get more partitions.
-    pub claims: Claims,
+    pub topic_locks: TopicLocks,
     /// For the health page.
-    pub journal: JournalDoor,
+    pub journal: JournalHandle,
     /// Where clients find these pages.
     pub web_url: String,
     /// The same under TLS, if a proxy offers it.
     pub web_url_tls: Option<String>,
     /// For the metrics page.
-    pub metrics: MetricsRoom,
+    pub metrics: MetricsManager,
     /// For bodies that are not small.
     pub large_bodies: Arc<Semaphore>,
     /// For those who look at messages.
-    pub shown: Places,
+    pub message_limiter: RequestLimiter,
 }
 
-impl Pages {
+impl HttpApi {
     /// Room for bodies that are not small.
-    pub fn room_for_bodies() -> Arc<Semaphore> {
+    pub fn new_body_limiter() -> Arc<Semaphore> {
         Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize))
     }
 
     /// Room for messages that somebody looks at.
-    pub fn room_for_messages() -> Places {
-        Places::new(MESSAGES_MAX, "looking at messages")
+    pub fn new_message_limiter() -> RequestLimiter {
+        RequestLimiter::new(MESSAGES_MAX, "looking at messages")
     }
 }
 
 /// Serves until the process leaves.
-pub async fn serve(pages: Arc<Pages>, listener: TcpListener, mut stage: watch::Receiver<Stage>) {
-    let router = Router::new().fallback(page).with_state(pages);
-    let router = router.into_make_service_with_connect_info::<Wishes>();
-    let served = axum::serve(Visitors::of(listener), router)
+pub async fn serve(
+    api: Arc<HttpApi>,
+    listener: TcpListener,
+    mut stage: watch::Receiver<BrokerStage>,
+) {
+    let router = Router::new().fallback(handle_request).with_state(api);
+    let router = router.into_make_service_with_connect_info::<ActiveRequests>();
+    let served = axum::serve(HttpListener::new(listener), router)
         .with_graceful_shutdown(async move {
-            let _ = stage.wait_for(|stage| *stage == Stage::Gone).await;
+            let _ = stage.wait_for(|stage| *stage == BrokerStage::Stopped).await;
         })
         .await;
     if let Err(error) = served {
@@ -118,70 +122,75 @@ pub async fn serve(pages: Arc<Pages>, listener: TcpListener, mut stage: watch::R
 }
 
 /// What was begun is finished, also if who asked hangs up: half a deletion helps nobody.
-async fn page(
-    State(pages): State<Arc<Pages>>,
-    ConnectInfo(wishes): ConnectInfo<Wishes>,
+async fn handle_request(
+    State(api): State<Arc<HttpApi>>,
+    ConnectInfo(active_requests): ConnectInfo<ActiveRequests>,
     request: Request,
-) -> Answer {
+) -> HttpResponse {
     let (head, body) = request.into_parts();
-    let share = match body.size_hint().upper() {
+    let permit = match body.size_hint().upper() {
         Some(bytes) if bytes <= u64::from(SMALL_BODY_BYTES) => None,
         _ => {
             // It waits for us, and is not silent.
-            let _wish = wishes.begin();
-            let room = Arc::clone(&pages.large_bodies);
-            room.acquire_many_owned(BODY_BYTES_MAX as u32).await.ok()
+            let _guard = active_requests.begin();
+            let limiter = Arc::clone(&api.large_bodies);
+            limiter.acquire_many_owned(BODY_BYTES_MAX as u32).await.ok()
         }
     };
     let body = match to_bytes(body, BODY_BYTES_MAX).await {
         Ok(body) => body,
         Err(error) => {
             let text = format!("the body cannot be read (at most {BODY_BYTES_MAX} bytes): {error}");
-            return Answer::refused(413, &text);
+            return HttpResponse::error(413, &text);
         }
     };
-    let wish = wishes.begin();
-    let answered = tokio::spawn(async move {
-        let _held = (wish, share);
-        answer(&pages, &head, &body).await
+    let guard = active_requests.begin();
+    let handler = tokio::spawn(async move {
+        let _held = (guard, permit);
+        route(&api, &head, &body).await
     });
-    let failed = |error| Answer::refused(500, &format!("this page could not be made: {error}"));
-    answered.await.unwrap_or_else(failed)
+    let failed = |error| HttpResponse::error(500, &format!("this page could not be made: {error}"));
+    handler.await.unwrap_or_else(failed)
 }
 
-async fn answer(pages: &Pages, head: &Parts, body: &Bytes) -> Answer {
+async fn route(api: &HttpApi, head: &Parts, body: &Bytes) -> HttpResponse {
     let path = head.uri.path().trim_matches('/').to_owned();
     let segments: Vec<&str> = path.split('/').collect();
     let query = head.uri.query().unwrap_or_default();
-    let is_reading = head.method == Method::GET || head.method == Method::HEAD;
-    let listener = topics::listener_asked_for(query, &head.headers);
-    if is_reading && let Some(answer) = pages.get(&segments, query, &listener).await {
-        return answer;
+    let is_read = head.method == Method::GET || head.method == Method::HEAD;
+    let listener = topics::requested_listener(query, &head.headers);
+    if is_read && let Some(response) = api.route_get(&segments, query, &listener).await {
+        return response;
     }
     if let ["admin", "v2", rest @ ..] = segments.as_slice() {
-        let call = Call {
+        let call = AdminCall {
             method: &head.method,
             query,
             body,
         };
-        if let Some(answer) = pages.admin(rest, &call).await {
-            return answer;
+        if let Some(response) = api.route_admin(rest, &call).await {
+            return response;
         }
     }
     let (method, path) = (&head.method, head.uri.path());
-    match is_reading {
-        true => Answer::refused(404, &format!("{path} is not served by this broker")),
-        false => Answer::refused(
+    match is_read {
+        true => HttpResponse::error(404, &format!("{path} is not served by this broker")),
+        false => HttpResponse::error(
             501,
             &format!("{method} {path} is not served by this broker yet"),
         ),
     }
 }
 
-impl Pages {
-    async fn get(&self, segments: &[&str], query: &str, listener: &str) -> Option<Answer> {
-        let answer = match *segments {
-            ["metrics"] => self.metrics_page().await,
+impl HttpApi {
+    async fn route_get(
+        &self,
+        segments: &[&str],
+        query: &str,
+        listener: &str,
+    ) -> Option<HttpResponse> {
+        let response = match *segments {
+            ["metrics"] => self.get_metrics().await,
             ["lookup", "v2", "topic", domain, tenant, namespace, topic] => {
                 let path = TopicPath {
                     domain,
@@ -209,7 +218,7 @@ impl Pages {
                 };
                 match path.name() {
                     Ok(topic) => self.bundle_of(&topic).await,
-                    Err(answer) => answer,
+                    Err(response) => response,
                 }
             }
             [
@@ -249,26 +258,26 @@ impl Pages {
             }
             _ => return None,
         };
-        Some(answer)
+        Some(response)
     }
 
     /// A round trip through every desk and through the journal: whoever hangs, hangs here.
-    async fn health(&self) -> Answer {
-        for (number, desk) in self.house.desks.iter().enumerate() {
+    async fn health(&self) -> HttpResponse {
+        for (index, inbox) in self.broker.inboxes.iter().enumerate() {
             if self
-                .asks
-                .ask(desk, |id| ShardAsk::Ping { id })
+                .shard_client
+                .request(inbox, |id| ShardRequest::Ping { id })
                 .await
                 .is_none()
             {
-                return Answer::refused(503, &format!("desk {number} does not answer"));
+                return HttpResponse::error(503, &format!("desk {index} does not answer"));
             }
         }
         let (sender, receiver) = oneshot::channel();
         self.journal.ping(sender);
-        match timeout(DISK_WAIT, receiver).await {
-            Ok(Ok(())) => Answer::text("ok".to_owned()),
-            _ => Answer::refused(503, "the journal does not answer: is the disk stuck?"),
+        match timeout(JOURNAL_PING_TIMEOUT, receiver).await {
+            Ok(Ok(())) => HttpResponse::text("ok".to_owned()),
+            _ => HttpResponse::error(503, "the journal does not answer: is the disk stuck?"),
         }
     }
 }

@@ -5,55 +5,55 @@
 //! Read first: `running`, then `connection`, `threads` (their pictures), `http`.
 
 mod budget;
-mod running;
+mod server;
 mod settings;
 
 mod addresses;
-mod house;
+mod components;
+mod context;
 mod registry;
-mod rooms;
 
 mod connection;
+mod inline_poll;
 mod listener;
-mod visits;
 
 mod threads;
 
-mod asks;
-mod clerk;
-mod disk_room;
-mod finder;
+mod disk_monitor;
 mod http;
-mod memory_room;
-mod policy_room;
-mod rest;
-mod unacked_room;
-mod watch_room;
+mod idle_memory;
+mod memory_manager;
+mod policy_notifier;
+mod resources_client;
+mod shard_client;
+mod topic_admin_client;
+mod topic_watch;
+mod unacked_monitor;
 
 mod counters;
-mod fate;
-mod first_start;
 mod histogram;
-mod wholeness;
+mod initial_metadata;
+mod startup_checks;
+mod supervisor;
 
 pub use addresses::{AdvertisedListener, BindAddress};
-pub use budget::{Budget, budgets, budgets_of_each, segment_files};
-pub use running::{Broker, StartError, Stopped, url};
+pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
+pub use server::{Broker, ShutdownOutcome, StartError, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 
 #[cfg(test)]
-mod fate_tests;
-#[cfg(test)]
-mod first_start_tests;
-#[cfg(test)]
 mod histogram_tests;
 #[cfg(test)]
-mod memory_room_tests;
+mod initial_metadata_tests;
+#[cfg(test)]
+mod inline_poll_tests;
+#[cfg(test)]
+mod memory_manager_tests;
+#[cfg(test)]
+mod recovery_tests;
 #[cfg(test)]
 mod registry_tests;
 #[cfg(test)]
-mod unfinished_tests;
+mod startup_checks_tests;
 #[cfg(test)]
-mod visits_tests;
-#[cfg(test)]
-mod wholeness_tests;
+mod supervisor_tests;

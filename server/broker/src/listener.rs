@@ -1,12 +1,12 @@
 //! The door of the binary protocol: lets connections in, or tells them why not.
 
-use crate::connection::{Connection, Stage, linger};
+use crate::connection::{BrokerStage, Connection, linger};
+use crate::context::BrokerContext;
 use crate::counters::add;
-use crate::house::House;
-use crate::registry::Limits;
-use crate::visits;
+use crate::inline_poll;
+use crate::registry::ConnectionLimits;
 use bytes::BytesMut;
-use hulse_events::RefusalCode;
+use hulse_events::ErrorCode;
 use hulse_session::SessionSettings;
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
@@ -18,104 +18,104 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 /// How long to wait when the system has no more descriptors or memory for a connection.
-const TROUBLE_WAIT: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Trouble that lasts is told again after so long.
-const TELL_AGAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Files that connections leave for everything else: without one for its next segment, the log would have to end the
 /// process. Where fewer than four times as many may be open, a quarter.
-const OWN_FILES: u64 = 512;
+const RESERVED_FILES: u64 = 512;
 
 /// What the system may keep of a connection's bytes before it sends them.
 const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 
 /// Accepts until the process leaves. `settings`: for sessions that begin at this port.
 pub async fn listen(
-    house: Arc<House>,
+    broker: Arc<BrokerContext>,
     settings: Arc<SessionSettings>,
     listener: TcpListener,
-    mut stage: watch::Receiver<Stage>,
+    mut stage: watch::Receiver<BrokerStage>,
 ) {
-    let files = Files::new(hulse_os_io::limits::open_files());
-    let mut told_at: Option<Instant> = None;
+    let files = FileBudget::new(hulse_os_io::limits::open_files());
+    let mut warned_at: Option<Instant> = None;
     loop {
         let accepted = tokio::select! {
             biased;
-            _ = stage.wait_for(|stage| *stage != Stage::Serving) => return,
+            _ = stage.wait_for(|stage| *stage != BrokerStage::Serving) => return,
             accepted = listener.accept() => accepted,
         };
         match accepted {
             Ok((socket, peer)) => {
                 // One of IPv4 that came in at a door for both.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                if !files.has_room_behind(socket.as_raw_fd()) {
-                    add(&house.counters.connections_refused, 1);
+                if !files.allows_connection(socket.as_raw_fd()) {
+                    add(&broker.counters.connections_rejected, 1);
                     drop(socket);
-                    tell_now_and_then(&mut told_at, &house, &files.trouble());
+                    warn_rate_limited(&mut warned_at, &broker, &files.limit_message());
                     continue;
                 }
-                welcome(&house, &settings, socket, peer, &stage);
+                start_connection(&broker, &settings, socket, peer, &stage);
             }
             Err(error) => {
-                tell_now_and_then(&mut told_at, &house, &format!("{error}"));
-                sleep(TROUBLE_WAIT).await;
+                warn_rate_limited(&mut warned_at, &broker, &format!("{error}"));
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
 }
 
 /// A crowd is turned away with a line a minute, not one for each.
-fn tell_now_and_then(told_at: &mut Option<Instant>, house: &House, why: &str) {
-    if told_at.is_none_or(|at| at.elapsed() >= TELL_AGAIN) {
-        *told_at = Some(Instant::now());
+fn warn_rate_limited(warned_at: &mut Option<Instant>, broker: &BrokerContext, reason: &str) {
+    if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+        *warned_at = Some(Instant::now());
         tracing::warn!(
-            "connections are turned away, {} are served: {why}. Raise the limit of open files (ulimit -n, or \
+            "connections are turned away, {} are served: {reason}. Raise the limit of open files (ulimit -n, or \
              LimitNOFILE= of systemd) and start again, or connect fewer clients",
-            house.registry.connections()
+            broker.registry.connections()
         );
     }
 }
 
 /// How many files connections may take, and old segments of the log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Files {
-    most: u64,
+pub(crate) struct FileBudget {
+    max: u64,
     for_connections: u64,
 }
 
-impl Files {
-    pub(crate) fn new(most: Option<u64>) -> Files {
-        let most = most.unwrap_or(u64::MAX);
-        Files {
-            most,
-            for_connections: most - OWN_FILES.min(most / 4),
+impl FileBudget {
+    pub(crate) fn new(max: Option<u64>) -> FileBudget {
+        let max = max.unwrap_or(u64::MAX);
+        FileBudget {
+            max,
+            for_connections: max - RESERVED_FILES.min(max / 4),
         }
     }
 
     /// The system gives the lowest number that is free: it says how many are taken, about.
-    fn has_room_behind(self, number: i32) -> bool {
-        u64::try_from(number).is_ok_and(|number| number < self.for_connections)
+    fn allows_connection(self, fd: i32) -> bool {
+        u64::try_from(fd).is_ok_and(|fd| fd < self.for_connections)
     }
 
     /// Closed segments that stay open for readers: a quarter of what connections leave. HTTP may have half of it, and the log
     /// has to be able to open another file at any time.
     pub(crate) fn for_segments(self) -> usize {
-        usize::try_from((self.most - self.for_connections) / 4).unwrap_or(usize::MAX)
+        usize::try_from((self.max - self.for_connections) / 4).unwrap_or(usize::MAX)
     }
 
-    fn trouble(self) -> String {
-        let Files { most, .. } = self;
-        format!("this process may open {most} files, and keeps the last for its data")
+    fn limit_message(self) -> String {
+        let FileBudget { max, .. } = self;
+        format!("this process may open {max} files, and keeps the last for its data")
     }
 }
 
-fn welcome(
-    house: &Arc<House>,
+fn start_connection(
+    broker: &Arc<BrokerContext>,
     settings: &Arc<SessionSettings>,
     socket: TcpStream,
     peer: SocketAddr,
-    stage: &watch::Receiver<Stage>,
+    stage: &watch::Receiver<BrokerStage>,
 ) {
     // Without it, small answers would wait for more; a socket that refuses it works all the same.
     if let Err(error) = socket.set_nodelay(true) {
@@ -124,36 +124,36 @@ fn welcome(
     if let Err(error) = hulse_os_io::unsent::limit_unsent(&socket, UNSENT_BYTES_MAX) {
         tracing::debug!("cannot limit what is kept for {peer}: {error}");
     }
-    let limits = Limits {
-        connections_max: house.settings.connections_max,
-        per_address_max: house.settings.connections_per_address_max,
+    let limits = ConnectionLimits {
+        connections_max: broker.settings.connections_max,
+        per_address_max: broker.settings.connections_per_address_max,
     };
-    match house.registry.admit(peer.ip(), limits) {
-        Ok((session, letterbox)) => {
-            add(&house.counters.connections_opened, 1);
+    match broker.registry.register(peer.ip(), limits) {
+        Ok((session, mailbox)) => {
+            add(&broker.counters.connections_opened, 1);
             tracing::debug!("{peer} connected as {session}");
             let connection = Connection::new(
-                Arc::clone(house),
+                Arc::clone(broker),
                 Arc::clone(settings),
                 socket,
                 peer,
                 session,
-                letterbox,
+                mailbox,
                 stage.clone(),
             );
-            visits::spawn(connection.serve());
+            inline_poll::spawn(connection.serve());
         }
-        Err(why) => {
-            add(&house.counters.connections_refused, 1);
-            tracing::warn!("turned {peer} away: {why}");
-            tokio::spawn(turn_away(socket, why));
+        Err(reason) => {
+            add(&broker.counters.connections_rejected, 1);
+            tracing::warn!("turned {peer} away: {reason}");
+            tokio::spawn(reject_connection(socket, reason));
         }
     }
 }
 
 /// Said right after the accept, before CONNECT (SEMANTICS 3.1).
-async fn turn_away(mut socket: TcpStream, why: String) {
-    let frame = hulse_session::handshake_error(RefusalCode::NotAllowedError, &why);
+async fn reject_connection(mut socket: TcpStream, reason: String) {
+    let frame = hulse_session::handshake_error(ErrorCode::NotAllowedError, &reason);
     let mut bytes = BytesMut::new();
     hulse_pulsar_wire::frame::encode_command(&frame.command, &mut bytes);
     if socket.write_all(&bytes).await.is_ok() {
@@ -163,15 +163,15 @@ async fn turn_away(mut socket: TcpStream, why: String) {
 
 #[cfg(test)]
 mod tests {
-    use super::Files;
+    use super::FileBudget;
 
     #[test]
-    fn connections_leave_some_files_for_the_data() {
-        let files = Files::new(Some(20_000));
-        assert!(files.has_room_behind(19_487) && !files.has_room_behind(19_488));
-        let few = Files::new(Some(256));
-        assert!(few.has_room_behind(191) && !few.has_room_behind(192));
-        assert!(Files::new(None).has_room_behind(i32::MAX));
+    fn file_descriptors_are_reserved_for_storage() {
+        let files = FileBudget::new(Some(20_000));
+        assert!(files.allows_connection(19_487) && !files.allows_connection(19_488));
+        let few = FileBudget::new(Some(256));
+        assert!(few.allows_connection(191) && !few.allows_connection(192));
+        assert!(FileBudget::new(None).allows_connection(i32::MAX));
         assert_eq!((files.for_segments(), few.for_segments()), (128, 16));
     }
 }

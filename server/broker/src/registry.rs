@@ -1,7 +1,7 @@
 //! Who is connected: where letters to a session go, and how many there are from where.
 
-use crate::memory_room::{Held, MemoryRoom};
-use hulse_events::{SessionLetter, ToSession};
+use crate::memory_manager::{MemoryManager, OutboundGuard};
+use hulse_events::{SessionEvent, ToSession};
 use hulse_model::SessionId;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -11,53 +11,57 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// Where a session finds its letters, a batch at a time, in the order in which they were written. It has no number of
 /// its own: what may be in it is bounded by what the session asked for (see `threads::desk_inbox`).
-pub type Letterbox = UnboundedReceiver<Batch>;
+pub type Mailbox = UnboundedReceiver<EventBatch>;
 
 /// Letters of one session, in order.
 #[derive(Debug)]
-pub struct Batch {
+pub struct EventBatch {
     /// What was written.
-    pub letters: Vec<SessionLetter>,
+    pub events: Vec<SessionEvent>,
     /// Their entries count as memory that waits for sockets until this is dropped.
-    pub held: Held,
+    pub memory_guard: OutboundGuard,
 }
 
 /// All sessions of this process.
 #[derive(Default)]
-pub struct Registry {
+pub struct SessionRegistry {
     sessions: Mutex<Sessions>,
-    memory: Arc<MemoryRoom>,
-    somebody_left: Notify,
+    memory: Arc<MemoryManager>,
+    connection_closed: Notify,
 }
 
 #[derive(Default)]
 struct Sessions {
-    boxes: HashMap<SessionId, UnboundedSender<Batch>, foldhash::fast::FixedState>,
+    mailboxes: HashMap<SessionId, UnboundedSender<EventBatch>, foldhash::fast::FixedState>,
     connections: u32,
     by_address: BTreeMap<IpAddr, u32>,
     last_id: u64,
 }
 
-/// Limits of [`Registry::admit`]; 0: none.
+/// Limits of [`SessionRegistry::register`]; 0: none.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct ConnectionLimits {
     /// Connections of all together.
     pub connections_max: u32,
     /// Connections from one address.
     pub per_address_max: u32,
 }
 
-impl Registry {
+impl SessionRegistry {
     /// One whose letters count there.
-    pub fn new(memory: Arc<MemoryRoom>) -> Registry {
-        Registry {
+    pub fn new(memory: Arc<MemoryManager>) -> SessionRegistry {
+        SessionRegistry {
             memory,
-            ..Registry::default()
+            ..SessionRegistry::default()
         }
     }
 
     /// Lets a connection in, or says why not.
-    pub fn admit(&self, address: IpAddr, limits: Limits) -> Result<(SessionId, Letterbox), String> {
+    pub fn register(
+        &self,
+        address: IpAddr,
+        limits: ConnectionLimits,
+    ) -> Result<(SessionId, Mailbox), String> {
         let mut sessions = self.lock();
         if limits.connections_max != 0 && sessions.connections >= limits.connections_max {
             return Err(format!(
@@ -65,10 +69,10 @@ impl Registry {
                 sessions.connections
             ));
         }
-        let from_there = sessions.by_address.get(&address).copied().unwrap_or(0);
-        if limits.per_address_max != 0 && from_there >= limits.per_address_max {
+        let address_count = sessions.by_address.get(&address).copied().unwrap_or(0);
+        if limits.per_address_max != 0 && address_count >= limits.per_address_max {
             return Err(format!(
-                "Reached the maximum number of connections from {address}: {from_there} are open (brokerMaxConnectionsPerIp)"
+                "Reached the maximum number of connections from {address}: {address_count} are open (brokerMaxConnectionsPerIp)"
             ));
         }
         sessions.connections += 1;
@@ -77,14 +81,14 @@ impl Registry {
     }
 
     /// A session without a connection: for questions that the broker itself has to topics.
-    pub fn admit_own(&self) -> (SessionId, Letterbox) {
+    pub fn register_internal(&self) -> (SessionId, Mailbox) {
         self.lock().add()
     }
 
     /// The connection is gone; letters to it are dropped from now on.
-    pub fn leave(&self, session: SessionId, address: IpAddr) {
+    pub fn unregister(&self, session: SessionId, address: IpAddr) {
         let mut sessions = self.lock();
-        sessions.boxes.remove(&session);
+        sessions.mailboxes.remove(&session);
         sessions.connections = sessions.connections.saturating_sub(1);
         if let Some(count) = sessions.by_address.get_mut(&address) {
             *count -= 1;
@@ -93,13 +97,13 @@ impl Registry {
             }
         }
         drop(sessions);
-        self.somebody_left.notify_waiters();
+        self.connection_closed.notify_waiters();
     }
 
     /// Waits until no connection is left.
-    pub async fn emptied(&self) {
+    pub async fn wait_until_empty(&self) {
         loop {
-            let left = self.somebody_left.notified();
+            let left = self.connection_closed.notified();
             tokio::pin!(left);
             left.as_mut().enable();
             if self.connections() == 0 {
@@ -115,27 +119,31 @@ impl Registry {
     }
 
     /// Puts letters into their boxes: one batch for each session, its letters in order.
-    pub fn hand_out(&self, letters: impl Iterator<Item = ToSession>) {
-        let mut batches: Vec<(SessionId, Vec<SessionLetter>)> = Vec::new();
-        let mut places: HashMap<SessionId, usize, foldhash::fast::FixedState> = HashMap::default();
-        for ToSession { session, letter } in letters {
-            let place = *places.entry(session).or_insert_with(|| {
+    pub fn dispatch(&self, events: impl Iterator<Item = ToSession>) {
+        let mut batches: Vec<(SessionId, Vec<SessionEvent>)> = Vec::new();
+        let mut indexes: HashMap<SessionId, usize, foldhash::fast::FixedState> = HashMap::default();
+        for ToSession { session, event } in events {
+            let index = *indexes.entry(session).or_insert_with(|| {
                 batches.push((session, Vec::new()));
                 batches.len() - 1
             });
-            if let Some((_, batch)) = batches.get_mut(place) {
-                batch.push(letter);
+            if let Some((_, batch)) = batches.get_mut(index) {
+                batch.push(event);
             }
         }
         if batches.is_empty() {
             return;
         }
         let sessions = self.lock();
-        for (session, letters) in batches {
-            if let Some(letterbox) = sessions.boxes.get(&session) {
-                let held = Held::new(&self.memory, letters.iter().map(entry_bytes).sum());
+        for (session, events) in batches {
+            if let Some(mailbox) = sessions.mailboxes.get(&session) {
+                let memory_guard =
+                    OutboundGuard::new(&self.memory, events.iter().map(entry_bytes).sum());
                 // A session that is just leaving drops its letters, as if it had left already.
-                let _ = letterbox.send(Batch { letters, held });
+                let _ = mailbox.send(EventBatch {
+                    events,
+                    memory_guard,
+                });
             }
         }
     }
@@ -146,21 +154,22 @@ impl Registry {
     }
 }
 
-fn entry_bytes(letter: &SessionLetter) -> u64 {
-    match letter {
-        SessionLetter::Deliver { deliveries, .. } => {
-            deliveries.iter().map(|one| one.entry.len() as u64).sum()
-        }
+fn entry_bytes(event: &SessionEvent) -> u64 {
+    match event {
+        SessionEvent::Deliver { deliveries, .. } => deliveries
+            .iter()
+            .map(|delivery| delivery.entry.len() as u64)
+            .sum(),
         _ => 0,
     }
 }
 
 impl Sessions {
-    fn add(&mut self) -> (SessionId, Letterbox) {
+    fn add(&mut self) -> (SessionId, Mailbox) {
         self.last_id += 1;
         let session = SessionId(self.last_id);
         let (sender, receiver) = unbounded_channel();
-        self.boxes.insert(session, sender);
+        self.mailboxes.insert(session, sender);
         (session, receiver)
     }
 }

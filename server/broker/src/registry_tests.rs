@@ -1,24 +1,24 @@
-use crate::memory_room::{LEAVING_BYTES_MAX, MemoryRoom};
-use crate::registry::{Limits, Registry};
+use crate::memory_manager::{MemoryManager, OUTBOUND_BYTES_MAX};
+use crate::registry::{ConnectionLimits, SessionRegistry};
 use bytes::Bytes;
-use hulse_events::{Delivery, SessionLetter, ToSession};
+use hulse_events::{Delivery, SessionEvent, ToSession};
 use hulse_model::{Position, SessionId};
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
-const THERE: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
-const NO_LIMITS: Limits = Limits {
+const ADDRESS_A: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+const ADDRESS_B: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
+const NO_LIMITS: ConnectionLimits = ConnectionLimits {
     connections_max: 0,
     per_address_max: 0,
 };
 
-fn letter(session: SessionId, request_id: u64) -> ToSession {
+fn event(session: SessionId, request_id: u64) -> ToSession {
     ToSession {
         session,
-        letter: SessionLetter::TopicFound {
+        event: SessionEvent::TopicFound {
             request_id,
             partitions: 0,
         },
@@ -26,24 +26,21 @@ fn letter(session: SessionId, request_id: u64) -> ToSession {
 }
 
 #[test]
-fn letters_come_in_one_batch_a_session_in_order() {
-    let registry = Registry::default();
-    let (first, mut first_box) = registry.admit(HERE, NO_LIMITS).unwrap();
-    let (second, mut second_box) = registry.admit_own();
-    let letters = [
-        letter(first, 1),
-        letter(second, 2),
-        letter(first, 3),
-        letter(SessionId(99), 4),
+fn events_arrive_in_one_ordered_batch_per_session() {
+    let registry = SessionRegistry::default();
+    let (first, mut first_mailbox) = registry.register(ADDRESS_A, NO_LIMITS).unwrap();
+    let (second, mut second_mailbox) = registry.register_internal();
+    let events = [
+        event(first, 1),
+        event(second, 2),
+        event(first, 3),
+        event(SessionId(99), 4),
     ];
-    registry.hand_out(letters.into_iter());
-    let batch = first_box.try_recv().unwrap();
-    assert_eq!(
-        batch.letters,
-        [letter(first, 1).letter, letter(first, 3).letter]
-    );
-    assert_eq!(second_box.try_recv().unwrap().letters.len(), 1);
-    assert!(first_box.try_recv().is_err());
+    registry.dispatch(events.into_iter());
+    let batch = first_mailbox.try_recv().unwrap();
+    assert_eq!(batch.events, [event(first, 1).event, event(first, 3).event]);
+    assert_eq!(second_mailbox.try_recv().unwrap().events.len(), 1);
+    assert!(first_mailbox.try_recv().is_err());
 }
 
 fn delivery(session: SessionId, bytes: usize) -> ToSession {
@@ -55,78 +52,77 @@ fn delivery(session: SessionId, bytes: usize) -> ToSession {
         epoch: None,
         entry: Bytes::from(vec![7; bytes]),
     };
-    let letter = SessionLetter::Deliver {
+    let event = SessionEvent::Deliver {
         consumer_id: 1,
         deliveries: vec![delivery],
     };
-    ToSession { session, letter }
+    ToSession { session, event }
 }
 
-fn has_room(memory: &MemoryRoom) -> bool {
-    let looking = pin!(memory.has_room());
-    looking
-        .poll(&mut Context::from_waker(Waker::noop()))
+fn has_capacity(memory: &MemoryManager) -> bool {
+    let wait = pin!(memory.wait_for_outbound_capacity());
+    wait.poll(&mut Context::from_waker(Waker::noop()))
         .is_ready()
 }
 
 /// A busy machine may let connections wait, while desks go on delivering.
 #[tokio::test]
-async fn entries_that_nobody_has_taken_out_of_a_box_count() {
-    let memory: Arc<MemoryRoom> = Arc::default();
-    let registry = Registry::new(Arc::clone(&memory));
-    let (first, mut first_box) = registry.admit(HERE, NO_LIMITS).unwrap();
-    let (second, second_box) = registry.admit(HERE, NO_LIMITS).unwrap();
+async fn entries_in_mailboxes_count_as_outbound_memory() {
+    let memory: Arc<MemoryManager> = Arc::default();
+    let registry = SessionRegistry::new(Arc::clone(&memory));
+    let (first, mut first_mailbox) = registry.register(ADDRESS_A, NO_LIMITS).unwrap();
+    let (second, second_mailbox) = registry.register(ADDRESS_A, NO_LIMITS).unwrap();
     for session in [first, second] {
-        let letter = delivery(session, LEAVING_BYTES_MAX as usize / 2);
-        registry.hand_out(std::iter::once(letter));
+        let event = delivery(session, OUTBOUND_BYTES_MAX as usize / 2);
+        registry.dispatch(std::iter::once(event));
     }
-    assert!(!has_room(&memory));
-    let batch = first_box.try_recv().unwrap();
-    assert!(!has_room(&memory));
+    assert!(!has_capacity(&memory));
+    let batch = first_mailbox.try_recv().unwrap();
+    assert!(!has_capacity(&memory));
     drop(batch);
-    assert!(has_room(&memory));
+    assert!(has_capacity(&memory));
     // Who leaves never takes out the rest.
-    drop(second_box);
-    let letter = delivery(first, LEAVING_BYTES_MAX as usize - 1);
-    registry.hand_out(std::iter::once(letter));
-    assert!(has_room(&memory));
+    drop(second_mailbox);
+    let event = delivery(first, OUTBOUND_BYTES_MAX as usize - 1);
+    registry.dispatch(std::iter::once(event));
+    assert!(has_capacity(&memory));
 }
 
 #[test]
-fn limits_count_those_who_are_there() {
-    let registry = Registry::default();
-    let limits = Limits {
+fn limits_count_open_connections() {
+    let registry = SessionRegistry::default();
+    let limits = ConnectionLimits {
         connections_max: 3,
         per_address_max: 2,
     };
-    let (first, _first) = registry.admit(HERE, limits).unwrap();
-    let _second = registry.admit(HERE, limits).unwrap();
+    let (first, _first) = registry.register(ADDRESS_A, limits).unwrap();
+    let _second = registry.register(ADDRESS_A, limits).unwrap();
     assert!(
         registry
-            .admit(HERE, limits)
+            .register(ADDRESS_A, limits)
             .unwrap_err()
             .contains("brokerMaxConnectionsPerIp")
     );
-    let _third = registry.admit(THERE, limits).unwrap();
+    let _third = registry.register(ADDRESS_B, limits).unwrap();
     assert!(
         registry
-            .admit(THERE, limits)
+            .register(ADDRESS_B, limits)
             .unwrap_err()
             .contains("(brokerMaxConnections)")
     );
-    registry.leave(first, HERE);
+    registry.unregister(first, ADDRESS_A);
     assert_eq!(registry.connections(), 2);
-    assert!(registry.admit(HERE, limits).is_ok());
+    assert!(registry.register(ADDRESS_A, limits).is_ok());
 }
 
 #[tokio::test]
-async fn the_last_one_to_leave_is_noticed() {
-    let registry = std::sync::Arc::new(Registry::default());
-    let (session, _letters) = registry.admit(HERE, NO_LIMITS).unwrap();
+async fn closing_the_last_connection_wakes_waiters() {
+    let registry = std::sync::Arc::new(SessionRegistry::default());
+    let (session, _mailbox) = registry.register(ADDRESS_A, NO_LIMITS).unwrap();
     let waiting = tokio::spawn({
         let registry = std::sync::Arc::clone(&registry);
-        async move { registry.emptied().await }
+        async move { registry.wait_until_empty().await }
     });
-    registry.leave(session, HERE);
+    registry.unregister(session, ADDRESS_A);
     waiting.await.unwrap();
 }

@@ -2,7 +2,7 @@
 //! application's affair; the comment names the Pulsar key that a user would know it by.
 
 use crate::addresses::{AdvertisedListener, BindAddress};
-use crate::memory_room::UNANSWERED_BYTES_MAX;
+use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
 use hulse_topic::TopicSettings;
 use std::path::PathBuf;
@@ -45,7 +45,7 @@ pub struct BrokerSettings {
     pub pending_publishes_max: u32,
     /// Publishes to non-persistent topics of one connection that may be under way; more are dropped
     /// (`maxConcurrentNonPersistentMessagePerConnection`).
-    pub passing_publishes_max: u32,
+    pub non_persistent_publishes_max: u32,
     /// Bytes of a consumer's own key-value pairs (`maxConsumerMetadataSize`).
     pub consumer_metadata_bytes_max: usize,
     /// Most partitions of a topic, 0: no limit of its own (`maxNumPartitionsPerPartitionedTopic`).
@@ -55,25 +55,25 @@ pub struct BrokerSettings {
     /// Whether patterns are applied for clients at all (`enableBrokerSideSubscriptionPatternEvaluation`).
     pub topics_patterns_evaluated: bool,
     /// Whether clients are told that they may watch lists of topics (`enableBrokerTopicListWatcher`).
-    pub topic_watchers_offered: bool,
+    pub topic_watchers_enabled: bool,
     /// Which of Pulsar's load managers would be in charge (`loadManagerClassName`). With the extensible one, clients of an
     /// unloaded topic are told where it is ...
     pub load_manager: String,
     /// ... unless that is switched off (`loadBalancerMultiPhaseBundleUnload`).
-    pub unloads_in_phases: bool,
+    pub multi_phase_unload: bool,
     /// Whether clients may give a topic its schema (`isAllowAutoUpdateSchemaEnabled`).
     pub schema_updates_allowed: bool,
     /// Whether topics with a schema refuse producers without one (`isSchemaValidationEnforced`).
     pub schema_validation_enforced: bool,
     /// Whether single topics may have policies of their own (`topicLevelPoliciesEnabled`).
-    pub topics_have_policies: bool,
+    pub topic_policies_enabled: bool,
     /// What topics live by: creation on use, limits, sizes of reads.
     pub topics: TopicSettings,
     /// Messages that all consumers together may hold unacknowledged (`maxUnackedMessagesPerBroker`), 0: any number; and the
     /// part of them that a subscription may hold when they do (`maxUnackedMessagesPerSubscriptionOnBrokerBlocked`).
     pub unacked_max: (u64, f64),
     /// Whether policies may put another entry filter in the place of the broker's (`allowOverrideEntryFilters`).
-    pub policies_replace_filter: bool,
+    pub allow_filter_override: bool,
     /// Whether topics that are made on use have partitions (`allowAutoTopicCreationType`).
     pub auto_topics_are_partitioned: bool,
     /// How many (`defaultNumPartitions`).
@@ -95,7 +95,7 @@ pub struct BrokerSettings {
     pub disk_bytes_max: u64,
     /// Bytes that are written again in a second, at most, to give back the space of dead entries
     /// (`hulse.rewritingRateMb`).
-    pub rewritten_bytes_per_second: u64,
+    pub compaction_bytes_per_second: u64,
     /// Size of a segment file of the log (`hulse.segmentSizeMb`).
     pub segment_bytes: u64,
     /// Whether deliveries say what they cost (PIP-491's field; `hulse.messagePermits`).
@@ -110,7 +110,7 @@ pub struct BrokerSettings {
 #[derive(Clone, Debug, PartialEq)]
 pub struct BacklogQuotaSettings {
     /// `backlogQuotaCheckEnabled`.
-    pub is_checked: bool,
+    pub check_enabled: bool,
     /// `backlogQuotaCheckIntervalInSeconds`.
     pub check_interval: Duration,
     /// `backlogQuotaDefaultLimitGB`; 0 or less: `bytes` counts.
@@ -126,7 +126,7 @@ pub struct BacklogQuotaSettings {
 impl Default for BacklogQuotaSettings {
     fn default() -> BacklogQuotaSettings {
         BacklogQuotaSettings {
-            is_checked: true,
+            check_enabled: true,
             check_interval: Duration::from_secs(60),
             gigabytes: -1.0,
             bytes: -1,
@@ -138,7 +138,7 @@ impl Default for BacklogQuotaSettings {
 
 impl BacklogQuotaSettings {
     /// How many bytes may wait.
-    pub fn of_bytes(&self) -> BacklogQuota {
+    pub fn size_quota(&self) -> BacklogQuota {
         const GIB: f64 = 1024.0 * 1024.0 * 1024.0;
         let limit = match self.gigabytes > 0.0 {
             // A fraction of a byte, or more than there are, does not matter.
@@ -150,7 +150,7 @@ impl BacklogQuotaSettings {
     }
 
     /// How many seconds a message may wait.
-    pub fn of_age(&self) -> BacklogQuota {
+    pub fn age_quota(&self) -> BacklogQuota {
         let limit = u64::try_from(self.seconds).ok().filter(|limit| *limit > 0);
         let policy = self.policy;
         BacklogQuota { limit, policy }
@@ -176,30 +176,30 @@ impl Default for BrokerSettings {
             keep_alive_interval: Duration::from_secs(30),
             liveness_timeout: Duration::from_secs(5),
             pending_publishes_max: 1000,
-            passing_publishes_max: 1000,
+            non_persistent_publishes_max: 1000,
             consumer_metadata_bytes_max: 1024,
             partitions_per_topic_max: 0,
             topics_pattern_length_max: 50,
             topics_patterns_evaluated: true,
-            topic_watchers_offered: true,
+            topic_watchers_enabled: true,
             load_manager: "org.apache.pulsar.broker.loadbalance.impl.ModularLoadManagerImpl".into(),
-            unloads_in_phases: true,
+            multi_phase_unload: true,
             schema_updates_allowed: true,
             schema_validation_enforced: false,
-            topics_have_policies: true,
+            topic_policies_enabled: true,
             topics: TopicSettings::default(),
             unacked_max: (0, 0.16),
-            policies_replace_filter: false,
+            allow_filter_override: false,
             auto_topics_are_partitioned: false,
             auto_partitions: 1,
             backlog_quota: BacklogQuotaSettings::default(),
             ledgers: hulse_managed_ledger::Settings::default(),
-            publish_buffer_bytes: UNANSWERED_BYTES_MAX,
+            publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,
             tail_cache_bytes: 64 * MIB,
             shards: 1,
             reader_threads: 1,
             disk_bytes_max: 0,
-            rewritten_bytes_per_second: 64 * MIB,
+            compaction_bytes_per_second: 64 * MIB,
             segment_bytes: 64 * MIB,
             message_permits: true,
             configuration: Vec::new(),

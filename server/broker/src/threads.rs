@@ -11,23 +11,23 @@
 //! `desk_inbox` says why this cannot stop and cannot grow without bound.
 
 mod batch;
-pub mod desk;
-pub mod desk_inbox;
+mod compactor;
 pub mod journal;
+mod log_limiter;
 pub mod metadata;
+mod preallocator;
 pub mod queue;
 mod reader;
-mod reports;
-mod rewriter;
-mod segments;
+pub mod shard_inbox;
+pub mod shard_thread;
 
 #[cfg(test)]
-mod desk_inbox_tests;
-#[cfg(test)]
 mod journal_tests;
+#[cfg(test)]
+mod log_limiter_tests;
 #[cfg(test)]
 mod queue_tests;
 #[cfg(test)]
 mod reader_tests;
 #[cfg(test)]
-mod reports_tests;
+mod shard_inbox_tests;

@@ -8,7 +8,7 @@ use crate::writer::Pen;
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{Frame, encode_command, encode_payload_header};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_transcript::{Said, Speaker};
+use hulse_transcript::{Endpoint, LineEvent};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,18 +34,18 @@ pub struct Road {
 
 /// From the client's call to the end of either side.
 pub async fn run(client: TcpStream, connection: u32, road: Arc<Road>, pen: Pen) {
-    pen.note(connection, Said::Opened).await;
+    pen.note(connection, LineEvent::Opened).await;
     let by = match talk(client, connection, &road, &pen).await {
         Ok(by) => by,
         Err(error) => {
             tracing::warn!("connection {connection}: {error}");
-            Speaker::Broker
+            Endpoint::Broker
         }
     };
-    pen.note(connection, Said::Closed(by)).await;
+    pen.note(connection, LineEvent::Closed(by)).await;
 }
 
-async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io::Result<Speaker> {
+async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io::Result<Endpoint> {
     client.set_nodelay(true)?;
     let (from_client, to_client) = client.into_split();
     let mut from_client = Frames::of(from_client);
@@ -53,12 +53,12 @@ async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io:
     let Some(mut first) =
         first.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the client says nothing"))??
     else {
-        return Ok(Speaker::Client);
+        return Ok(Endpoint::Client);
     };
     let (target, client_version) = depart(&mut first, road)?;
     let broker = reach(&target).await?;
     let (from_broker, mut to_broker) = broker.into_split();
-    note(connection, Speaker::Client, &first, pen).await;
+    note(connection, Endpoint::Client, &first, pen).await;
     let first = bytes_of(first);
     to_broker.write_all(&first).await?;
     let between = Between {
@@ -71,7 +71,7 @@ async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io:
         &mut from_client,
         &mut to_broker,
         Some(&between),
-        Speaker::Client,
+        Endpoint::Client,
         connection,
         pen,
     );
@@ -80,7 +80,7 @@ async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io:
         &mut from_broker,
         &mut to_client,
         Some(&between),
-        Speaker::Broker,
+        Endpoint::Broker,
         connection,
         pen,
     );
@@ -137,11 +137,11 @@ pub(crate) struct Between<'a> {
 }
 
 impl Between<'_> {
-    async fn change(&self, speaker: Speaker, connection: u32, heard: &mut Heard) {
+    async fn change(&self, speaker: Endpoint, connection: u32, heard: &mut Heard) {
         let Heard::Frame(frame, bytes) = heard else {
             return;
         };
-        if speaker == Speaker::Client {
+        if speaker == Endpoint::Client {
             return self.lookups.note(&frame.command);
         }
         let is_followed = match self.lookups.follow(&mut frame.command).await {
@@ -186,10 +186,10 @@ pub(crate) async fn pass(
     from: &mut Frames<impl AsyncRead + Unpin>,
     to: &mut (impl AsyncWrite + Unpin),
     between: Option<&Between<'_>>,
-    speaker: Speaker,
+    speaker: Endpoint,
     connection: u32,
     pen: &Pen,
-) -> Speaker {
+) -> Endpoint {
     loop {
         let mut heard = match from.next().await {
             Ok(Some(heard)) => heard,
@@ -203,26 +203,26 @@ pub(crate) async fn pass(
         }
         if let Err(error) = to.write_all(&bytes_of(heard)).await {
             let listener = match speaker {
-                Speaker::Client => Speaker::Broker,
-                Speaker::Broker => Speaker::Client,
+                Endpoint::Client => Endpoint::Broker,
+                Endpoint::Broker => Endpoint::Client,
             };
             return broke(listener, connection, &error);
         }
     }
 }
 
-fn broke(by: Speaker, connection: u32, error: &io::Error) -> Speaker {
+fn broke(by: Endpoint, connection: u32, error: &io::Error) -> Endpoint {
     tracing::debug!("connection {connection}: {by:?} broke it: {error}");
     by
 }
 
-async fn note(connection: u32, speaker: Speaker, heard: &Heard, pen: &Pen) {
+async fn note(connection: u32, speaker: Endpoint, heard: &Heard, pen: &Pen) {
     let said = match heard {
-        Heard::Bytes(bytes) => Said::Bytes(speaker, secrets::hide_unread(speaker, bytes)),
+        Heard::Bytes(bytes) => LineEvent::Bytes(speaker, secrets::hide_unread(speaker, bytes)),
         Heard::Frame(frame, _) => {
             let mut frame = frame.clone();
             secrets::hide(&mut frame.command);
-            Said::Frame(speaker, frame)
+            LineEvent::Frame(speaker, frame)
         }
     };
     pen.note(connection, said).await;

@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use hulse_pulsar_wire::frame::encode_command;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{BaseCommand, CommandPing};
-use hulse_transcript::Speaker;
+use hulse_transcript::Endpoint;
 use std::io::{self, Write};
 use std::time::Duration;
 use tokio::io::{AsyncWriteExt, duplex};
@@ -14,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 /// What one side says, and whom the recorder takes for the one that ended.
-async fn ended_by(speaker: Speaker, said: &[u8], is_listener_gone: bool) -> Speaker {
+async fn ended_by(speaker: Endpoint, said: &[u8], is_listener_gone: bool) -> Endpoint {
     let (pen, _) = writer::start(Box::new(std::io::sink()));
     let (mut to, listener) = duplex(1024);
     let listener = (!is_listener_gone).then_some(listener);
@@ -25,8 +25,14 @@ async fn ended_by(speaker: Speaker, said: &[u8], is_listener_gone: bool) -> Spea
 
 #[tokio::test]
 async fn who_says_no_more_has_ended_the_connection() {
-    assert_eq!(ended_by(Speaker::Client, b"", false).await, Speaker::Client);
-    assert_eq!(ended_by(Speaker::Broker, b"", false).await, Speaker::Broker);
+    assert_eq!(
+        ended_by(Endpoint::Client, b"", false).await,
+        Endpoint::Client
+    );
+    assert_eq!(
+        ended_by(Endpoint::Broker, b"", false).await,
+        Endpoint::Broker
+    );
 }
 
 #[tokio::test]
@@ -34,12 +40,12 @@ async fn who_takes_no_more_has_ended_the_connection_too() {
     let mut ping = BytesMut::new();
     encode_command(&BaseCommand::new(Cmd::Ping(CommandPing {})), &mut ping);
     assert_eq!(
-        ended_by(Speaker::Broker, &ping, true).await,
-        Speaker::Client
+        ended_by(Endpoint::Broker, &ping, true).await,
+        Endpoint::Client
     );
     assert_eq!(
-        ended_by(Speaker::Client, &ping, true).await,
-        Speaker::Broker
+        ended_by(Endpoint::Client, &ping, true).await,
+        Endpoint::Broker
     );
 }
 
@@ -80,7 +86,7 @@ async fn a_transcript_that_cannot_be_written_holds_nobody_up() {
     let (pen, _) = writer::start(Box::new(io::LineWriter::new(Full(false))));
     let mut heard = Vec::new();
     let mut from = Frames::of(said.as_slice());
-    pass(&mut from, &mut heard, None, Speaker::Client, 1, &pen).await;
+    pass(&mut from, &mut heard, None, Endpoint::Client, 1, &pen).await;
     assert_eq!(heard.len(), said.len());
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hulse_pulsar_wire::proto::BaseCommand;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
-use hulse_transcript::Speaker;
+use hulse_transcript::Endpoint;
 
 const HIDDEN: &str = "(hidden)";
 
@@ -32,7 +32,7 @@ pub fn hide(command: &mut BaseCommand) {
 
 /// Bytes that are no frame as they may be written down: if they can hold a credential, only their number is true. That is
 /// so of a command that carries one, and of whatever a client says that is no command at all, such as a web request.
-pub fn hide_unread(speaker: Speaker, bytes: &Bytes) -> Bytes {
+pub fn hide_unread(speaker: Endpoint, bytes: &Bytes) -> Bytes {
     // Two lengths, and then a command begins with its type.
     let kind = match bytes.get(8..10) {
         Some([0x08, kind]) => Type::try_from(i32::from(*kind)).ok(),
@@ -43,7 +43,7 @@ pub fn hide_unread(speaker: Speaker, bytes: &Bytes) -> Bytes {
             kind,
             Type::Connect | Type::AuthChallenge | Type::AuthResponse
         ),
-        None => speaker == Speaker::Client,
+        None => speaker == Endpoint::Client,
     };
     match is_secret {
         true => vec![0; bytes.len()].into(),

@@ -5,7 +5,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     AuthData, BaseCommand, CommandAuthResponse, CommandConnect, CommandFlow,
 };
-use hulse_transcript::{Speaker, print_command};
+use hulse_transcript::{Endpoint, print_command};
 
 fn hidden(body: Cmd) -> String {
     let mut command = BaseCommand::new(body);
@@ -66,13 +66,13 @@ fn of_what_is_no_frame_only_the_length_is_written_down_if_it_can_hold_a_credenti
     let web = Bytes::from_static(b"GET / HTTP/1.1\r\nAuthorization: Bearer secret\r\n\r\n");
     let cut_off = connect.slice(..connect.len() - 1);
     for said in [connect, cut_off, response, web.clone()] {
-        let hidden = hide_unread(Speaker::Client, &said);
+        let hidden = hide_unread(Endpoint::Client, &said);
         assert_eq!(hidden, vec![0; said.len()], "{said:?}");
     }
     let flow = encoded(Cmd::Flow(CommandFlow {
         consumer_id: Some(1),
         message_permits: Some(2),
     }));
-    assert_eq!(hide_unread(Speaker::Client, &flow), flow);
-    assert_eq!(hide_unread(Speaker::Broker, &web), web);
+    assert_eq!(hide_unread(Endpoint::Client, &flow), flow);
+    assert_eq!(hide_unread(Endpoint::Broker, &web), web);
 }

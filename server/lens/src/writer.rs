@@ -1,6 +1,6 @@
 //! Who writes the transcript: lines from all connections, in the order in which they were heard.
 
-use hulse_transcript::{Line, Said};
+use hulse_transcript::{Line, LineEvent};
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::time::Instant;
@@ -34,7 +34,7 @@ pub struct Written {
 
 impl Pen {
     /// Waits for room. Says nothing if nobody writes any more: the connection goes on.
-    pub async fn note(&self, connection: u32, said: Said) {
+    pub async fn note(&self, connection: u32, said: LineEvent) {
         let at_millis = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
         let weight = weight_of(&said);
         if let Ok(room) = self.room.acquire_many(weight).await {
@@ -43,7 +43,7 @@ impl Pen {
         let line = Line {
             at_millis,
             connection,
-            said,
+            event: said,
         };
         let _ = self.lines.send((line, weight)).await;
     }
@@ -63,11 +63,11 @@ impl Drop for Room {
     }
 }
 
-fn weight_of(said: &Said) -> u32 {
+fn weight_of(said: &LineEvent) -> u32 {
     let entry = match said {
-        Said::Frame(_, frame) => frame.payload.as_ref().map_or(0, bytes::Bytes::len),
-        Said::Bytes(_, bytes) => bytes.len(),
-        Said::Opened | Said::Closed(_) => 0,
+        LineEvent::Frame(_, frame) => frame.payload.as_ref().map_or(0, bytes::Bytes::len),
+        LineEvent::Bytes(_, bytes) => bytes.len(),
+        LineEvent::Opened | LineEvent::Closed(_) => 0,
     };
     u32::try_from((entry + LINE_BYTES).min(WAITING_BYTES_MAX)).unwrap_or(u32::MAX)
 }
@@ -90,7 +90,7 @@ pub fn start(
             room.0.add_permits(weight as usize);
             outcome?;
             written.lines += 1;
-            written.connections += u64::from(line.said == Said::Opened);
+            written.connections += u64::from(line.event == LineEvent::Opened);
             if receiver.is_empty() {
                 // Whoever looks at the file sees what was said.
                 file.flush()?;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use hulse_io::Dice;
+use hulse_io::Rng;
 use rustix::rand::{GetRandomFlags, getrandom};
 
 const POOL_BYTES: usize = 256;
@@ -42,8 +42,8 @@ impl OsDice {
     }
 }
 
-impl Dice for OsDice {
-    fn roll(&mut self) -> u64 {
+impl Rng for OsDice {
+    fn next_u64(&mut self) -> u64 {
         if self.used + 8 > POOL_BYTES {
             // Invariant: a source that worked at the start works on; Linux promises it after boot.
             assert!(

@@ -13,8 +13,8 @@ use crate::large_pages::Piece;
 use crate::past_cache::{self, PastCache};
 use crate::removing;
 use bytes::Bytes;
-use hulse_io::disk::{read_piece, write_zeros};
-use hulse_io::{Blocks, Disk, DiskFile, OpenHow};
+use hulse_io::disk::{read_bytes, write_zeros};
+use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::{Errno, pwritev};
 
@@ -166,21 +166,21 @@ fn expect_nothing(place: &Path) -> io::Result<()> {
 }
 
 impl Disk for OsDisk {
-    fn open(&self, path: &str, how: OpenHow) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let place = self.place(path)?;
         let mut options = OpenOptions::new();
         options.read(true);
         match how {
-            OpenHow::Read => &mut options,
-            OpenHow::ReadWrite | OpenHow::ReadWriteOnce => options.write(true),
-            OpenHow::CreateNew => options.write(true).create_new(true),
-            OpenHow::CreateOrOpen => options.write(true).create(true).truncate(false),
+            OpenMode::Read => &mut options,
+            OpenMode::ReadWrite | OpenMode::ReadWriteOnce => options.write(true),
+            OpenMode::CreateNew => options.write(true).create_new(true),
+            OpenMode::CreateOrOpen => options.write(true).create(true).truncate(false),
         };
         let file = options
             .open(&place)
             .map_err(|error| told("cannot open", &place, error))?;
         let past_cache = match how {
-            OpenHow::ReadWriteOnce => PastCache::of(&file),
+            OpenMode::ReadWriteOnce => PastCache::of(&file),
             _ => None,
         };
         Ok(Arc::new(OsFile {
@@ -191,11 +191,11 @@ impl Disk for OsDisk {
         }))
     }
 
-    fn make_room(&self, path: &str, bytes: u64, blocks: Blocks) -> io::Result<()> {
+    fn preallocate(&self, path: &str, bytes: u64, blocks: Preallocation) -> io::Result<()> {
         match blocks {
-            Blocks::Written => self.write_past_the_cache(path, bytes),
-            Blocks::Promised => {
-                let file = self.open(path, OpenHow::CreateNew)?;
+            Preallocation::ZeroFill => self.write_past_the_cache(path, bytes),
+            Preallocation::Fallocate => {
+                let file = self.open(path, OpenMode::CreateNew)?;
                 file.allocate(0, bytes)?;
                 file.sync_all()
             }
@@ -297,14 +297,14 @@ impl DiskFile for OsFile {
         Ok(filled)
     }
 
-    fn read_piece(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
+    fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
         match past_cache::read(&self.file, offset, bytes) {
             Some(piece) => Ok(piece),
-            None => read_piece(self, offset, bytes),
+            None => read_bytes(self, offset, bytes),
         }
     }
 
-    fn will_read(&self, offset: u64, bytes: u64) {
+    fn read_ahead(&self, offset: u64, bytes: u64) {
         // So much comes past the cache.
         if bytes >= past_cache::MUCH as u64 {
             return;

@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use hulse_io::{Blocks, Clock, Dice, Disk, OpenHow};
+use hulse_io::{Clock, Disk, OpenMode, Preallocation, Rng};
 
 use crate::{OsClock, OsDice, OsDisk};
 
@@ -14,7 +14,7 @@ fn disk() -> (tempfile::TempDir, OsDisk) {
 #[test]
 fn many_slices_land_one_after_another() {
     let (_directory, disk) = disk();
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     let pieces: Vec<Vec<u8>> = (0..3000)
         .map(|n: u32| n.to_be_bytes()[..(n % 5).min(4) as usize].to_vec())
         .collect();
@@ -37,8 +37,8 @@ fn many_slices_land_one_after_another() {
 fn names_come_and_go() {
     let (_directory, disk) = disk();
     disk.create_dir("d/e").unwrap();
-    drop(disk.open("d/b", OpenHow::CreateNew).unwrap());
-    drop(disk.open("d/a", OpenHow::CreateOrOpen).unwrap());
+    drop(disk.open("d/b", OpenMode::CreateNew).unwrap());
+    drop(disk.open("d/a", OpenMode::CreateOrOpen).unwrap());
     assert_eq!(disk.list("d").unwrap(), ["a", "b", "e"]);
     disk.rename("d/a", "d/b").unwrap();
     disk.sync_dir("d").unwrap();
@@ -52,7 +52,7 @@ fn names_come_and_go() {
 #[test]
 fn allocated_bytes_are_zeros_behind_what_is_there() {
     let (_directory, disk) = disk();
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[b"abc"], 0).unwrap();
     file.allocate(3, 3 << 20).unwrap();
     assert_eq!(file.len().unwrap(), 3 + (3 << 20));
@@ -65,7 +65,7 @@ fn allocated_bytes_are_zeros_behind_what_is_there() {
 fn it_is_full_where_its_room_ends() {
     let (directory, disk) = disk();
     let disk = disk.with_room_for(10_000);
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 4_000]], 0).unwrap();
     std::fs::write(directory.path().join("data/others"), [0; 5_000]).unwrap();
     assert_eq!(disk.free_bytes().unwrap(), Some(1_000));
@@ -73,7 +73,11 @@ fn it_is_full_where_its_room_ends() {
     assert!(is_full(file.write_at(&[&[1; 1_001]], 4_000)));
     assert!(is_full(file.set_len(5_001)));
     assert!(is_full(file.allocate(4_000, 1_001)));
-    assert!(is_full(disk.make_room("zeros", 1_001, Blocks::Written)));
+    assert!(is_full(disk.preallocate(
+        "zeros",
+        1_001,
+        Preallocation::ZeroFill
+    )));
     // What is there can be written again.
     file.write_at(&[&[2; 4_000], &[2; 1_000]], 0).unwrap();
     assert!(is_full(file.write_at(&[b"x"], 5_000)));
@@ -84,13 +88,13 @@ fn it_is_full_where_its_room_ends() {
 #[test]
 fn errors_name_the_path_and_keep_the_kind() {
     let (_directory, disk) = disk();
-    let error = disk.open("no/such", OpenHow::Read).err().unwrap();
+    let error = disk.open("no/such", OpenMode::Read).err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
     assert!(error.to_string().contains("data/no/such"), "{error}");
-    drop(disk.open("there", OpenHow::CreateNew).unwrap());
-    let error = disk.open("there", OpenHow::CreateNew).err().unwrap();
+    drop(disk.open("there", OpenMode::CreateNew).unwrap());
+    let error = disk.open("there", OpenMode::CreateNew).err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
-    let file = disk.open("there", OpenHow::Read).unwrap();
+    let file = disk.open("there", OpenMode::Read).unwrap();
     let error = file.write_at(&[b"a", b"b"], 0).unwrap_err();
     assert!(error.to_string().contains("there"), "{error}");
     assert!(
@@ -105,7 +109,7 @@ fn errors_name_the_path_and_keep_the_kind() {
 fn a_path_cannot_leave_the_directory() {
     let (_directory, disk) = disk();
     for path in ["../a", "/etc/passwd", "a/../../b"] {
-        let error = disk.open(path, OpenHow::CreateOrOpen).err().unwrap();
+        let error = disk.open(path, OpenMode::CreateOrOpen).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput, "{path}");
     }
 }
@@ -113,7 +117,7 @@ fn a_path_cannot_leave_the_directory() {
 #[test]
 fn dice_differ_and_the_clock_goes_on() {
     let mut dice = OsDice::new().unwrap();
-    let rolls: BTreeSet<u64> = (0..100).map(|_| dice.roll()).collect();
+    let rolls: BTreeSet<u64> = (0..100).map(|_| dice.next_u64()).collect();
     assert_eq!(rolls.len(), 100);
     let clock = OsClock::new();
     let before = clock.monotonic_ns();

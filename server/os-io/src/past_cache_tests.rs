@@ -1,6 +1,6 @@
 use crate::OsDisk;
 use crate::past_cache::{Hurry, PastCache};
-use hulse_io::{Blocks, Disk, OpenHow};
+use hulse_io::{Disk, OpenMode, Preallocation};
 use std::time::{Duration, Instant};
 
 /// Bytes that tell where they belong.
@@ -16,8 +16,9 @@ fn groups_that_share_a_block_lie_one_after_another() {
     const ALL: usize = 12 << 20;
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path()).unwrap();
-    disk.make_room("log", ALL as u64, Blocks::Written).unwrap();
-    let file = disk.open("log", OpenHow::ReadWriteOnce).unwrap();
+    disk.preallocate("log", ALL as u64, Preallocation::ZeroFill)
+        .unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
     let mut expected = vec![0; ALL];
     let mut end = 0;
     let sizes = [
@@ -67,8 +68,9 @@ fn groups_that_share_a_block_lie_one_after_another() {
 fn a_file_may_become_longer() {
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path()).unwrap();
-    disk.make_room("log", 8192, Blocks::Written).unwrap();
-    let file = disk.open("log", OpenHow::ReadWriteOnce).unwrap();
+    disk.preallocate("log", 8192, Preallocation::ZeroFill)
+        .unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
     file.write_at(&[&bytes(0, 1 << 20)], 4096).unwrap();
     assert_eq!(file.len().unwrap(), 4096 + (1 << 20));
 }
@@ -80,7 +82,7 @@ fn pieces_are_what_lies_there() {
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path()).unwrap();
     std::fs::write(directory.path().join("log"), bytes(0, ALL)).unwrap();
-    let file = disk.open("log", OpenHow::Read).unwrap();
+    let file = disk.open("log", OpenMode::Read).unwrap();
     file.sync_all().unwrap();
     let pieces = [
         (0, 300_000),
@@ -97,7 +99,7 @@ fn pieces_are_what_lies_there() {
             rustix::fs::fadvise(&plain, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         }
         for (offset, count) in pieces {
-            let piece = file.read_piece(offset as u64, count).unwrap();
+            let piece = file.read_bytes(offset as u64, count).unwrap();
             assert!(piece == bytes(offset, count), "{count} bytes at {offset}");
             kept.push((offset, piece));
         }
@@ -109,9 +111,9 @@ fn pieces_are_what_lies_there() {
         );
     }
     // Where the file ends, so does the piece.
-    let end = file.read_piece((ALL - 500_000) as u64, 600_000).unwrap();
+    let end = file.read_bytes((ALL - 500_000) as u64, 600_000).unwrap();
     assert!(end == bytes(ALL - 500_000, 500_000));
-    assert!(file.read_piece(ALL as u64, 300_000).unwrap().is_empty());
+    assert!(file.read_bytes(ALL as u64, 300_000).unwrap().is_empty());
 }
 
 /// Only file systems are written past the cache that drop what somebody has read there: this one has no other place for bytes.
@@ -121,12 +123,13 @@ fn a_file_system_in_memory_takes_it_too() {
         return;
     };
     let disk = OsDisk::new(directory.path()).unwrap();
-    disk.make_room("log", 8192, Blocks::Promised).unwrap();
+    disk.preallocate("log", 8192, Preallocation::Fallocate)
+        .unwrap();
     let plain = std::fs::OpenOptions::new()
         .write(true)
         .open(directory.path().join("log"));
     assert!(PastCache::of(&plain.unwrap()).is_none());
-    let file = disk.open("log", OpenHow::ReadWriteOnce).unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
     file.write_at(&[&bytes(0, 5000), &[0; 3192]], 0).unwrap();
     file.write_at(&[&bytes(5000, 3192)], 5000).unwrap();
     let mut read = vec![0; 8192];

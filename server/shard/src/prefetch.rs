@@ -6,8 +6,8 @@
 
 use crate::{Shard, ShardInput};
 use hulse_bookie::BookieReply;
-use hulse_events::TopicLetter;
-use hulse_topic::{Side, Topic};
+use hulse_events::TopicCommand;
+use hulse_topic::{PrefetchScope, Topic};
 
 /// So many topics stay in the caches by themselves.
 const WARM_TOPICS_MAX: usize = 128;
@@ -15,33 +15,34 @@ const WARM_TOPICS_MAX: usize = 128;
 impl Shard {
     /// A hint: it changes nothing.
     pub(crate) fn prefetch(&self, inputs: &[ShardInput]) {
-        if self.desk.awake() <= WARM_TOPICS_MAX {
+        if self.manager.loaded_count() <= WARM_TOPICS_MAX {
             return;
         }
-        let mut visits = Vec::with_capacity(inputs.len());
-        let (mut appending, mut answered) = (
+        let mut accesses = Vec::with_capacity(inputs.len());
+        let (mut appending, mut appended) = (
             Vec::with_capacity(inputs.len()),
             Vec::with_capacity(inputs.len()),
         );
         for input in inputs {
             match input {
-                ShardInput::Letter(to) if matches!(to.letter, TopicLetter::Publish(_)) => {
+                ShardInput::Command(to) if matches!(to.command, TopicCommand::Publish(_)) => {
                     appending.push(&to.topic);
-                    visits.push((&to.topic, Side::Producers));
+                    accesses.push((&to.topic, PrefetchScope::Producers));
                 }
-                ShardInput::Letter(to) => visits.push((&to.topic, Side::Consumers)),
-                ShardInput::Bookie(BookieReply::Appended { ledger, .. }) => answered.push(*ledger),
+                ShardInput::Command(to) => accesses.push((&to.topic, PrefetchScope::Consumers)),
+                ShardInput::Bookie(BookieReply::Appended { ledger, .. }) => appended.push(*ledger),
                 _ => {}
             }
         }
-        visits.iter().for_each(|(name, _)| name.prefetch());
-        let told = self.logs.prefetch_for_answers(&answered);
-        visits.extend(told.map(|name| (name, Side::Both)));
-        let awake = |(name, side)| Some((self.desk.topic(name)?, side));
-        let topics: Vec<(&Topic, Side)> = visits.into_iter().filter_map(awake).collect();
+        accesses.iter().for_each(|(name, _)| name.prefetch());
+        let appended_topics = self.logs.prefetch_for_replies(&appended);
+        accesses.extend(appended_topics.map(|name| (name, PrefetchScope::Both)));
+        let loaded = |(name, side)| Some((self.manager.topic(name)?, side));
+        let topics: Vec<(&Topic, PrefetchScope)> =
+            accesses.into_iter().filter_map(loaded).collect();
         let to_be_written = self.logs.prefetch_for_appends(&appending);
         Topic::prefetch(&topics);
-        let ledgers = answered.iter().copied().chain(to_be_written);
+        let ledgers = appended.iter().copied().chain(to_be_written);
         self.ledgers.prefetch(ledgers);
     }
 }

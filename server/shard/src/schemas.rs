@@ -1,102 +1,105 @@
 //! The registry of schemas beside the topics of a shard: its letters, and its share of the two stores.
 //!
-//! Its calls carry the tickets of a log that is never opened: [`REGISTRY`] in the upper half.
+//! Its calls carry the tickets of a log that is never opened: [`REGISTRY_LOG_NUMBER`] in the upper half.
 
-use crate::errands::post;
+use crate::dead_letters::route_event;
 use crate::{Shard, ShardOutputs, Work};
-use hulse_events::{SchemaAsk, SessionLetter, ToSession};
+use hulse_events::{SchemaRequest, SessionEvent, ToSession};
 use hulse_ledger_store::LedgerReply;
-use hulse_managed_ledger::Tag;
+use hulse_managed_ledger::CallId;
 use hulse_metadata_store::MetadataReply;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
 use hulse_topic_log::translate;
 
 /// Asks for this shard itself.
-const NOBODY: SessionId = SessionId(u64::MAX);
+const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
 
 /// Higher than any log's ([`hulse_topic_log::NUMBER_MAX`]).
-const REGISTRY: u64 = 0x7FFF_FFFF;
-const _: () = assert!(REGISTRY > hulse_topic_log::NUMBER_MAX as u64);
+const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
+const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
 impl Shard {
-    pub(crate) fn schema_asked(
+    pub(crate) fn handle_schema_request(
         &mut self,
         now: Now,
-        home: &TopicName,
+        owner: &TopicName,
         session: SessionId,
         request_id: RequestId,
-        ask: SchemaAsk,
+        request: SchemaRequest,
         outputs: &mut ShardOutputs,
     ) {
         let mut effects = Vec::new();
         self.schemas
-            .asked(now, home, session, request_id, ask, &mut effects);
-        self.sort_schema_effects(effects, outputs);
+            .handle_request(now, owner, session, request_id, request, &mut effects);
+        self.route_schema_effects(effects, outputs);
     }
 
     /// A topic is deleted: its schemas go with it. Partitions share theirs, which go with the partitioned topic.
-    pub(crate) fn forget_schemas(
+    pub(crate) fn delete_schemas(
         &mut self,
         now: Now,
         topic: TopicName,
         outputs: &mut ShardOutputs,
     ) {
         if topic.partition().is_none() {
-            let last = self.schemas_going.last_key_value();
+            let last = self.schema_deletions.last_key_value();
             let number = last.map_or(0, |(last, _)| last + 1);
-            self.schemas_going.insert(number, topic.clone());
-            let ask = SchemaAsk::Delete { forget: true };
-            self.schema_asked(now, &topic, NOBODY, number, ask, outputs);
+            self.schema_deletions.insert(number, topic.clone());
+            let request = SchemaRequest::Delete { force: true };
+            self.handle_schema_request(now, &topic, INTERNAL_SESSION, number, request, outputs);
         }
     }
 
     /// Whether a reply of the ledger store is for the registry.
-    pub(crate) fn is_of_schemas(&self, reply: &LedgerReply) -> bool {
-        match (translate::ledger_ticket(reply), reply) {
-            (Some(ticket), _) => ticket >> 32 == REGISTRY,
-            (None, LedgerReply::Appended { ledger, .. }) => self.schemas.writes(*ledger),
+    pub(crate) fn is_schema_reply(&self, reply: &LedgerReply) -> bool {
+        match (translate::ledger_op_id(reply), reply) {
+            (Some(op_id), _) => op_id >> 32 == REGISTRY_LOG_NUMBER,
+            (None, LedgerReply::Appended { ledger, .. }) => self.schemas.is_writing(*ledger),
             (None, _) => false,
         }
     }
 
-    pub(crate) fn schema_ledger_answered(
+    pub(crate) fn handle_schema_ledger_reply(
         &mut self,
         now: Now,
         reply: LedgerReply,
         outputs: &mut ShardOutputs,
     ) {
-        let tag = translate::ledger_ticket(&reply).unwrap_or(0) as Tag;
-        let answer = translate::ledger_answer(reply, tag);
+        let op_id = translate::ledger_op_id(&reply).unwrap_or(0) as CallId;
+        let response = translate::from_ledger_reply(reply, op_id);
         let mut effects = Vec::new();
-        self.schemas.answered(now, answer, &mut effects);
-        self.sort_schema_effects(effects, outputs);
+        self.schemas.handle_reply(now, response, &mut effects);
+        self.route_schema_effects(effects, outputs);
     }
 
     /// Takes a reply of the metadata store, if it is for the registry; gives it back if not.
-    pub(crate) fn schema_metadata_answered(
+    pub(crate) fn handle_schema_metadata_reply(
         &mut self,
         now: Now,
         reply: MetadataReply,
         outputs: &mut ShardOutputs,
     ) -> Option<MetadataReply> {
-        let ticket = translate::metadata_ticket(&reply).filter(|ticket| ticket >> 32 == REGISTRY);
-        let Some(ticket) = ticket else {
+        let op_id =
+            translate::metadata_op_id(&reply).filter(|op_id| op_id >> 32 == REGISTRY_LOG_NUMBER);
+        let Some(op_id) = op_id else {
             return Some(reply);
         };
-        if let Some(answer) = translate::metadata_answer(reply, ticket as Tag) {
+        if let Some(response) = translate::from_metadata_reply(reply, op_id as CallId) {
             let mut effects = Vec::new();
-            self.schemas.answered(now, answer, &mut effects);
-            self.sort_schema_effects(effects, outputs);
+            self.schemas.handle_reply(now, response, &mut effects);
+            self.route_schema_effects(effects, outputs);
         }
         None
     }
 
-    fn sort_schema_effects(&mut self, effects: Vec<Effect>, outputs: &mut ShardOutputs) {
+    fn route_schema_effects(&mut self, effects: Vec<Effect>, outputs: &mut ShardOutputs) {
         for effect in effects {
             match effect {
                 Effect::Call(call) => {
-                    match translate::request(call, |tag| REGISTRY << 32 | u64::from(tag)) {
+                    match translate::request(call, |op_id| {
+                        REGISTRY_LOG_NUMBER << 32 | u64::from(op_id)
+                    }) {
                         hulse_topic_log::Effect::Ledger(request) => {
                             self.work.push_back(Work::Ledger(request))
                         }
@@ -107,40 +110,40 @@ impl Shard {
                         }
                     }
                 }
-                Effect::Answer {
-                    session: NOBODY,
+                Effect::Respond {
+                    session: INTERNAL_SESSION,
                     request_id,
                     result,
                 } => {
-                    let topic = self.schemas_going.remove(&request_id);
-                    if let (Some(topic), Err(refusal)) = (topic, result) {
+                    let topic = self.schema_deletions.remove(&request_id);
+                    if let (Some(topic), Err(error)) = (topic, result) {
                         let text =
-                            format!("its schemas are not deleted with it: {}", refusal.message);
+                            format!("its schemas are not deleted with it: {}", error.message);
                         outputs.reports.push((topic, text));
                     }
                 }
-                Effect::Answer {
+                Effect::Respond {
                     session,
                     request_id,
                     result,
                 } => {
-                    let letter = SessionLetter::Schema { request_id, result };
-                    post(
-                        self.place,
-                        ToSession { session, letter },
+                    let event = SessionEvent::Schema { request_id, result };
+                    route_event(
+                        self.shard_index,
+                        ToSession { session, event },
                         &mut self.work,
                         outputs,
                     );
                 }
-                Effect::AnswerAll {
+                Effect::RespondAll {
                     session,
                     request_id,
                     result,
                 } => {
-                    let letter = SessionLetter::Schemas { request_id, result };
-                    post(
-                        self.place,
-                        ToSession { session, letter },
+                    let event = SessionEvent::Schemas { request_id, result };
+                    route_event(
+                        self.shard_index,
+                        ToSession { session, event },
                         &mut self.work,
                         outputs,
                     );

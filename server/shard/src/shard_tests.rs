@@ -1,48 +1,48 @@
-use crate::{Shard, ShardAnswer, ShardAsk, ShardInput, ShardOutputs, ShardSettings};
+use crate::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardResponse, ShardSettings};
 use bytes::Bytes;
 use hulse_bookie::{Bookie, LocalLedgerStore};
 use hulse_disk_log::LogSettings;
 use hulse_events::{
-    AckId, AckKind, AddConsumer, AddProducer, Publish, SessionLetter, SubscriptionType, ToSession,
-    ToTopic, TopicLetter,
+    AckId, AckKind, AddConsumer, AddProducer, Publish, SessionEvent, SubscriptionType, ToSession,
+    ToTopic, TopicCommand,
 };
 use hulse_metadata_store::memory::MemoryStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{Now, SessionId, ShardId, TopicName};
 use hulse_pulsar_wire::proto::MessageMetadata;
 use hulse_sim_io::{SimDice, SimDisk};
-use hulse_topic::{NameSource, TopicSettings};
+use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 
-mod asleep;
-mod figures;
 mod schemas;
+mod stats;
+mod unloaded;
 
 /// A shard with its disks, in one thread.
-struct House {
+struct Fixture {
     shard: Shard,
     disk: SimDisk,
     bookie: Bookie,
     metadata: MemoryStore,
-    dice: SimDice,
+    rng: SimDice,
     /// Every write of metadata fails.
-    refuses_writes: bool,
+    rejects_writes: bool,
     millis: u64,
     inputs: Vec<ShardInput>,
 }
 
 fn shard() -> Shard {
     let settings = ShardSettings {
-        place: (ShardId(0), 1),
+        shard_index: (ShardId(0), 1),
         topic: Arc::new(TopicSettings::default()),
-        names: Arc::new(NameSource::new("test-1", 0, 1)),
+        names: Arc::new(ProducerNameGenerator::new("test-1", 0, 1)),
         log: hulse_topic_log::Settings::default(),
     };
     Shard::new(settings, LocalLedgerStore::new("here:3181"))
 }
 
-impl House {
-    fn new() -> House {
+impl Fixture {
+    fn new() -> Fixture {
         let disk = SimDisk::new();
         let mut settings = LogSettings::new("", [7; 16]);
         settings.segment_bytes = 64 * 1024;
@@ -54,15 +54,15 @@ impl House {
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         }]);
-        let mut dice = SimDice::new(1);
-        metadata.turn(&mut dice);
-        House {
+        let mut rng = SimDice::new(1);
+        metadata.turn(&mut rng);
+        Fixture {
             shard: shard(),
             bookie: Bookie::open(Arc::new(disk.clone()), settings).unwrap(),
             disk,
             metadata,
-            dice,
-            refuses_writes: false,
+            rng,
+            rejects_writes: false,
             millis: 0,
             inputs: Vec::new(),
         }
@@ -76,72 +76,72 @@ impl House {
         self.bookie = Bookie::open(Arc::new(self.disk.clone()), settings).unwrap();
     }
 
-    fn tell(&mut self, letter: TopicLetter) -> Vec<SessionLetter> {
+    fn send(&mut self, command: TopicCommand) -> Vec<SessionEvent> {
         let topic = TopicName::parse("t").unwrap();
-        self.inputs.push(ShardInput::Letter(ToTopic {
+        self.inputs.push(ShardInput::Command(ToTopic {
             topic,
             session: SessionId(1),
-            letter,
+            command,
         }));
-        self.settle().0
+        self.run_until_idle().0
     }
 
     /// Turns until nobody has anything to say.
-    fn settle(&mut self) -> (Vec<SessionLetter>, Vec<ShardAnswer>) {
-        let mut letters: Vec<ToSession> = Vec::new();
-        let mut answers = Vec::new();
+    fn run_until_idle(&mut self) -> (Vec<SessionEvent>, Vec<ShardResponse>) {
+        let mut events: Vec<ToSession> = Vec::new();
+        let mut responses = Vec::new();
         loop {
             let mut outputs = ShardOutputs::default();
             self.millis += 1;
             self.shard
-                .turn(Now::at_millis(self.millis), &mut self.inputs, &mut outputs);
-            letters.append(&mut outputs.letters);
-            answers.append(&mut outputs.answers);
+                .step(Now::at_millis(self.millis), &mut self.inputs, &mut outputs);
+            events.append(&mut outputs.events);
+            responses.append(&mut outputs.responses);
             self.inputs.extend(
                 self.bookie
                     .turn(outputs.bookie)
                     .into_iter()
                     .map(ShardInput::Bookie),
             );
-            let (refused, carried_out): (Vec<_>, Vec<_>) = (outputs.metadata.into_iter())
-                .partition(|request| self.refuses_writes && request.is_change());
-            self.inputs.extend(refused.into_iter().map(refusal));
-            self.metadata.submit(carried_out);
+            let (rejected, accepted): (Vec<_>, Vec<_>) = (outputs.metadata.into_iter())
+                .partition(|request| self.rejects_writes && request.is_change());
+            self.inputs.extend(rejected.into_iter().map(error_reply));
+            self.metadata.submit(accepted);
             self.inputs.extend(
                 self.metadata
-                    .turn(&mut self.dice)
+                    .turn(&mut self.rng)
                     .into_iter()
                     .map(ShardInput::Metadata),
             );
             if self.inputs.is_empty() {
-                return (letters.into_iter().map(|to| to.letter).collect(), answers);
+                return (events.into_iter().map(|to| to.event).collect(), responses);
             }
         }
     }
 
     fn producer(&mut self) {
-        let add = AddProducer::plain(1);
-        let said = self.tell(TopicLetter::AddProducer(Box::new(add)));
+        let add = AddProducer::with_defaults(1);
+        let events = self.send(TopicCommand::AddProducer(Box::new(add)));
         assert!(
             matches!(
-                &said[..],
-                [SessionLetter::ProducerReady { ready: true, .. }]
+                &events[..],
+                [SessionEvent::ProducerReady { ready: true, .. }]
             ),
-            "{said:?}"
+            "{events:?}"
         );
     }
 
-    fn consumer(&mut self) -> Vec<SessionLetter> {
-        let add = AddConsumer::plain(2, "sub", SubscriptionType::Shared);
-        let mut said = self.tell(TopicLetter::AddConsumer(Box::new(add)));
-        said.extend(self.tell(TopicLetter::Flow {
+    fn consumer(&mut self) -> Vec<SessionEvent> {
+        let add = AddConsumer::with_defaults(2, "sub", SubscriptionType::Shared);
+        let mut events = self.send(TopicCommand::AddConsumer(Box::new(add)));
+        events.extend(self.send(TopicCommand::Flow {
             consumer_id: 2,
             permits: 100,
         }));
-        said
+        events
     }
 
-    fn publish(&mut self, sequence_id: u64) -> Vec<SessionLetter> {
+    fn publish(&mut self, sequence_id: u64) -> Vec<SessionEvent> {
         let metadata = MessageMetadata {
             producer_name: Some("p".to_owned()),
             sequence_id: Some(sequence_id),
@@ -150,7 +150,7 @@ impl House {
         };
         let entry =
             hulse_pulsar_wire::entry::encode_entry(&metadata, format!("m{sequence_id}").as_bytes());
-        self.tell(TopicLetter::Publish(Publish {
+        self.send(TopicCommand::Publish(Publish {
             producer_id: 1,
             sequence_id,
             highest_sequence_id: None,
@@ -161,18 +161,27 @@ impl House {
     }
 }
 
-fn refusal(request: MetadataRequest) -> ShardInput {
-    let MetadataRequest::Put { ticket, path, .. } = request else {
+fn error_reply(request: MetadataRequest) -> ShardInput {
+    let MetadataRequest::Put {
+        ticket: op_id,
+        path,
+        ..
+    } = request
+    else {
         panic!("{request:?}")
     };
     let result = Err(MetadataError::Io(path, "no".to_owned()));
-    ShardInput::Metadata(MetadataReply::Put { ticket, result })
+    ShardInput::Metadata(MetadataReply::Put {
+        ticket: op_id,
+        result,
+    })
 }
 
-fn delivered(said: &[SessionLetter]) -> Vec<hulse_events::Delivery> {
-    said.iter()
-        .filter_map(|letter| match letter {
-            SessionLetter::Deliver { deliveries, .. } => Some(deliveries.clone()),
+fn delivered(events: &[SessionEvent]) -> Vec<hulse_events::Delivery> {
+    events
+        .iter()
+        .filter_map(|event| match event {
+            SessionEvent::Deliver { deliveries, .. } => Some(deliveries.clone()),
             _ => None,
         })
         .flatten()
@@ -180,19 +189,22 @@ fn delivered(said: &[SessionLetter]) -> Vec<hulse_events::Delivery> {
 }
 
 #[test]
-fn a_message_walks_through_the_whole_shard_and_stays_over_a_restart() {
-    let mut house = House::new();
-    house.producer();
-    house.consumer();
-    let said = house.publish(0);
+fn messages_and_acks_survive_restart() {
+    let mut fixture = Fixture::new();
+    fixture.producer();
+    fixture.consumer();
+    let events = fixture.publish(0);
     assert!(
-        matches!(said[..], [SessionLetter::Stored { sequence_id: 0, .. }, ..]),
-        "{said:?}"
+        matches!(
+            events[..],
+            [SessionEvent::Stored { sequence_id: 0, .. }, ..]
+        ),
+        "{events:?}"
     );
-    let got = delivered(&said);
-    assert_eq!(got.len(), 1, "{said:?}");
-    house.publish(1);
-    let ack = |at: hulse_model::Position| TopicLetter::Ack {
+    let got = delivered(&events);
+    assert_eq!(got.len(), 1, "{events:?}");
+    fixture.publish(1);
+    let ack = |at: hulse_model::Position| TopicCommand::Ack {
         consumer_id: 2,
         request_id: Some(9),
         kind: AckKind::Individual,
@@ -201,13 +213,13 @@ fn a_message_walks_through_the_whole_shard_and_stays_over_a_restart() {
             remaining: None,
         }],
     };
-    let said = house.tell(ack(got[0].position));
+    let events = fixture.send(ack(got[0].position));
     assert!(
-        matches!(said[..], [SessionLetter::AckDone { refusal: None, .. }]),
-        "{said:?}"
+        matches!(events[..], [SessionEvent::AckDone { error: None, .. }]),
+        "{events:?}"
     );
-    house.restart();
-    let again = delivered(&house.consumer());
+    fixture.restart();
+    let again = delivered(&fixture.consumer());
     assert_eq!(
         again.len(),
         1,
@@ -218,28 +230,32 @@ fn a_message_walks_through_the_whole_shard_and_stays_over_a_restart() {
 }
 
 #[test]
-fn a_shard_tells_its_figures_and_falls_asleep_at_shutdown() {
-    let mut house = House::new();
-    house.producer();
-    house.publish(0);
-    house
+fn shard_reports_stats_and_unloads_topics_at_shutdown() {
+    let mut fixture = Fixture::new();
+    fixture.producer();
+    fixture.publish(0);
+    fixture
         .inputs
-        .push(ShardInput::Ask(ShardAsk::Figures { id: 5, last: None }));
-    house.inputs.push(ShardInput::Ask(ShardAsk::Ping { id: 6 }));
-    let (_, answers) = house.settle();
+        .push(ShardInput::Request(ShardRequest::Stats {
+            id: 5,
+            last: None,
+        }));
+    fixture
+        .inputs
+        .push(ShardInput::Request(ShardRequest::Ping { id: 6 }));
+    let (_, responses) = fixture.run_until_idle();
     assert!(
-        matches!(&answers[..], [ShardAnswer::Figures { id: 5, topics, .. }, ShardAnswer::Here { id: 6 }]
+        matches!(&responses[..], [ShardResponse::Stats { id: 5, topics, .. }, ShardResponse::Pong { id: 6 }]
             if topics.len() == 1 && topics[0].topic.local() == "t"),
-        "{answers:?}"
+        "{responses:?}"
     );
-    house.inputs.push(ShardInput::Ask(ShardAsk::Shutdown));
-    let (letters, _) = house.settle();
+    fixture
+        .inputs
+        .push(ShardInput::Request(ShardRequest::Shutdown));
+    let (events, _) = fixture.run_until_idle();
     assert!(
-        matches!(
-            letters[..],
-            [SessionLetter::CloseProducer { producer_id: 1 }]
-        ),
-        "{letters:?}"
+        matches!(events[..], [SessionEvent::CloseProducer { producer_id: 1 }]),
+        "{events:?}"
     );
-    assert!(house.shard.is_idle());
+    assert!(fixture.shard.is_idle());
 }

@@ -3,14 +3,14 @@
 
 mod costs;
 mod recorded;
-mod stage;
+mod runner;
 
-use stage::Stage;
+use runner::TranscriptRunner;
 use std::path::{Path, PathBuf};
 
 #[test]
-fn recorded_clients_hear_today_what_they_heard_then() {
-    let mut wrong = Vec::new();
+fn client_recordings_replay() {
+    let mut failures = Vec::new();
     let files = files_in("recorded");
     assert!(
         files.len() >= 115,
@@ -21,15 +21,15 @@ fn recorded_clients_hear_today_what_they_heard_then() {
         let text = std::fs::read_to_string(&file).expect("a recording");
         for shards in [1, 3] {
             if let Err(problem) = recorded::play(&text, shards) {
-                wrong.push(format!("{}, {shards} shards: {problem}", file.display()));
+                failures.push(format!("{}, {shards} shards: {problem}", file.display()));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
 #[test]
-fn the_conversations_go_as_written_with_one_shard_and_with_three() {
+fn transcripts_match_with_one_and_three_shards() {
     let files = files_in("broker");
     assert!(
         files.len() >= 35,
@@ -44,14 +44,14 @@ fn the_conversations_go_as_written_with_one_shard_and_with_three() {
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
-        let written = std::fs::read_to_string(&file).expect("a conversation");
-        let with_one = play(&name, &written, 1);
-        let with_three = play(&name, &written, 3);
+        let expected = std::fs::read_to_string(&file).expect("a conversation");
+        let with_one = play(&name, &expected, 1);
+        let with_three = play(&name, &expected, 3);
         assert_eq!(
             with_one, with_three,
             "{name}: with three shards it goes differently"
         );
-        if with_one == written {
+        if with_one == expected {
             continue;
         }
         if update {
@@ -79,26 +79,26 @@ fn files_in(folder: &str) -> Vec<PathBuf> {
 }
 
 /// The conversation with its expected lines replaced by what is said now.
-fn play(name: &str, written: &str, shards: usize) -> String {
-    let mut stage = Stage::new(shards);
+fn play(name: &str, expected: &str, shards: usize) -> String {
+    let mut runner = TranscriptRunner::new(shards);
     let mut out = String::new();
-    for line in written.lines() {
+    for line in expected.lines() {
         if line.starts_with("=> ") {
             continue;
         }
         out += line;
         out += "\n";
-        let told = line.split_once('#').map_or(line, |(told, _)| told).trim();
-        if told.is_empty() {
+        let input = line.split_once('#').map_or(line, |(input, _)| input).trim();
+        if input.is_empty() {
             continue;
         }
-        let said = stage
-            .play(told)
-            .unwrap_or_else(|problem| panic!("{name}: {told:?}: {problem}"));
-        for line in said {
+        let output = runner
+            .play(input)
+            .unwrap_or_else(|problem| panic!("{name}: {input:?}: {problem}"));
+        for line in output {
             out += &format!("=> {line}\n");
         }
     }
-    stage.check();
+    runner.check();
     out
 }

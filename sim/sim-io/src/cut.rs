@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use hulse_io::Dice;
+use hulse_io::Rng;
 
 use crate::inode::{BLOCK, Inode, Version};
 use crate::names::{Names, Node};
@@ -24,7 +24,7 @@ enum Leaning {
 }
 
 impl Leaning {
-    fn roll(dice: &mut dyn Dice, things: usize) -> Leaning {
+    fn roll(dice: &mut dyn Rng, things: usize) -> Leaning {
         match dice.below(6) {
             0 => Leaning::KeepAll,
             1 => Leaning::LoseAll,
@@ -35,7 +35,7 @@ impl Leaning {
         }
     }
 
-    fn keeps(self, position: usize, dice: &mut dyn Dice) -> bool {
+    fn keeps(self, position: usize, dice: &mut dyn Rng) -> bool {
         match self {
             Leaning::KeepAll => true,
             Leaning::LoseAll => false,
@@ -46,7 +46,7 @@ impl Leaning {
 }
 
 /// Turns a state with things in doubt into one without.
-pub(crate) fn settle(state: &mut State, dice: &mut dyn Dice) {
+pub(crate) fn settle(state: &mut State, dice: &mut dyn Rng) {
     settle_names(&mut state.names, dice);
     let alive: BTreeSet<usize> = state
         .names
@@ -80,7 +80,7 @@ pub(crate) fn settle(state: &mut State, dice: &mut dyn Dice) {
     }
 }
 
-fn settle_names(names: &mut Names, dice: &mut dyn Dice) {
+fn settle_names(names: &mut Names, dice: &mut dyn Rng) {
     let pending = std::mem::take(&mut names.pending);
     let leaning = Leaning::roll(dice, pending.len());
     let mut tree = std::mem::take(&mut names.durable);
@@ -94,7 +94,7 @@ fn settle_names(names: &mut Names, dice: &mut dyn Dice) {
     names.durable = names.now.clone();
 }
 
-fn settle_file(inode: &mut Inode, graveyard: &[Vec<u8>], dice: &mut dyn Dice) {
+fn settle_file(inode: &mut Inode, graveyard: &[Vec<u8>], dice: &mut dyn Rng) {
     let dirty = std::mem::take(&mut inode.dirty);
     let leaning = Leaning::roll(dice, dirty.len());
     let stale = match dice.below(graveyard.len() as u64 + 1) as usize {

@@ -1,6 +1,6 @@
 //! Dice that roll the same numbers for the same seed (splitmix64).
 
-use hulse_io::Dice;
+use hulse_io::Rng;
 
 /// A repeatable source of numbers.
 #[derive(Clone, Debug)]
@@ -15,8 +15,8 @@ impl SimDice {
     }
 }
 
-impl Dice for SimDice {
-    fn roll(&mut self) -> u64 {
+impl Rng for SimDice {
+    fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use hulse_io::{Dice, Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode, Rng};
 
 use crate::cut;
 use crate::names::{NameChange, Node, parent};
@@ -92,7 +92,7 @@ impl SimDisk {
         self.state().bytes_written
     }
 
-    /// Parts of files that were announced with [`DiskFile::will_read`] so far.
+    /// Parts of files that were announced with [`DiskFile::read_ahead`] so far.
     pub fn reads_announced(&self) -> u64 {
         self.state().reads_announced
     }
@@ -120,7 +120,7 @@ impl SimDisk {
 
     /// Cuts the power if it is on, lets the dice decide what is left, and switches on again. Handles opened
     /// before are dead.
-    pub fn restart(&self, dice: &mut dyn Dice) {
+    pub fn restart(&self, dice: &mut dyn Rng) {
         let mut state = self.state();
         cut::settle(&mut state, dice);
         state.power_is_off = false;
@@ -219,13 +219,13 @@ impl SimDisk {
 }
 
 impl Disk for SimDisk {
-    fn open(&self, path: &str, how: OpenHow) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
         state.check_power()?;
         let found = state.file_at(path);
         match (found, how) {
-            (Some(_), OpenHow::CreateNew) => Err(named(io::ErrorKind::AlreadyExists, path)),
-            (None, OpenHow::Read | OpenHow::ReadWrite | OpenHow::ReadWriteOnce) => {
+            (Some(_), OpenMode::CreateNew) => Err(named(io::ErrorKind::AlreadyExists, path)),
+            (None, OpenMode::Read | OpenMode::ReadWrite | OpenMode::ReadWriteOnce) => {
                 Err(named(io::ErrorKind::NotFound, path))
             }
             (Some(inode), _) => {
@@ -398,7 +398,7 @@ impl DiskFile for SimFile {
         Ok(count)
     }
 
-    fn will_read(&self, _offset: u64, _bytes: u64) {
+    fn read_ahead(&self, _offset: u64, _bytes: u64) {
         // Whoever is dead announces nothing.
         if let Ok(mut state) = self.state() {
             state.reads_announced += 1;

@@ -2,12 +2,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use hulse_io::{Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode};
 
 use crate::{DiskOp, OpKind, SimDice, SimDisk, SyncKind};
 
 fn synced_file(disk: &SimDisk, path: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
-    let file = disk.open(path, OpenHow::CreateNew).unwrap();
+    let file = disk.open(path, OpenMode::CreateNew).unwrap();
     file.write_at(&[bytes], 0).unwrap();
     file.sync_all().unwrap();
     disk.sync_dir("").unwrap();
@@ -37,7 +37,7 @@ fn synced_bytes_and_names_survive_every_cut() {
 fn a_name_without_a_directory_sync_may_be_gone_though_the_bytes_were_synced() {
     let all = outcomes(
         |disk| {
-            let file = disk.open("a", OpenHow::CreateNew).unwrap();
+            let file = disk.open("a", OpenMode::CreateNew).unwrap();
             file.write_at(&[b"hello"], 0).unwrap();
             file.sync_all().unwrap();
         },
@@ -50,7 +50,7 @@ fn a_name_without_a_directory_sync_may_be_gone_though_the_bytes_were_synced() {
 fn the_power_goes_with_a_chosen_operation_which_can_be_asked_for() {
     let disk = SimDisk::new();
     disk.cut_when(Box::new(|operation| operation.kind == OpKind::SyncDir));
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[b"hello"], 0).unwrap();
     assert_eq!(disk.cut_operation(), None);
     assert!(disk.sync_dir("").is_err());
@@ -77,7 +77,7 @@ fn a_process_killed_at_an_operation_leaves_what_it_wrote_and_owes_the_sync() {
         assert!(file.sync_data().is_err(), "its handles are dead");
         assert_eq!(disk.bytes_of("a"), Some(b"new".to_vec()));
         if seed % 2 == 0 {
-            let file = disk.open("a", OpenHow::ReadWrite).unwrap();
+            let file = disk.open("a", OpenMode::ReadWrite).unwrap();
             file.sync_data().unwrap();
         }
         disk.restart(&mut SimDice::new(seed));
@@ -110,7 +110,7 @@ fn a_file_goes_by_the_name_that_the_cut_left_it() {
         assert_eq!(operation.path, "a");
         false
     }));
-    let file = disk.open("a", OpenHow::ReadWrite).unwrap();
+    let file = disk.open("a", OpenMode::ReadWrite).unwrap();
     file.write_at(&[b"x"], 0).unwrap();
 }
 
@@ -199,7 +199,7 @@ fn files_in_a_lost_directory_are_lost() {
     let all = outcomes(
         |disk| {
             disk.create_dir("d/e").unwrap();
-            let file = disk.open("d/e/a", OpenHow::CreateNew).unwrap();
+            let file = disk.open("d/e/a", OpenMode::CreateNew).unwrap();
             file.sync_all().unwrap();
             disk.sync_dir("d/e").unwrap();
             disk.sync_dir("d").unwrap();
@@ -213,7 +213,7 @@ fn files_in_a_lost_directory_are_lost() {
 fn the_power_goes_at_the_named_operation_and_handles_die_with_it() {
     let disk = SimDisk::new();
     disk.cut_at(3);
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[b"x"], 0).unwrap();
     assert!(
         file.sync_data()

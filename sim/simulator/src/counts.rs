@@ -25,18 +25,18 @@ impl Counts {
     }
 
     /// It happened, as one of a group.
-    pub fn add_in(&mut self, group: &str, name: &str) {
+    pub fn add_prefixed(&mut self, group: &str, name: &str) {
         self.add(&format!("{group}{name}"));
     }
 
     /// How often it happened.
     #[must_use]
-    pub fn of(&self, name: &str) -> u64 {
+    pub fn get(&self, name: &str) -> u64 {
         self.by_name.get(name).copied().unwrap_or(0)
     }
 
     /// Adds another's numbers.
-    pub fn add_all(&mut self, other: &Counts) {
+    pub fn merge(&mut self, other: &Counts) {
         for (name, count) in &other.by_name {
             self.add_many(name, *count);
         }

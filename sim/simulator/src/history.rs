@@ -1,11 +1,11 @@
 //! What everybody did and saw, over all lives of the house, and whether the promises were kept.
 
-use crate::checks::confirmed::Confirmed;
-use crate::checks::lifetimes::Lifetimes;
-use crate::checks::once::Places;
-use crate::checks::order::{Line, Order};
-use crate::checks::receipts::Receipts;
-use crate::checks::{MessageName, MessagePlace, SubscriptionName};
+use crate::checks::ack_receipts::AckReceipts;
+use crate::checks::deduplication::DeduplicationChecker;
+use crate::checks::expiry::ExpiryChecker;
+use crate::checks::message_loss::ConfirmedMessages;
+use crate::checks::order::{Order, OrderScope};
+use crate::checks::{MessageLocation, MessageName, SubscriptionName};
 use crate::violation::Violation;
 use std::collections::BTreeSet;
 
@@ -13,44 +13,44 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub struct History {
     /// Confirmed messages.
-    pub confirmed: Confirmed,
+    pub confirmed: ConfirmedMessages,
     /// Order.
     pub order: Order,
     /// Confirmed acks.
-    pub receipts: Receipts,
+    pub receipts: AckReceipts,
     /// Where messages lie, if each must lie in one place.
-    pub places: Option<Places>,
+    pub deduplication: Option<DeduplicationChecker>,
     /// How long messages live, if they do not live for ever.
-    pub lifetimes: Option<Lifetimes>,
+    pub expiry: Option<ExpiryChecker>,
     /// Messages that the fickle subscription had in chunks. Some of these may come once more, alone.
-    pub put_together: BTreeSet<MessageName>,
+    pub reassembled: BTreeSet<MessageName>,
     /// Somebody set the wall clock: nobody knows any more what is early.
     pub clock_was_set: bool,
     /// Messages that came to consumers.
     pub received: u64,
     /// Those that their subscription had seen before.
-    pub received_again: u64,
+    pub redelivered: u64,
 }
 
 /// One message as it came to a consumer.
 #[derive(Clone, Debug)]
-pub struct Sight<'a> {
+pub struct Observation<'a> {
     /// Of which subscription.
     pub subscription: &'a SubscriptionName,
     /// The subscription did not begin with the first message of its topic.
-    pub begins_late: bool,
+    pub starts_at_latest: bool,
     /// With which others it keeps its order.
-    pub line: Option<Line>,
+    pub order_scope: Option<OrderScope>,
     /// What its payload says.
     pub message: MessageName,
     /// Where the broker says it lies.
-    pub place: MessagePlace,
+    pub location: MessageLocation,
     /// In which life of the house the connection was opened that it came on.
-    pub life: u32,
+    pub generation: u32,
     /// It comes before its time by so many milliseconds.
     pub early_ms: u64,
     /// Its subscription ends now and then. What comes twice then is known at the door.
-    pub is_fickle: bool,
+    pub is_recreated: bool,
 }
 
 impl History {
@@ -58,41 +58,44 @@ impl History {
     ///
     /// # Errors
     /// A promise is broken.
-    pub fn seen(&mut self, sight: &Sight<'_>) -> Result<(), Violation> {
+    pub fn on_message(&mut self, observation: &Observation<'_>) -> Result<(), Violation> {
         self.received += 1;
-        if sight.early_ms > 0 && !self.clock_was_set {
-            let Sight {
+        if observation.early_ms > 0 && !self.clock_was_set {
+            let Observation {
                 subscription,
                 message,
                 early_ms,
                 ..
-            } = sight;
+            } = observation;
             return Err(Violation::new(
                 "nothing comes early",
                 format!("{subscription} gets {message} {early_ms} ms before its time"),
             ));
         }
-        self.seen_entry(sight)?;
+        self.on_entry(observation)?;
         // What was under way when its topic was deleted is stored in the new one, too.
-        if sight.is_fickle {
+        if observation.is_recreated {
             return self
                 .confirmed
-                .expect_sent(sight.subscription, sight.message);
+                .expect_sent(observation.subscription, observation.message);
         }
-        if let Some(places) = &mut self.places {
-            places.seen(sight.message, sight.place)?;
+        if let Some(deduplication) = &mut self.deduplication {
+            deduplication.on_receive(observation.message, observation.location)?;
         }
-        if !self.confirmed.received(sight.subscription, sight.message)? {
-            self.received_again += 1;
+        if !self
+            .confirmed
+            .on_receive(observation.subscription, observation.message)?
+        {
+            self.redelivered += 1;
             return Ok(());
         }
         // What was gone may come back with a crash, before it goes for good.
-        match sight.line.filter(|_| self.lifetimes.is_none()) {
-            Some(line) => self.order.first_received(
-                sight.subscription,
-                sight.message,
-                line,
-                sight.begins_late,
+        match observation.order_scope.filter(|_| self.expiry.is_none()) {
+            Some(order_scope) => self.order.first_received(
+                observation.subscription,
+                observation.message,
+                order_scope,
+                observation.starts_at_latest,
             ),
             None => Ok(()),
         }
@@ -102,11 +105,14 @@ impl History {
     ///
     /// # Errors
     /// It was acknowledged, with a receipt.
-    pub fn seen_entry(&self, sight: &Sight<'_>) -> Result<(), Violation> {
-        if sight.is_fickle {
+    pub fn on_entry(&self, observation: &Observation<'_>) -> Result<(), Violation> {
+        if observation.is_recreated {
             return Ok(());
         }
-        self.receipts
-            .received(sight.subscription, sight.place, sight.life)
+        self.receipts.on_receive(
+            observation.subscription,
+            observation.location,
+            observation.generation,
+        )
     }
 }

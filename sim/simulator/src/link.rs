@@ -1,14 +1,14 @@
 //! A connection between a client and a session: two streams of bytes that arrive late, in pieces, and may end anywhere.
 
 use bytes::Bytes;
-use hulse_io::Dice;
-use hulse_model::Moment;
+use hulse_io::Rng;
+use hulse_model::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Which way bytes go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// From the client to the house.
     Up,
     /// From the house to the client.
@@ -17,11 +17,11 @@ pub enum Way {
 
 /// How slow and how broken up.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct NetworkProfile {
     /// A piece takes at least so long.
     pub delay_min: Duration,
     /// And at most so much longer.
-    pub delay_spread: Duration,
+    pub jitter: Duration,
     /// Out of eight sends, so many arrive in several pieces.
     pub splits_of_eight: u64,
 }
@@ -38,9 +38,9 @@ pub enum Arrival {
 /// One direction.
 #[derive(Debug, Default)]
 pub struct Stream {
-    pieces: VecDeque<Arrival>,
-    under_way_bytes: usize,
-    last_arrival: Moment,
+    fragments: VecDeque<Arrival>,
+    in_flight_bytes: usize,
+    last_arrival: Instant,
     ended: bool,
 }
 
@@ -48,111 +48,116 @@ impl Stream {
     /// Sends; answers when each piece will arrive.
     pub fn send(
         &mut self,
-        now: Moment,
+        now: Instant,
         bytes: Bytes,
-        weather: &Weather,
-        dice: &mut dyn Dice,
-    ) -> Vec<Moment> {
+        network: &NetworkProfile,
+        rng: &mut dyn Rng,
+    ) -> Vec<Instant> {
         if self.ended || bytes.is_empty() {
             return Vec::new();
         }
-        self.under_way_bytes += bytes.len();
+        self.in_flight_bytes += bytes.len();
         let mut rest = bytes;
-        let mut moments = Vec::new();
-        if dice.chance(weather.splits_of_eight, 8) {
-            for _ in 0..1 + dice.below(2) {
-                let first = rest.split_to(dice.below(rest.len() as u64 + 1) as usize);
+        let mut instants = Vec::new();
+        if rng.chance(network.splits_of_eight, 8) {
+            for _ in 0..1 + rng.below(2) {
+                let first = rest.split_to(rng.below(rest.len() as u64 + 1) as usize);
                 if !first.is_empty() {
-                    moments.push(self.put(now, Arrival::Bytes(first), weather, dice));
+                    instants.push(self.enqueue(now, Arrival::Bytes(first), network, rng));
                 }
             }
         }
         if !rest.is_empty() {
-            moments.push(self.put(now, Arrival::Bytes(rest), weather, dice));
+            instants.push(self.enqueue(now, Arrival::Bytes(rest), network, rng));
         }
-        moments
+        instants
     }
 
     /// The next thing to arrive.
     pub fn take(&mut self) -> Option<Arrival> {
-        let arrival = self.pieces.pop_front()?;
+        let arrival = self.fragments.pop_front()?;
         if let Arrival::Bytes(bytes) = &arrival {
-            self.under_way_bytes -= bytes.len();
+            self.in_flight_bytes -= bytes.len();
         }
         Some(arrival)
     }
 
     /// Whether a sender may send more, where only so many bytes may be on their way.
     #[must_use]
-    pub fn has_room(&self, most: usize) -> bool {
-        self.under_way_bytes < most
+    pub fn has_capacity(&self, max: usize) -> bool {
+        self.in_flight_bytes < max
     }
 
     /// The connection breaks: of what is under way some beginning still arrives, cut anywhere, then the end. Answers
     /// when the end is noticed.
-    pub fn break_off(
+    pub fn abort(
         &mut self,
-        now: Moment,
-        weather: &Weather,
-        dice: &mut dyn Dice,
-    ) -> Option<Moment> {
+        now: Instant,
+        network: &NetworkProfile,
+        rng: &mut dyn Rng,
+    ) -> Option<Instant> {
         if self.ended {
             return None;
         }
-        let whole = dice.below(self.pieces.len() as u64 + 1) as usize;
-        let torn = self.pieces.get(whole).cloned();
-        self.pieces.truncate(whole);
+        let whole = rng.below(self.fragments.len() as u64 + 1) as usize;
+        let torn = self.fragments.get(whole).cloned();
+        self.fragments.truncate(whole);
         if let Some(Arrival::Bytes(mut bytes)) = torn {
-            bytes.truncate(dice.below(bytes.len() as u64) as usize);
+            bytes.truncate(rng.below(bytes.len() as u64) as usize);
             // Its arrival was announced already, so an empty piece does no harm.
-            self.pieces.push_back(Arrival::Bytes(bytes));
+            self.fragments.push_back(Arrival::Bytes(bytes));
         }
-        let left = self.pieces.iter().map(|piece| match piece {
+        let left = self.fragments.iter().map(|fragment| match fragment {
             Arrival::Bytes(bytes) => bytes.len(),
             Arrival::End => 0,
         });
-        self.under_way_bytes = left.sum();
-        Some(self.end(now, weather, dice))
+        self.in_flight_bytes = left.sum();
+        Some(self.end(now, network, rng))
     }
 
     /// The sender closes in good order: everything under way arrives, then the end. Answers when.
-    pub fn close(&mut self, now: Moment, weather: &Weather, dice: &mut dyn Dice) -> Option<Moment> {
-        (!self.ended).then(|| self.end(now, weather, dice))
+    pub fn close(
+        &mut self,
+        now: Instant,
+        network: &NetworkProfile,
+        rng: &mut dyn Rng,
+    ) -> Option<Instant> {
+        (!self.ended).then(|| self.end(now, network, rng))
     }
 
     /// Nothing that is sent from now on arrives before that moment.
-    pub fn stall(&mut self, until: Moment) {
+    pub fn stall(&mut self, until: Instant) {
         self.last_arrival = self.last_arrival.max(until);
     }
 
     /// Nothing more arrives, and the other side does not learn before that moment that the connection is gone.
-    pub fn lose_all(&mut self, until: Moment) {
-        for piece in &mut self.pieces {
-            if let Arrival::Bytes(bytes) = piece {
+    pub fn blackhole(&mut self, until: Instant) {
+        for fragment in &mut self.fragments {
+            if let Arrival::Bytes(bytes) = fragment {
                 // Its arrival was announced already, so an empty piece does no harm.
                 bytes.clear();
             }
         }
-        self.under_way_bytes = 0;
+        self.in_flight_bytes = 0;
         self.stall(until);
     }
 
-    fn end(&mut self, now: Moment, weather: &Weather, dice: &mut dyn Dice) -> Moment {
+    fn end(&mut self, now: Instant, network: &NetworkProfile, rng: &mut dyn Rng) -> Instant {
         self.ended = true;
-        self.put(now, Arrival::End, weather, dice)
+        self.enqueue(now, Arrival::End, network, rng)
     }
 
-    fn put(
+    fn enqueue(
         &mut self,
-        now: Moment,
-        what: Arrival,
-        weather: &Weather,
-        dice: &mut dyn Dice,
-    ) -> Moment {
-        let spread = weather.delay_spread.as_nanos() as u64;
-        let delay = weather.delay_min + Duration::from_nanos(dice.below(spread + 1));
+        now: Instant,
+        arrival: Arrival,
+        network: &NetworkProfile,
+        rng: &mut dyn Rng,
+    ) -> Instant {
+        let spread = network.jitter.as_nanos() as u64;
+        let delay = network.delay_min + Duration::from_nanos(rng.below(spread + 1));
         self.last_arrival = self.last_arrival.max(now.after(delay));
-        self.pieces.push_back(what);
+        self.fragments.push_back(arrival);
         self.last_arrival
     }
 }
@@ -162,24 +167,24 @@ mod tests {
     use super::*;
     use hulse_sim_io::SimDice;
 
-    const WEATHER: Weather = Weather {
+    const NETWORK: NetworkProfile = NetworkProfile {
         delay_min: Duration::from_micros(10),
-        delay_spread: Duration::from_millis(2),
+        jitter: Duration::from_millis(2),
         splits_of_eight: 4,
     };
 
     #[test]
     fn bytes_arrive_whole_and_in_order() {
-        let dice = &mut SimDice::new(1);
+        let rng = &mut SimDice::new(1);
         let mut stream = Stream::default();
-        let mut moments = Vec::new();
+        let mut instants = Vec::new();
         for number in 0..50_u8 {
-            moments.extend(stream.send(Moment(0), Bytes::from(vec![number; 7]), &WEATHER, dice));
+            instants.extend(stream.send(Instant(0), Bytes::from(vec![number; 7]), &NETWORK, rng));
         }
-        assert!(moments.is_sorted());
-        assert!(moments.len() > 50, "some are split");
+        assert!(instants.is_sorted());
+        assert!(instants.len() > 50, "some are split");
         let mut arrived = Vec::new();
-        for _ in moments {
+        for _ in instants {
             let Some(Arrival::Bytes(bytes)) = stream.take() else {
                 panic!("a piece for each moment")
             };
@@ -190,18 +195,18 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_stream_delivers_a_beginning_and_then_its_end() {
+    fn aborted_stream_delivers_a_prefix_then_ends() {
         let mut lengths = std::collections::BTreeSet::new();
         for seed in 0..200 {
-            let dice = &mut SimDice::new(seed);
+            let rng = &mut SimDice::new(seed);
             let mut stream = Stream::default();
             for number in 0..4_u8 {
-                stream.send(Moment(0), Bytes::from(vec![number; 3]), &WEATHER, dice);
+                stream.send(Instant(0), Bytes::from(vec![number; 3]), &NETWORK, rng);
             }
-            assert!(stream.break_off(Moment(1), &WEATHER, dice).is_some());
+            assert!(stream.abort(Instant(1), &NETWORK, rng).is_some());
             assert!(
                 stream
-                    .send(Moment(1), Bytes::from_static(b"x"), &WEATHER, dice)
+                    .send(Instant(1), Bytes::from_static(b"x"), &NETWORK, rng)
                     .is_empty()
             );
             let mut arrived = Vec::new();

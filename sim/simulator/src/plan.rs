@@ -1,21 +1,21 @@
 //! What a seed decides before anything happens: who is there, and what they will do.
 
-mod chores;
-mod crowd;
-mod endings;
+mod admin_actions;
+mod deletions;
+mod features;
 mod limits;
-mod wishes;
+mod many_consumers;
 
 use crate::checks::SubscriptionName;
-use crate::link::Weather;
-pub use chores::Chore;
+use crate::link::NetworkProfile;
+pub use admin_actions::AdminAction;
+pub use features::{DeadLetterPolicy, MessageFilter, color_of};
 use hulse_events::{InitialPosition, SubscriptionType};
-use hulse_io::Dice;
+use hulse_io::Rng;
 use hulse_model::TopicName;
 use hulse_sim_io::SimDice;
 pub use limits::Limits;
 use std::time::Duration;
-pub use wishes::{DeadLetterWish, Wants, color_of};
 
 /// Everything that a seed decides.
 #[derive(Clone, Debug)]
@@ -25,13 +25,13 @@ pub struct Plan {
     /// Topics, by number: those that clients write to, then those for dead letters.
     pub topics: Vec<TopicName>,
     /// Clients, each with one connection at a time.
-    pub seats: Vec<SeatPlan>,
+    pub clients: Vec<ClientPlan>,
     /// All subscriptions.
     pub subscriptions: Vec<SubscriptionName>,
     /// How the network is.
-    pub weather: Weather,
+    pub network: NetworkProfile,
     /// How long a turn of a desk or a disk may be waited for.
-    pub turn_delay: Duration,
+    pub step_delay: Duration,
     /// Size of a segment, bytes.
     pub segment_bytes: u32,
     /// Memory for young entries, bytes; small, so that entries are read from the disk too.
@@ -43,7 +43,7 @@ pub struct Plan {
     /// Snapshots up to so many bytes are kept in the cursor's node.
     pub node_snapshot_bytes_max: usize,
     /// Keys are shared out by a ring; otherwise by halves.
-    pub uses_ring: bool,
+    pub consistent_hashing: bool,
     /// What is sent twice is stored once.
     pub deduplicates: bool,
     /// Messages that a consumer may hold unacknowledged.
@@ -55,24 +55,24 @@ pub struct Plan {
     /// What topics may keep.
     pub limits: Limits,
     /// Very many consumers share a subscription.
-    pub has_crowd: bool,
+    pub has_many_consumers: bool,
     /// The disk stands still now and then.
     pub has_slow_disk: bool,
     /// So many clients want the last topic for themselves; most seeds have none.
-    pub rivals: usize,
+    pub exclusive_producers: usize,
     /// What an operator does; most seeds have none.
-    pub chores: Vec<Chore>,
+    pub admin_actions: Vec<AdminAction>,
     /// A subscription that is ended again and again.
-    pub fickle: Option<SubscriptionName>,
+    pub recreated_subscription: Option<SubscriptionName>,
     /// A topic that is terminated some day.
     pub terminated: Option<usize>,
     /// A topic that is deleted again and again.
-    pub short_lived: Option<usize>,
+    pub recreated_topic: Option<usize>,
 }
 
 /// A client.
 #[derive(Clone, Debug, Default)]
-pub struct SeatPlan {
+pub struct ClientPlan {
     /// Its producers.
     pub producers: Vec<ProducerPlan>,
     /// Its consumers.
@@ -97,9 +97,9 @@ pub struct ProducerPlan {
     /// How many keys its messages have; 0: none.
     pub keys: u64,
     /// Out of a hundred sends, so many are to be delivered later.
-    pub delayed_of_hundred: u64,
+    pub delayed_percent: u64,
     /// Out of a hundred sends, so many are one message in several chunks.
-    pub chunked_of_hundred: u64,
+    pub chunked_percent: u64,
     /// Its messages say a color, for those who filter by it.
     pub has_colors: bool,
 }
@@ -116,27 +116,27 @@ pub struct ConsumerPlan {
     /// Where a new subscription begins.
     pub initial_position: InitialPosition,
     /// How it acknowledges.
-    pub acks: AckHabit,
+    pub acks: AckMode,
     /// Permits that it keeps granted.
     pub permits: u32,
     /// 0 is best.
     pub priority_level: i32,
     /// How it wants keys shared out (Key_Shared).
-    pub keys: KeyHabit,
+    pub keys: KeySharedPolicy,
     /// Which messages it wants; all consumers of a subscription want the same.
-    pub wants: Wants,
+    pub filter: MessageFilter,
     /// What becomes of those that are given back again and again, if the subscription says so.
-    pub dead_letters: Option<DeadLetterWish>,
+    pub dead_letters: Option<DeadLetterPolicy>,
     /// Its topic has the dead letters of this subscription: nobody's order, and messages of another topic.
     pub reads_dead_letters_of: Option<SubscriptionName>,
     /// It unsubscribes now and then. What its subscription has to get is known at the desk's door only, where it is known
     /// when the subscription ended.
-    pub is_fickle: bool,
+    pub is_recreated: bool,
 }
 
 /// How a consumer wants keys shared out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyHabit {
+pub enum KeySharedPolicy {
     /// The broker divides them, and messages of a key come in order.
     InOrder,
     /// The broker divides them, and nobody cares for the order.
@@ -147,7 +147,7 @@ pub enum KeyHabit {
 
 /// How a consumer acknowledges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AckHabit {
+pub enum AckMode {
     /// Entry by entry, in any order.
     Individual,
     /// Message by message, with sets for parts of batches.
@@ -159,117 +159,117 @@ pub enum AckHabit {
 impl Plan {
     /// The plan of a seed; `shards` overrules it, if given.
     #[must_use]
-    pub fn of_seed(seed: u64, shards: Option<usize>) -> Plan {
-        let dice = &mut SimDice::new(seed ^ 0x0070_6c61_6e00_0000);
-        let rolled = if dice.chance(1, 2) { 1 } else { 3 };
-        let topics = 1 + dice.below(3) as usize;
+    pub fn from_seed(seed: u64, shards: Option<usize>) -> Plan {
+        let rng = &mut SimDice::new(seed ^ 0x0070_6c61_6e00_0000);
+        let random_shards = if rng.chance(1, 2) { 1 } else { 3 };
+        let topics = 1 + rng.below(3) as usize;
         let mut plan = Plan {
-            shards: shards.unwrap_or(rolled),
+            shards: shards.unwrap_or(random_shards),
             topics: (0..topics).filter_map(topic_name).collect(),
-            seats: (0..2 + dice.below(3))
-                .map(|_| SeatPlan::default())
+            clients: (0..2 + rng.below(3))
+                .map(|_| ClientPlan::default())
                 .collect(),
             subscriptions: Vec::new(),
-            weather: Weather {
+            network: NetworkProfile {
                 delay_min: Duration::from_micros(20),
-                delay_spread: Duration::from_micros([50, 500, 5_000][dice.below(3) as usize]),
-                splits_of_eight: dice.below(4),
+                jitter: Duration::from_micros([50, 500, 5_000][rng.below(3) as usize]),
+                splits_of_eight: rng.below(4),
             },
-            turn_delay: Duration::from_micros([20, 300, 3_000][dice.below(3) as usize]),
-            segment_bytes: [16, 32, 64][dice.below(3) as usize] * 1024,
-            cache_bytes: [0, 2, 64][dice.below(3) as usize] * 1024,
-            ledger_entries_max: [20, 200, 1000][dice.below(3) as usize],
-            cursor_ledger_entries_max: [10, 100, 10_000][dice.below(3) as usize],
-            node_snapshot_bytes_max: [0, 40, 16 * 1024][dice.below(3) as usize],
-            uses_ring: dice.chance(1, 2),
-            deduplicates: dice.chance(1, 3),
-            unacked_per_consumer_max: [30, 150, 50_000][dice.below(3) as usize],
-            unacked_per_subscription_max: [100, 200_000][dice.below(2) as usize],
+            step_delay: Duration::from_micros([20, 300, 3_000][rng.below(3) as usize]),
+            segment_bytes: [16, 32, 64][rng.below(3) as usize] * 1024,
+            cache_bytes: [0, 2, 64][rng.below(3) as usize] * 1024,
+            ledger_entries_max: [20, 200, 1000][rng.below(3) as usize],
+            cursor_ledger_entries_max: [10, 100, 10_000][rng.below(3) as usize],
+            node_snapshot_bytes_max: [0, 40, 16 * 1024][rng.below(3) as usize],
+            consistent_hashing: rng.chance(1, 2),
+            deduplicates: rng.chance(1, 3),
+            unacked_per_consumer_max: [30, 150, 50_000][rng.below(3) as usize],
+            unacked_per_subscription_max: [100, 200_000][rng.below(2) as usize],
             message_ttl: Duration::ZERO,
-            limits: Limits::of_seed(seed),
-            has_crowd: false,
+            limits: Limits::from_seed(seed),
+            has_many_consumers: false,
             has_slow_disk: SimDice::new(seed ^ 0x736c_6f77_0000).chance(1, 8),
-            rivals: 0,
-            chores: Vec::new(),
-            fickle: None,
+            exclusive_producers: 0,
+            admin_actions: Vec::new(),
+            recreated_subscription: None,
             terminated: None,
-            short_lived: None,
+            recreated_topic: None,
         };
-        plan.place_producers(dice);
-        plan.place_consumers(dice);
-        plan.add_wishes(dice);
-        plan.gather_crowd(seed);
-        plan.invite_rivals(seed);
-        plan.hire_operator(seed);
-        plan.choose_fickle(seed);
-        plan.choose_last_words(seed);
-        plan.choose_short_lived(seed);
+        plan.add_producers(rng);
+        plan.add_consumers(rng);
+        plan.add_features(rng);
+        plan.add_many_consumers(seed);
+        plan.add_exclusive_producers(seed);
+        plan.choose_admin_actions(seed);
+        plan.choose_recreated_subscription(seed);
+        plan.choose_terminated_topic(seed);
+        plan.choose_recreated_topic(seed);
         plan
     }
 
-    fn place_producers(&mut self, dice: &mut SimDice) {
-        let producers = self.topics.len() + dice.below(2) as usize;
+    fn add_producers(&mut self, rng: &mut SimDice) {
+        let producers = self.topics.len() + rng.below(2) as usize;
         for number in 0..producers {
             // Somebody always sends a lot at a time, so that a seed is worth its name.
-            let size = if number == 0 { 2 } else { dice.below(3) };
+            let size = if number == 0 { 2 } else { rng.below(3) };
             let batch_max = [1, 8, 80][size as usize];
             let producer = ProducerPlan {
                 number,
                 topic: number % self.topics.len(),
                 batch_max,
-                pending_max: 1 + dice.below(6) as usize,
+                pending_max: 1 + rng.below(6) as usize,
                 // A batch fits into an entry of the smallest segment.
-                message_bytes: [10, 20, 2400 / batch_max as usize][dice.below(3) as usize],
-                has_name: dice.chance(1, 2),
-                keys: [0, 3, 30][dice.below(3) as usize],
-                delayed_of_hundred: [0, 0, 5][dice.below(3) as usize],
-                chunked_of_hundred: 0,
+                message_bytes: [10, 20, 2400 / batch_max as usize][rng.below(3) as usize],
+                has_name: rng.chance(1, 2),
+                keys: [0, 3, 30][rng.below(3) as usize],
+                delayed_percent: [0, 0, 5][rng.below(3) as usize],
+                chunked_percent: 0,
                 has_colors: false,
             };
-            let seat = dice.below(self.seats.len() as u64) as usize;
-            self.seats[seat].producers.push(producer);
+            let client = rng.below(self.clients.len() as u64) as usize;
+            self.clients[client].producers.push(producer);
         }
     }
 
-    fn place_consumers(&mut self, dice: &mut SimDice) {
+    fn add_consumers(&mut self, rng: &mut SimDice) {
         let mut number = 0;
         for topic in 0..self.topics.len() {
-            for letter in ["a", "b"].iter().take(1 + dice.below(2) as usize) {
+            for name in ["a", "b"].iter().take(1 + rng.below(2) as usize) {
                 let subscription = SubscriptionName {
                     topic,
-                    name: (*letter).into(),
+                    name: (*name).into(),
                 };
-                self.place_subscription(&subscription, &mut number, dice);
+                self.add_subscription(&subscription, &mut number, rng);
                 self.subscriptions.push(subscription);
             }
         }
     }
 
-    fn place_subscription(
+    fn add_subscription(
         &mut self,
         subscription: &SubscriptionName,
         number: &mut usize,
-        dice: &mut SimDice,
+        rng: &mut SimDice,
     ) {
-        let kind = SubscriptionType::ALL[dice.below(4) as usize];
+        let kind = SubscriptionType::ALL[rng.below(4) as usize];
         let consumers = match kind {
             SubscriptionType::Exclusive => 1,
-            SubscriptionType::KeyShared => 2 + dice.below(3),
-            _ => 1 + dice.below(3),
+            SubscriptionType::KeyShared => 2 + rng.below(3),
+            _ => 1 + rng.below(3),
         };
-        let initial_position = if dice.chance(3, 4) {
+        let initial_position = if rng.chance(3, 4) {
             InitialPosition::Earliest
         } else {
             InitialPosition::Latest
         };
-        let sharing = dice.below(4);
+        let sharing = rng.below(4);
         for at in 0..consumers {
-            let acks = match (dice.below(3), kind) {
-                (0, _) => AckHabit::Individual,
+            let acks = match (rng.below(3), kind) {
+                (0, _) => AckMode::Individual,
                 (1, SubscriptionType::Exclusive | SubscriptionType::Failover) => {
-                    AckHabit::Cumulative
+                    AckMode::Cumulative
                 }
-                _ => AckHabit::BatchIndex,
+                _ => AckMode::BatchIndex,
             };
             let consumer = ConsumerPlan {
                 number: *number,
@@ -277,33 +277,33 @@ impl Plan {
                 kind,
                 initial_position,
                 acks,
-                permits: [5, 50, 300][dice.below(3) as usize],
-                priority_level: dice.below(2) as i32,
+                permits: [5, 50, 300][rng.below(3) as usize],
+                priority_level: rng.below(2) as i32,
                 keys: match sharing {
-                    0 => KeyHabit::Sticky(part_of_slots(at, consumers)),
-                    1 => KeyHabit::OutOfOrder,
-                    _ => KeyHabit::InOrder,
+                    0 => KeySharedPolicy::Sticky(hash_range(at, consumers)),
+                    1 => KeySharedPolicy::OutOfOrder,
+                    _ => KeySharedPolicy::InOrder,
                 },
-                wants: Wants::Everything,
+                filter: MessageFilter::All,
                 dead_letters: None,
                 reads_dead_letters_of: None,
-                is_fickle: false,
+                is_recreated: false,
             };
             *number += 1;
-            let seat = dice.below(self.seats.len() as u64) as usize;
-            self.seats[seat].consumers.push(consumer);
+            let client = rng.below(self.clients.len() as u64) as usize;
+            self.clients[client].consumers.push(consumer);
         }
     }
 
     /// Whether messages come to an end by themselves.
     #[must_use]
-    pub fn expires(&self) -> bool {
+    pub fn has_ttl(&self) -> bool {
         !self.message_ttl.is_zero()
     }
 
     /// Names of a topic's subscriptions.
     pub fn subscriptions_of(&self, topic: &TopicName) -> impl Iterator<Item = &str> {
-        let number = self.topic_number(topic).unwrap_or(usize::MAX);
+        let number = self.topic_index(topic).unwrap_or(usize::MAX);
         let names = self.subscriptions.iter();
         let names = names.filter(move |name| name.topic == number);
         names.map(|name| &*name.name)
@@ -311,16 +311,16 @@ impl Plan {
 
     /// The number of a topic.
     #[must_use]
-    pub fn topic_number(&self, name: &TopicName) -> Option<usize> {
+    pub fn topic_index(&self, name: &TopicName) -> Option<usize> {
         self.topics.iter().position(|topic| topic == name)
     }
 }
 
 /// All slots are shared out among consumers that say which they take.
-fn part_of_slots(at: u64, of: u64) -> (i32, i32) {
-    const SLOTS: u64 = 65_536;
-    let border = |at: u64| i32::try_from(SLOTS * at / of).unwrap_or(0);
-    (border(at), border(at + 1) - 1)
+fn hash_range(index: u64, count: u64) -> (i32, i32) {
+    const HASH_RANGE_SIZE: u64 = 65_536;
+    let border = |index: u64| i32::try_from(HASH_RANGE_SIZE * index / count).unwrap_or(0);
+    (border(index), border(index + 1) - 1)
 }
 
 fn topic_name(number: usize) -> Option<TopicName> {

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hulse_disk_log::LogSettings;
-use hulse_io::{Dice, Disk, OpenHow};
+use hulse_io::{Disk, OpenMode, Rng};
 use hulse_ledger_store::{Entry, LedgerError};
 use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk};
 
@@ -27,7 +27,7 @@ fn open_with(disk: &SimDisk, segment_bytes: u32) -> Bookie {
 fn body(ledger: i64, entry: i64) -> Bytes {
     let mut dice = SimDice::new((ledger * 1000 + entry) as u64);
     (0..300 + entry as usize % 5)
-        .map(|_| dice.roll() as u8)
+        .map(|_| dice.next_u64() as u8)
         .collect()
 }
 
@@ -465,7 +465,7 @@ fn a_flipped_byte_costs_one_entry() {
             for number in 0..count {
                 match bookie.reader().read(ledger, number, number, 1) {
                     Ok(found) => good += usize::from(found == [entry(ledger, number)]),
-                    Err(LedgerError::Damaged(..)) => bad += 1,
+                    Err(LedgerError::Corrupt(..)) => bad += 1,
                     Err(other) => panic!("{other}"),
                 }
             }
@@ -508,7 +508,7 @@ fn a_flipped_byte_found_by_recovery_costs_one_entry() {
                     Ok(found) => good += usize::from(found == [entry(ledger, number)]),
                     // The last entry of a ledger, if its head is unreadable, is not known to have been there.
                     Err(LedgerError::NoSuchEntry(..)) => assert_eq!(number, count - 1),
-                    Err(LedgerError::Damaged(..)) => {}
+                    Err(LedgerError::Corrupt(..)) => {}
                     Err(other) => panic!("{other}"),
                 }
             }
@@ -582,7 +582,7 @@ fn a_segment_with_a_damaged_entry_is_left_alone() {
     bookie.rewrite_now();
     let said = bookie.reader().read(1, 0, 2, usize::MAX);
     assert!(
-        matches!(said, Err(LedgerError::Damaged(1, 0, _))),
+        matches!(said, Err(LedgerError::Corrupt(1, 0, _))),
         "{said:?}"
     );
     assert_eq!(
@@ -613,7 +613,7 @@ fn an_old_segment_that_is_back_hides_nothing_of_what_was_put_together() {
         bookie.rewrite_now();
         drop(bookie);
         disk.kill();
-        let file = disk.open(&old, OpenHow::CreateOrOpen).unwrap();
+        let file = disk.open(&old, OpenMode::CreateOrOpen).unwrap();
         file.write_at(&[&bytes], 0).unwrap();
         let bookie = open(&disk);
         let found = bookie.reader().read(1, 0, 100, usize::MAX);

@@ -5,7 +5,7 @@
 //! a [`BookieReader`]. The simulator calls `turn` with everything.
 
 use bytes::Bytes;
-use hulse_ledger_store::{Entry, LedgerError, Ticket};
+use hulse_ledger_store::{Entry, LedgerError, OpId};
 
 use crate::bookie::Bookie;
 use crate::read::BookieReader;
@@ -24,7 +24,7 @@ pub enum BookieRequest {
     },
     /// See [`BookieReader::read`]. May be answered by any thread.
     Read {
-        ticket: Ticket,
+        ticket: OpId,
         ledger: i64,
         first: i64,
         last: i64,
@@ -33,14 +33,14 @@ pub enum BookieRequest {
     /// See [`BookieReader::last_entry`]; sees every append handed over before.
     /// `is_new`: the ledger was made since this process started.
     LastEntry {
-        ticket: Ticket,
+        ticket: OpId,
         ledger: i64,
         is_new: bool,
     },
     /// See [`Bookie::forget`].
-    Forget { ticket: Ticket, ledger: i64 },
+    Forget { ticket: OpId, ledger: i64 },
     /// Which ledgers have entries here.
-    Ledgers { ticket: Ticket },
+    Ledgers { ticket: OpId },
 }
 
 /// One answer.
@@ -55,21 +55,21 @@ pub enum BookieReply {
     },
     /// To `Read`.
     Read {
-        ticket: Ticket,
+        ticket: OpId,
         ledger: i64,
         first: i64,
         result: Result<Vec<Entry>, LedgerError>,
     },
     /// To `LastEntry`: the last entry (-1: none) and the sum of body bytes.
     LastEntry {
-        ticket: Ticket,
+        ticket: OpId,
         ledger: i64,
         result: Result<(i64, u64), LedgerError>,
     },
     /// To `Forget`.
-    Forgotten { ticket: Ticket, ledger: i64 },
+    Forgotten { ticket: OpId, ledger: i64 },
     /// To `Ledgers`, sorted.
-    Ledgers { ticket: Ticket, ledgers: Vec<i64> },
+    Ledgers { ticket: OpId, ledgers: Vec<i64> },
 }
 
 impl BookieRequest {

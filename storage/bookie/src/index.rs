@@ -8,13 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hulse_collections::Shelves;
+use hulse_collections::SegmentedMap;
 use hulse_disk_log::{Place, ReadFault, Segment};
 
 use crate::usage::Size;
 
 /// All ledgers.
-pub(crate) type Ledgers = Shelves<i64, Ledger>;
+pub(crate) type Ledgers = SegmentedMap<i64, Ledger>;
 
 /// Where the places of a run are.
 #[derive(Debug, Clone)]

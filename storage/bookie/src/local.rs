@@ -3,7 +3,7 @@
 //!
 //! It does nothing by itself: whoever owns it carries out its [`LocalEffect`]s and brings the answers back.
 //! Bookie effects must be carried out in their order, appends of one batch before the rest of it (as
-//! [`crate::Bookie::turn`] does); metadata effects in their order for each path.
+//! [`crate::Bookie::step`] does); metadata effects in their order for each path.
 //!
 //! **Tickets.** Requests that this machine makes of its own accord carry tickets with the highest bit set
 //! ([`OWN_TICKETS`]), so that its metadata replies can be told from those of others that ask the same store;
@@ -16,8 +16,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use hulse_collections::Shelves;
-use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, Ticket};
+use hulse_collections::SegmentedMap;
+use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, OpId};
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 
 use crate::desk::{BookieReply, BookieRequest};
@@ -38,7 +38,7 @@ use create::Ids;
 pub use create::{COUNTER_PATH, parse_counter};
 
 /// The bit that marks this machine's own tickets.
-pub const OWN_TICKETS: Ticket = 1 << 63;
+pub const OWN_TICKETS: OpId = 1 << 63;
 
 /// What the owner has to do.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,12 +55,12 @@ pub enum LocalEffect {
 #[derive(Debug)]
 pub struct LocalLedgerStore {
     bookie_id: String,
-    next_ticket: Ticket,
+    next_ticket: OpId,
     ids: Ids,
-    writers: Shelves<i64, Writer>,
+    writers: SegmentedMap<i64, Writer>,
     /// Ledgers whose writer in this process lost them.
     fenced: BTreeSet<i64>,
-    steps: BTreeMap<Ticket, Step>,
+    steps: BTreeMap<OpId, Step>,
     collection: Option<Collection>,
 }
 
@@ -84,7 +84,7 @@ enum Step {
     MoveCounter { from: i64, to: i64 },
     /// Writing the key of a new ledger.
     WriteKey {
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         key: Bytes,
     },
@@ -95,14 +95,14 @@ enum Step {
     /// Writing its key as sealed.
     RecoverClose(recover::Recover, i64, u64),
     /// Writing the key of a ledger that its writer seals.
-    Seal { asker: Ticket, ledger: i64 },
+    Seal { asker: OpId, ledger: i64 },
     /// Removing the key of a ledger.
-    DeleteKey { asker: Ticket, ledger: i64 },
+    DeleteKey { asker: OpId, ledger: i64 },
     /// Removing its entries.
-    DeleteEntries { asker: Ticket, ledger: i64 },
+    DeleteEntries { asker: OpId, ledger: i64 },
     /// The bookie knows nothing of a ledger; does it exist?
     ReadCheck {
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         first: i64,
     },
@@ -117,7 +117,7 @@ impl LocalLedgerStore {
             bookie_id: bookie_id.to_owned(),
             next_ticket: OWN_TICKETS,
             ids: Ids::default(),
-            writers: Shelves::default(),
+            writers: SegmentedMap::default(),
             fenced: BTreeSet::new(),
             steps: BTreeMap::new(),
             collection: None,
@@ -138,8 +138,14 @@ impl LocalLedgerStore {
     /// The asker wants something.
     pub fn handle_request(&mut self, request: LedgerRequest, effects: &mut Vec<LocalEffect>) {
         match request {
-            LedgerRequest::Create { ticket, custom } => self.create(ticket, custom, effects),
-            LedgerRequest::Recover { ticket, ledger } => self.recover(ticket, ledger, effects),
+            LedgerRequest::Create {
+                op_id: ticket,
+                custom,
+            } => self.create(ticket, custom, effects),
+            LedgerRequest::Recover {
+                op_id: ticket,
+                ledger,
+            } => self.recover(ticket, ledger, effects),
             LedgerRequest::Append {
                 ledger,
                 entry,
@@ -161,7 +167,7 @@ impl LocalLedgerStore {
                 })),
             },
             LedgerRequest::Read {
-                ticket,
+                op_id: ticket,
                 ledger,
                 first,
                 last,
@@ -174,12 +180,15 @@ impl LocalLedgerStore {
                 bytes_max,
             })),
             LedgerRequest::Seal {
-                ticket,
+                op_id: ticket,
                 ledger,
                 last_entry,
                 length,
             } => self.seal(ticket, ledger, last_entry, length, effects),
-            LedgerRequest::Delete { ticket, ledger } => self.delete(ticket, ledger, effects),
+            LedgerRequest::Delete {
+                op_id: ticket,
+                ledger,
+            } => self.delete(ticket, ledger, effects),
         }
     }
 
@@ -266,7 +275,7 @@ impl LocalLedgerStore {
             BookieReply::Forgotten { ticket, .. } => match self.steps.remove(&ticket) {
                 Some(Step::DeleteEntries { asker, ledger }) => {
                     effects.push(LocalEffect::Reply(LedgerReply::Deleted {
-                        ticket: asker,
+                        op_id: asker,
                         ledger,
                         result: Ok(()),
                     }))
@@ -282,7 +291,7 @@ impl LocalLedgerStore {
         }
     }
 
-    fn ticket_for(&mut self, step: Step) -> Ticket {
+    fn ticket_for(&mut self, step: Step) -> OpId {
         let ticket = self.next_ticket;
         self.next_ticket = ticket.wrapping_add(1) | OWN_TICKETS;
         self.steps.insert(ticket, step);
@@ -290,7 +299,7 @@ impl LocalLedgerStore {
     }
 }
 
-fn ticket_of(reply: &MetadataReply) -> Option<Ticket> {
+fn ticket_of(reply: &MetadataReply) -> Option<OpId> {
     match reply {
         MetadataReply::Got { ticket, .. }
         | MetadataReply::Put { ticket, .. }

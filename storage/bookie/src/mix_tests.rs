@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hulse_disk_log::LogSettings;
-use hulse_io::{Blocks, Dice, Disk};
+use hulse_io::{Disk, Preallocation, Rng};
 use hulse_sim_io::{SimDice, SimDisk};
 
 use crate::bookie::Bookie;
@@ -61,10 +61,13 @@ impl Day {
                 }
                 assert!(self.bookie.commit().iter().all(|done| done.result.is_ok()));
                 // As the thread beside the journal does, where messages come at their leisure.
-                self.bookie.spares().prepare(Blocks::Written).unwrap();
+                self.bookie
+                    .spares()
+                    .prepare(Preallocation::ZeroFill)
+                    .unwrap();
             }
             for ledger in first..first + TOPICS as i64 {
-                match dice.roll() % 100 {
+                match dice.next_u64() % 100 {
                     lot if lot < mix.soon => self.to_go.push_back((ledger, round + 2)),
                     lot if lot < mix.soon + mix.later => {
                         self.to_go.push_back((ledger, round + 100));

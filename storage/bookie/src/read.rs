@@ -190,7 +190,7 @@ impl BookieReader {
         };
         let fault = fault.map(sorted).map(|(entry, text)| match entry {
             -1 => LedgerError::Io(text),
-            _ => LedgerError::Damaged(ledger, first, text),
+            _ => LedgerError::Corrupt(ledger, first, text),
         });
         (found, fault)
     }
@@ -207,7 +207,7 @@ impl BookieReader {
             None | Some(None) => LedgerError::NoSuchLedger(ledger),
             Some(Some(last)) if entry > last => LedgerError::NoSuchEntry(ledger, entry),
             Some(Some(_)) => {
-                LedgerError::Damaged(ledger, entry, "its record is not to be found".into())
+                LedgerError::Corrupt(ledger, entry, "its record is not to be found".into())
             }
         }
     }

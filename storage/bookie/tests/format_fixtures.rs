@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fixture_content::{LEDGERS, body, length, settings};
 use hulse_bookie::Bookie;
 use hulse_disk_log::manifest::FORMAT_VERSION;
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 use hulse_sim_io::SimDisk;
 
 fn fixtures() -> PathBuf {
@@ -26,7 +26,7 @@ fn copied(from: &Path, disk: &SimDisk, below: &str) {
             copied(&entry.path(), disk, &format!("{name}/"));
             continue;
         }
-        let file = disk.open(&name, OpenHow::CreateNew).unwrap();
+        let file = disk.open(&name, OpenMode::CreateNew).unwrap();
         file.write_at(&[&fs::read(entry.path()).unwrap()], 0)
             .unwrap();
     }

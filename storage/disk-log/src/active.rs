@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hulse_io::{Blocks, DiskFile};
+use hulse_io::{DiskFile, Preallocation};
 
 use crate::error::LogError;
 use crate::footer::FooterBuilder;
@@ -22,7 +22,7 @@ pub(crate) struct Active {
     pub segment: Arc<Segment>,
     pub file: Arc<dyn DiskFile>,
     /// How those of the file came to be.
-    pub blocks: Blocks,
+    pub blocks: Preallocation,
     pub size: u32,
     pub end: u32,
     pub footer: FooterBuilder,

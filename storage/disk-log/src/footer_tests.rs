@@ -1,4 +1,4 @@
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 use hulse_sim_io::SimDisk;
 
 use crate::footer::{Footer, FooterBuilder};
@@ -26,7 +26,7 @@ fn builder() -> FooterBuilder {
 
 fn load(bytes: &[u8], seed: &Seed) -> Option<Footer> {
     let disk = SimDisk::new();
-    let file = disk.open("a", OpenHow::CreateNew).unwrap();
+    let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[bytes], 0).unwrap();
     Footer::load(&*file, seed).unwrap()
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use hulse_io::{Blocks, OpenHow};
+use hulse_io::{OpenMode, Preallocation};
 
 use crate::active::Active;
 use crate::error::LogError;
@@ -185,7 +185,7 @@ impl DiskLog {
         }
         for number in reusable {
             // It was full of records.
-            let blocks = Blocks::Written;
+            let blocks = Preallocation::ZeroFill;
             self.spares.put(Spare { number, blocks });
         }
         failed
@@ -295,7 +295,7 @@ impl DiskLog {
     /// is a file with written blocks.
     fn has_better_file(&self) -> bool {
         let blocks = self.active.as_ref().map(|active| active.blocks);
-        blocks == Some(Blocks::Promised) && self.spares.has_written()
+        blocks == Some(Preallocation::Fallocate) && self.spares.has_written()
     }
 
     fn start_segment(&mut self) -> Result<Active, LogError> {
@@ -332,7 +332,7 @@ impl DiskLog {
         let unsynced = |error| LogError::Io(format!("cannot start a segment: {error}"));
         let file = self
             .files
-            .open(&spare_path, OpenHow::ReadWriteOnce)
+            .open(&spare_path, OpenMode::ReadWriteOnce)
             .and_then(|file| file.write_at(&[&header.encode()], 0).map(|()| file))
             .map_err(unnamed)?;
         file.sync_all().map_err(unsynced)?;

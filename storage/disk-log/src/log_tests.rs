@@ -1,7 +1,7 @@
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use hulse_io::{Blocks, Disk};
+use hulse_io::{Disk, Preallocation};
 use hulse_sim_io::{OpKind, SimDisk};
 
 use crate::record::Record;
@@ -72,8 +72,8 @@ fn a_prepared_spare_is_used_and_another_made_only_when_it_is_gone() {
     let disk = SimDisk::new();
     let mut log = open(&disk);
     let spares = log.spares();
-    assert_eq!(spares.prepare(Blocks::Written), Ok(true));
-    assert_eq!(spares.prepare(Blocks::Written), Ok(false));
+    assert_eq!(spares.prepare(Preallocation::ZeroFill), Ok(true));
+    assert_eq!(spares.prepare(Preallocation::ZeroFill), Ok(false));
     assert_eq!(
         disk.list("log/segments").unwrap(),
         ["0000000000000000.spare"]
@@ -82,7 +82,7 @@ fn a_prepared_spare_is_used_and_another_made_only_when_it_is_gone() {
     log.commit();
     assert_eq!(disk.list("log/segments").unwrap(), ["0000000000000001.seg"]);
     assert_eq!(spares.ready(), 0);
-    assert_eq!(spares.prepare(Blocks::Written), Ok(true));
+    assert_eq!(spares.prepare(Preallocation::ZeroFill), Ok(true));
     drop(log);
     disk.kill();
     assert_eq!(open(&disk).spares().ready(), 1, "a start finds it");
@@ -100,7 +100,7 @@ fn a_spare_counts_as_room_from_its_beginning() {
         seen_by_disk.lock().unwrap().push(provided);
         None
     }));
-    spares.prepare(Blocks::Written).unwrap();
+    spares.prepare(Preallocation::ZeroFill).unwrap();
     let seen = seen.lock().unwrap();
     assert!(seen.contains(&(OpKind::Create, 1, 0)), "{seen:?}");
     assert_eq!((spares.provided(), spares.ready()), (1, 1));
@@ -146,9 +146,13 @@ fn whoever_waits_for_a_segment_does_not_wait_for_zeros() {
         log.spares().prepare(blocks).unwrap();
         disk.bytes_written() - before
     };
-    assert_eq!(prepared(Blocks::Promised), 0, "nor does it in a rush");
+    assert_eq!(
+        prepared(Preallocation::Fallocate),
+        0,
+        "nor does it in a rush"
+    );
     log.spares().take().unwrap();
-    assert_eq!(prepared(Blocks::Written), segment_bytes);
+    assert_eq!(prepared(Preallocation::ZeroFill), segment_bytes);
 }
 
 /// A sync in a file whose blocks are only promised takes longer.
@@ -164,17 +168,17 @@ fn a_file_without_zeros_is_left_as_soon_as_there_is_a_better_one() {
         done.placed[0].0.number()
     };
     assert_eq!(segment_of(0), 1);
-    spares.prepare(Blocks::Promised).unwrap();
+    spares.prepare(Preallocation::Fallocate).unwrap();
     assert_eq!(segment_of(1), 1, "that one is no better");
     spares.take().unwrap();
-    spares.prepare(Blocks::Written).unwrap();
+    spares.prepare(Preallocation::ZeroFill).unwrap();
     assert_eq!(segment_of(2), 2);
     // Who is called again so soon takes it for a rush.
-    assert_eq!(spares.prepare(Blocks::Promised), Ok(true));
+    assert_eq!(spares.prepare(Preallocation::Fallocate), Ok(true));
     assert!(spares.has_written(), "or every second one would be left");
     assert_eq!(segment_of(3), 2, "it has what it needs");
     spares.take().unwrap();
-    assert_eq!(spares.prepare(Blocks::Promised), Ok(true));
+    assert_eq!(spares.prepare(Preallocation::Fallocate), Ok(true));
     assert!(!spares.has_written(), "a real rush");
     drop(log);
     disk.kill();
@@ -234,7 +238,7 @@ fn a_reused_file_never_takes_the_name_of_a_spare_that_a_start_found() {
     let mut log = open(&disk);
     (0..5).for_each(|entry| log.append(record(entry, 1500)).unwrap());
     log.commit();
-    log.spares().prepare(Blocks::Written).unwrap();
+    log.spares().prepare(Preallocation::ZeroFill).unwrap();
     drop(log);
     disk.kill();
     let (mut log, mut recovery) = DiskLog::open(Arc::new(disk.clone()), settings()).unwrap();

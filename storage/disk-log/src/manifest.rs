@@ -15,7 +15,7 @@
 use std::io;
 
 use crc_fast::crc32_iscsi;
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 
 use crate::error::LogError;
 use crate::settings::LogSettings;
@@ -101,7 +101,7 @@ impl Manifest {
     /// See [`Manifest::decode`]; or the disk said no.
     pub fn load(disk: &dyn Disk, settings: &LogSettings) -> Result<Option<Manifest>, LogError> {
         let path = settings.path(NAME);
-        let file = match disk.open(&path, OpenHow::Read) {
+        let file = match disk.open(&path, OpenMode::Read) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(LogError::from_disk("cannot open the manifest", &error)),
@@ -121,7 +121,7 @@ impl Manifest {
         let failed = |error: io::Error| LogError::from_disk("cannot write the manifest", &error);
         let temporary = settings.path(TEMPORARY_NAME);
         let file = disk
-            .open(&temporary, OpenHow::CreateOrOpen)
+            .open(&temporary, OpenMode::CreateOrOpen)
             .map_err(failed)?;
         file.write_at(&[&self.encode()], 0).map_err(failed)?;
         file.set_len(BYTES as u64).map_err(failed)?;

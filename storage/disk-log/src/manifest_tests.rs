@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 use hulse_sim_io::SimDisk;
 
 use crate::manifest::{FORMAT_VERSION, Manifest};
@@ -81,7 +81,7 @@ fn damage_is_named_and_never_believed() {
 fn segments_without_their_manifest_are_left_alone() {
     let disk = SimDisk::new();
     disk.create_dir("segments").unwrap();
-    drop(disk.open("segments/0000000000000001.seg", OpenHow::CreateNew));
+    drop(disk.open("segments/0000000000000001.seg", OpenMode::CreateNew));
     let opened = DiskLog::open(Arc::new(disk.clone()), LogSettings::new("", [1; 16]));
     let Err(LogError::Refused(text)) = opened.map(drop) else {
         panic!("it must be refused");

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use hulse_io::{Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode};
 
 use crate::segment::Segment;
 
@@ -49,7 +49,7 @@ impl OpenFiles {
     }
 
     /// Opens a file. If the system has none left for this process, one that is only kept for later readers makes room.
-    pub(crate) fn open(&self, path: &str, how: OpenHow) -> io::Result<Arc<dyn DiskFile>> {
+    pub(crate) fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         match self.disk.open(path, how) {
             // The world does not say which errors are of this kind: where it was another, it is the same again.
             Err(error) if error.kind() != io::ErrorKind::NotFound && self.give_one_up() => {
@@ -70,7 +70,7 @@ impl OpenFiles {
         };
         // Closing and opening may take long: others need not wait.
         drop(surplus);
-        let file = self.open(segment.path(), OpenHow::Read)?;
+        let file = self.open(segment.path(), OpenMode::Read)?;
         self.keep(segment.number(), &file, false);
         Ok(file)
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 
 use crate::names::{Named, SEGMENTS, path};
 use crate::settings::LogSettings;
@@ -19,7 +19,7 @@ pub(crate) fn mark(
     end: u32,
 ) -> io::Result<()> {
     let mark = settings.path(&path(Named::Poisoned(number, end)));
-    disk.open(&mark, OpenHow::CreateOrOpen)?;
+    disk.open(&mark, OpenMode::CreateOrOpen)?;
     disk.sync_dir(&settings.path(SEGMENTS))
 }
 

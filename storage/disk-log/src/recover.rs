@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use hulse_io::{Blocks, Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
 
 use crate::active::write_footer_and_cut;
 use crate::error::LogError;
@@ -161,11 +161,11 @@ fn open_spares(
             Named::Segment(_) | Named::UnreadEnd(_) | Named::Poisoned(..) => {}
             Named::Preparing(_) | Named::Survivors(_) => disk.remove(&place).map_err(failed)?,
             Named::Spare(number) => {
-                let file = disk.open(&place, OpenHow::Read).map_err(failed)?;
+                let file = disk.open(&place, OpenMode::Read).map_err(failed)?;
                 let fits = file.len().map_err(failed)? == u64::from(settings.segment_bytes);
                 if fits && spares.ready() < settings.spares_max {
                     // What nobody knows any more, costs a little time at worst.
-                    let (number, blocks) = (*number, Blocks::Written);
+                    let (number, blocks) = (*number, Preallocation::ZeroFill);
                     spares.put(Spare { number, blocks });
                 } else {
                     disk.remove(&place).map_err(failed)?;
@@ -254,7 +254,7 @@ impl Opening<'_> {
         if last.footer.is_none() {
             return Ok(());
         }
-        let file = self.files.disk().open(&last.place, OpenHow::ReadWrite);
+        let file = self.files.disk().open(&last.place, OpenMode::ReadWrite);
         let written = file.and_then(|file| Footer::write_again(&*file, &self.seed(last.number)));
         written.map_err(|error| LogError::from_disk(&last.place, &error))
     }
@@ -262,7 +262,7 @@ impl Opening<'_> {
     fn candidate(&mut self, number: u64) -> Result<Candidate, LogError> {
         let place = self.settings.path(&path(Named::Segment(number)));
         let failed = |error: io::Error| LogError::from_disk("cannot open a segment", &error);
-        let file = self.files.disk().open(&place, OpenHow::Read);
+        let file = self.files.disk().open(&place, OpenMode::Read);
         let file = file.map_err(failed)?;
         let mut block = vec![0; HEADER_BYTES as usize];
         // A header that cannot be read is as good as a damaged one.
@@ -319,7 +319,7 @@ impl Opening<'_> {
         vouch: Vouch,
     ) -> io::Result<Option<(RecoveredSegment, u32)>> {
         let disk = self.files.disk();
-        let file = disk.open(&candidate.place, OpenHow::ReadWrite)?;
+        let file = disk.open(&candidate.place, OpenMode::ReadWrite)?;
         let segment = self.segment(candidate);
         match self.poisoned.contains_key(&candidate.number) {
             true => segment.poison(),

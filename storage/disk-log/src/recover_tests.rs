@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use hulse_io::{Dice, Disk, OpenHow};
+use hulse_io::{Disk, OpenMode, Rng};
 use hulse_sim_io::{OpKind, SimDice, SimDisk};
 
 use crate::record::{Place, Record, Stored};
@@ -25,7 +25,7 @@ fn record(entry: i64) -> Record {
         entry,
         last_confirmed: entry - 1,
         length: 0,
-        body: std::iter::repeat_with(|| dice.roll() as u8)
+        body: std::iter::repeat_with(|| dice.next_u64() as u8)
             .take(bytes)
             .collect(),
     }
@@ -81,7 +81,7 @@ pub(crate) fn killed_with(groups: &[std::ops::Range<i64>]) -> (SimDisk, String, 
 }
 
 pub(crate) fn overwrite(disk: &SimDisk, path: &str, offset: u32, bytes: &[u8]) {
-    let file = disk.open(path, OpenHow::ReadWrite).unwrap();
+    let file = disk.open(path, OpenMode::ReadWrite).unwrap();
     file.write_at(&[bytes], u64::from(offset)).unwrap();
     file.sync_all().unwrap();
 }
@@ -299,7 +299,7 @@ fn a_newest_segment_that_was_cut_is_told_from_one_that_a_crash_left() {
     let (log, recovery) = open(&disk);
     assert_eq!(recovery.cut_short, 0, "the file has its full length");
     drop(log);
-    let file = disk.open(&path, OpenHow::ReadWrite).unwrap();
+    let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
     let closed = file.len().unwrap();
     overwrite(&disk, &path, closed as u32 - 8, &[0; 8]);
     assert_eq!(
@@ -314,7 +314,7 @@ fn a_newest_segment_that_was_cut_is_told_from_one_that_a_crash_left() {
     ] {
         let (disk, path, _) = killed_with(&[0..2, 2..4]);
         drop(open(&disk));
-        let file = disk.open(&path, OpenHow::ReadWrite).unwrap();
+        let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
         file.set_len(length).unwrap();
         file.sync_all().unwrap();
         assert_eq!(open(&disk).1.cut_short, 1, "{length} of {closed} bytes");
@@ -384,7 +384,7 @@ fn an_older_segment_cut_between_two_records_is_reported() {
     disk.kill();
     let (first, cut) = &placed[7];
     assert!(placed[99].0.number() > first.number());
-    let file = disk.open(first.path(), OpenHow::ReadWrite).unwrap();
+    let file = disk.open(first.path(), OpenMode::ReadWrite).unwrap();
     file.set_len(u64::from(cut.offset)).unwrap();
     assert_eq!(open(&disk).1.damaged, 1);
 }
@@ -396,7 +396,7 @@ fn a_file_with_a_number_that_no_log_reaches_is_none_of_ours() {
     commit(&mut open(&disk).0, 0..5);
     disk.kill();
     let strange = "segments/ffffffffffffffff.seg";
-    disk.open(strange, OpenHow::CreateNew).unwrap();
+    disk.open(strange, OpenMode::CreateNew).unwrap();
     let (mut log, recovery) = open(&disk);
     assert_holds(&recovery, 4);
     commit(&mut log, 5..8);
@@ -523,7 +523,7 @@ fn a_first_start_that_was_killed_at_any_point_keeps_no_later_one_from_opening() 
         open(&disk)
             .0
             .spares()
-            .prepare(hulse_io::Blocks::Written)
+            .prepare(hulse_io::Preallocation::ZeroFill)
             .unwrap();
         disk.restart(&mut SimDice::new(seed));
         open(&disk);

@@ -152,7 +152,7 @@ impl Segment {
             let (span, others) = rest.split_at(span(rest));
             let end = span.last().map_or(first.end(), |place| place.end());
             let start = u64::from(first.offset);
-            file.will_read(start, end.saturating_sub(start));
+            file.read_ahead(start, end.saturating_sub(start));
             rest = others;
         }
     }
@@ -162,7 +162,7 @@ impl Segment {
         let offset = u64::from(places_at) + u64::from(skip) * PLACE_BYTES as u64;
         let bytes = u64::from(count) * PLACE_BYTES as u64;
         if let Ok(file) = self.file() {
-            file.will_read(offset, bytes);
+            file.read_ahead(offset, bytes);
         }
     }
 
@@ -244,7 +244,7 @@ impl Segment {
 
     /// As many bytes as are wanted, which several entries may share.
     fn piece(&self, file: &dyn DiskFile, offset: u64, wanted: usize) -> Result<Bytes, ReadFault> {
-        let read = file.read_piece(offset, wanted);
+        let read = file.read_bytes(offset, wanted);
         let bytes = read.map_err(|error| ReadFault::Io(error.to_string()))?;
         self.expect_whole(bytes.len(), wanted, offset)?;
         Ok(bytes)

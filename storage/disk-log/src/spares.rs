@@ -7,7 +7,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use hulse_io::{Blocks, Disk};
+use hulse_io::{Disk, Preallocation};
 
 use crate::error::LogError;
 use crate::names::{Named, path};
@@ -27,7 +27,7 @@ pub(crate) struct Spare {
     /// Part of its name.
     pub(crate) number: u64,
     /// How its blocks came to be, as far as is known.
-    pub(crate) blocks: Blocks,
+    pub(crate) blocks: Preallocation,
 }
 
 #[derive(Debug, Default)]
@@ -58,19 +58,19 @@ impl Spares {
 
     /// Makes a spare if none is ready; says whether it made one. The log makes one itself, in the way of a
     /// commit, if this is not called in time. In a rush the disk has better things to write than zeros
-    /// ([`Blocks::Promised`]): they would be as many bytes as the entries that are written over them. After a segment that was
+    /// ([`Preallocation::Fallocate`]): they would be as many bytes as the entries that are written over them. After a segment that was
     /// left for a better file the next one has zeros all the same, or it would be left, too.
     ///
     /// # Errors
     /// The disk is full or said no. Nothing is lost; it may be tried again.
-    pub fn prepare(&self, blocks: Blocks) -> Result<bool, LogError> {
+    pub fn prepare(&self, blocks: Preallocation) -> Result<bool, LogError> {
         let blocks = {
             let mut shelf = self.shelf();
             if !shelf.ready.is_empty() {
                 return Ok(false);
             }
             match std::mem::take(&mut shelf.was_left_early) {
-                true => Blocks::Written,
+                true => Preallocation::ZeroFill,
                 false => blocks,
             }
         };
@@ -94,7 +94,7 @@ impl Spares {
     pub(crate) fn has_written(&self) -> bool {
         let shelf = self.shelf();
         let next = shelf.ready.last();
-        next.is_some_and(|spare| spare.blocks == Blocks::Written)
+        next.is_some_and(|spare| spare.blocks == Preallocation::ZeroFill)
     }
 
     /// A segment is left although it is not full, because a better file is ready. That the next one is wanted so soon is no
@@ -156,7 +156,7 @@ impl Spares {
             shelf.was_needed = true;
             shelf.ready.pop()
         };
-        ready.map_or_else(|| self.make(Blocks::Promised), Ok)
+        ready.map_or_else(|| self.make(Preallocation::Fallocate), Ok)
     }
 
     /// A name for a file that will be a spare.
@@ -170,19 +170,19 @@ impl Spares {
     pub(crate) fn put(&self, spare: Spare) {
         let ready = &mut self.shelf().ready;
         match spare.blocks {
-            Blocks::Written => ready.push(spare),
-            Blocks::Promised => ready.insert(0, spare),
+            Preallocation::ZeroFill => ready.push(spare),
+            Preallocation::Fallocate => ready.insert(0, spare),
         }
     }
 
-    fn make(&self, blocks: Blocks) -> Result<Spare, LogError> {
+    fn make(&self, blocks: Preallocation) -> Result<Spare, LogError> {
         let number = self.name();
         let preparing = self.settings.path(&path(Named::Preparing(number)));
         let bytes = u64::from(self.settings.segment_bytes);
         self.shelf().in_the_making += 1;
         let made = self
             .disk
-            .make_room(&preparing, bytes, blocks)
+            .preallocate(&preparing, bytes, blocks)
             .and_then(|()| {
                 let spare = self.settings.path(&path(Named::Spare(number)));
                 self.disk.rename(&preparing, &spare)

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use hulse_io::{DiskFile, OpenHow};
+use hulse_io::{DiskFile, OpenMode};
 
 use crate::error::LogError;
 use crate::footer::FooterBuilder;
@@ -53,7 +53,7 @@ impl DiskLog {
         };
         let begun = files
             .disk()
-            .open(&temporary, OpenHow::CreateNew)
+            .open(&temporary, OpenMode::CreateNew)
             .and_then(|file| file.write_at(&[&header.encode()], 0).map(|()| file));
         let file = begun.map_err(|error| {
             // What is left of it is removed at the next start.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 
 use crate::names::{Named, SEGMENTS, path};
 use crate::settings::LogSettings;
@@ -49,7 +49,7 @@ impl UnreadEnds {
         self.now.insert(number);
         if !self.before.contains(&number) {
             let mark = settings.path(&path(Named::UnreadEnd(number)));
-            disk.open(&mark, OpenHow::CreateOrOpen)?.sync_all()?;
+            disk.open(&mark, OpenMode::CreateOrOpen)?.sync_all()?;
             disk.sync_dir(&settings.path(SEGMENTS))?;
         }
         Ok(())

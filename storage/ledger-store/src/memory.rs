@@ -1,6 +1,6 @@
 //! A store in memory that keeps the seam's contract and not a hair more: an adversary for those who ask it.
 //!
-//! With [`Trouble`] it answers late, ledgers overtake each other, reads overtake appends, and calls end in
+//! With [`Faults`] it answers late, ledgers overtake each other, reads overtake appends, and calls end in
 //! `Timeout` that did happen, or did not. Appends of one ledger are never reordered. After an append that
 //! timed out the writer is broken: every later append times out too, and what was carried out of them is a
 //! prefix (BookKeeper's handle behaves so); whoever wants to know recovers the ledger.
@@ -8,15 +8,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use hulse_io::Dice;
+use hulse_io::Rng;
 
-use crate::seam::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore};
+use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore};
 
 /// How bad it gets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Trouble {
+pub struct Faults {
     /// A request waits for up to this many turns.
-    pub delay_turns_max: u64,
+    pub delay_steps_max: u64,
     /// So many calls in a thousand are answered with `Timeout`.
     pub timeouts_per_thousand: u64,
 }
@@ -24,13 +24,13 @@ pub struct Trouble {
 /// The store. Memory: all that was appended and not deleted, and all that waits.
 #[derive(Debug, Default)]
 pub struct MemoryLedgerStore {
-    trouble: Trouble,
+    faults: Faults,
     is_full: bool,
     last_id: i64,
     ledgers: BTreeMap<i64, Ledger>,
-    lanes: BTreeMap<Lane, VecDeque<Waiting>>,
+    lanes: BTreeMap<Lane, VecDeque<QueuedRequest>>,
     arrivals: u64,
-    turns: u64,
+    steps: u64,
 }
 
 /// Requests in one lane keep their order.
@@ -38,11 +38,11 @@ pub struct MemoryLedgerStore {
 enum Lane {
     Ledger(i64),
     /// A request that need not wait for any other.
-    Alone(u64),
+    Independent(u64),
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedRequest {
     request: LedgerRequest,
     /// Turns to wait; drawn when first seen.
     due: Option<u64>,
@@ -71,9 +71,9 @@ enum State {
 
 impl MemoryLedgerStore {
     /// An empty store.
-    pub fn new(trouble: Trouble) -> MemoryLedgerStore {
+    pub fn new(faults: Faults) -> MemoryLedgerStore {
         MemoryLedgerStore {
-            trouble,
+            faults,
             ..MemoryLedgerStore::default()
         }
     }
@@ -84,8 +84,8 @@ impl MemoryLedgerStore {
     }
 
     /// From now on it gets this bad.
-    pub fn set_trouble(&mut self, trouble: Trouble) {
-        self.trouble = trouble;
+    pub fn set_faults(&mut self, faults: Faults) {
+        self.faults = faults;
     }
 
     /// Whether requests wait for an answer.
@@ -94,14 +94,14 @@ impl MemoryLedgerStore {
     }
 
     /// Lets some time pass; returns what was answered in it.
-    pub fn turn(&mut self, dice: &mut dyn Dice) -> Vec<LedgerReply> {
-        self.turns += 1;
+    pub fn step(&mut self, rng: &mut dyn Rng) -> Vec<LedgerReply> {
+        self.steps += 1;
         let mut replies = Vec::new();
         let mut lanes = std::mem::take(&mut self.lanes);
         let mut order: Vec<Lane> = lanes.keys().copied().collect();
-        if self.trouble.delay_turns_max > 0 {
+        if self.faults.delay_steps_max > 0 {
             for at in (1..order.len()).rev() {
-                order.swap(at, dice.below(at as u64 + 1) as usize);
+                order.swap(at, rng.below(at as u64 + 1) as usize);
             }
         }
         for lane in order {
@@ -109,16 +109,16 @@ impl MemoryLedgerStore {
                 continue;
             };
             while let Some(first) = waiting.front_mut() {
-                let delay_max = self.trouble.delay_turns_max;
-                let now = self.turns;
+                let delay_max = self.faults.delay_steps_max;
+                let now = self.steps;
                 let due = *first
                     .due
-                    .get_or_insert_with(|| now + dice.below(delay_max + 1));
+                    .get_or_insert_with(|| now + rng.below(delay_max + 1));
                 if due > now {
                     break;
                 }
                 if let Some(waiting) = waiting.pop_front() {
-                    replies.push(self.answer(waiting.request, dice));
+                    replies.push(self.process(waiting.request, rng));
                 }
             }
         }
@@ -129,11 +129,11 @@ impl MemoryLedgerStore {
 
     /// The asker's process died and another one starts: what waits is carried out or not, a prefix in each
     /// lane, and never answered; open ledgers have no writer any more.
-    pub fn restart(&mut self, dice: &mut dyn Dice) {
+    pub fn restart(&mut self, rng: &mut dyn Rng) {
         for (_, waiting) in std::mem::take(&mut self.lanes) {
-            let keep = dice.below(waiting.len() as u64 + 1) as usize;
+            let keep = rng.below(waiting.len() as u64 + 1) as usize;
             for waiting in waiting.into_iter().take(keep) {
-                self.carry_out(waiting.request);
+                self.execute(waiting.request);
             }
         }
         for ledger in self.ledgers.values_mut() {
@@ -143,52 +143,52 @@ impl MemoryLedgerStore {
         }
     }
 
-    fn answer(&mut self, request: LedgerRequest, dice: &mut dyn Dice) -> LedgerReply {
+    fn process(&mut self, request: LedgerRequest, rng: &mut dyn Rng) -> LedgerReply {
         if let LedgerRequest::Append { ledger, .. } = request
             && self
                 .ledgers
                 .get(&ledger)
                 .is_some_and(|found| found.writer_broken && found.state == State::Open)
         {
-            return self.time_out(request, dice);
+            return self.time_out(request, rng);
         }
-        if dice.chance(self.trouble.timeouts_per_thousand, 1000) {
-            return self.time_out(request, dice);
+        if rng.chance(self.faults.timeouts_per_thousand, 1000) {
+            return self.time_out(request, rng);
         }
-        self.carry_out(request)
+        self.execute(request)
     }
 
-    fn time_out(&mut self, request: LedgerRequest, dice: &mut dyn Dice) -> LedgerReply {
-        let happens = dice.chance(1, 2);
+    fn time_out(&mut self, request: LedgerRequest, rng: &mut dyn Rng) -> LedgerReply {
+        let is_applied = rng.chance(1, 2);
         let text = || LedgerError::Timeout("the answer was lost on the way".into());
         if let LedgerRequest::Append { ledger, .. } = request
             && let Some(found) = self.ledgers.get_mut(&ledger)
             && found.state == State::Open
         {
             found.writer_broken = true;
-            found.writer_stuck |= !happens;
+            found.writer_stuck |= !is_applied;
             if found.writer_stuck {
-                return refuse(request, text());
+                return error_reply(request, text());
             }
         }
-        if happens {
-            self.carry_out(request.clone());
+        if is_applied {
+            self.execute(request.clone());
         }
-        refuse(request, text())
+        error_reply(request, text())
     }
 
-    fn carry_out(&mut self, request: LedgerRequest) -> LedgerReply {
+    fn execute(&mut self, request: LedgerRequest) -> LedgerReply {
         match request {
-            LedgerRequest::Create { ticket, .. } => {
+            LedgerRequest::Create { op_id, .. } => {
                 self.last_id += 1;
                 self.ledgers.insert(self.last_id, Ledger::default());
                 LedgerReply::Created {
-                    ticket,
+                    op_id,
                     result: Ok(self.last_id),
                 }
             }
-            LedgerRequest::Recover { ticket, ledger } => LedgerReply::Recovered {
-                ticket,
+            LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
+                op_id,
                 ledger,
                 result: self.recover(ledger),
             },
@@ -203,31 +203,31 @@ impl MemoryLedgerStore {
                 result: self.append(ledger, entry, body),
             },
             LedgerRequest::Read {
-                ticket,
+                op_id,
                 ledger,
                 first,
                 last,
                 bytes_max,
             } => LedgerReply::Read {
-                ticket,
+                op_id,
                 ledger,
                 first,
                 result: self.read(ledger, first, last, bytes_max),
             },
             LedgerRequest::Seal {
-                ticket,
+                op_id,
                 ledger,
                 last_entry,
                 ..
             } => LedgerReply::Sealed {
-                ticket,
+                op_id,
                 ledger,
                 result: self.seal(ledger, last_entry),
             },
-            LedgerRequest::Delete { ticket, ledger } => {
+            LedgerRequest::Delete { op_id, ledger } => {
                 self.ledgers.remove(&ledger);
                 LedgerReply::Deleted {
-                    ticket,
+                    op_id,
                     ledger,
                     result: Ok(()),
                 }
@@ -336,28 +336,28 @@ impl LedgerStore for MemoryLedgerStore {
             self.arrivals += 1;
             let lane = match &request {
                 LedgerRequest::Create { .. } | LedgerRequest::Read { .. } => {
-                    Lane::Alone(self.arrivals)
+                    Lane::Independent(self.arrivals)
                 }
                 LedgerRequest::Recover { ledger, .. }
                 | LedgerRequest::Append { ledger, .. }
                 | LedgerRequest::Seal { ledger, .. }
                 | LedgerRequest::Delete { ledger, .. } => Lane::Ledger(*ledger),
             };
-            let waiting = Waiting { request, due: None };
+            let waiting = QueuedRequest { request, due: None };
             self.lanes.entry(lane).or_default().push_back(waiting);
         }
     }
 }
 
 /// The reply that says no.
-fn refuse(request: LedgerRequest, error: LedgerError) -> LedgerReply {
+fn error_reply(request: LedgerRequest, error: LedgerError) -> LedgerReply {
     match request {
-        LedgerRequest::Create { ticket, .. } => LedgerReply::Created {
-            ticket,
+        LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
+            op_id,
             result: Err(error),
         },
-        LedgerRequest::Recover { ticket, ledger } => LedgerReply::Recovered {
-            ticket,
+        LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
+            op_id,
             ledger,
             result: Err(error),
         },
@@ -367,23 +367,23 @@ fn refuse(request: LedgerRequest, error: LedgerError) -> LedgerReply {
             result: Err(error),
         },
         LedgerRequest::Read {
-            ticket,
+            op_id,
             ledger,
             first,
             ..
         } => LedgerReply::Read {
-            ticket,
+            op_id,
             ledger,
             first,
             result: Err(error),
         },
-        LedgerRequest::Seal { ticket, ledger, .. } => LedgerReply::Sealed {
-            ticket,
+        LedgerRequest::Seal { op_id, ledger, .. } => LedgerReply::Sealed {
+            op_id,
             ledger,
             result: Err(error),
         },
-        LedgerRequest::Delete { ticket, ledger } => LedgerReply::Deleted {
-            ticket,
+        LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
+            op_id,
             ledger,
             result: Err(error),
         },

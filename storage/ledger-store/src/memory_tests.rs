@@ -1,14 +1,14 @@
 use bytes::Bytes;
-use hulse_io::Dice;
+use hulse_io::Rng;
 
 use crate::suite::{self, StoreUnderTest};
-use crate::{LedgerError, LedgerReply, LedgerRequest, LedgerStore, MemoryLedgerStore, Trouble};
+use crate::{Faults, LedgerError, LedgerReply, LedgerRequest, LedgerStore, MemoryLedgerStore};
 
 /// xorshift: enough for tests, and this crate needs nobody else's.
-struct Rolls(u64);
+struct XorShift(u64);
 
-impl Dice for Rolls {
-    fn roll(&mut self) -> u64 {
+impl Rng for XorShift {
+    fn next_u64(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
@@ -16,13 +16,13 @@ impl Dice for Rolls {
     }
 }
 
-fn rolls(seed: u64) -> Rolls {
-    Rolls(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+fn seeded_rng(seed: u64) -> XorShift {
+    XorShift(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
 }
 
 struct Memory {
     store: MemoryLedgerStore,
-    dice: Rolls,
+    rng: XorShift,
 }
 
 impl StoreUnderTest for Memory {
@@ -30,62 +30,62 @@ impl StoreUnderTest for Memory {
         self.store.submit(requests);
     }
 
-    fn turn(&mut self) -> Vec<LedgerReply> {
-        self.store.turn(&mut self.dice)
+    fn step(&mut self) -> Vec<LedgerReply> {
+        self.store.step(&mut self.rng)
     }
 
     fn restart(&mut self) {
-        self.store.restart(&mut self.dice);
+        self.store.restart(&mut self.rng);
     }
 }
 
-fn memory(trouble: Trouble, seed: u64) -> Box<dyn StoreUnderTest> {
+fn memory(faults: Faults, seed: u64) -> Box<dyn StoreUnderTest> {
     Box::new(Memory {
-        store: MemoryLedgerStore::new(trouble),
-        dice: rolls(seed),
+        store: MemoryLedgerStore::new(faults),
+        rng: seeded_rng(seed),
     })
 }
 
-const ROUGH: Trouble = Trouble {
-    delay_turns_max: 5,
+const FAULTS: Faults = Faults {
+    delay_steps_max: 5,
     timeouts_per_thousand: 60,
 };
 
 #[test]
-fn it_keeps_the_contract() {
-    suite::run(|| memory(Trouble::default(), 1));
+fn passes_the_suite() {
+    suite::run(|| memory(Faults::default(), 1));
 }
 
 #[test]
-fn it_keeps_the_contract_when_it_is_late() {
-    let late = Trouble {
-        delay_turns_max: 7,
+fn passes_the_suite_with_delays() {
+    let late = Faults {
+        delay_steps_max: 7,
         timeouts_per_thousand: 0,
     };
     suite::run(|| memory(late, 2));
 }
 
 #[test]
-fn the_adversary_stays_within_the_contract() {
-    suite::run_rough(
+fn injected_faults_stay_within_the_contract() {
+    suite::run_with_faults(
         60,
-        |seed| memory(ROUGH, seed),
-        |seed| Box::new(rolls(seed + 1000)),
+        |seed| memory(FAULTS, seed),
+        |seed| Box::new(seeded_rng(seed + 1000)),
     );
 }
 
 #[test]
-fn it_can_be_full() {
-    let mut store = MemoryLedgerStore::new(Trouble::default());
-    let mut dice = rolls(3);
+fn appends_fail_while_full() {
+    let mut store = MemoryLedgerStore::new(Faults::default());
+    let mut rng = seeded_rng(3);
     store.submit(vec![LedgerRequest::Create {
-        ticket: 1,
+        op_id: 1,
         custom: Vec::new(),
     }]);
     assert_eq!(
-        store.turn(&mut dice),
+        store.step(&mut rng),
         [LedgerReply::Created {
-            ticket: 1,
+            op_id: 1,
             result: Ok(1)
         }]
     );
@@ -98,9 +98,9 @@ fn it_can_be_full() {
     };
     store.set_full(true);
     store.submit(vec![append()]);
-    let refused = store.turn(&mut dice);
+    let rejected = store.step(&mut rng);
     assert!(matches!(
-        refused[..],
+        rejected[..],
         [LedgerReply::Appended {
             result: Err(LedgerError::Full(_)),
             ..
@@ -109,25 +109,25 @@ fn it_can_be_full() {
     store.set_full(false);
     store.submit(vec![append()]);
     assert!(matches!(
-        store.turn(&mut dice)[..],
+        store.step(&mut rng)[..],
         [LedgerReply::Appended { result: Ok(()), .. }]
     ));
     assert!(store.is_idle());
 }
 
 #[test]
-fn some_timeouts_happened_and_some_did_not() {
+fn timed_out_appends_are_sometimes_applied() {
     let mut ends = std::collections::BTreeSet::new();
     for seed in 0..40 {
-        let mut store = MemoryLedgerStore::new(Trouble::default());
-        let mut dice = rolls(seed);
+        let mut store = MemoryLedgerStore::new(Faults::default());
+        let mut rng = seeded_rng(seed);
         store.submit(vec![LedgerRequest::Create {
-            ticket: 1,
+            op_id: 1,
             custom: Vec::new(),
         }]);
-        store.turn(&mut dice);
-        store.set_trouble(Trouble {
-            delay_turns_max: 0,
+        store.step(&mut rng);
+        store.set_faults(Faults {
+            delay_steps_max: 0,
             timeouts_per_thousand: 1000,
         });
         store.submit(vec![LedgerRequest::Append {
@@ -137,13 +137,13 @@ fn some_timeouts_happened_and_some_did_not() {
             length: 0,
             body: Bytes::new(),
         }]);
-        store.turn(&mut dice);
-        store.set_trouble(Trouble::default());
+        store.step(&mut rng);
+        store.set_faults(Faults::default());
         store.submit(vec![LedgerRequest::Recover {
-            ticket: 2,
+            op_id: 2,
             ledger: 1,
         }]);
-        match &store.turn(&mut dice)[..] {
+        match &store.step(&mut rng)[..] {
             [
                 LedgerReply::Recovered {
                     result: Ok((last, _)),

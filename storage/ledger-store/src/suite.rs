@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use hulse_io::Dice;
+use hulse_io::Rng;
 
-use crate::seam::{Entry, LedgerError, LedgerReply, LedgerRequest, Ticket};
+use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest, OpId};
 
-mod asker;
-mod calm;
-mod rough;
+mod client;
+mod contract;
+mod fault_injection;
 
-use asker::Asker;
+use client::Client;
 
 /// A store and the world it lives in.
 pub trait StoreUnderTest {
     /// Hands over requests, in order.
     fn submit(&mut self, requests: Vec<LedgerRequest>);
     /// Lets the store work for a moment; returns what it answered. Called again and again.
-    fn turn(&mut self) -> Vec<LedgerReply>;
+    fn step(&mut self) -> Vec<LedgerReply>;
     /// The asker's process ends without a word, and a new one starts on the same store. What was not
     /// answered by then never is.
     fn restart(&mut self);
@@ -26,23 +26,23 @@ pub trait StoreUnderTest {
 
 /// Runs every check on stores without trouble.
 pub fn run(mut make: impl FnMut() -> Box<dyn StoreUnderTest>) {
-    for (name, check) in calm::CHECKS {
+    for (name, check) in contract::CHECKS {
         println!("ledger-store suite: {name}");
-        check(&mut Asker::new(make()));
+        check(&mut Client::new(make()));
     }
 }
 
 /// Runs random work on stores that may answer late, out of order or with `Timeout`, and restarts them: no
 /// confirmed entry is ever missing, order is kept, each request has one reply at most (one exactly without a
 /// restart). `make` is called once for each seed.
-pub fn run_rough(
+pub fn run_with_faults(
     seeds: u64,
     mut make: impl FnMut(u64) -> Box<dyn StoreUnderTest>,
-    dice: impl Fn(u64) -> Box<dyn Dice>,
+    rng: impl Fn(u64) -> Box<dyn Rng>,
 ) {
     for seed in 0..seeds {
         println!("ledger-store suite: rough, seed {seed}");
-        rough::run(&mut Asker::new(make(seed)), &mut *dice(seed));
+        fault_injection::run(&mut Client::new(make(seed)), &mut *rng(seed));
     }
 }
 
@@ -69,22 +69,22 @@ fn entries(ledger: i64, numbers: impl Iterator<Item = i64>) -> Vec<Entry> {
 
 /// Every ticket once.
 #[derive(Debug, Default)]
-struct Tickets {
-    last: Ticket,
-    open: BTreeSet<Ticket>,
+struct OpIds {
+    last: OpId,
+    pending: BTreeSet<OpId>,
 }
 
-impl Tickets {
-    fn new_one(&mut self) -> Ticket {
+impl OpIds {
+    fn allocate(&mut self) -> OpId {
         self.last += 1;
-        self.open.insert(self.last);
+        self.pending.insert(self.last);
         self.last
     }
 
-    fn answered(&mut self, ticket: Ticket) {
+    fn complete(&mut self, op_id: OpId) {
         assert!(
-            self.open.remove(&ticket),
-            "ticket {ticket} was answered twice or never asked"
+            self.pending.remove(&op_id),
+            "ticket {op_id} was answered twice or never asked"
         );
     }
 }

@@ -9,7 +9,7 @@ use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest
 use crate::tree::{SessionId, Tree};
 use crate::watch::Watches;
 use bytes::Bytes;
-use hulse_io::Dice;
+use hulse_io::Rng;
 use hulse_model::WallTime;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -146,7 +146,7 @@ impl MemoryStore {
     }
 
     /// Carries out what its mood lets it, and answers. The dice are rolled by an adversary only.
-    pub fn turn(&mut self, dice: &mut dyn Dice) -> Vec<MetadataReply> {
+    pub fn turn(&mut self, dice: &mut dyn Rng) -> Vec<MetadataReply> {
         match self.trouble {
             None => self.straight_turn(),
             Some(trouble) => self.troubled_turn(trouble, dice),
@@ -234,7 +234,7 @@ impl MemoryStore {
         replies
     }
 
-    fn troubled_turn(&mut self, trouble: Trouble, dice: &mut dyn Dice) -> Vec<MetadataReply> {
+    fn troubled_turn(&mut self, trouble: Trouble, dice: &mut dyn Rng) -> Vec<MetadataReply> {
         if self.connected && dice.chance(trouble.session_loss, 1000) {
             self.lose_session();
         } else if !self.connected && !dice.chance(trouble.delay, 1000) {
@@ -252,7 +252,7 @@ impl MemoryStore {
         replies
     }
 
-    fn run_lane(&mut self, path: &str, trouble: Trouble, dice: &mut dyn Dice) {
+    fn run_lane(&mut self, path: &str, trouble: Trouble, dice: &mut dyn Rng) {
         let mut lane = self.lanes.remove(path).unwrap_or_default();
         while !dice.chance(trouble.delay, 1000) {
             let Some(mut waiting) = lane.pop_front() else {
@@ -293,7 +293,7 @@ impl MemoryStore {
         &mut self,
         replies: &mut Vec<MetadataReply>,
         trouble: Trouble,
-        dice: &mut dyn Dice,
+        dice: &mut dyn Rng,
     ) {
         let mut paths: Vec<String> = self.answers.keys().cloned().collect();
         shuffle(&mut paths, dice);
@@ -315,7 +315,7 @@ impl MemoryStore {
         &mut self,
         replies: &mut Vec<MetadataReply>,
         trouble: Trouble,
-        dice: &mut dyn Dice,
+        dice: &mut dyn Rng,
     ) {
         let mut notices = std::mem::take(&mut self.notices);
         shuffle(&mut notices, dice);
@@ -381,7 +381,7 @@ fn timed_out(request: &MetadataRequest) -> MetadataReply {
     request.failed(MetadataError::Timeout(request.path().to_owned()))
 }
 
-fn shuffle<T>(items: &mut [T], dice: &mut dyn Dice) {
+fn shuffle<T>(items: &mut [T], dice: &mut dyn Rng) {
     for upper in (1..items.len()).rev() {
         let other = usize::try_from(dice.below(upper as u64 + 1)).unwrap_or(0);
         items.swap(upper, other);

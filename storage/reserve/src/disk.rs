@@ -2,7 +2,7 @@
 
 use crate::{Claim, Reserve};
 use bytes::Bytes;
-use hulse_io::{Blocks, Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
 use std::io;
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ impl ReservedDisk {
             // It has to begin anew, and what is there of it takes room.
             if self.disk.exists(path)? {
                 // A disk may give back the room of a removed file a little later.
-                let emptied = self.disk.open(path, OpenHow::ReadWrite);
+                let emptied = self.disk.open(path, OpenMode::ReadWrite);
                 emptied.and_then(|file| file.set_len(0)).ok();
                 self.disk.remove(path)?;
             }
@@ -73,7 +73,7 @@ impl ReservedDisk {
 }
 
 impl Disk for ReservedDisk {
-    fn open(&self, path: &str, how: OpenHow) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.purse.pay(|| self.disk.open(path, how))?;
         let purse = self.purse.clone();
         Ok(Arc::new(ReservedFile { file, purse }))
@@ -87,8 +87,8 @@ impl Disk for ReservedDisk {
         self.purse.pay(|| self.disk.create_dir(dir))
     }
 
-    fn make_room(&self, path: &str, bytes: u64, blocks: Blocks) -> io::Result<()> {
-        self.make(path, bytes, |disk| disk.make_room(path, bytes, blocks))
+    fn preallocate(&self, path: &str, bytes: u64, blocks: Preallocation) -> io::Result<()> {
+        self.make(path, bytes, |disk| disk.preallocate(path, bytes, blocks))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -123,12 +123,12 @@ impl DiskFile for ReservedFile {
         self.file.read_at(into, offset)
     }
 
-    fn read_piece(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        self.file.read_piece(offset, bytes)
+    fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
+        self.file.read_bytes(offset, bytes)
     }
 
-    fn will_read(&self, offset: u64, bytes: u64) {
-        self.file.will_read(offset, bytes);
+    fn read_ahead(&self, offset: u64, bytes: u64) {
+        self.file.read_ahead(offset, bytes);
     }
 
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {

@@ -12,7 +12,7 @@ pub mod disk;
 
 pub use disk::ReservedDisk;
 
-use hulse_io::{Disk, OpenHow};
+use hulse_io::{Disk, OpenMode};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -54,7 +54,7 @@ impl Reserve {
     /// The disk said no.
     pub fn open(disk: Arc<dyn Disk>, path: &str, sizes: Sizes) -> io::Result<Arc<Reserve>> {
         let held = match disk.exists(path)? {
-            true => disk.open(path, OpenHow::Read)?.len()?,
+            true => disk.open(path, OpenMode::Read)?.len()?,
             false => 0,
         };
         Ok(Arc::new(Reserve {
@@ -119,7 +119,7 @@ impl Reserve {
     }
 
     fn resize(&self, from: u64, to: u64) -> io::Result<()> {
-        let file = self.disk.open(&self.path, OpenHow::CreateOrOpen)?;
+        let file = self.disk.open(&self.path, OpenMode::CreateOrOpen)?;
         match to > from {
             true => file.allocate(from, to - from)?,
             false => file.set_len(to)?,

@@ -1,5 +1,5 @@
 use crate::{Claim, Reserve, Sizes};
-use hulse_io::{Blocks, Disk, OpenHow};
+use hulse_io::{Disk, OpenMode, Preallocation};
 use hulse_sim_io::SimDisk;
 use std::io;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ fn full() -> (SimDisk, Arc<Reserve>) {
     let reserve = Reserve::open(Arc::new(disk.clone()), "reserve", SIZES).unwrap();
     reserve.refill(20_000);
     assert_eq!(reserve.held(), 10_000);
-    disk.make_room("others", 10_000, Blocks::Promised).unwrap();
+    disk.preallocate("others", 10_000, Preallocation::Fallocate)
+        .unwrap();
     assert_eq!(disk.free_bytes().unwrap(), Some(0));
     (disk, reserve)
 }
@@ -25,11 +26,11 @@ fn full() -> (SimDisk, Arc<Reserve>) {
 #[test]
 fn who_finds_no_room_gets_a_piece_and_another() {
     let (disk, reserve) = full();
-    let bare = disk.open("a", OpenHow::CreateNew).unwrap();
+    let bare = disk.open("a", OpenMode::CreateNew).unwrap();
     let error = bare.write_at(&[b"x"], 0).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     let ours = reserve.disk(Claim::Everything);
-    let file = ours.open("b", OpenHow::CreateNew).unwrap();
+    let file = ours.open("b", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 100]], 0).unwrap();
     assert_eq!(reserve.held(), 9_500);
     file.write_at(&[&[1; 1_000]], 100).unwrap();
@@ -44,18 +45,21 @@ fn who_finds_no_room_gets_a_piece_and_another() {
 fn large_files_are_paid_at_once_and_leave_the_last_part() {
     let (disk, reserve) = full();
     let log = reserve.disk(Claim::AllButTheLast);
-    log.make_room("one", 6_000, Blocks::Promised).unwrap();
+    log.preallocate("one", 6_000, Preallocation::Fallocate)
+        .unwrap();
     assert_eq!(reserve.held(), 4_000);
-    let error = log.make_room("two", 3_000, Blocks::Promised).unwrap_err();
+    let error = log
+        .preallocate("two", 3_000, Preallocation::Fallocate)
+        .unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     assert!(!disk.exists("two").unwrap());
     assert_eq!(reserve.held(), 4_000, "nothing is given for nothing");
-    let file = log.open("small", OpenHow::CreateNew).unwrap();
+    let file = log.open("small", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 2_000]], 0).unwrap();
     assert!(file.write_at(&[b"x"], 2_000).is_err());
     assert_eq!(reserve.held(), 2_000);
     let metadata = reserve.disk(Claim::Everything);
-    let file = metadata.open("metadata", OpenHow::CreateNew).unwrap();
+    let file = metadata.open("metadata", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 2_000]], 0).unwrap();
 }
 
@@ -64,13 +68,14 @@ fn it_grows_back_as_there_is_room_and_over_a_restart() {
     let (disk, reserve) = full();
     let metadata = reserve.disk(Claim::Everything);
     metadata
-        .make_room("metadata", 8_000, Blocks::Promised)
+        .preallocate("metadata", 8_000, Preallocation::Fallocate)
         .unwrap();
     assert_eq!(reserve.held(), 2_000);
     reserve.refill(disk.free_bytes().unwrap().unwrap());
     assert_eq!(reserve.held(), 2_000);
     disk.remove("others").unwrap();
-    disk.make_room("others", 7_000, Blocks::Promised).unwrap();
+    disk.preallocate("others", 7_000, Preallocation::Fallocate)
+        .unwrap();
     disk.sync_dir("").unwrap();
     reserve.refill(3_000);
     assert_eq!(reserve.held(), 4_500, "a piece is left for who writes next");

@@ -1,7 +1,7 @@
 //! Owns: what is above single topics: clusters, tenants, namespaces and their policies, partitioned topics, lists of topics.
 //! Never: opens a topic; knows who asks (a page or a command) or how the metadata store is reached.
-//! Told: a [`Question`], then replies of the metadata store. Says: requests to the store, then an answer or a [`No`].
-//! Read first: [`errand`], then [`view`] (how decisions read), then the files of the questions; [`acting`] is what topics
+//! Told: a [`ResourceRequest`], then replies of the metadata store. Says: requests to the store, then an answer or a [`ResourceError`].
+//! Read first: [`operation`], then [`view`] (how decisions read), then the files of the questions; [`enforced`] is what topics
 //! are told of a namespace's policies.
 //!
 //! Paths and values are Pulsar's (BROKER.md B2, B3, B19), so that other tools may read and write the same nodes. Every
@@ -11,15 +11,15 @@
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
 )]
 
-pub mod errand;
+pub mod operation;
 pub mod view;
 
-pub mod acting;
+pub mod enforced;
 
 mod clusters;
-mod known_topics;
+mod intents;
 pub mod pattern;
-mod unfinished;
+mod topic_index;
 pub mod watchers;
 
 mod namespaces;
@@ -31,18 +31,18 @@ mod tenants;
 mod topic_policies;
 mod topics;
 
-pub use errand::{Errand, Step};
-pub use policies::{is_beyond_retention, is_default};
+pub use operation::{ResourceOp, Step};
+pub use policies::{exceeds_retention, is_default};
 pub use topics::{is_system_topic, partitions_max};
-pub use view::{No, Why};
+pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;
 
 #[cfg(test)]
-mod acting_tests;
+mod enforced_tests;
 #[cfg(test)]
-mod directory_tests;
+mod resources_tests;
 #[cfg(test)]
-mod known_topics_tests;
+mod topic_index_tests;
 #[cfg(test)]
 mod topic_policies_tests;
 #[cfg(test)]
@@ -54,7 +54,7 @@ use serde_json::{Map, Value};
 /// What is asked.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
-pub enum Question {
+pub enum ResourceRequest {
     /// The names of all clusters.
     Clusters,
     /// What is known of a cluster.
@@ -125,7 +125,7 @@ pub enum Question {
         value: Value,
     },
     /// Forgets everything that a topic itself says.
-    ForgetTopicPolicies { topic: TopicName },
+    DeleteTopicPolicies { topic: TopicName },
     /// Who may do what in a namespace or with one of its topics: actions by role.
     Permissions {
         namespace: NamespaceName,
@@ -156,15 +156,15 @@ pub enum Question {
     CreatePartitioned {
         topic: TopicName,
         partitions: u32,
-        most: u32,
+        limit: u32,
         properties: Value,
     },
     /// Makes a partitioned topic with all its partitions because somebody uses it. Answer: how many it has; if somebody
     /// has made it otherwise meanwhile, as that is (0: without partitions).
-    UsePartitioned {
+    AutoCreatePartitioned {
         topic: TopicName,
         partitions: u32,
-        most: u32,
+        limit: u32,
     },
     /// The properties of a partitioned topic, by name; null: it was never given any.
     PartitionedProperties { topic: TopicName },
@@ -174,28 +174,28 @@ pub enum Question {
         changes: Vec<(String, Option<String>)>,
     },
     /// Whether a topic may be deleted as one without partitions; no change.
-    ExpectPlain { topic: TopicName },
+    CheckNonPartitioned { topic: TopicName },
     /// Marks a partitioned topic as being deleted, so that no partition is made again; or takes the mark away. Answer:
     /// `{"partitions": their number, "wasMarked": whether it was marked before}`.
-    MarkPartitioned { topic: TopicName, deleted: bool },
+    MarkPartitionedDeleted { topic: TopicName, deleted: bool },
     /// Forgets a partitioned topic that is marked; its partitions are deleted already.
-    ForgetPartitioned { topic: TopicName },
+    DeletePartitioned { topic: TopicName },
     /// Whether a topic is kept in the store, with partitions or without.
-    IsStored { topic: TopicName },
+    TopicExists { topic: TopicName },
     /// The topics that are noted as being deleted or growing: `[{"topic": name, "isMarked": …, "partitions": …}]`. `isMarked`:
     /// whether the record of a partitioned topic says that it is being deleted; `partitions`: how many it has, or was to get.
     /// Both null for other topics, whose logs know it.
-    Unfinished,
+    Intents,
     /// Notes that a topic is about to be deleted. Answer: whether it was not noted yet; if it was, something that
     /// was interrupted is still to be finished.
-    NoteUnfinished { topic: TopicName },
+    RecordIntent { topic: TopicName },
     /// That is over, or never began.
-    ForgetUnfinished { topic: TopicName },
+    ClearIntent { topic: TopicName },
     /// Makes the partitions that a partitioned topic is to get, and notes how many that is. Nobody uses them until they count.
     PreparePartitions {
         topic: TopicName,
         partitions: u32,
-        most: u32,
+        limit: u32,
     },
     /// From now on a partitioned topic has so many partitions.
     UpdatePartitions { topic: TopicName, partitions: u32 },

@@ -4,7 +4,7 @@ use crate::paths::{self, partitioned_of};
 use crate::policies;
 use crate::tenants;
 use crate::topic_policies;
-use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use hulse_metadata_store::Condition;
 use hulse_model::{Domain, NamespaceName};
 use serde_json::{Value, json};
@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 /// More bundles than any cluster has brokers to share them. Pulsar allows a million, whose names alone take 13 MB.
 const BUNDLES_MAX: u32 = 10_000;
 
-pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Verdict, Halt> {
-    if tenants::found(view, tenant)?.is_none() {
-        return no(Why::NotFound, "Tenant not found");
+pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+    if tenants::find(view, tenant)?.is_none() {
+        return reject(ResourceErrorKind::NotFound, "Tenant not found");
     }
     let names = view.children(&paths::tenant(tenant))?;
     let names = names.iter().map(|name| format!("{tenant}/{name}"));
-    answer(names.collect::<Vec<String>>())
+    respond(names.collect::<Vec<String>>())
 }
 
 pub(crate) fn create(
@@ -27,20 +27,25 @@ pub(crate) fn create(
     given: Option<&Value>,
     default_cluster: &str,
     bundles: u32,
-) -> Result<Verdict, Halt> {
-    let Some((tenant, _)) = tenants::found(view, namespace.tenant())? else {
-        return no(Why::NotFound, "Tenant does not exist");
+) -> Result<Outcome, Halt> {
+    let Some((tenant, _)) = tenants::find(view, namespace.tenant())? else {
+        return reject(ResourceErrorKind::NotFound, "Tenant does not exist");
     };
     let path = paths::policies(namespace);
     if view.node(&path)?.is_some() {
-        return no(Why::Conflict, "Namespace already exists");
+        return reject(ResourceErrorKind::Conflict, "Namespace already exists");
     }
     let mut stored = match given {
         None | Some(Value::Null) => json!({}),
         Some(Value::Object(fields)) => Value::Object(fields.clone()),
-        Some(_) => return no(Why::Precondition, "Policies are not an object"),
+        Some(_) => {
+            return reject(
+                ResourceErrorKind::Precondition,
+                "Policies are not an object",
+            );
+        }
     };
-    expect_clusters(&stored, namespace.tenant(), &tenant)?;
+    check_clusters(&stored, namespace.tenant(), &tenant)?;
     if is_empty(stored.get("replication_clusters")) {
         policies::put_field(
             &mut stored,
@@ -60,20 +65,20 @@ pub(crate) fn create(
                 let text = format!(
                     "Invalid number of bundles. Number of bundles has to be in the range of (0, {BUNDLES_MAX}]."
                 );
-                return no(Why::Precondition, text);
+                return reject(ResourceErrorKind::Precondition, text);
             }
         },
     };
     let has_boundaries = !is_empty(stored.get("bundles").and_then(|all| all.get("boundaries")));
     if !has_boundaries {
-        policies::put_field(&mut stored, "bundles", split(count));
+        policies::put_field(&mut stored, "bundles", split_bundles(count));
     }
-    let stored = policies::text_of(namespace, &stored)?;
+    let stored = policies::encode(namespace, &stored)?;
     change(vec![Write::new(path, stored)])
 }
 
 /// Refuses clusters that the tenant may not use.
-fn expect_clusters(policies: &Value, name: &str, tenant: &Value) -> Result<(), Halt> {
+fn check_clusters(policies: &Value, name: &str, tenant: &Value) -> Result<(), Halt> {
     let names = |of: &Value, field: &str| {
         let names = of.get(field).and_then(Value::as_array);
         names.cloned().unwrap_or_default()
@@ -88,7 +93,7 @@ fn expect_clusters(policies: &Value, name: &str, tenant: &Value) -> Result<(), H
             let text = format!(
                 "Cluster [{cluster}] is not in the list of allowed clusters list for tenant [{name}]"
             );
-            no(Why::Forbidden, text)
+            reject(ResourceErrorKind::Forbidden, text)
         }
     }
 }
@@ -98,7 +103,7 @@ fn is_empty(list: Option<&Value>) -> bool {
 }
 
 /// The hash space in equal parts (BROKER.md B4).
-fn split(count: u32) -> Value {
+fn split_bundles(count: u32) -> Value {
     let width = (1u64 << 32) / u64::from(count.max(1));
     let mut boundaries: Vec<String> = (0..u64::from(count.max(1)))
         .map(|part| format!("0x{:08x}", part * width))
@@ -107,27 +112,30 @@ fn split(count: u32) -> Value {
     json!({"boundaries": boundaries, "numBundles": count})
 }
 
-pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Verdict, Halt> {
+pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let path = paths::policies(namespace);
     let Some((_, version)) = view.node(&path)? else {
-        return no(
-            Why::NotFound,
+        return reject(
+            ResourceErrorKind::NotFound,
             format!("Namespace {namespace} does not exist."),
         );
     };
-    let mut writes = vec![Write::removal(path, version)];
+    let mut writes = vec![Write::delete(path, version)];
     // Topics that are not stored may have left theirs.
-    writes.extend(topic_policies::all_of(view, namespace)?);
+    writes.extend(topic_policies::delete_all(view, namespace)?);
     let local = paths::local_policies(namespace);
     if let Some((_, version)) = view.node(&local)? {
-        writes.push(Write::removal(local, version));
+        writes.push(Write::delete(local, version));
     }
     let partitioned =
         [Domain::Persistent, Domain::NonPersistent].map(|domain| partitioned_of(namespace, domain));
     let mut only_if = Vec::new();
     for parent in partitioned.into_iter().chain([paths::logs_of(namespace)]) {
         if !view.children(&parent)?.is_empty() {
-            return no(Why::Conflict, "Cannot delete non empty namespace");
+            return reject(
+                ResourceErrorKind::Conflict,
+                "Cannot delete non empty namespace",
+            );
         }
         // A client may make a topic at any moment.
         only_if.push(Condition::NothingBelow(parent));
@@ -139,9 +147,13 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Verdi
 }
 
 /// Refuses to go on in a namespace that is not there.
-pub(crate) fn expect(view: &mut View, namespace: &NamespaceName, text: &str) -> Result<(), Halt> {
+pub(crate) fn check_exists(
+    view: &mut View,
+    namespace: &NamespaceName,
+    text: &str,
+) -> Result<(), Halt> {
     match view.node(&paths::policies(namespace))? {
         Some(_) => Ok(()),
-        None => no(Why::NotFound, text),
+        None => reject(ResourceErrorKind::NotFound, text),
     }
 }

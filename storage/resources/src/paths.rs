@@ -89,6 +89,6 @@ pub(crate) fn topic_of(names: &str) -> Option<TopicName> {
 }
 
 /// Whether Pulsar's grammar allows it as the name of a tenant, namespace or cluster.
-pub(crate) fn is_entity(name: &str) -> bool {
+pub(crate) fn is_valid_name(name: &str) -> bool {
     NamespaceName::new(name, "x").is_ok()
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
 
 /// What matching may remember of a pattern for each thread, bytes.
-const STATES_BYTES_MAX: usize = 16 * 1024;
+const DFA_BYTES_MAX: usize = 16 * 1024;
 
 /// A pattern over names of topics without their domain, as in `public/default/orders-.*`; it must match the whole name.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ impl TopicPattern {
             .map_or(pattern, |(_, without_domain)| without_domain);
         let regex = RegexBuilder::new(&format!("^(?:{})$", with_ascii_classes(without_domain)))
             .size_limit(PATTERN_BYTES_MAX)
-            .dfa_size_limit(STATES_BYTES_MAX)
+            .dfa_size_limit(DFA_BYTES_MAX)
             .build()?;
         let regex = Some(Arc::new(regex));
         Ok(TopicPattern { regex })
@@ -61,25 +61,25 @@ impl TopicPattern {
 
 /// Digits and letters are those of ASCII, as RE2 and Java have it. All of Unicode's would take fifty times as much memory.
 fn with_ascii_classes(pattern: &str) -> String {
-    let mut read = String::with_capacity(pattern.len());
+    let mut rewritten = String::with_capacity(pattern.len());
     let mut rest = pattern.chars();
     while let Some(next) = rest.next() {
         if next != '\\' {
-            read.push(next);
+            rewritten.push(next);
             continue;
         }
         match rest.next() {
-            Some('d') => read.push_str("[0-9]"),
-            Some('D') => read.push_str("[^0-9]"),
-            Some('w') => read.push_str("[0-9A-Za-z_]"),
-            Some('W') => read.push_str("[^0-9A-Za-z_]"),
+            Some('d') => rewritten.push_str("[0-9]"),
+            Some('D') => rewritten.push_str("[^0-9]"),
+            Some('w') => rewritten.push_str("[0-9A-Za-z_]"),
+            Some('W') => rewritten.push_str("[^0-9A-Za-z_]"),
             escaped => {
-                read.push('\\');
-                read.extend(escaped);
+                rewritten.push('\\');
+                rewritten.extend(escaped);
             }
         }
     }
-    read
+    rewritten
 }
 
 #[cfg(test)]

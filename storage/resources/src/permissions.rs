@@ -1,7 +1,7 @@
 //! Who may do what in a namespace or with one of its topics: a part of the namespace's policies.
 
 use crate::policies;
-use crate::view::{Halt, Verdict, View, Why, answer, no};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, reject, respond};
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value};
 
@@ -20,7 +20,7 @@ pub(crate) fn list(
     view: &mut View,
     namespace: &NamespaceName,
     topic: Option<&str>,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let (stored, _) = policies::stored(view, namespace)?;
     let all = stored.get("auth_policies");
     let of_namespace = all.and_then(|all| all.get("namespace_auth"));
@@ -30,11 +30,11 @@ pub(crate) fn list(
         for (role, actions) in object(topics.and_then(|topics| topics.get(topic))) {
             let before = roles.remove(&role);
             let both = [before, Some(actions)].into_iter().flatten();
-            let both = both.flat_map(|actions| texts(&actions));
+            let both = both.flat_map(|actions| strings(&actions));
             roles.insert(role, sorted(both.collect()));
         }
     }
-    answer(Value::Object(roles))
+    respond(Value::Object(roles))
 }
 
 pub(crate) fn set(
@@ -43,17 +43,17 @@ pub(crate) fn set(
     topic: Option<&str>,
     role: &str,
     actions: &Value,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let (mut stored, version) = policies::stored(view, namespace)?;
-    let wanted = texts(actions);
-    if let Some(wrong) = wanted
+    let wanted = strings(actions);
+    if let Some(unknown) = wanted
         .iter()
         .find(|action| !ACTIONS.contains(&action.as_str()))
     {
-        return no(
-            Why::Precondition,
+        return reject(
+            ResourceErrorKind::Precondition,
             format!(
-                "There is no action {wrong}: choose among {}",
+                "There is no action {unknown}: choose among {}",
                 ACTIONS.join(", ")
             ),
         );
@@ -98,7 +98,7 @@ fn object(value: Option<&Value>) -> Map<String, Value> {
     }
 }
 
-fn texts(value: &Value) -> Vec<String> {
+fn strings(value: &Value) -> Vec<String> {
     let all = value.as_array().into_iter().flatten();
     all.filter_map(Value::as_str).map(str::to_owned).collect()
 }

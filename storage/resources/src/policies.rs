@@ -1,7 +1,7 @@
 //! A namespace's policies: stored as they are given, shown with Pulsar's defaults in between.
 
 use crate::paths;
-use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value, json};
@@ -52,9 +52,9 @@ pub fn is_default(field: &str, value: &Value) -> bool {
     defaults().get(field) == Some(value)
 }
 
-pub(crate) fn whole(view: &mut View, namespace: &NamespaceName) -> Result<Verdict, Halt> {
+pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let (stored, _) = stored(view, namespace)?;
-    let mut policies = merged(stored);
+    let mut policies = with_defaults(stored);
     // Shown by Pulsar where one cluster has the namespace; never stored.
     let clusters = policies.get("replication_clusters");
     let clusters = clusters.and_then(Value::as_array);
@@ -62,10 +62,10 @@ pub(crate) fn whole(view: &mut View, namespace: &NamespaceName) -> Result<Verdic
         let only = only.clone();
         put_field(&mut policies, "clusterThatCanDeleteNamespace", only);
     }
-    answer(policies)
+    respond(policies)
 }
 
-fn merged(stored: Value) -> Value {
+fn with_defaults(stored: Value) -> Value {
     let mut policies = defaults();
     if let (Value::Object(policies), Value::Object(stored)) = (&mut policies, stored) {
         policies.extend(stored.into_iter().filter(|(_, value)| !value.is_null()));
@@ -77,9 +77,14 @@ pub(crate) fn get(
     view: &mut View,
     namespace: &NamespaceName,
     field: &str,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let (stored, _) = stored(view, namespace)?;
-    answer(merged(stored).get(field).cloned().unwrap_or_default())
+    respond(
+        with_defaults(stored)
+            .get(field)
+            .cloned()
+            .unwrap_or_default(),
+    )
 }
 
 pub(crate) fn set(
@@ -87,12 +92,12 @@ pub(crate) fn set(
     namespace: &NamespaceName,
     field: &str,
     value: &Value,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let (mut policies, version) = stored(view, namespace)?;
     let quota = policies.get(QUOTAS).and_then(|all| all.get(SIZE_QUOTA));
-    if field == RETENTION && quota.is_some_and(|quota| is_beyond_retention(quota, value)) {
+    if field == RETENTION && quota.is_some_and(|quota| exceeds_retention(quota, value)) {
         let text = "Retention Quota must exceed configured backlog quota for namespace.";
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
     put_field(&mut policies, field, value.clone());
     write(namespace, &policies, version)
@@ -103,15 +108,15 @@ pub(crate) fn set_entries(
     namespace: &NamespaceName,
     fields: &[&'static str],
     entries: &Map<String, Value>,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let (mut policies, version) = stored(view, namespace)?;
     // Pulsar compares this kind alone.
     let quota = entries.get(SIZE_QUOTA).filter(|_| fields.contains(&QUOTAS));
     if let (Some(quota), Some(retention)) = (quota, policies.get(RETENTION))
-        && is_beyond_retention(quota, retention)
+        && exceeds_retention(quota, retention)
     {
         let text = "Backlog Quota exceeds configured retention quota for namespace. Please increase retention quota and retry";
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
     for field in fields {
         let mut map = match policies.get(field) {
@@ -128,7 +133,7 @@ pub(crate) fn set_entries(
 
 /// Whether messages would be thrown away that still count as backlog.
 #[must_use]
-pub fn is_beyond_retention(quota: &Value, retention: &Value) -> bool {
+pub fn exceeds_retention(quota: &Value, retention: &Value) -> bool {
     let number = |of: &Value, name: &str| of.get(name).and_then(Value::as_i64).unwrap_or(0);
     let megabytes = number(retention, "retentionSizeInMB");
     let minutes = number(retention, "retentionTimeInMinutes");
@@ -142,9 +147,9 @@ pub(crate) fn write(
     namespace: &NamespaceName,
     policies: &Value,
     version: i64,
-) -> Result<Verdict, Halt> {
-    let value = text_of(namespace, policies)?;
-    change(vec![Write::over(
+) -> Result<Outcome, Halt> {
+    let value = encode(namespace, policies)?;
+    change(vec![Write::update(
         paths::policies(namespace),
         version,
         value,
@@ -152,14 +157,14 @@ pub(crate) fn write(
 }
 
 /// Policies as they are stored. Who could store more could not change them afterwards.
-pub(crate) fn text_of(namespace: &NamespaceName, policies: &Value) -> Result<Bytes, Halt> {
+pub(crate) fn encode(namespace: &NamespaceName, policies: &Value) -> Result<Bytes, Halt> {
     let value = policies.to_string();
     if value.len() > POLICIES_BYTES_MAX {
         let text = format!(
             "The policies of namespace {namespace} would have {} bytes; at most {POLICIES_BYTES_MAX} are kept",
             value.len()
         );
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
     Ok(Bytes::from(value))
 }
@@ -179,8 +184,11 @@ pub(crate) fn stored(view: &mut View, namespace: &NamespaceName) -> Result<(Valu
         Some((Value::Object(policies), version)) => Ok((Value::Object(policies), version)),
         Some(_) => {
             let path = paths::policies(namespace);
-            no(Why::Storage, format!("{path} is not a JSON object"))
+            reject(
+                ResourceErrorKind::Storage,
+                format!("{path} is not a JSON object"),
+            )
         }
-        None => no(Why::NotFound, "Namespace does not exist"),
+        None => reject(ResourceErrorKind::NotFound, "Namespace does not exist"),
     }
 }

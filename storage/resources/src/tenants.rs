@@ -1,18 +1,18 @@
 //! Tenants: who administers them, and which clusters they may use.
 
-use crate::paths::{POLICIES, cluster, is_entity, tenant as path_of};
-use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use crate::paths::{POLICIES, cluster, is_valid_name, tenant as path_of};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-pub(crate) fn list(view: &mut View) -> Result<Verdict, Halt> {
-    answer(view.children(POLICIES)?)
+pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
+    respond(view.children(POLICIES)?)
 }
 
-pub(crate) fn get(view: &mut View, tenant: &str) -> Result<Verdict, Halt> {
-    match found(view, tenant)? {
-        Some((info, _)) => answer(info),
-        None => no(Why::NotFound, "Tenant does not exist"),
+pub(crate) fn get(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+    match find(view, tenant)? {
+        Some((info, _)) => respond(info),
+        None => reject(ResourceErrorKind::NotFound, "Tenant does not exist"),
     }
 }
 
@@ -21,12 +21,12 @@ pub(crate) fn put(
     tenant: &str,
     info: &Value,
     must_be_new: bool,
-) -> Result<Verdict, Halt> {
-    if !is_entity(tenant) {
-        return no(Why::Precondition, "Tenant name is not valid");
+) -> Result<Outcome, Halt> {
+    if !is_valid_name(tenant) {
+        return reject(ResourceErrorKind::Precondition, "Tenant name is not valid");
     }
     if info.is_null() {
-        return no(Why::Precondition, "TenantInfo is null");
+        return reject(ResourceErrorKind::Precondition, "TenantInfo is null");
     }
     let info = json!({
         "adminRoles": names(info, "adminRoles")?,
@@ -35,27 +35,33 @@ pub(crate) fn put(
     let value = Bytes::from(info.to_string());
     let path = path_of(tenant);
     match (view.node(&path)?, must_be_new) {
-        (Some(_), true) => no(Why::Conflict, "Tenant already exist"),
-        (None, false) => no(Why::NotFound, format!("Tenant {tenant} not found")),
-        (Some((_, version)), false) => change(vec![Write::over(path, version, value)]),
+        (Some(_), true) => reject(ResourceErrorKind::Conflict, "Tenant already exist"),
+        (None, false) => reject(
+            ResourceErrorKind::NotFound,
+            format!("Tenant {tenant} not found"),
+        ),
+        (Some((_, version)), false) => change(vec![Write::update(path, version, value)]),
         (None, true) => change(vec![Write::new(path, value)]),
     }
 }
 
-pub(crate) fn delete(view: &mut View, tenant: &str) -> Result<Verdict, Halt> {
-    let Some((_, version)) = found(view, tenant)? else {
-        return no(Why::NotFound, "Tenant doesn't exist");
+pub(crate) fn delete(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
+    let Some((_, version)) = find(view, tenant)? else {
+        return reject(ResourceErrorKind::NotFound, "Tenant doesn't exist");
     };
     let path = path_of(tenant);
     if !view.children(&path)?.is_empty() {
-        return no(Why::Conflict, "The tenant still has active namespaces");
+        return reject(
+            ResourceErrorKind::Conflict,
+            "The tenant still has active namespaces",
+        );
     }
-    change(vec![Write::removal(path, version)])
+    change(vec![Write::delete(path, version)])
 }
 
 /// A tenant's info and its version.
-pub(crate) fn found(view: &mut View, tenant: &str) -> Result<Option<(Value, i64)>, Halt> {
-    match is_entity(tenant) {
+pub(crate) fn find(view: &mut View, tenant: &str) -> Result<Option<(Value, i64)>, Halt> {
+    match is_valid_name(tenant) {
         true => view.json(&path_of(tenant)),
         false => Ok(None),
     }
@@ -63,15 +69,18 @@ pub(crate) fn found(view: &mut View, tenant: &str) -> Result<Option<(Value, i64)
 
 fn clusters(view: &mut View, info: &Value) -> Result<Vec<String>, Halt> {
     if info.get("allowedClusters").is_none_or(Value::is_null) {
-        return no(Why::Precondition, "Clusters cannot be null");
+        return reject(ResourceErrorKind::Precondition, "Clusters cannot be null");
     }
     let allowed = names(info, "allowedClusters")?;
     if allowed.is_empty() || allowed.iter().any(|name| name.trim().is_empty()) {
-        return no(Why::Precondition, "Clusters cannot be empty or blank");
+        return reject(
+            ResourceErrorKind::Precondition,
+            "Clusters cannot be empty or blank",
+        );
     }
     for name in &allowed {
-        if !is_entity(name) || view.node(&cluster(name))?.is_none() {
-            return no(Why::Precondition, "Clusters do not exist");
+        if !is_valid_name(name) || view.node(&cluster(name))?.is_none() {
+            return reject(ResourceErrorKind::Precondition, "Clusters do not exist");
         }
     }
     Ok(allowed)
@@ -87,6 +96,9 @@ fn names(info: &Value, field: &str) -> Result<Vec<String>, Halt> {
     });
     match names {
         Some(names) => Ok(names),
-        None => no(Why::Precondition, format!("{field} is not a list of names")),
+        None => reject(
+            ResourceErrorKind::Precondition,
+            format!("{field} is not a list of names"),
+        ),
     }
 }

@@ -8,7 +8,7 @@
 
 use crate::paths;
 use crate::policies::put_field;
-use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Map, Value, json};
@@ -17,10 +17,10 @@ use serde_json::{Map, Value, json};
 const BYTES_MAX: usize = 64 * 1024;
 
 /// What a topic itself says.
-pub(crate) fn in_force(stored: &Value) -> Value {
-    let said = |whose: &str| stored.get(whose).and_then(Value::as_object);
-    let mut all: Map<String, Value> = said("global").cloned().unwrap_or_default();
-    for (field, value) in said("local").into_iter().flatten() {
+pub(crate) fn effective(stored: &Value) -> Value {
+    let scoped = |scope: &str| stored.get(scope).and_then(Value::as_object);
+    let mut all: Map<String, Value> = scoped("global").cloned().unwrap_or_default();
+    for (field, value) in scoped("local").into_iter().flatten() {
         match (all.get_mut(field), value) {
             (Some(Value::Object(entries)), Value::Object(own)) => entries.extend(own.clone()),
             _ => drop(all.insert(field.clone(), value.clone())),
@@ -29,9 +29,9 @@ pub(crate) fn in_force(stored: &Value) -> Value {
     Value::Object(all)
 }
 
-pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
+pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let stored = view.json(&paths::topic_policies(topic))?;
-    answer(stored.map_or(Value::Null, |(stored, _)| stored))
+    respond(stored.map_or(Value::Null, |(stored, _)| stored))
 }
 
 /// Sets a field, or one entry of a field that is a map; null removes it.
@@ -41,57 +41,57 @@ pub(crate) fn set(
     is_global: bool,
     (field, key): (&str, Option<&str>),
     value: &Value,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     let path = paths::topic_policies(topic);
     let (mut stored, version) = match view.json(&path)? {
         Some((stored, version)) => (stored, Some(version)),
-        None if value.is_null() => return answer(Value::Null),
+        None if value.is_null() => return respond(Value::Null),
         None => (json!({"local": {}, "global": {}}), None),
     };
-    let whose = if is_global { "global" } else { "local" };
-    let mut said = stored.get(whose).cloned().unwrap_or_else(|| json!({}));
+    let scope = if is_global { "global" } else { "local" };
+    let mut scoped = stored.get(scope).cloned().unwrap_or_else(|| json!({}));
     let value = match key {
         None => value.clone(),
         Some(key) => {
-            let mut entries = said.get(field).cloned().unwrap_or_else(|| json!({}));
+            let mut entries = scoped.get(field).cloned().unwrap_or_else(|| json!({}));
             put_field(&mut entries, key, value.clone());
             entries
         }
     };
-    put_field(&mut said, field, value);
-    put_field(&mut stored, whose, said);
+    put_field(&mut scoped, field, value);
+    put_field(&mut stored, scope, scoped);
     let stored = stored.to_string();
     if stored.len() > BYTES_MAX {
         let text = format!(
             "The policies of {topic} would have {} bytes; at most {BYTES_MAX} are kept",
             stored.len()
         );
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
     let stored = Bytes::from(stored);
     change(vec![match version {
-        Some(version) => Write::over(path, version, stored),
+        Some(version) => Write::update(path, version, stored),
         None => Write::new(path, stored),
     }])
 }
 
-pub(crate) fn forget(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
+pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let path = paths::topic_policies(topic);
     match view.node(&path)? {
-        Some((_, version)) => change(vec![Write::removal(path, version)]),
-        None => answer(Value::Null),
+        Some((_, version)) => change(vec![Write::delete(path, version)]),
+        None => respond(Value::Null),
     }
 }
 
 /// The removal of everything that topics of a namespace have said themselves.
-pub(crate) fn all_of(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Write>, Halt> {
+pub(crate) fn delete_all(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Write>, Halt> {
     let mut writes = Vec::new();
     for domain in [Domain::Persistent, Domain::NonPersistent] {
         let parent = paths::topic_policies_of(namespace, domain);
         for leaf in view.children(&parent)? {
             let path = format!("{parent}/{leaf}");
             if let Some((_, version)) = view.node(&path)? {
-                writes.push(Write::removal(path, version));
+                writes.push(Write::delete(path, version));
             }
         }
     }

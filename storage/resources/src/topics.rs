@@ -1,16 +1,16 @@
 //! Topics by name: lists of them, their making, their partitions.
 
+use crate::intents;
 use crate::namespaces;
 use crate::paths;
-use crate::unfinished;
-use crate::view::{Halt, Verdict, View, Why, Write, answer, change, no};
+use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
 use hulse_model::name::url_decode;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Value, json};
 
 /// Topics that brokers keep for themselves (Pulsar's SystemTopicNames), by how their names end.
-const SYSTEM_ENDINGS: [&str; 5] = [
+const SYSTEM_SUFFIXES: [&str; 5] = [
     "__change_events",
     "__transaction_buffer_snapshot",
     "__transaction_buffer_snapshot_indexes",
@@ -26,9 +26,9 @@ pub(crate) fn list(
     namespace: &NamespaceName,
     with_system_topics: bool,
     must_exist: bool,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     if must_exist {
-        namespaces::expect(view, namespace, "Namespace does not exist")?;
+        namespaces::check_exists(view, namespace, "Namespace does not exist")?;
     }
     let logs = view.children(&paths::logs_of(namespace))?;
     let names = logs.iter().filter_map(|leaf| url_decode(leaf));
@@ -37,7 +37,7 @@ pub(crate) fn list(
         .map(|local| format!("persistent://{namespace}/{local}"));
     let mut topics: Vec<String> = topics.collect();
     topics.sort();
-    answer(topics)
+    respond(topics)
 }
 
 /// Whether a topic is a broker's own, by the part of its name after the namespace.
@@ -46,15 +46,15 @@ pub fn is_system_topic(local: &str) -> bool {
     let base = local
         .rsplit_once("-partition-")
         .map_or(local, |(base, _)| base);
-    SYSTEM_ENDINGS.iter().any(|ending| base.ends_with(ending))
+    SYSTEM_SUFFIXES.iter().any(|suffix| base.ends_with(suffix))
 }
 
 pub(crate) fn list_partitioned(
     view: &mut View,
     namespace: &NamespaceName,
     persistent: bool,
-) -> Result<Verdict, Halt> {
-    namespaces::expect(view, namespace, "Namespace does not exist")?;
+) -> Result<Outcome, Halt> {
+    namespaces::check_exists(view, namespace, "Namespace does not exist")?;
     let domain = match persistent {
         true => Domain::Persistent,
         false => Domain::NonPersistent,
@@ -65,14 +65,14 @@ pub(crate) fn list_partitioned(
         .map(|local| format!("{}://{namespace}/{local}", domain.as_str()))
         .collect();
     topics.sort();
-    answer(topics)
+    respond(topics)
 }
 
-pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
-    namespaces::expect(view, topic.namespace(), "Namespace not found")?;
+pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
     if topic.domain() == Domain::NonPersistent {
         // It exists while it is used; there is nothing to be made.
-        return answer(Value::Null);
+        return respond(Value::Null);
     }
     if let Some(parent) = parent_of(topic) {
         match partitioned(view, &parent)? {
@@ -87,11 +87,11 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt
                     topic.local(),
                     parent.local()
                 );
-                return no(Why::Precondition, text);
+                return reject(ResourceErrorKind::Precondition, text);
             }
         }
     }
-    expect_free(view, topic)?;
+    check_absent(view, topic)?;
     change(vec![Write {
         only_if: vec![
             view.unchanged(paths::policies(topic.namespace()))?,
@@ -105,16 +105,16 @@ pub(crate) fn create_partitioned(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
-    most: u32,
+    limit: u32,
     properties: &Value,
-) -> Result<Verdict, Halt> {
+) -> Result<Outcome, Halt> {
     if topic.partition().is_some() {
         let text = "Partitioned Topic Name should not contain '-partition-'";
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
-    expect_count(partitions, most)?;
-    namespaces::expect(view, topic.namespace(), "Namespace not found")?;
-    expect_free(view, topic)?;
+    check_partition_count(partitions, limit)?;
+    namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
+    check_absent(view, topic)?;
     let mut record = json!({"partitions": partitions, "deleted": false});
     if properties.as_object().is_some_and(|all| !all.is_empty()) {
         crate::policies::put_field(&mut record, "properties", properties.clone());
@@ -136,27 +136,27 @@ pub(crate) fn create_partitioned(
     change(writes)
 }
 
-pub(crate) fn use_partitioned(
+pub(crate) fn auto_create_partitioned(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
-    most: u32,
-) -> Result<Verdict, Halt> {
+    limit: u32,
+) -> Result<Outcome, Halt> {
     if let Some(found) = partitioned(view, topic)? {
-        return answer(found.partitions);
+        return respond(found.partitions);
     }
     if topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some() {
-        return answer(0);
+        return respond(0);
     }
-    let most = match most {
+    let limit = match limit {
         0 => partitions,
-        most => most,
+        limit => limit,
     };
-    let count = partitions.min(most);
-    let made = create_partitioned(view, topic, count, most, &Value::Null)?;
-    Ok(Verdict {
-        answer: json!(count),
-        ..made
+    let count = partitions.min(limit);
+    let created = create_partitioned(view, topic, count, limit, &Value::Null)?;
+    Ok(Outcome {
+        response: json!(count),
+        ..created
     })
 }
 
@@ -164,38 +164,41 @@ pub(crate) fn prepare_partitions(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
-    most: u32,
-) -> Result<Verdict, Halt> {
+    limit: u32,
+) -> Result<Outcome, Halt> {
     if topic.partition().is_some() {
         let text = "Partitioned Topic Name should not contain '-partition-'";
-        return no(Why::Precondition, text);
+        return reject(ResourceErrorKind::Precondition, text);
     }
     let Some(found) = partitioned(view, topic)? else {
         let text = format!("Topic {topic} is not the partitioned topic.");
-        return no(Why::Conflict, text);
+        return reject(ResourceErrorKind::Conflict, text);
     };
     if is_marked(&found.record) {
-        return no(Why::Conflict, format!("Topic {topic} is being deleted."));
+        return reject(
+            ResourceErrorKind::Conflict,
+            format!("Topic {topic} is being deleted."),
+        );
     }
     // Those that somebody wanted before are there already, if that was interrupted.
     let current = found
         .partitions
-        .max(unfinished::wanted_partitions(view, topic)?);
+        .max(intents::target_partitions(view, topic)?);
     if partitions < current {
         let text = format!(
             "Desired partitions {partitions} can't be less than the current partitions {current}."
         );
-        return no(Why::Unprocessable, text);
+        return reject(ResourceErrorKind::Unprocessable, text);
     }
-    let most = partitions_max(most);
-    if partitions > most {
+    let limit = partitions_max(limit);
+    if partitions > limit {
         let text = format!(
-            "Desired partitions {partitions} can't be greater than the maximum partitions per topic {most}."
+            "Desired partitions {partitions} can't be greater than the maximum partitions per topic {limit}."
         );
-        return no(Why::Unprocessable, text);
+        return reject(ResourceErrorKind::Unprocessable, text);
     }
     // Also old ones that somebody deleted alone.
-    let mut writes = vec![unfinished::note_partitions(view, topic, partitions)?];
+    let mut writes = vec![intents::record_partitions(view, topic, partitions)?];
     writes.extend(logs(topic, 0..partitions));
     change(writes)
 }
@@ -204,82 +207,86 @@ pub(crate) fn update_partitions(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
-) -> Result<Verdict, Halt> {
-    let found = expect_partitioned(view, topic)?;
+) -> Result<Outcome, Halt> {
+    let found = require_partitioned(view, topic)?;
     let mut record = found.record;
     crate::policies::put_field(&mut record, "partitions", json!(partitions));
-    change(vec![Write::over(
+    change(vec![Write::update(
         paths::partitioned(topic),
         found.version,
         Bytes::from(record.to_string()),
     )])
 }
 
-pub(crate) fn expect_plain(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
+pub(crate) fn check_non_partitioned(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     if view.node(&paths::partitioned(topic))?.is_some() {
         let text = format!(
             "{topic} is a partitioned topic, instead of calling delete topic, please call delete-partitioned-topic."
         );
-        return no(Why::Conflict, text);
+        return reject(ResourceErrorKind::Conflict, text);
     }
-    answer(Value::Null)
+    respond(Value::Null)
 }
 
-pub(crate) fn mark_partitioned(
+pub(crate) fn mark_partitioned_deleted(
     view: &mut View,
     topic: &TopicName,
     deleted: bool,
-) -> Result<Verdict, Halt> {
-    let found = expect_partitioned(view, topic)?;
+) -> Result<Outcome, Halt> {
+    let found = require_partitioned(view, topic)?;
     let mut record = found.record;
     let was_marked = is_marked(&record);
     let partitions = found
         .partitions
-        .max(unfinished::wanted_partitions(view, topic)?);
-    let known = json!({"partitions": partitions, "wasMarked": was_marked});
+        .max(intents::target_partitions(view, topic)?);
+    let response = json!({"partitions": partitions, "wasMarked": was_marked});
     if was_marked == deleted {
-        return answer(known);
+        return respond(response);
     }
     crate::policies::put_field(&mut record, "deleted", json!(deleted));
-    Ok(Verdict {
-        writes: vec![Write::over(
+    Ok(Outcome {
+        writes: vec![Write::update(
             paths::partitioned(topic),
             found.version,
             Bytes::from(record.to_string()),
         )],
-        answer: known,
+        response,
     })
 }
 
-pub(crate) fn forget_partitioned(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
-    let found = expect_partitioned(view, topic)?;
+pub(crate) fn delete_partitioned(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let found = require_partitioned(view, topic)?;
     if !is_marked(&found.record) {
         let text = format!("{topic} is not being deleted any more: somebody else changed it");
-        return no(Why::Conflict, text);
+        return reject(ResourceErrorKind::Conflict, text);
     }
-    change(vec![Write::removal(
+    change(vec![Write::delete(
         paths::partitioned(topic),
         found.version,
     )])
 }
 
-pub(crate) fn expect_partitioned(view: &mut View, topic: &TopicName) -> Result<Partitioned, Halt> {
+pub(crate) fn require_partitioned(view: &mut View, topic: &TopicName) -> Result<Partitioned, Halt> {
     if let Some(found) = partitioned(view, topic)? {
         return Ok(found);
     }
-    let is_plain = topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
-    if is_plain {
+    let is_non_partitioned =
+        topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
+    if is_non_partitioned {
         let text = format!(
             "{topic} is a non-partitioned topic. Instead of calling delete-partitioned-topic please call delete."
         );
-        return no(Why::Conflict, text);
+        return reject(ResourceErrorKind::Conflict, text);
     }
-    no(Why::NotFound, format!("Topic {topic} not found."))
+    reject(
+        ResourceErrorKind::NotFound,
+        format!("Topic {topic} not found."),
+    )
 }
 
-pub(crate) fn is_stored(view: &mut View, topic: &TopicName) -> Result<Verdict, Halt> {
-    let is_log = topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
-    answer(is_log || view.node(&paths::partitioned(topic))?.is_some())
+pub(crate) fn exists(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let has_log = topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
+    respond(has_log || view.node(&paths::partitioned(topic))?.is_some())
 }
 
 /// Whether the record of a partitioned topic says that it is being deleted.
@@ -306,49 +313,49 @@ fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<Partitioned>
             record,
             version,
         })),
-        None => no(
-            Why::Storage,
+        None => reject(
+            ResourceErrorKind::Storage,
             format!("{path} names no number of partitions"),
         ),
     }
 }
 
-fn expect_free(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
-    match is_stored(view, topic)?.answer {
-        Value::Bool(true) => no(Why::Conflict, "This topic already exists"),
+fn check_absent(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
+    match exists(view, topic)?.response {
+        Value::Bool(true) => reject(ResourceErrorKind::Conflict, "This topic already exists"),
         _ => Ok(()),
     }
 }
 
 /// How many partitions a topic may have where the settings say `most`; 0: nothing.
 #[must_use]
-pub fn partitions_max(most: u32) -> u32 {
-    match most {
+pub fn partitions_max(limit: u32) -> u32 {
+    match limit {
         0 => PARTITIONS_MAX,
-        most => most.min(PARTITIONS_MAX),
+        limit => limit.min(PARTITIONS_MAX),
     }
 }
 
-fn expect_count(partitions: u32, most: u32) -> Result<(), Halt> {
+fn check_partition_count(partitions: u32, limit: u32) -> Result<(), Halt> {
     if partitions == 0 {
         let text = "Number of partitions should be more than 0";
-        return no(Why::NotAcceptable, text);
+        return reject(ResourceErrorKind::NotAcceptable, text);
     }
-    let most = partitions_max(most);
-    if partitions > most {
-        let text = format!("Number of partitions should be less than or equal to {most}");
-        return no(Why::NotAcceptable, text);
+    let limit = partitions_max(limit);
+    if partitions > limit {
+        let text = format!("Number of partitions should be less than or equal to {limit}");
+        return reject(ResourceErrorKind::NotAcceptable, text);
     }
     Ok(())
 }
 
 /// Empty logs for partitions: with them the partitions exist. One that is there already is left alone.
 fn logs(topic: &TopicName, indexes: std::ops::Range<u32>) -> impl Iterator<Item = Write> {
-    let is_kept = topic.domain() == Domain::Persistent;
-    let names = indexes.filter(move |_| is_kept);
+    let is_persistent = topic.domain() == Domain::Persistent;
+    let names = indexes.filter(move |_| is_persistent);
     let names = names.filter_map(|index| topic.partition_name(index).ok());
     names.map(|name| Write {
-        may_be_there: true,
+        may_exist: true,
         ..Write::new(paths::log(&name), Bytes::new())
     })
 }

@@ -14,7 +14,7 @@ pub(crate) type Node = Option<(Bytes, i64)>;
 
 /// Why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Why {
+pub enum ResourceErrorKind {
     /// It is not for whoever asks, or not for what he asks for.
     Forbidden,
     /// What is asked for is not there.
@@ -33,19 +33,19 @@ pub enum Why {
 
 /// A no.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text}")]
-pub struct No {
+#[error("{message}")]
+pub struct ResourceError {
     /// What kind.
-    pub why: Why,
+    pub kind: ResourceErrorKind,
     /// For people; Pulsar's words where clients and scripts look at them.
-    pub text: String,
+    pub message: String,
 }
 
-impl No {
-    pub(crate) fn new(why: Why, text: impl Into<String>) -> No {
-        No {
-            why,
-            text: text.into(),
+impl ResourceError {
+    pub(crate) fn new(kind: ResourceErrorKind, text: impl Into<String>) -> ResourceError {
+        ResourceError {
+            kind,
+            message: text.into(),
         }
     }
 }
@@ -53,22 +53,22 @@ impl No {
 /// Why a decision ended early.
 pub(crate) enum Halt {
     /// Something was not read yet.
-    Unread,
+    NeedsRead,
     /// The decision is no.
-    No(No),
+    Error(ResourceError),
 }
 
-impl From<No> for Halt {
-    fn from(no: No) -> Halt {
-        Halt::No(no)
+impl From<ResourceError> for Halt {
+    fn from(error: ResourceError) -> Halt {
+        Halt::Error(error)
     }
 }
 
 /// What a decision came to: changes to be made in order, all or the decision is made again; then the answer.
 #[derive(Debug, Default)]
-pub(crate) struct Verdict {
+pub(crate) struct Outcome {
     pub writes: Vec<Write>,
-    pub answer: Value,
+    pub response: Value,
 }
 
 /// A change.
@@ -81,7 +81,7 @@ pub(crate) struct Write {
     /// What else must be so at that moment.
     pub only_if: Vec<Condition>,
     /// Somebody having been faster is fine.
-    pub may_be_there: bool,
+    pub may_exist: bool,
 }
 
 impl Write {
@@ -91,29 +91,29 @@ impl Write {
             value: Some(value),
             expect: Expect::Absent,
             only_if: Vec::new(),
-            may_be_there: false,
+            may_exist: false,
         }
     }
 
-    pub fn over(path: String, version: i64, value: Bytes) -> Write {
+    pub fn update(path: String, version: i64, value: Bytes) -> Write {
         Write {
             expect: Expect::Version(version),
             ..Write::new(path, value)
         }
     }
 
-    pub fn removal(path: String, version: i64) -> Write {
+    pub fn delete(path: String, version: i64) -> Write {
         Write {
             path,
             value: None,
             expect: Expect::Version(version),
             only_if: Vec::new(),
-            may_be_there: false,
+            may_exist: false,
         }
     }
 
-    pub fn request(&self, ticket: u64) -> MetadataRequest {
-        let change = self.change(ticket);
+    pub fn request(&self, op_id: u64) -> MetadataRequest {
+        let change = self.change(op_id);
         match self.only_if.is_empty() {
             true => change,
             false => MetadataRequest::OnlyIf {
@@ -123,17 +123,17 @@ impl Write {
         }
     }
 
-    fn change(&self, ticket: u64) -> MetadataRequest {
+    fn change(&self, op_id: u64) -> MetadataRequest {
         match &self.value {
             Some(value) => MetadataRequest::Put {
-                ticket,
+                ticket: op_id,
                 path: self.path.clone(),
                 value: value.clone(),
                 expect: self.expect,
                 kind: KeyKind::Persistent,
             },
             None => MetadataRequest::Delete {
-                ticket,
+                ticket: op_id,
                 path: self.path.clone(),
                 expect: self.expect,
             },
@@ -142,23 +142,23 @@ impl Write {
 }
 
 /// A verdict without changes.
-pub(crate) fn answer(value: impl Into<Value>) -> Result<Verdict, Halt> {
-    Ok(Verdict {
+pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
+    Ok(Outcome {
         writes: Vec::new(),
-        answer: value.into(),
+        response: value.into(),
     })
 }
 
 /// A verdict that changes something and has nothing to say.
-pub(crate) fn change(writes: Vec<Write>) -> Result<Verdict, Halt> {
-    Ok(Verdict {
+pub(crate) fn change(writes: Vec<Write>) -> Result<Outcome, Halt> {
+    Ok(Outcome {
         writes,
-        answer: Value::Null,
+        response: Value::Null,
     })
 }
 
-pub(crate) fn no<T>(why: Why, text: impl Into<String>) -> Result<T, Halt> {
-    Err(Halt::No(No::new(why, text)))
+pub(crate) fn reject<T>(kind: ResourceErrorKind, text: impl Into<String>) -> Result<T, Halt> {
+    Err(Halt::Error(ResourceError::new(kind, text)))
 }
 
 /// What was read so far, and what is wanted next.
@@ -166,7 +166,7 @@ pub(crate) fn no<T>(why: Why, text: impl Into<String>) -> Result<T, Halt> {
 pub(crate) struct View {
     nodes: BTreeMap<String, Node>,
     children: BTreeMap<String, Vec<String>>,
-    pub wanted: Vec<MetadataRequest>,
+    pub pending_reads: Vec<MetadataRequest>,
 }
 
 impl View {
@@ -175,11 +175,11 @@ impl View {
         match self.nodes.get(path) {
             Some(node) => Ok(node.clone()),
             None => {
-                self.wanted.push(MetadataRequest::Get {
+                self.pending_reads.push(MetadataRequest::Get {
                     ticket: 0,
                     path: path.to_owned(),
                 });
-                Err(Halt::Unread)
+                Err(Halt::NeedsRead)
             }
         }
     }
@@ -200,7 +200,10 @@ impl View {
         };
         match serde_json::from_slice(&value) {
             Ok(json) => Ok(Some((json, version))),
-            Err(error) => no(Why::Storage, format!("{path} is not JSON: {error}")),
+            Err(error) => reject(
+                ResourceErrorKind::Storage,
+                format!("{path} is not JSON: {error}"),
+            ),
         }
     }
 
@@ -209,26 +212,26 @@ impl View {
         match self.children.get(path) {
             Some(names) => Ok(names.clone()),
             None => {
-                self.wanted.push(MetadataRequest::Children {
+                self.pending_reads.push(MetadataRequest::Children {
                     ticket: 0,
                     path: path.to_owned(),
                 });
-                Err(Halt::Unread)
+                Err(Halt::NeedsRead)
             }
         }
     }
 
-    pub fn learn_node(&mut self, path: String, node: Node) {
+    pub fn insert_node(&mut self, path: String, node: Node) {
         self.nodes.insert(path, node);
     }
 
-    pub fn learn_children(&mut self, path: String, mut names: Vec<String>) {
+    pub fn insert_children(&mut self, path: String, mut names: Vec<String>) {
         names.sort();
         self.children.insert(path, names);
     }
 
     /// Everything is read again.
-    pub fn forget(&mut self) {
+    pub fn clear(&mut self) {
         self.nodes.clear();
         self.children.clear();
     }

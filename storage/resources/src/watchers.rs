@@ -3,10 +3,10 @@
 //! One set of names is kept for each watched namespace, however many watch it (see `known_topics.rs`). News is noted as
 //! it is heard and told in batches, so that a burst of new topics costs one list for each batch and not one for each topic.
 
-use crate::known_topics::KnownTopics;
 use crate::pattern::TopicPattern;
+use crate::topic_index::TopicIndex;
 use crate::topics::is_system_topic;
-use hulse_events::{SessionLetter, ToSession};
+use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, RequestId, SessionId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,21 +25,21 @@ pub(crate) const PATTERNS_MAX: usize = 2000;
 /// All watchers of persistent topics.
 #[derive(Debug, Default)]
 pub struct Watchers {
-    namespaces: BTreeMap<NamespaceName, Watched>,
+    namespaces: BTreeMap<NamespaceName, WatchedNamespace>,
     /// Where the watchers of each session are.
-    places: BTreeMap<(SessionId, u64), NamespaceName>,
+    namespace_by_watcher: BTreeMap<(SessionId, u64), NamespaceName>,
     /// Their patterns by text, each kept once, and how many watchers have it.
     patterns: BTreeMap<String, (TopicPattern, usize)>,
 }
 
 /// A namespace that somebody watches.
 #[derive(Debug, Default)]
-struct Watched {
+struct WatchedNamespace {
     watchers: BTreeMap<(SessionId, u64), Watcher>,
     /// Its topics, as the watchers were told the last time; `None`: the list is being read.
-    known: Option<KnownTopics>,
+    topics: Option<TopicIndex>,
     /// What changed since then, or while it is read: whether the topic is there.
-    untold: BTreeMap<String, bool>,
+    pending_changes: BTreeMap<String, bool>,
 }
 
 #[derive(Debug)]
@@ -63,7 +63,7 @@ impl Watchers {
         pattern: TopicPattern,
     ) -> bool {
         self.end(session, watcher_id);
-        let Some(pattern) = self.keep(pattern) else {
+        let Some(pattern) = self.acquire_pattern(pattern) else {
             return false;
         };
         let watcher = Watcher {
@@ -73,15 +73,16 @@ impl Watchers {
         };
         let watched = self.namespaces.entry(namespace.clone()).or_default();
         watched.watchers.insert((session, watcher_id), watcher);
-        self.places.insert((session, watcher_id), namespace.clone());
+        self.namespace_by_watcher
+            .insert((session, watcher_id), namespace.clone());
         true
     }
 
     /// One more watcher has this pattern. `None`: there is no room for it.
-    fn keep(&mut self, pattern: TopicPattern) -> Option<TopicPattern> {
-        if let Some((kept, users)) = self.patterns.get_mut(pattern.text()) {
+    fn acquire_pattern(&mut self, pattern: TopicPattern) -> Option<TopicPattern> {
+        if let Some((shared, users)) = self.patterns.get_mut(pattern.text()) {
             *users += 1;
-            return Some(kept.clone());
+            return Some(shared.clone());
         }
         if self.patterns.len() >= PATTERNS_MAX {
             return None;
@@ -92,7 +93,7 @@ impl Watchers {
     }
 
     /// One watcher less has it.
-    fn let_go(&mut self, pattern: &TopicPattern) {
+    fn release_pattern(&mut self, pattern: &TopicPattern) {
         if let Some((_, users)) = self.patterns.get_mut(pattern.text()) {
             *users -= 1;
             if *users == 0 {
@@ -103,91 +104,91 @@ impl Watchers {
 
     /// Whether the topics of a watched namespace have to be read still.
     #[must_use]
-    pub fn wants_list(&self, namespace: &NamespaceName) -> bool {
+    pub fn needs_list(&self, namespace: &NamespaceName) -> bool {
         let watched = self.namespaces.get(namespace);
-        watched.is_some_and(|watched| watched.known.is_none())
+        watched.is_some_and(|watched| watched.topics.is_none())
     }
 
     /// The topics of its namespace as they were at some moment after this watch began. If it has ended since, or begun anew,
     /// the list may be older than what was heard for those who watch now, and is of no use.
-    pub fn listed(
+    pub fn on_listed(
         &mut self,
         session: SessionId,
         watcher_id: u64,
         request_id: RequestId,
         names: impl IntoIterator<Item = String>,
     ) {
-        let whose = (session, watcher_id);
-        let namespace = self.places.get(&whose);
+        let key = (session, watcher_id);
+        let namespace = self.namespace_by_watcher.get(&key);
         let watched = namespace.and_then(|namespace| self.namespaces.get_mut(namespace));
         let Some(watched) = watched.filter(|watched| {
-            let watcher = watched.watchers.get(&whose);
+            let watcher = watched.watchers.get(&key);
             watcher.is_some_and(|watcher| watcher.request_id == request_id)
         }) else {
             return;
         };
         // Another list came first, and is kept up to date since.
-        if watched.known.is_some() {
+        if watched.topics.is_some() {
             return;
         }
-        let mut known: BTreeSet<String> = names.into_iter().collect();
-        for (name, is_there) in std::mem::take(&mut watched.untold) {
-            match is_there {
-                true => known.insert(name),
-                false => known.remove(&name),
+        let mut topics: BTreeSet<String> = names.into_iter().collect();
+        for (name, exists) in std::mem::take(&mut watched.pending_changes) {
+            match exists {
+                true => topics.insert(name),
+                false => topics.remove(&name),
             };
         }
-        watched.known = Some(KnownTopics::new(known));
+        watched.topics = Some(TopicIndex::new(topics));
     }
 
     /// The list with which a watch begins; what changes from here on is told. Whatever the others have to be told first
     /// goes into `letters`. `None`: the watch has ended, or begun anew, or its list was never read.
-    pub fn first_list(
+    pub fn initial_list(
         &mut self,
         session: SessionId,
         watcher_id: u64,
         request_id: RequestId,
-        letters: &mut Vec<ToSession>,
+        events: &mut Vec<ToSession>,
     ) -> Option<Vec<String>> {
-        let namespace = self.places.get(&(session, watcher_id))?;
+        let namespace = self.namespace_by_watcher.get(&(session, watcher_id))?;
         let watched = self.namespaces.get_mut(namespace)?;
-        watched.tell(letters);
+        watched.flush(events);
         let watcher = watched.watchers.get_mut(&(session, watcher_id))?;
         if watcher.request_id != request_id {
             return None;
         }
-        let known = watched.known.as_mut()?;
+        let topics = watched.topics.as_mut()?;
         if std::mem::replace(&mut watcher.has_list, true) {
-            known.leave(&watcher.pattern);
+            topics.unwatch(&watcher.pattern);
         }
-        Some(known.join(&watcher.pattern))
+        Some(topics.watch(&watcher.pattern))
     }
 
     /// A watch ends; one that is not there has ended already.
     pub fn end(&mut self, session: SessionId, watcher_id: u64) {
-        let Some(namespace) = self.places.remove(&(session, watcher_id)) else {
+        let Some(namespace) = self.namespace_by_watcher.remove(&(session, watcher_id)) else {
             return;
         };
         let Some(watched) = self.namespaces.get_mut(&namespace) else {
             return;
         };
         let watcher = watched.watchers.remove(&(session, watcher_id));
-        if let (Some(known), Some(watcher)) = (&mut watched.known, &watcher)
+        if let (Some(topics), Some(watcher)) = (&mut watched.topics, &watcher)
             && watcher.has_list
         {
-            known.leave(&watcher.pattern);
+            topics.unwatch(&watcher.pattern);
         }
         if watched.watchers.is_empty() {
             self.namespaces.remove(&namespace);
         }
         if let Some(watcher) = watcher {
-            self.let_go(&watcher.pattern);
+            self.release_pattern(&watcher.pattern);
         }
     }
 
     /// The list for this request cannot be had, so its watch ends; one that has begun anew since goes on.
-    pub fn failed(&mut self, session: SessionId, watcher_id: u64, request_id: RequestId) {
-        let namespace = self.places.get(&(session, watcher_id));
+    pub fn on_list_failed(&mut self, session: SessionId, watcher_id: u64, request_id: RequestId) {
+        let namespace = self.namespace_by_watcher.get(&(session, watcher_id));
         let watched = namespace.and_then(|namespace| self.namespaces.get(namespace));
         let watcher = watched.and_then(|watched| watched.watchers.get(&(session, watcher_id)));
         if watcher.is_some_and(|watcher| watcher.request_id == request_id) {
@@ -196,8 +197,10 @@ impl Watchers {
     }
 
     /// All watches of a session end.
-    pub fn session_gone(&mut self, session: SessionId) {
-        let own = self.places.range((session, 0)..=(session, u64::MAX));
+    pub fn remove_session(&mut self, session: SessionId) {
+        let own = self
+            .namespace_by_watcher
+            .range((session, 0)..=(session, u64::MAX));
         let own: Vec<u64> = own.map(|((_, watcher_id), _)| *watcher_id).collect();
         for watcher_id in own {
             self.end(session, watcher_id);
@@ -211,7 +214,7 @@ impl Watchers {
     }
 
     /// A topic is there, or is not.
-    pub fn heard(&mut self, topic: &TopicName, is_there: bool) {
+    pub fn on_topic_changed(&mut self, topic: &TopicName, exists: bool) {
         let Some(watched) = self.namespaces.get_mut(topic.namespace()) else {
             return;
         };
@@ -219,45 +222,49 @@ impl Watchers {
             return;
         }
         let name = topic.as_str().to_owned();
-        let known = watched.known.as_ref();
-        if known.is_some_and(|known| known.contains(&name) == is_there) {
+        let topics = watched.topics.as_ref();
+        if topics.is_some_and(|topics| topics.contains(&name) == exists) {
             // What came and went again meanwhile is no news to anybody.
-            watched.untold.remove(&name);
+            watched.pending_changes.remove(&name);
         } else {
-            watched.untold.insert(name, is_there);
+            watched.pending_changes.insert(name, exists);
         }
     }
 
     /// What the watchers have to be told since the last time.
-    pub fn news(&mut self) -> Vec<ToSession> {
-        let mut letters = Vec::new();
+    pub fn take_updates(&mut self) -> Vec<ToSession> {
+        let mut events = Vec::new();
         for watched in self.namespaces.values_mut() {
-            watched.tell(&mut letters);
+            watched.flush(&mut events);
         }
-        letters
+        events
     }
 }
 
-impl Watched {
-    fn tell(&mut self, letters: &mut Vec<ToSession>) {
-        let Some(known) = self.known.as_mut().filter(|_| !self.untold.is_empty()) else {
+impl WatchedNamespace {
+    fn flush(&mut self, events: &mut Vec<ToSession>) {
+        let Some(topics) = self
+            .topics
+            .as_mut()
+            .filter(|_| !self.pending_changes.is_empty())
+        else {
             return;
         };
-        let news = known.change(std::mem::take(&mut self.untold));
+        let updates = topics.apply(std::mem::take(&mut self.pending_changes));
         for ((session, watcher_id), watcher) in &self.watchers {
-            let news = news.get(watcher.pattern.text());
-            let Some(news) = news.filter(|_| watcher.has_list) else {
+            let updates = updates.get(watcher.pattern.text());
+            let Some(updates) = updates.filter(|_| watcher.has_list) else {
                 continue;
             };
-            let letter = SessionLetter::TopicsChanged {
+            let event = SessionEvent::TopicsChanged {
                 watcher_id: *watcher_id,
-                created: news.created.clone(),
-                deleted: news.deleted.clone(),
-                hash: news.hash.clone(),
+                created: updates.created.clone(),
+                deleted: updates.deleted.clone(),
+                hash: updates.hash.clone(),
             };
-            letters.push(ToSession {
+            events.push(ToSession {
                 session: *session,
-                letter,
+                event,
             });
         }
     }

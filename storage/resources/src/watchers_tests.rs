@@ -1,7 +1,7 @@
 use crate::Watchers;
 use crate::pattern::TopicPattern;
 use crate::watchers::{PATTERNS_MAX, topic_of};
-use hulse_events::{SessionLetter, ToSession};
+use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, SessionId, TopicName};
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
@@ -28,20 +28,20 @@ fn pattern(text: &str) -> TopicPattern {
 fn watched() -> Watchers {
     let mut watchers = Watchers::default();
     watchers.begin(SESSION, 5, 10, &namespace(), pattern("public/default/a.*"));
-    watchers.listed(SESSION, 5, 10, names(&["a1", "b1"]));
-    assert_eq!(first(&mut watchers, 5, 10), Some(names(&["a1"])));
+    watchers.on_listed(SESSION, 5, 10, names(&["a1", "b1"]));
+    assert_eq!(initial_list(&mut watchers, 5, 10), Some(names(&["a1"])));
     watchers
 }
 
-fn first(watchers: &mut Watchers, watcher_id: u64, request_id: u64) -> Option<Vec<String>> {
-    let mut letters = Vec::new();
-    let list = watchers.first_list(SESSION, watcher_id, request_id, &mut letters);
-    assert_eq!(letters, []);
+fn initial_list(watchers: &mut Watchers, watcher_id: u64, request_id: u64) -> Option<Vec<String>> {
+    let mut events = Vec::new();
+    let list = watchers.initial_list(SESSION, watcher_id, request_id, &mut events);
+    assert_eq!(events, []);
     list
 }
 
 fn changed(watcher_id: u64, created: &[&str], deleted: &[&str], all: &[&str]) -> ToSession {
-    let letter = SessionLetter::TopicsChanged {
+    let event = SessionEvent::TopicsChanged {
         watcher_id,
         created: names(created),
         deleted: names(deleted),
@@ -49,134 +49,140 @@ fn changed(watcher_id: u64, created: &[&str], deleted: &[&str], all: &[&str]) ->
     };
     ToSession {
         session: SESSION,
-        letter,
+        event,
     }
 }
 
 #[test]
-fn what_comes_and_goes_is_told_in_batches_to_whom_it_concerns() {
+fn changes_are_batched_for_matching_watchers() {
     let mut watchers = watched();
-    watchers.heard(&topic("a2"), true);
-    watchers.heard(&topic("b2"), true);
-    watchers.heard(&topic("a1"), false);
-    watchers.heard(&topic("a3-partition-0"), true);
+    watchers.on_topic_changed(&topic("a2"), true);
+    watchers.on_topic_changed(&topic("b2"), true);
+    watchers.on_topic_changed(&topic("a1"), false);
+    watchers.on_topic_changed(&topic("a3-partition-0"), true);
     let all = ["a2", "a3-partition-0"];
-    assert_eq!(watchers.news(), [changed(5, &all, &["a1"], &all)]);
-    assert_eq!(watchers.news(), []);
-    watchers.heard(&topic("b1"), false);
-    assert_eq!(watchers.news(), [], "the pattern does not mean it");
+    assert_eq!(watchers.take_updates(), [changed(5, &all, &["a1"], &all)]);
+    assert_eq!(watchers.take_updates(), []);
+    watchers.on_topic_changed(&topic("b1"), false);
+    assert_eq!(watchers.take_updates(), [], "the pattern does not mean it");
 }
 
 #[test]
-fn what_is_no_change_is_no_news() {
+fn no_update_without_a_net_change() {
     let mut watchers = watched();
-    watchers.heard(&topic("a1"), true);
-    watchers.heard(&topic("a9"), false);
-    watchers.heard(&topic("a2"), true);
-    watchers.heard(&topic("a2"), false);
-    watchers.heard(&topic("a__change_events"), true);
-    assert_eq!(watchers.news(), []);
+    watchers.on_topic_changed(&topic("a1"), true);
+    watchers.on_topic_changed(&topic("a9"), false);
+    watchers.on_topic_changed(&topic("a2"), true);
+    watchers.on_topic_changed(&topic("a2"), false);
+    watchers.on_topic_changed(&topic("a__change_events"), true);
+    assert_eq!(watchers.take_updates(), []);
 }
 
 #[test]
-fn what_changes_while_the_list_is_read_is_in_the_list() {
+fn the_initial_list_includes_concurrent_changes() {
     let mut watchers = Watchers::default();
     watchers.begin(SESSION, 5, 10, &namespace(), TopicPattern::any());
-    assert!(watchers.wants_list(&namespace()));
-    watchers.heard(&topic("new"), true);
-    watchers.heard(&topic("old"), false);
-    assert_eq!(watchers.news(), [], "nobody has a list yet");
-    watchers.listed(SESSION, 5, 10, names(&["old", "other"]));
-    assert!(!watchers.wants_list(&namespace()));
-    assert_eq!(first(&mut watchers, 5, 10), Some(names(&["new", "other"])));
-    assert_eq!(watchers.news(), []);
+    assert!(watchers.needs_list(&namespace()));
+    watchers.on_topic_changed(&topic("new"), true);
+    watchers.on_topic_changed(&topic("old"), false);
+    assert_eq!(watchers.take_updates(), [], "nobody has a list yet");
+    watchers.on_listed(SESSION, 5, 10, names(&["old", "other"]));
+    assert!(!watchers.needs_list(&namespace()));
+    assert_eq!(
+        initial_list(&mut watchers, 5, 10),
+        Some(names(&["new", "other"]))
+    );
+    assert_eq!(watchers.take_updates(), []);
 }
 
 #[test]
-fn a_second_list_does_not_undo_what_was_heard_since_the_first() {
+fn a_second_list_does_not_undo_changes() {
     let mut watchers = watched();
-    watchers.heard(&topic("a2"), true);
-    watchers.listed(SESSION, 5, 10, names(&["a1", "b1"]));
+    watchers.on_topic_changed(&topic("a2"), true);
+    watchers.on_listed(SESSION, 5, 10, names(&["a1", "b1"]));
     let all = ["a1", "a2"];
-    assert_eq!(watchers.news(), [changed(5, &["a2"], &[], &all)]);
+    assert_eq!(watchers.take_updates(), [changed(5, &["a2"], &[], &all)]);
 }
 
 #[test]
-fn a_list_that_was_read_for_somebody_who_left_is_not_given_to_others() {
+fn a_list_for_an_ended_watch_is_ignored() {
     let mut watchers = Watchers::default();
     watchers.begin(SESSION, 5, 10, &namespace(), TopicPattern::any());
     watchers.end(SESSION, 5);
     // Nobody notes what comes now.
-    watchers.heard(&topic("new"), true);
+    watchers.on_topic_changed(&topic("new"), true);
     watchers.begin(SESSION, 5, 11, &namespace(), TopicPattern::any());
-    watchers.listed(SESSION, 5, 10, names(&["old"]));
-    assert!(watchers.wants_list(&namespace()));
-    watchers.listed(SESSION, 5, 11, names(&["new", "old"]));
-    assert_eq!(first(&mut watchers, 5, 11), Some(names(&["new", "old"])));
+    watchers.on_listed(SESSION, 5, 10, names(&["old"]));
+    assert!(watchers.needs_list(&namespace()));
+    watchers.on_listed(SESSION, 5, 11, names(&["new", "old"]));
+    assert_eq!(
+        initial_list(&mut watchers, 5, 11),
+        Some(names(&["new", "old"]))
+    );
 }
 
 #[test]
-fn a_newcomer_gets_no_news_of_what_its_list_has() {
+fn updates_do_not_repeat_the_initial_list() {
     let mut watchers = watched();
-    watchers.heard(&topic("a2"), true);
+    watchers.on_topic_changed(&topic("a2"), true);
     watchers.begin(SESSION, 6, 11, &namespace(), TopicPattern::any());
-    let mut letters = Vec::new();
-    let list = watchers.first_list(SESSION, 6, 11, &mut letters);
+    let mut events = Vec::new();
+    let list = watchers.initial_list(SESSION, 6, 11, &mut events);
     assert_eq!(list, Some(names(&["a1", "a2", "b1"])));
-    assert_eq!(letters, [changed(5, &["a2"], &[], &["a1", "a2"])]);
-    assert_eq!(watchers.news(), []);
+    assert_eq!(events, [changed(5, &["a2"], &[], &["a1", "a2"])]);
+    assert_eq!(watchers.take_updates(), []);
 }
 
 #[test]
-fn a_watcher_without_its_list_hears_nothing() {
+fn no_updates_before_the_initial_list() {
     let mut watchers = watched();
     watchers.begin(SESSION, 6, 11, &namespace(), TopicPattern::any());
-    watchers.heard(&topic("b2"), true);
-    assert_eq!(watchers.news(), []);
+    watchers.on_topic_changed(&topic("b2"), true);
+    assert_eq!(watchers.take_updates(), []);
     let all = ["a1", "b1", "b2"];
-    assert_eq!(first(&mut watchers, 6, 11), Some(names(&all)));
+    assert_eq!(initial_list(&mut watchers, 6, 11), Some(names(&all)));
 }
 
 #[test]
-fn a_watch_that_begins_anew_is_answered_by_its_last_request() {
+fn a_restarted_watch_uses_its_latest_request() {
     let mut watchers = watched();
     watchers.begin(SESSION, 5, 11, &namespace(), pattern("public/default/b.*"));
-    watchers.listed(SESSION, 5, 11, names(&["a1", "b1"]));
-    assert_eq!(first(&mut watchers, 5, 10), None);
-    assert_eq!(first(&mut watchers, 5, 11), Some(names(&["b1"])));
+    watchers.on_listed(SESSION, 5, 11, names(&["a1", "b1"]));
+    assert_eq!(initial_list(&mut watchers, 5, 10), None);
+    assert_eq!(initial_list(&mut watchers, 5, 11), Some(names(&["b1"])));
 }
 
 #[test]
-fn a_list_that_cannot_be_had_ends_the_watch_that_waits_for_it_and_no_newer_one() {
+fn a_failed_list_ends_only_its_own_watch() {
     let mut watchers = watched();
     watchers.begin(SESSION, 5, 11, &namespace(), pattern("public/default/b.*"));
-    watchers.failed(SESSION, 5, 10);
-    watchers.listed(SESSION, 5, 11, names(&["a1", "b1"]));
-    assert_eq!(first(&mut watchers, 5, 11), Some(names(&["b1"])));
-    watchers.failed(SESSION, 5, 11);
+    watchers.on_list_failed(SESSION, 5, 10);
+    watchers.on_listed(SESSION, 5, 11, names(&["a1", "b1"]));
+    assert_eq!(initial_list(&mut watchers, 5, 11), Some(names(&["b1"])));
+    watchers.on_list_failed(SESSION, 5, 11);
     assert!(watchers.is_empty());
 }
 
 #[test]
-fn nothing_is_kept_for_those_who_left() {
+fn ended_watches_leave_no_state() {
     let mut watchers = watched();
     watchers.begin(SESSION, 6, 11, &namespace(), TopicPattern::any());
     let other = SessionId(2);
     watchers.begin(other, 5, 12, &namespace(), TopicPattern::any());
     watchers.end(SESSION, 5);
     watchers.end(SESSION, 5);
-    assert_eq!(first(&mut watchers, 5, 10), None);
-    watchers.session_gone(SESSION);
+    assert_eq!(initial_list(&mut watchers, 5, 10), None);
+    watchers.remove_session(SESSION);
     assert!(!watchers.is_empty());
-    watchers.heard(&topic("a2"), true);
-    watchers.session_gone(other);
+    watchers.on_topic_changed(&topic("a2"), true);
+    watchers.remove_session(other);
     assert!(watchers.is_empty());
-    watchers.heard(&topic("a3"), true);
-    assert_eq!(watchers.news(), []);
+    watchers.on_topic_changed(&topic("a3"), true);
+    assert_eq!(watchers.take_updates(), []);
 }
 
 #[test]
-fn only_so_many_different_patterns_are_watched_at_one_time() {
+fn distinct_patterns_are_limited() {
     let mut watchers = Watchers::default();
     let begin = |watchers: &mut Watchers, watcher_id: u64, text: &str| {
         watchers.begin(SESSION, watcher_id, 1, &namespace(), pattern(text))
@@ -193,7 +199,7 @@ fn only_so_many_different_patterns_are_watched_at_one_time() {
 }
 
 #[test]
-fn topics_come_and_go_with_their_logs() {
+fn only_managed_ledger_paths_map_to_topics() {
     let found = topic_of("/managed-ledgers/public/default/persistent/a%3Ab");
     assert_eq!(
         found.map(|topic| topic.local().to_owned()),

@@ -2,7 +2,7 @@
 //!
 //! Two shelves, so that a reader of old entries does not push out the tail: what was appended gets
 //! three quarters of the budget, what was read from storage one quarter. The oldest goes first, and nothing stays longer
-//! than [`KEPT_FOR`]: who has not read it by then is far behind, and the memory is given back.
+//! than [`TTL`]: who has not read it by then is far behind, and the memory is given back.
 //!
 //! A body is a slice of the buffer in which its frame came from the socket, and would keep that whole
 //! buffer alive. How large it is cannot be asked, so small bodies ([`COPY_BYTES_MAX`]) are always
@@ -11,12 +11,12 @@
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use hulse_model::{Moment, Position};
+use hulse_model::{Instant, Position};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 /// How long an entry stays at most.
-pub const KEPT_FOR: Duration = Duration::from_secs(5);
+pub const TTL: Duration = Duration::from_secs(5);
 
 /// Bodies up to this size are copied when they are kept.
 pub const COPY_BYTES_MAX: usize = 4 * 1024;
@@ -32,19 +32,19 @@ type Key = (u32, Position);
 pub struct TailCache {
     /// Never walked.
     entries: HashMap<Key, Bytes, FixedState>,
-    appended: Shelf,
-    read: Shelf,
-    now: Moment,
+    appended: EvictionQueue,
+    read: EvictionQueue,
+    now: Instant,
     /// Reads of entries that were there, and that were not.
     pub(crate) hits: u64,
     pub(crate) misses: u64,
 }
 
 #[derive(Debug)]
-struct Shelf {
+struct EvictionQueue {
     budget_bytes: usize,
     bytes: usize,
-    order: VecDeque<(Moment, Key, usize)>,
+    order: VecDeque<(Instant, Key, usize)>,
 }
 
 impl TailCache {
@@ -52,42 +52,42 @@ impl TailCache {
     #[must_use]
     pub fn new(budget_bytes: usize) -> TailCache {
         let read = budget_bytes / 4;
-        let shelf = |budget_bytes| Shelf {
+        let queue = |budget_bytes| EvictionQueue {
             budget_bytes,
             bytes: 0,
             order: VecDeque::new(),
         };
         TailCache {
             entries: HashMap::with_hasher(FixedState::default()),
-            appended: shelf(budget_bytes - read),
-            read: shelf(read),
-            now: Moment(0),
+            appended: queue(budget_bytes - read),
+            read: queue(read),
+            now: Instant(0),
             hits: 0,
             misses: 0,
         }
     }
 
     /// What is kept from now on is kept since this moment.
-    pub fn tell_time(&mut self, now: Moment) {
+    pub fn set_time(&mut self, now: Instant) {
         self.now = now;
     }
 
     /// Lets go of what has stayed too long; when to do so again, if anything is left.
-    pub fn let_go_of_old(&mut self) -> Option<Moment> {
+    pub fn evict_expired(&mut self) -> Option<Instant> {
         let now = self.now;
-        for shelf in [&mut self.appended, &mut self.read] {
-            while shelf.due().is_some_and(|due| due <= now) {
-                shelf.drop_oldest(&mut self.entries);
+        for queue in [&mut self.appended, &mut self.read] {
+            while queue.next_expiry().is_some_and(|due| due <= now) {
+                queue.evict_oldest(&mut self.entries);
             }
         }
-        self.due()
+        self.next_expiry()
     }
 
     /// When the oldest entry will have stayed too long.
     #[must_use]
-    pub fn due(&self) -> Option<Moment> {
-        let due = [self.appended.due(), self.read.due()];
-        Moment::earliest(&due)
+    pub fn next_expiry(&self) -> Option<Instant> {
+        let due = [self.appended.next_expiry(), self.read.next_expiry()];
+        Instant::earliest(&due)
     }
 
     /// A body as it should be kept for long.
@@ -101,15 +101,15 @@ impl TailCache {
     }
 
     /// Keeps an entry that was just stored; its body is [`detached`](TailCache::detached) already.
-    pub fn keep_appended(&mut self, log: u32, position: Position, body: Bytes) {
+    pub fn insert_appended(&mut self, log: u32, position: Position, body: Bytes) {
         let now = self.now;
         self.appended
-            .keep(&mut self.entries, now, (log, position), body);
+            .insert(&mut self.entries, now, (log, position), body);
     }
 
     /// Keeps an entry that was just read from storage.
-    pub fn keep_read(&mut self, log: u32, position: Position, body: &Bytes) {
-        self.read.keep(
+    pub fn insert_read(&mut self, log: u32, position: Position, body: &Bytes) {
+        self.read.insert(
             &mut self.entries,
             self.now,
             (log, position),
@@ -142,11 +142,11 @@ impl TailCache {
     }
 }
 
-impl Shelf {
-    fn keep(
+impl EvictionQueue {
+    fn insert(
         &mut self,
         entries: &mut HashMap<Key, Bytes, FixedState>,
-        now: Moment,
+        now: Instant,
         key: Key,
         body: Bytes,
     ) {
@@ -158,11 +158,11 @@ impl Shelf {
         self.order.push_back((now, key, cost));
         self.bytes += cost;
         while self.bytes > self.budget_bytes && !self.order.is_empty() {
-            self.drop_oldest(entries);
+            self.evict_oldest(entries);
         }
     }
 
-    fn drop_oldest(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
+    fn evict_oldest(&mut self, entries: &mut HashMap<Key, Bytes, FixedState>) {
         if let Some((_, key, cost)) = self.order.pop_front() {
             entries.remove(&key);
             self.bytes -= cost;
@@ -173,8 +173,8 @@ impl Shelf {
         }
     }
 
-    fn due(&self) -> Option<Moment> {
+    fn next_expiry(&self) -> Option<Instant> {
         let (since, _, _) = self.order.front()?;
-        Some(since.after(KEPT_FOR))
+        Some(since.after(TTL))
     }
 }

@@ -1,16 +1,16 @@
-use crate::cache::{COPY_BYTES_MAX, KEPT_FOR, TailCache};
+use crate::cache::{COPY_BYTES_MAX, TTL, TailCache};
 use bytes::Bytes;
-use hulse_model::{Moment, Position};
+use hulse_model::{Instant, Position};
 
 fn at(entry: i64) -> Position {
     Position::new(1, entry)
 }
 
 #[test]
-fn the_oldest_goes_and_the_budget_holds() {
+fn the_oldest_entries_are_evicted_at_the_budget() {
     let mut cache = TailCache::new(4000);
     for entry in 0..100 {
-        cache.keep_appended(1, at(entry), Bytes::from(vec![0; 100]));
+        cache.insert_appended(1, at(entry), Bytes::from(vec![0; 100]));
         assert!(cache.bytes() <= 4000);
     }
     assert!(cache.get(1, at(0)).is_none());
@@ -20,25 +20,25 @@ fn the_oldest_goes_and_the_budget_holds() {
 }
 
 #[test]
-fn a_reader_of_old_entries_does_not_push_out_the_tail() {
+fn backlog_reads_do_not_evict_the_tail() {
     let mut cache = TailCache::new(4000);
-    cache.keep_appended(1, at(500), Bytes::from_static(b"tail"));
+    cache.insert_appended(1, at(500), Bytes::from_static(b"tail"));
     for entry in 0..100 {
-        cache.keep_read(1, at(entry), &Bytes::from(vec![0; 100]));
+        cache.insert_read(1, at(entry), &Bytes::from(vec![0; 100]));
     }
     assert!(cache.get(1, at(500)).is_some());
     assert!(cache.bytes() <= 4000);
 }
 
 #[test]
-fn what_is_larger_than_the_budget_is_not_kept() {
+fn an_oversized_entry_is_not_cached() {
     let mut cache = TailCache::new(400);
-    cache.keep_appended(1, at(0), Bytes::from(vec![0; 400]));
+    cache.insert_appended(1, at(0), Bytes::from(vec![0; 400]));
     assert!(cache.is_empty() && cache.bytes() == 0);
 }
 
 #[test]
-fn small_bodies_leave_their_buffer_and_large_ones_do_not() {
+fn only_small_bodies_are_copied() {
     let buffer = Bytes::from(vec![7; 64 * 1024]);
     let small = TailCache::detached(&buffer.slice(..COPY_BYTES_MAX));
     assert_eq!(small, buffer.slice(..COPY_BYTES_MAX));
@@ -47,18 +47,18 @@ fn small_bodies_leave_their_buffer_and_large_ones_do_not() {
 }
 
 #[test]
-fn nothing_stays_for_long() {
+fn entries_expire_after_the_ttl() {
     let mut cache = TailCache::new(4000);
-    let (first, second) = (Moment(5), Moment(5).after(KEPT_FOR / 2));
-    cache.tell_time(first);
-    cache.keep_appended(1, at(0), Bytes::from_static(b"a"));
-    cache.tell_time(second);
-    cache.keep_read(1, at(1), &Bytes::from_static(b"b"));
-    assert_eq!(cache.let_go_of_old(), Some(first.after(KEPT_FOR)));
-    cache.tell_time(first.after(KEPT_FOR));
-    assert_eq!(cache.let_go_of_old(), Some(second.after(KEPT_FOR)));
+    let (first, second) = (Instant(5), Instant(5).after(TTL / 2));
+    cache.set_time(first);
+    cache.insert_appended(1, at(0), Bytes::from_static(b"a"));
+    cache.set_time(second);
+    cache.insert_read(1, at(1), &Bytes::from_static(b"b"));
+    assert_eq!(cache.evict_expired(), Some(first.after(TTL)));
+    cache.set_time(first.after(TTL));
+    assert_eq!(cache.evict_expired(), Some(second.after(TTL)));
     assert_eq!((cache.get(1, at(0)), cache.len()), (None, 1));
-    cache.tell_time(second.after(KEPT_FOR));
-    assert_eq!(cache.let_go_of_old(), None);
+    cache.set_time(second.after(TTL));
+    assert_eq!(cache.evict_expired(), None);
     assert!(cache.is_empty() && cache.bytes() == 0);
 }

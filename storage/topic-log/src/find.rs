@@ -1,8 +1,8 @@
 //! What is known of a topic without opening its log: three metadata nodes.
 
-use crate::translate::metadata_fault;
+use crate::translate::from_metadata_error;
 use bytes::Bytes;
-use hulse_events::log::{Ticket, TopicFacts};
+use hulse_events::log::{OpId, TopicExistence};
 use hulse_events::{LogError, LogReply};
 use hulse_managed_ledger::ManagedLedger;
 use hulse_metadata_store::{MetadataError, Stat};
@@ -29,9 +29,9 @@ pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
 #[derive(Debug)]
 pub(crate) struct Find {
     pub(crate) topic: TopicName,
-    ticket: Ticket,
-    unanswered: usize,
-    facts: TopicFacts,
+    op_id: OpId,
+    pending: usize,
+    existence: TopicExistence,
     error: Option<LogError>,
 }
 
@@ -44,38 +44,38 @@ struct Partitioned {
 }
 
 impl Find {
-    pub(crate) fn new(topic: TopicName, ticket: Ticket) -> Find {
+    pub(crate) fn new(topic: TopicName, op_id: OpId) -> Find {
         Find {
             topic,
-            ticket,
-            unanswered: 3,
-            facts: TopicFacts::default(),
+            op_id,
+            pending: 3,
+            existence: TopicExistence::default(),
             error: None,
         }
     }
 
     /// A node was read; `which` counts as in [`paths`]. The reply, when all three were.
-    pub(crate) fn answered(
+    pub(crate) fn handle_reply(
         &mut self,
-        which: u32,
+        index: u32,
         path: &str,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
     ) -> Option<LogReply> {
-        self.unanswered = self.unanswered.saturating_sub(1);
+        self.pending = self.pending.saturating_sub(1);
         match result {
             Err(error) => {
-                self.error = Some(metadata_fault(error).to_log_error(self.topic.as_str()))
+                self.error = Some(from_metadata_error(error).to_log_error(self.topic.as_str()))
             }
             Ok(None) => {}
-            Ok(Some((value, _))) => match which {
-                0 => self.facts.exists = true,
+            Ok(Some((value, _))) => match index {
+                0 => self.existence.exists = true,
                 1 => self.partitions(path, &value),
-                _ => self.facts.namespace_exists = true,
+                _ => self.existence.namespace_exists = true,
             },
         }
-        let result = self.error.clone().map_or(Ok(self.facts), Err);
-        (self.unanswered == 0).then_some(LogReply::Found {
-            ticket: self.ticket,
+        let result = self.error.clone().map_or(Ok(self.existence), Err);
+        (self.pending == 0).then_some(LogReply::Found {
+            op_id: self.op_id,
             result,
         })
     }
@@ -84,9 +84,9 @@ impl Find {
         match serde_json::from_slice::<Partitioned>(value) {
             // Of what is being deleted no partition comes back.
             Ok(found) if found.deleted => {
-                self.facts.partitions = self.topic.partition().map(|_| 0);
+                self.existence.partitions = self.topic.partition().map(|_| 0);
             }
-            Ok(found) => self.facts.partitions = Some(found.partitions),
+            Ok(found) => self.existence.partitions = Some(found.partitions),
             Err(error) => self.error = Some(LogError::Damaged(format!("{path}: {error}"))),
         }
     }

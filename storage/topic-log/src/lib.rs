@@ -6,10 +6,10 @@
 pub mod logs;
 
 pub mod cache;
+mod error_reply;
 pub mod find;
 pub mod read;
-mod refusal;
-mod retentions;
+mod retention;
 pub mod settings;
 pub mod translate;
 
@@ -17,8 +17,8 @@ pub mod memory;
 
 pub mod suite;
 
-pub use logs::{Effect, NUMBER_MAX, TopicLogs};
-pub use retentions::LogsOf;
+pub use logs::{Effect, LOG_NUMBER_MAX, TopicLogs};
+pub use retention::RetentionScope;
 pub use settings::{Settings, Stats};
 
 #[cfg(test)]

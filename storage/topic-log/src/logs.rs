@@ -4,33 +4,33 @@
 //! again, bit 63 clear), the number of the call in the lower; bit 31 of that marks a read. Number 0 is
 //! nobody's log: there the lower half numbers a `Find` and which of its three nodes is meant.
 
-mod driving;
-mod finding;
+mod driver;
+mod existence;
 mod prefetch;
-mod reading;
+mod reads;
 
 use crate::cache::TailCache;
+use crate::error_reply;
 use crate::find::Find;
 use crate::read::Read;
-use crate::refusal;
-use crate::retentions::{LogsOf, Retentions};
+use crate::retention::{RetentionPolicies, RetentionScope};
 use crate::settings::{Settings, Stats};
 use crate::translate;
 use bytes::Bytes;
-use hulse_collections::{Shelves, SmallQueue};
+use hulse_collections::{SegmentedMap, SmallQueue};
 use hulse_events::{LogError, LogReply, LogRequest, Retention};
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
-use hulse_managed_ledger::{Answer, Call, Input, ManagedLedger, Tag};
+use hulse_managed_ledger::{CallId, Input, ManagedLedger, StorageCall, StorageReply};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
-use hulse_model::{Moment, Now, TopicName};
+use hulse_model::{Instant, Now, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The highest number of a log: what lies above, up to bit 31, is for others who ask the same stores in a shard.
-pub const NUMBER_MAX: u32 = 0x7FFF_FF00;
+pub const LOG_NUMBER_MAX: u32 = 0x7FFF_FF00;
 
-/// Logs that are woken in one call of [`TopicLogs::handle_time`]; the others ask for the next one at once.
-const WOKEN_AT_ONCE: usize = 16;
+/// Logs that are woken in one call of [`TopicLogs::handle_timeout`]; the others ask for the next one at once.
+const TIMEOUTS_PER_CALL: usize = 16;
 
 /// What a shard's logs want done.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,31 +41,31 @@ pub enum Effect {
     Metadata(MetadataRequest),
     /// Tell a topic.
     Reply(TopicName, LogReply),
-    /// Call [`TopicLogs::handle_time`] then.
-    WakeAt(Moment),
+    /// Call [`TopicLogs::handle_timeout`] then.
+    WakeAt(Instant),
 }
 
 /// The logs.
 #[derive(Debug)]
 pub struct TopicLogs {
-    retentions: Retentions,
+    retentions: RetentionPolicies,
     /// Never walked.
-    numbers: Shelves<TopicName, u32>,
+    numbers: SegmentedMap<TopicName, u32>,
     /// Boxed: when a shelf grows, all that lies on it is moved.
-    logs: Shelves<u32, Box<Log>>,
+    logs: SegmentedMap<u32, Box<Log>>,
     next_number: u32,
     /// Which log writes to a ledger. Never walked.
     writers: Writers,
-    wakes: BTreeSet<(Moment, u32)>,
+    deadlines: BTreeSet<(Instant, u32)>,
     finds: BTreeMap<u32, Find>,
     next_find: u32,
     cache: TailCache,
     /// The alarm for what the cache has kept too long is set.
-    cache_alarm: bool,
+    cache_timer_set: bool,
     /// What a machine said last; kept for its room.
-    said: Vec<hulse_managed_ledger::Effect>,
+    ledger_effects: Vec<hulse_managed_ledger::Effect>,
     /// Of logs that are gone.
-    counts_gone: hulse_managed_ledger::Counts,
+    closed_counters: hulse_managed_ledger::Counters,
 }
 
 #[derive(Debug)]
@@ -76,12 +76,12 @@ struct Log {
     bodies: SmallQueue<Bytes>,
     reads: BTreeMap<u32, Read>,
     next_read: u32,
-    wake_at: Option<Moment>,
+    deadline: Option<Instant>,
     ledgers: BTreeSet<i64>,
 }
 
 /// The log that writes to each ledger.
-type Writers = Shelves<i64, u32>;
+type Writers = SegmentedMap<i64, u32>;
 
 const READ_BIT: u32 = 1 << 31;
 
@@ -90,18 +90,18 @@ impl TopicLogs {
     #[must_use]
     pub fn new(settings: Settings) -> TopicLogs {
         TopicLogs {
-            retentions: Retentions::new(settings.managed_ledger),
-            numbers: Shelves::default(),
-            logs: Shelves::default(),
+            retentions: RetentionPolicies::new(settings.managed_ledger),
+            numbers: SegmentedMap::default(),
+            logs: SegmentedMap::default(),
             next_number: 1,
-            writers: Shelves::default(),
-            wakes: BTreeSet::new(),
+            writers: SegmentedMap::default(),
+            deadlines: BTreeSet::new(),
             finds: BTreeMap::new(),
             next_find: 0,
             cache: TailCache::new(settings.cache_bytes),
-            cache_alarm: false,
-            said: Vec::new(),
-            counts_gone: hulse_managed_ledger::Counts::default(),
+            cache_timer_set: false,
+            ledger_effects: Vec::new(),
+            closed_counters: hulse_managed_ledger::Counters::default(),
         }
     }
 
@@ -114,13 +114,13 @@ impl TopicLogs {
         effects: &mut Vec<Effect>,
     ) {
         match request {
-            LogRequest::Find { ticket } => self.find(topic, ticket, effects),
+            LogRequest::Find { op_id } => self.find(topic, op_id, effects),
             LogRequest::Open { create } => self.open(now, topic, create, effects),
-            LogRequest::Raze => self.raze(now, topic, effects),
+            LogRequest::DeleteUnopened => self.delete_unopened(now, topic, effects),
             request => match self.numbers.get(topic).copied() {
-                Some(number) => self.handle_open(now, number, request, effects),
+                Some(number) => self.handle_log_request(now, number, request, effects),
                 None => {
-                    let reply = refusal::of(request, &not_open(topic));
+                    let reply = error_reply::for_request(request, &not_open(topic));
                     effects.extend(reply.map(|reply| Effect::Reply(topic.clone(), reply)));
                 }
             },
@@ -128,21 +128,24 @@ impl TopicLogs {
     }
 
     /// From now on these logs keep so much of what is consumed; `None`: as much as the next above them says.
-    pub fn retain(
+    pub fn set_retention(
         &mut self,
         now: Now,
-        whose: LogsOf<'_>,
+        scope: RetentionScope<'_>,
         retention: Option<Retention>,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.retentions.set(whose, retention) {
+        if !self.retentions.set(scope, retention) {
             return;
         }
-        let meant = self.logs.iter().filter(|(_, log)| whose.has(&log.topic));
-        let meant =
-            meant.map(|(number, log)| (*number, Arc::clone(self.retentions.of(&log.topic))));
-        let meant: BTreeMap<u32, Arc<hulse_managed_ledger::Settings>> = meant.collect();
-        for (number, settings) in meant {
+        let affected = self
+            .logs
+            .iter()
+            .filter(|(_, log)| scope.contains(&log.topic));
+        let affected = affected
+            .map(|(number, log)| (*number, Arc::clone(self.retentions.for_topic(&log.topic))));
+        let affected: BTreeMap<u32, Arc<hulse_managed_ledger::Settings>> = affected.collect();
+        for (number, settings) in affected {
             self.drive(number, effects, |machine, out| {
                 machine.change_settings(now, settings, out);
             });
@@ -151,75 +154,87 @@ impl TopicLogs {
 
     /// Takes a reply of the ledger store.
     pub fn handle_ledger(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
-        self.cache.tell_time(now.moment);
-        self.ledger_replied(now, reply, effects);
-        if !self.cache_alarm
-            && let Some(due) = self.cache.due()
+        self.cache.set_time(now.instant);
+        self.route_ledger_reply(now, reply, effects);
+        if !self.cache_timer_set
+            && let Some(due) = self.cache.next_expiry()
         {
-            self.cache_alarm = true;
+            self.cache_timer_set = true;
             effects.push(Effect::WakeAt(due));
         }
     }
 
-    fn ledger_replied(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
-        let Some(ticket) = translate::ledger_ticket(&reply) else {
+    fn route_ledger_reply(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
+        let Some(op_id) = translate::ledger_op_id(&reply) else {
             let LedgerReply::Appended { ledger, .. } = &reply else {
                 return;
             };
             let Some(number) = self.writers.get(ledger).copied() else {
                 return;
             };
-            return self.answer(now, number, translate::ledger_answer(reply, 0), effects);
+            return self.deliver_reply(
+                now,
+                number,
+                translate::from_ledger_reply(reply, 0),
+                effects,
+            );
         };
-        let (number, tag) = split(ticket);
+        let (number, call_id) = unpack_op_id(op_id);
         match reply {
-            LedgerReply::Read { result, .. } if tag & READ_BIT != 0 => {
+            LedgerReply::Read { result, .. } if call_id & READ_BIT != 0 => {
                 let Some(log) = self.logs.get_mut(&number) else {
                     return;
                 };
-                let Some(mut read) = log.reads.remove(&tag) else {
+                let Some(mut read) = log.reads.remove(&call_id) else {
                     return;
                 };
-                let next = read.answered(number, &log.machine, &mut self.cache, result);
-                self.go_on_reading(number, read, next, effects);
+                let next = read.handle_reply(number, &log.machine, &mut self.cache, result);
+                self.continue_read(number, read, next, effects);
             }
-            reply => self.answer(now, number, translate::ledger_answer(reply, tag), effects),
+            reply => self.deliver_reply(
+                now,
+                number,
+                translate::from_ledger_reply(reply, call_id),
+                effects,
+            ),
         }
     }
 
     /// Takes a reply of the metadata store.
     pub fn handle_metadata(&mut self, now: Now, reply: MetadataReply, effects: &mut Vec<Effect>) {
-        let Some(ticket) = translate::metadata_ticket(&reply) else {
+        let Some(op_id) = translate::metadata_op_id(&reply) else {
             return;
         };
-        let (number, tag) = split(ticket);
+        let (number, call_id) = unpack_op_id(op_id);
         if number == 0 {
-            return self.found(tag, reply, effects);
+            return self.handle_find_reply(call_id, reply, effects);
         }
-        if let Some(answer) = translate::metadata_answer(reply, tag) {
-            self.answer(now, number, answer, effects);
+        if let Some(storage_reply) = translate::from_metadata_reply(reply, call_id) {
+            self.deliver_reply(now, number, storage_reply, effects);
         }
     }
 
     /// The time that [`Effect::WakeAt`] named has come, or any other.
-    pub fn handle_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let mut woken = 0;
-        while woken < WOKEN_AT_ONCE
-            && let Some((at, number)) = self.wakes.first().copied()
-            && at <= now.moment
+    pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let mut handled = 0;
+        while handled < TIMEOUTS_PER_CALL
+            && let Some((at, number)) = self.deadlines.first().copied()
+            && at <= now.instant
         {
-            woken += 1;
-            self.wakes.pop_first();
+            handled += 1;
+            self.deadlines.pop_first();
             if let Some(log) = self.logs.get_mut(&number) {
-                log.wake_at = None;
+                log.deadline = None;
             }
-            self.drive(number, effects, |machine, out| machine.time_came(now, out));
+            self.drive(number, effects, |machine, out| {
+                machine.handle_timeout(now, out)
+            });
         }
-        self.cache.tell_time(now.moment);
-        let cache_due = self.cache.let_go_of_old();
-        self.cache_alarm = cache_due.is_some();
-        let log_due = self.wakes.first().map(|(at, _)| *at);
-        effects.extend(Moment::earliest(&[log_due, cache_due]).map(Effect::WakeAt));
+        self.cache.set_time(now.instant);
+        let cache_due = self.cache.evict_expired();
+        self.cache_timer_set = cache_due.is_some();
+        let log_due = self.deadlines.first().map(|(at, _)| *at);
+        effects.extend(Instant::earliest(&[log_due, cache_due]).map(Effect::WakeAt));
     }
 
     /// The numbers as they are now. Walks all logs: for a metrics page, not for every turn.
@@ -231,21 +246,21 @@ impl TopicLogs {
             cache_bytes: self.cache.bytes() as u64,
             logs: self.logs.len() as u64,
             ledgers_open: 0,
-            rolls: self.counts_gone.rolls,
-            trims: self.counts_gone.trims,
+            rollovers: self.closed_counters.rollovers,
+            trims: self.closed_counters.trims,
         };
         for log in self.logs.values() {
-            let counts = log.machine.counts();
+            let counters = log.machine.counters();
             stats.ledgers_open += u64::from(log.machine.open_ledger().is_some());
-            stats.rolls += counts.rolls;
-            stats.trims += counts.trims;
+            stats.rollovers += counters.rollovers;
+            stats.trims += counters.trims;
         }
         stats
     }
 
     /// Reads, appends and questions without an answer. To be asked when nothing is under way; then there are none.
     #[must_use]
-    pub fn left_over(&self) -> usize {
+    pub fn pending_ops(&self) -> usize {
         let logs = self.logs.values();
         let of_logs = logs.map(|log| log.bodies.len() + log.reads.len());
         self.finds.len() + of_logs.sum::<usize>()
@@ -263,31 +278,32 @@ impl TopicLogs {
             let error = LogError::Io(format!("the log of {topic} is open already"));
             return effects.push(Effect::Reply(topic.clone(), LogReply::OpenFailed { error }));
         }
-        let settings = Arc::clone(self.retentions.of(topic));
-        let machine = ManagedLedger::open(now, topic, create, settings, &mut self.said);
-        self.begin(topic, machine, effects);
+        let settings = Arc::clone(self.retentions.for_topic(topic));
+        let machine = ManagedLedger::open(now, topic, create, settings, &mut self.ledger_effects);
+        self.register(topic, machine, effects);
     }
 
-    fn raze(&mut self, now: Now, topic: &TopicName, effects: &mut Vec<Effect>) {
+    fn delete_unopened(&mut self, now: Now, topic: &TopicName, effects: &mut Vec<Effect>) {
         if self.numbers.contains_key(topic) {
             let result = Err(LogError::Io(format!("the log of {topic} is open")));
             return effects.push(Effect::Reply(topic.clone(), LogReply::Deleted { result }));
         }
-        let settings = Arc::clone(self.retentions.of(topic));
-        let machine = ManagedLedger::raze(now, topic, settings, &mut self.said);
-        self.begin(topic, machine, effects);
+        let settings = Arc::clone(self.retentions.for_topic(topic));
+        let machine =
+            ManagedLedger::delete_unopened(now, topic, settings, &mut self.ledger_effects);
+        self.register(topic, machine, effects);
     }
 
     /// Whatever the machine has said already is carried out.
-    fn begin(&mut self, topic: &TopicName, machine: ManagedLedger, effects: &mut Vec<Effect>) {
-        let number = self.free_number();
+    fn register(&mut self, topic: &TopicName, machine: ManagedLedger, effects: &mut Vec<Effect>) {
+        let number = self.allocate_number();
         let log = Log {
             topic: topic.clone(),
             machine,
             bodies: SmallQueue::default(),
             reads: BTreeMap::new(),
             next_read: 0,
-            wake_at: None,
+            deadline: None,
             ledgers: BTreeSet::new(),
         };
         self.numbers.insert(topic.clone(), number);
@@ -295,17 +311,21 @@ impl TopicLogs {
         self.drive(number, effects, |_, _| {});
     }
 
-    fn free_number(&mut self) -> u32 {
+    fn allocate_number(&mut self) -> u32 {
         loop {
             let number = self.next_number;
-            self.next_number = if number >= NUMBER_MAX { 1 } else { number + 1 };
+            self.next_number = if number >= LOG_NUMBER_MAX {
+                1
+            } else {
+                number + 1
+            };
             if !self.logs.contains_key(&number) {
                 return number;
             }
         }
     }
 
-    fn handle_open(
+    fn handle_log_request(
         &mut self,
         now: Now,
         number: u32,
@@ -314,7 +334,7 @@ impl TopicLogs {
     ) {
         let input = match request {
             LogRequest::Append {
-                ticket,
+                op_id,
                 messages,
                 deliver_at_ms,
                 body,
@@ -323,14 +343,14 @@ impl TopicLogs {
                     log.bodies.push_back(TailCache::detached(&body));
                 }
                 Input::Append {
-                    ticket,
+                    op_id,
                     messages,
                     deliver_at_ms,
                     body,
                 }
             }
             LogRequest::Read {
-                ticket,
+                op_id,
                 from,
                 until,
                 entries_max,
@@ -338,12 +358,12 @@ impl TopicLogs {
             } => {
                 return self.read(
                     number,
-                    Read::range(ticket, from, until, entries_max, bytes_max),
+                    Read::range(op_id, from, until, entries_max, bytes_max),
                     effects,
                 );
             }
-            LogRequest::ReadAt { ticket, positions } => {
-                return self.read(number, Read::exactly(ticket, positions), effects);
+            LogRequest::ReadAt { op_id, positions } => {
+                return self.read(number, Read::positions(op_id, positions), effects);
             }
             other => match translate::input(other) {
                 Some(input) => input,
@@ -355,18 +375,26 @@ impl TopicLogs {
         });
     }
 
-    fn answer(&mut self, now: Now, number: u32, answer: Answer, effects: &mut Vec<Effect>) {
-        if let Answer::Created {
+    fn deliver_reply(
+        &mut self,
+        now: Now,
+        number: u32,
+        storage_reply: StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let StorageReply::Created {
             result: Ok(ledger), ..
-        } = answer
+        } = storage_reply
             && !self.logs.contains_key(&number)
         {
             // The log has ended meanwhile, and nothing will ever name this ledger.
-            let call = Call::DeleteLedger { tag: 0, ledger };
-            return effects.push(translate::request(call, |tag| join(NOBODY, tag)));
+            let call = StorageCall::DeleteLedger { call_id: 0, ledger };
+            return effects.push(translate::request(call, |call_id| {
+                pack_op_id(NO_LOG, call_id)
+            }));
         }
         self.drive(number, effects, |machine, out| {
-            machine.answered(now, answer, out)
+            machine.handle_reply(now, storage_reply, out)
         });
     }
 }
@@ -376,12 +404,12 @@ fn not_open(topic: &TopicName) -> LogError {
 }
 
 /// No log has this number: whatever is answered to it is passed over.
-const NOBODY: u32 = 0;
+const NO_LOG: u32 = 0;
 
-fn join(number: u32, tag: Tag) -> u64 {
-    (u64::from(number) << 32) | u64::from(tag)
+fn pack_op_id(number: u32, call_id: CallId) -> u64 {
+    (u64::from(number) << 32) | u64::from(call_id)
 }
 
-fn split(ticket: u64) -> (u32, Tag) {
-    ((ticket >> 32) as u32, ticket as u32)
+fn unpack_op_id(op_id: u64) -> (u32, CallId) {
+    ((op_id >> 32) as u32, op_id as u32)
 }

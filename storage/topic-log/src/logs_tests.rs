@@ -7,16 +7,16 @@ use hulse_ledger_store::{Entry, LedgerError, LedgerReply, LedgerRequest};
 use hulse_metadata_store::{MetadataReply, MetadataRequest, Stat};
 use hulse_model::{Now, Position, TopicName};
 
-struct Bench {
+struct Fixture {
     logs: TopicLogs,
     topic: TopicName,
     effects: Vec<Effect>,
 }
 
-impl Bench {
-    fn new(settings: Settings) -> Bench {
+impl Fixture {
+    fn new(settings: Settings) -> Fixture {
         let topic = TopicName::parse("t").expect("a name");
-        Bench {
+        Fixture {
             logs: TopicLogs::new(settings),
             topic,
             effects: Vec::new(),
@@ -24,24 +24,24 @@ impl Bench {
     }
 
     /// With an open log whose ledger 5 holds so many entries, all in the cache.
-    fn holding(settings: Settings, entries: i64) -> Bench {
-        let mut bench = Bench::new(settings);
-        bench.tell(LogRequest::Open { create: true });
-        bench.answer_nodes();
+    fn with_entries(settings: Settings, entries: i64) -> Fixture {
+        let mut fixture = Fixture::new(settings);
+        fixture.send(LogRequest::Open { create: true });
+        fixture.serve_metadata();
         for entry in 0..entries {
-            bench.append(entry);
-            bench.answer_nodes();
-            bench.ledger(LedgerReply::Appended {
+            fixture.append(entry);
+            fixture.serve_metadata();
+            fixture.ledger(LedgerReply::Appended {
                 ledger: 5,
                 entry,
                 result: Ok(()),
             });
         }
-        bench.effects.clear();
-        bench
+        fixture.effects.clear();
+        fixture
     }
 
-    fn tell(&mut self, request: LogRequest) -> Vec<Effect> {
+    fn send(&mut self, request: LogRequest) -> Vec<Effect> {
         self.logs
             .handle_request(Now::at_millis(9), &self.topic, request, &mut self.effects);
         self.effects.clone()
@@ -49,8 +49,8 @@ impl Bench {
 
     fn append(&mut self, entry: i64) -> Vec<Effect> {
         let body = Bytes::from(format!("m{entry}"));
-        self.tell(LogRequest::Append {
-            ticket: entry as u64,
+        self.send(LogRequest::Append {
+            op_id: entry as u64,
             body,
             messages: 1,
             deliver_at_ms: None,
@@ -67,8 +67,8 @@ impl Bench {
     fn read(&mut self, from: i64, entries_max: u32) -> Vec<Effect> {
         self.effects.clear();
         let (from, until) = (at(from), Position::LATEST);
-        self.tell(LogRequest::Read {
-            ticket: 77,
+        self.send(LogRequest::Read {
+            op_id: 77,
             from,
             until,
             entries_max,
@@ -77,7 +77,7 @@ impl Bench {
     }
 
     /// Says yes to everything about nodes, and makes ledger 5.
-    fn answer_nodes(&mut self) {
+    fn serve_metadata(&mut self) {
         let stat = Stat {
             version: 0,
             created_ms: 0,
@@ -93,25 +93,30 @@ impl Bench {
                     other => other,
                 };
                 let reply = match effect {
-                    Effect::Metadata(MetadataRequest::Get { ticket, path }) => {
+                    Effect::Metadata(MetadataRequest::Get {
+                        ticket: op_id,
+                        path,
+                    }) => {
                         let found = path
                             .starts_with("/admin/policies")
                             .then(|| (Bytes::from_static(b"{}"), stat));
                         MetadataReply::Got {
-                            ticket,
+                            ticket: op_id,
                             path,
                             result: Ok(found),
                         }
                     }
-                    Effect::Metadata(MetadataRequest::Put { ticket, path, .. }) => {
-                        MetadataReply::Put {
-                            ticket,
-                            result: Ok((path, stat)),
-                        }
-                    }
-                    Effect::Ledger(LedgerRequest::Create { ticket, .. }) => {
+                    Effect::Metadata(MetadataRequest::Put {
+                        ticket: op_id,
+                        path,
+                        ..
+                    }) => MetadataReply::Put {
+                        ticket: op_id,
+                        result: Ok((path, stat)),
+                    },
+                    Effect::Ledger(LedgerRequest::Create { op_id, .. }) => {
                         let reply = LedgerReply::Created {
-                            ticket,
+                            op_id,
                             result: Ok(5),
                         };
                         self.logs
@@ -145,25 +150,25 @@ fn uncached() -> Settings {
     }
 }
 
-fn asked(effects: &[Effect]) -> (u64, i64, i64) {
+fn requested_read(effects: &[Effect]) -> (u64, i64, i64) {
     match effects {
         [
             Effect::Ledger(LedgerRequest::Read {
-                ticket,
+                op_id,
                 ledger: 5,
                 first,
                 last,
                 ..
             }),
-        ] => (*ticket, *first, *last),
+        ] => (*op_id, *first, *last),
         other => panic!("one read of the ledger: {other:?}"),
     }
 }
 
 #[test]
-fn an_append_is_one_request_and_one_answer() {
-    let mut bench = Bench::holding(Settings::default(), 2);
-    let effects = bench.append(2);
+fn an_append_is_one_request_and_one_reply() {
+    let mut fixture = Fixture::with_entries(Settings::default(), 2);
+    let effects = fixture.append(2);
     let body = Bytes::from_static(b"m2");
     let expected = LedgerRequest::Append {
         ledger: 5,
@@ -173,29 +178,29 @@ fn an_append_is_one_request_and_one_answer() {
         body,
     };
     assert_eq!(effects, [Effect::Ledger(expected)]);
-    let effects = bench.ledger(LedgerReply::Appended {
+    let effects = fixture.ledger(LedgerReply::Appended {
         ledger: 5,
         entry: 2,
         result: Ok(()),
     });
     let reply = LogReply::Stored {
-        ticket: 2,
+        op_id: 2,
         position: at(2),
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
 }
 
 #[test]
 fn the_tail_is_read_without_storage() {
-    let mut bench = Bench::holding(Settings::default(), 4);
-    let effects = bench.read(1, 2);
+    let mut fixture = Fixture::with_entries(Settings::default(), 4);
+    let effects = fixture.read(1, 2);
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result: Ok(vec![stored(1), stored(2)]),
         damaged: vec![],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
-    let stats = bench.logs.stats();
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
+    let stats = fixture.logs.stats();
     assert_eq!(
         (
             stats.cache_hits,
@@ -209,163 +214,166 @@ fn the_tail_is_read_without_storage() {
 }
 
 #[test]
-fn an_entry_not_confirmed_is_not_there() {
-    let mut bench = Bench::holding(Settings::default(), 1);
-    bench.append(1);
-    let effects = bench.read(1, 5);
+fn an_unconfirmed_entry_is_not_readable() {
+    let mut fixture = Fixture::with_entries(Settings::default(), 1);
+    fixture.append(1);
+    let effects = fixture.read(1, 5);
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result: Ok(vec![]),
         damaged: vec![],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
 }
 
 #[test]
-fn a_read_from_storage_is_one_run_and_is_kept() {
-    let mut bench = Bench::holding(
+fn a_storage_read_fetches_one_range_and_caches_it() {
+    let mut fixture = Fixture::with_entries(
         Settings {
             cache_bytes: 4 * 130,
             ..Settings::default()
         },
         8,
     );
-    let (ticket, first, last) = asked(&bench.read(0, 2));
+    let (op_id, first, last) = requested_read(&fixture.read(0, 2));
     assert_eq!((first, last), (0, 1));
-    assert_eq!(ticket >> 63, 0, "bit 63 is the bookie's own");
+    assert_eq!(op_id >> 63, 0, "bit 63 is the bookie's own");
     let entries = vec![Entry {
         entry: 0,
         body: Bytes::from_static(b"m0"),
     }];
     let result = Ok(entries);
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first: 0,
         result,
     });
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result: Ok(vec![stored(0)]),
         damaged: vec![],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply.clone())]);
     assert_eq!(
-        bench.read(0, 1),
-        [Effect::Reply(bench.topic.clone(), reply)]
+        effects,
+        [Effect::Reply(fixture.topic.clone(), reply.clone())]
+    );
+    assert_eq!(
+        fixture.read(0, 1),
+        [Effect::Reply(fixture.topic.clone(), reply)]
     );
 }
 
 #[test]
-fn reading_goes_on_behind_damage() {
-    let mut bench = Bench::holding(uncached(), 6);
-    let (ticket, ..) = asked(&bench.read(1, 4));
-    let damaged = |entry| Err(LedgerError::Damaged(5, entry, "flipped".to_owned()));
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+fn a_read_skips_damaged_entries() {
+    let mut fixture = Fixture::with_entries(uncached(), 6);
+    let (op_id, ..) = requested_read(&fixture.read(1, 4));
+    let damaged = |entry| Err(LedgerError::Corrupt(5, entry, "flipped".to_owned()));
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first: 1,
         result: damaged(1),
     });
-    let (ticket, first, last) = asked(&effects);
+    let (op_id, first, last) = requested_read(&effects);
     assert_eq!((first, last), (2, 4));
     let result = Ok(vec![Entry {
         entry: 2,
         body: Bytes::from_static(b"m2"),
     }]);
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first: 2,
         result,
     });
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result: Ok(vec![stored(2)]),
         damaged: vec![at(1)],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
 }
 
 #[test]
-fn exact_reads_go_on_behind_damage_and_ask_for_runs() {
-    let mut bench = Bench::holding(uncached(), 8);
+fn read_at_fetches_ranges_and_skips_damaged_entries() {
+    let mut fixture = Fixture::with_entries(uncached(), 8);
     let positions = [0, 1, 2, 5, 6].map(at).to_vec();
-    let effects = bench.tell(LogRequest::ReadAt {
-        ticket: 77,
+    let effects = fixture.send(LogRequest::ReadAt {
+        op_id: 77,
         positions,
     });
-    let (ticket, first, last) = asked(&effects);
+    let (op_id, first, last) = requested_read(&effects);
     assert_eq!((first, last), (0, 2));
-    let result = Err(LedgerError::Damaged(5, 0, "flipped".to_owned()));
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let result = Err(LedgerError::Corrupt(5, 0, "flipped".to_owned()));
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first: 0,
         result,
     });
-    let (ticket, first, last) = asked(&effects);
+    let (op_id, first, last) = requested_read(&effects);
     assert_eq!((first, last), (1, 2));
     let entry = |entry: i64| Entry {
         entry,
         body: Bytes::from(format!("m{entry}")),
     };
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first,
         result: Ok(vec![entry(1)]),
     });
-    let (ticket, first, last) = asked(&effects);
+    let (op_id, first, last) = requested_read(&effects);
     assert_eq!(
         (first, last),
         (2, 2),
         "what the store left out is asked for again"
     );
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first,
         result: Ok(vec![entry(2)]),
     });
-    let (ticket, first, _) = asked(&effects);
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let (op_id, first, _) = requested_read(&effects);
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first,
         result: Ok(vec![entry(5), entry(6)]),
     });
     let result = Ok([1, 2, 5, 6].map(stored).to_vec());
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result,
         damaged: vec![at(0)],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
 }
 
 #[test]
-fn a_ledger_that_is_gone_stops_nobody() {
-    let mut bench = Bench::holding(uncached(), 3);
-    let (ticket, first, _) = asked(&bench.read(0, 2));
+fn a_missing_ledger_is_reported_as_damaged() {
+    let mut fixture = Fixture::with_entries(uncached(), 3);
+    let (op_id, first, _) = requested_read(&fixture.read(0, 2));
     let result = Err(LedgerError::NoSuchLedger(5));
-    let effects = bench.ledger(LedgerReply::Read {
-        ticket,
+    let effects = fixture.ledger(LedgerReply::Read {
+        op_id,
         ledger: 5,
         first,
         result,
     });
     let reply = LogReply::Read {
-        ticket: 77,
+        op_id: 77,
         result: Ok(vec![]),
         damaged: vec![at(0), at(1)],
     };
-    assert_eq!(effects, [Effect::Reply(bench.topic.clone(), reply)]);
+    assert_eq!(effects, [Effect::Reply(fixture.topic.clone(), reply)]);
 }
 
 #[test]
-fn a_storage_that_gives_something_else_is_an_error() {
-    let mut bench = Bench::holding(uncached(), 3);
+fn unexpected_entries_from_storage_are_an_error() {
+    let mut fixture = Fixture::with_entries(uncached(), 3);
     for wrong in [
         vec![],
         vec![Entry {
@@ -373,9 +381,9 @@ fn a_storage_that_gives_something_else_is_an_error() {
             body: Bytes::new(),
         }],
     ] {
-        let (ticket, first, _) = asked(&bench.read(0, 2));
-        let effects = bench.ledger(LedgerReply::Read {
-            ticket,
+        let (op_id, first, _) = requested_read(&fixture.read(0, 2));
+        let effects = fixture.ledger(LedgerReply::Read {
+            op_id,
             ledger: 5,
             first,
             result: Ok(wrong),
@@ -394,12 +402,12 @@ fn a_storage_that_gives_something_else_is_an_error() {
 }
 
 #[test]
-fn a_lost_log_answers_its_reads() {
-    let mut bench = Bench::holding(uncached(), 3);
-    bench.read(0, 2);
-    bench.append(3);
+fn a_fenced_log_fails_its_reads() {
+    let mut fixture = Fixture::with_entries(uncached(), 3);
+    fixture.read(0, 2);
+    fixture.append(3);
     let result = Err(LedgerError::Fenced(5));
-    let effects = bench.ledger(LedgerReply::Appended {
+    let effects = fixture.ledger(LedgerReply::Appended {
         ledger: 5,
         entry: 3,
         result,
@@ -415,9 +423,9 @@ fn a_lost_log_answers_its_reads() {
         matches!(
             replies.as_slice(),
             [
-                LogReply::NotStored { ticket: 3, .. },
+                LogReply::NotStored { op_id: 3, .. },
                 LogReply::Read {
-                    ticket: 77,
+                    op_id: 77,
                     result: Err(LogError::Fenced(_)),
                     ..
                 },
@@ -427,7 +435,7 @@ fn a_lost_log_answers_its_reads() {
         "{replies:?}"
     );
     assert_eq!(
-        bench.logs.stats(),
+        fixture.logs.stats(),
         Stats {
             cache_misses: 1,
             ..Stats::default()
@@ -436,7 +444,7 @@ fn a_lost_log_answers_its_reads() {
 }
 
 #[test]
-fn partition_metadata_that_cannot_be_read_is_named() {
+fn partition_metadata_errors_name_the_path() {
     let stat = Stat {
         version: 0,
         created_ms: 0,
@@ -455,29 +463,33 @@ fn partition_metadata_that_cannot_be_read_is_named() {
             Err("/admin/partitioned-topics/public/default/persistent/t"),
         ),
     ] {
-        let mut bench = Bench::new(Settings::default());
-        let mut said = Vec::new();
-        for effect in bench.tell(LogRequest::Find { ticket: 1 }) {
-            let Effect::Metadata(MetadataRequest::Get { ticket, path }) = effect else {
+        let mut fixture = Fixture::new(Settings::default());
+        let mut effects = Vec::new();
+        for effect in fixture.send(LogRequest::Find { op_id: 1 }) {
+            let Effect::Metadata(MetadataRequest::Get {
+                ticket: op_id,
+                path,
+            }) = effect
+            else {
                 panic!("{effect:?}")
             };
             let found = path
                 .contains("partitioned")
                 .then(|| (Bytes::copy_from_slice(value), stat));
             let reply = MetadataReply::Got {
-                ticket,
+                ticket: op_id,
                 path,
                 result: Ok(found),
             };
-            bench
+            fixture
                 .logs
-                .handle_metadata(Now::at_millis(9), reply, &mut said);
+                .handle_metadata(Now::at_millis(9), reply, &mut effects);
         }
-        let [Effect::Reply(_, LogReply::Found { ticket: 1, result })] = said.as_slice() else {
-            panic!("{said:?}")
+        let [Effect::Reply(_, LogReply::Found { op_id: 1, result })] = effects.as_slice() else {
+            panic!("{effects:?}")
         };
         match (result, expected) {
-            (Ok(facts), Ok(partitions)) => assert_eq!(facts.partitions, partitions),
+            (Ok(existence), Ok(partitions)) => assert_eq!(existence.partitions, partitions),
             (Err(LogError::Damaged(text)), Err(path)) => assert!(text.starts_with(path), "{text}"),
             other => panic!("{other:?}"),
         }
@@ -485,9 +497,9 @@ fn partition_metadata_that_cannot_be_read_is_named() {
 }
 
 #[test]
-fn answers_to_nobody_are_passed_over() {
-    let mut bench = Bench::holding(Settings::default(), 1);
-    for ticket in [
+fn replies_with_unknown_ids_are_ignored() {
+    let mut fixture = Fixture::with_entries(Settings::default(), 1);
+    for op_id in [
         0,
         1 << 31,
         7 << 32,
@@ -496,21 +508,21 @@ fn answers_to_nobody_are_passed_over() {
     ] {
         let result = Ok(vec![]);
         assert_eq!(
-            bench.ledger(LedgerReply::Read {
-                ticket,
+            fixture.ledger(LedgerReply::Read {
+                op_id,
                 ledger: 5,
                 first: 0,
                 result
             }),
             []
         );
-        let made = bench.ledger(LedgerReply::Created {
-            ticket,
+        let effects = fixture.ledger(LedgerReply::Created {
+            op_id,
             result: Ok(3),
         });
         // Made for a log that is no more: nobody else would ever delete it.
-        let is_orphan = ticket >> 32 != 1;
-        let deletions = made.iter().filter(|effect| {
+        let is_orphan = op_id >> 32 != 1;
+        let deletions = effects.iter().filter(|effect| {
             matches!(
                 effect,
                 Effect::Ledger(LedgerRequest::Delete { ledger: 3, .. })
@@ -519,17 +531,17 @@ fn answers_to_nobody_are_passed_over() {
         assert_eq!(
             deletions.count(),
             usize::from(is_orphan),
-            "{ticket:x}: {made:?}"
+            "{op_id:x}: {effects:?}"
         );
-        assert_eq!(made.len(), usize::from(is_orphan));
-        bench.logs.handle_metadata(
+        assert_eq!(effects.len(), usize::from(is_orphan));
+        fixture.logs.handle_metadata(
             Now::at_millis(9),
             MetadataReply::SessionLost,
-            &mut bench.effects,
+            &mut fixture.effects,
         );
     }
     assert_eq!(
-        bench.ledger(LedgerReply::Appended {
+        fixture.ledger(LedgerReply::Appended {
             ledger: 99,
             entry: 0,
             result: Ok(())
@@ -552,26 +564,26 @@ fn partitions_of(name: &str, value: &'static [u8]) -> Option<u32> {
         paths[1],
         "/admin/partitioned-topics/public/default/persistent/t"
     );
-    let _ = find.answered(0, &paths[0], Ok(None));
-    let _ = find.answered(1, &paths[1], Ok(Some((Bytes::from_static(value), stat))));
-    match find.answered(2, &paths[2], Ok(None)) {
+    let _ = find.handle_reply(0, &paths[0], Ok(None));
+    let _ = find.handle_reply(1, &paths[1], Ok(Some((Bytes::from_static(value), stat))));
+    match find.handle_reply(2, &paths[2], Ok(None)) {
         Some(LogReply::Found { result, .. }) => result.unwrap().partitions,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn a_partition_is_told_how_many_its_topic_has_and_none_of_one_that_is_being_deleted() {
+fn find_reports_the_partition_count_unless_deleted() {
     let (whole, part) = (
         "persistent://public/default/t",
         "persistent://public/default/t-partition-2",
     );
-    let (there, going) = (
+    let (live, deleting) = (
         b"{\"partitions\":3}".as_slice(),
         b"{\"partitions\":3,\"deleted\":true}".as_slice(),
     );
-    assert_eq!(partitions_of(part, there), Some(3));
-    assert_eq!(partitions_of(part, going), Some(0));
-    assert_eq!(partitions_of(whole, there), Some(3));
-    assert_eq!(partitions_of(whole, going), None);
+    assert_eq!(partitions_of(part, live), Some(3));
+    assert_eq!(partitions_of(part, deleting), Some(0));
+    assert_eq!(partitions_of(whole, live), Some(3));
+    assert_eq!(partitions_of(whole, deleting), None);
 }

@@ -1,30 +1,30 @@
 //! Topic logs in memory, for tests of those who use the seam: they keep its promises and not one more.
 //!
-//! [`MemoryLogs::well_behaved`] answers everything in the next turn. [`MemoryLogs::adversary`] is late,
+//! [`MemoryLogs::reliable`] answers everything in the next turn. [`MemoryLogs::with_faults`] is late,
 //! out of order across topics, says `NotStored` of appends that a crash then brings back, loses cursor
 //! records, changes ledgers, and tells a topic that its log is lost. Within one topic answers to appends
 //! keep their order. [`MemoryLogs::crash`] is a power cut: what was not answered may be there or not.
 //! What it does is decided by the dice it is handed, so a seed repeats it.
 
-mod answering;
-mod kept;
-mod trouble;
+mod faults;
+mod requests;
+mod stored_log;
 
-use hulse_events::log::TopicFacts;
+pub use faults::Faults;
+use hulse_events::log::TopicExistence;
 use hulse_events::{LogError, LogReply, LogRequest};
-use hulse_io::Dice;
+use hulse_io::Rng;
 use hulse_model::{NamespaceName, Position, TopicName};
-use kept::Kept;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-pub use trouble::Trouble;
+use stored_log::StoredLog;
 
 /// The logs.
 #[derive(Debug, Default)]
 pub struct MemoryLogs {
-    trouble: Trouble,
+    faults: Faults,
     namespaces: BTreeSet<String>,
     partitioned: BTreeMap<String, u32>,
-    kept: BTreeMap<TopicName, Kept>,
+    logs: BTreeMap<TopicName, StoredLog>,
     open: BTreeSet<TopicName>,
     requests: BTreeMap<TopicName, VecDeque<LogRequest>>,
     replies: BTreeMap<TopicName, VecDeque<LogReply>>,
@@ -34,17 +34,17 @@ pub struct MemoryLogs {
 impl MemoryLogs {
     /// Answers everything in the next turn, in order.
     #[must_use]
-    pub fn well_behaved() -> MemoryLogs {
+    pub fn reliable() -> MemoryLogs {
         MemoryLogs::default()
     }
 
     /// Makes trouble.
     #[must_use]
-    pub fn adversary(trouble: Trouble) -> MemoryLogs {
+    pub fn with_faults(faults: Faults) -> MemoryLogs {
         MemoryLogs {
-            trouble: Trouble {
-                delay: trouble.delay.min(900),
-                ..trouble
+            faults: Faults {
+                delay: faults.delay.min(900),
+                ..faults
             },
             ..MemoryLogs::default()
         }
@@ -62,14 +62,14 @@ impl MemoryLogs {
 
     /// From now on this entry cannot be read.
     pub fn damage(&mut self, topic: &TopicName, position: Position) {
-        self.kept
+        self.logs
             .entry(topic.clone())
             .or_default()
             .damaged
             .insert(position);
     }
 
-    /// Takes a request; it is answered in some later [`turn`](MemoryLogs::turn).
+    /// Takes a request; it is answered in some later [`step`](MemoryLogs::turn).
     pub fn submit(&mut self, topic: &TopicName, request: LogRequest) {
         self.requests
             .entry(topic.clone())
@@ -79,40 +79,40 @@ impl MemoryLogs {
 
     /// Nothing waits in it.
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.requests.is_empty() && self.replies.is_empty()
     }
 
     /// Carries out what its mood lets it, and answers.
-    pub fn turn(&mut self, dice: &mut dyn Dice) -> Vec<(TopicName, LogReply)> {
-        for topic in shuffled(self.requests.keys().cloned().collect(), dice) {
-            while !dice.chance(self.trouble.delay, 1000) {
+    pub fn step(&mut self, rng: &mut dyn Rng) -> Vec<(TopicName, LogReply)> {
+        for topic in shuffled(self.requests.keys().cloned().collect(), rng) {
+            while !rng.chance(self.faults.delay, 1000) {
                 let Some(request) = self.next_request(&topic) else {
                     break;
                 };
-                self.carry_out(&topic, request, dice);
+                self.execute(&topic, request, rng);
             }
         }
-        let mut told = Vec::new();
-        for topic in shuffled(self.replies.keys().cloned().collect(), dice) {
+        let mut delivered = Vec::new();
+        for topic in shuffled(self.replies.keys().cloned().collect(), rng) {
             let Some(mut waiting) = self.replies.remove(&topic) else {
                 continue;
             };
-            while !waiting.is_empty() && !dice.chance(self.trouble.delay, 1000) {
-                told.extend(waiting.pop_front().map(|reply| (topic.clone(), reply)));
+            while !waiting.is_empty() && !rng.chance(self.faults.delay, 1000) {
+                delivered.extend(waiting.pop_front().map(|reply| (topic.clone(), reply)));
             }
             if !waiting.is_empty() {
                 self.replies.insert(topic, waiting);
             }
         }
-        told
+        delivered
     }
 
     /// The power is cut: answers under way are gone, and of the appends and cursor records that were not
     /// answered some happened, the earlier ones first.
-    pub fn crash(&mut self, dice: &mut dyn Dice) {
+    pub fn crash(&mut self, rng: &mut dyn Rng) {
         for (topic, requests) in std::mem::take(&mut self.requests) {
-            let Some(kept) = self.kept.get_mut(&topic) else {
+            let Some(log) = self.logs.get_mut(&topic) else {
                 continue;
             };
             if !self.open.contains(&topic) {
@@ -120,17 +120,17 @@ impl MemoryLogs {
             }
             for request in requests {
                 match request {
-                    LogRequest::Append { body, .. } => kept.ghosts.push(body),
+                    LogRequest::Append { body, .. } => log.unconfirmed.push(body),
                     LogRequest::SaveCursor { name, record, .. } => {
-                        kept.may_save(name, record, dice)
+                        log.maybe_save(name, record, rng)
                     }
                     _ => {}
                 }
             }
         }
-        for kept in self.kept.values_mut() {
-            kept.bring_back_ghosts(&mut self.last_ledger, dice);
-            kept.broken.clear();
+        for log in self.logs.values_mut() {
+            log.recover_unconfirmed(&mut self.last_ledger, rng);
+            log.needs_snapshot.clear();
         }
         self.open.clear();
         self.replies.clear();
@@ -145,49 +145,49 @@ impl MemoryLogs {
         request
     }
 
-    fn say(&mut self, topic: &TopicName, reply: LogReply) {
+    fn push_reply(&mut self, topic: &TopicName, reply: LogReply) {
         self.replies
             .entry(topic.clone())
             .or_default()
             .push_back(reply);
     }
 
-    fn carry_out(&mut self, topic: &TopicName, request: LogRequest, dice: &mut dyn Dice) {
+    fn execute(&mut self, topic: &TopicName, request: LogRequest, rng: &mut dyn Rng) {
         match request {
-            LogRequest::Find { ticket } => {
-                let facts = TopicFacts {
-                    exists: self.kept.contains_key(topic),
+            LogRequest::Find { op_id } => {
+                let existence = TopicExistence {
+                    exists: self.logs.contains_key(topic),
                     namespace_exists: self.namespaces.contains(topic.namespace().as_str()),
                     // Of a partition: how many its topic has.
                     partitions: self.partitioned.get(topic.base()).copied(),
                 };
-                self.say(
+                self.push_reply(
                     topic,
                     LogReply::Found {
-                        ticket,
-                        result: Ok(facts),
+                        op_id,
+                        result: Ok(existence),
                     },
                 );
             }
             LogRequest::Open { create } => {
                 let reply = self.open(topic, create);
-                self.say(topic, reply);
+                self.push_reply(topic, reply);
             }
-            LogRequest::Raze if !self.open.contains(topic) => {
-                let gone = self.kept.remove(topic).map(|_| ());
+            LogRequest::DeleteUnopened if !self.open.contains(topic) => {
+                let gone = self.logs.remove(topic).map(|_| ());
                 let result = gone.ok_or_else(|| LogError::NoSuchTopic(topic.to_string()));
-                self.say(topic, LogReply::Deleted { result });
+                self.push_reply(topic, LogReply::Deleted { result });
             }
-            LogRequest::Raze => {
+            LogRequest::DeleteUnopened => {
                 let result = Err(LogError::Io(format!("the log of {topic} is open")));
-                self.say(topic, LogReply::Deleted { result });
+                self.push_reply(topic, LogReply::Deleted { result });
             }
             request if !self.open.contains(topic) => {
                 let error = LogError::Io(format!("the log of {topic} is not open"));
                 self.fail(topic, request, &error);
             }
-            request if dice.chance(self.trouble.lost, 1000) => self.lose(topic, request),
-            request => self.carry_out_open(topic, request, dice),
+            request if rng.chance(self.faults.lost, 1000) => self.fence(topic, request),
+            request => self.execute_on_open_log(topic, request, rng),
         }
     }
 
@@ -196,7 +196,7 @@ impl MemoryLogs {
         if self.open.contains(topic) {
             return failed(LogError::Io(format!("the log of {topic} is open already")));
         }
-        if !self.kept.contains_key(topic) {
+        if !self.logs.contains_key(topic) {
             if !create {
                 return failed(LogError::NoSuchTopic(topic.to_string()));
             }
@@ -208,35 +208,35 @@ impl MemoryLogs {
             }
         }
         self.open.insert(topic.clone());
-        let kept = self.kept.entry(topic.clone()).or_default();
-        kept.ledger = None;
-        let cursors = kept.cursors.values().cloned().collect();
+        let log = self.logs.entry(topic.clone()).or_default();
+        log.ledger = None;
+        let cursors = log.cursors.values().cloned().collect();
         LogReply::Opened {
-            extent: kept.extent(),
-            bytes: kept.bytes(),
+            entry_ranges: log.entry_ranges(),
+            bytes: log.bytes(),
             messages: Vec::new(),
             delayed: Vec::new(),
             sealed: Vec::new(),
             cursors,
-            buckets: kept.buckets(),
-            properties: kept.properties.clone().into_iter().collect(),
-            terminated: kept.terminated,
+            buckets: log.buckets(),
+            properties: log.properties.clone().into_iter().collect(),
+            terminated: log.terminated,
         }
     }
 
-    fn fail_appends_behind(&mut self, topic: &TopicName, error: &LogError) {
+    fn fail_queued_appends(&mut self, topic: &TopicName, error: &LogError) {
         let waiting = self.requests.remove(topic).unwrap_or_default();
         let mut left = VecDeque::new();
         for request in waiting {
             match request {
-                LogRequest::Append { ticket, body, .. } => {
-                    if let Some(kept) = self.kept.get_mut(topic) {
-                        kept.ghosts.push(body);
+                LogRequest::Append { op_id, body, .. } => {
+                    if let Some(log) = self.logs.get_mut(topic) {
+                        log.unconfirmed.push(body);
                     }
-                    self.say(
+                    self.push_reply(
                         topic,
                         LogReply::NotStored {
-                            ticket,
+                            op_id,
                             error: error.clone(),
                         },
                     );
@@ -250,12 +250,12 @@ impl MemoryLogs {
     }
 
     /// Another owner took the log: everything that waits fails.
-    fn lose(&mut self, topic: &TopicName, request: LogRequest) {
+    fn fence(&mut self, topic: &TopicName, request: LogRequest) {
         let error = LogError::Fenced(topic.to_string());
         self.open.remove(topic);
-        if let Some(kept) = self.kept.get_mut(topic) {
-            kept.ghosts.clear();
-            kept.broken.clear();
+        if let Some(log) = self.logs.get_mut(topic) {
+            log.unconfirmed.clear();
+            log.needs_snapshot.clear();
         }
         let waiting = self.requests.remove(topic).unwrap_or_default();
         for request in std::iter::once(request).chain(waiting) {
@@ -264,19 +264,19 @@ impl MemoryLogs {
                 self.fail(topic, request, &error);
             }
         }
-        self.say(topic, LogReply::Lost { error });
+        self.push_reply(topic, LogReply::Lost { error });
     }
 
     fn fail(&mut self, topic: &TopicName, request: LogRequest, error: &LogError) {
-        if let Some(reply) = crate::refusal::of(request, error) {
-            self.say(topic, reply);
+        if let Some(reply) = crate::error_reply::for_request(request, error) {
+            self.push_reply(topic, reply);
         }
     }
 }
 
-fn shuffled(mut topics: Vec<TopicName>, dice: &mut dyn Dice) -> Vec<TopicName> {
+fn shuffled(mut topics: Vec<TopicName>, rng: &mut dyn Rng) -> Vec<TopicName> {
     for at in (1..topics.len()).rev() {
-        topics.swap(at, dice.below(at as u64 + 1) as usize);
+        topics.swap(at, rng.below(at as u64 + 1) as usize);
     }
     topics
 }

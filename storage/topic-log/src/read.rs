@@ -2,10 +2,10 @@
 //! one run of contiguous entries at a time.
 
 use crate::cache::TailCache;
-use hulse_events::log::Ticket;
+use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply, StoredEntry};
 use hulse_ledger_store::{Entry, LedgerError};
-use hulse_managed_ledger::{ManagedLedger, Run};
+use hulse_managed_ledger::{LedgerRange, ManagedLedger};
 use hulse_model::Position;
 use std::collections::VecDeque;
 
@@ -15,37 +15,37 @@ const STEP_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// One read of a topic.
 #[derive(Debug)]
 pub(crate) struct Read {
-    ticket: Ticket,
-    wanted: Wanted,
-    got: Vec<StoredEntry>,
+    op_id: OpId,
+    selection: Selection,
+    entries: Vec<StoredEntry>,
     damaged: Vec<Position>,
     /// What the store was asked for.
-    asked: Option<Run>,
+    in_flight: Option<LedgerRange>,
 }
 
 #[derive(Debug)]
-enum Wanted {
+enum Selection {
     Range {
         next: Position,
         until: Position,
         entries_left: usize,
         bytes_left: usize,
     },
-    Exactly(VecDeque<Position>),
+    Positions(VecDeque<Position>),
 }
 
 /// What a read needs next.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Next {
     /// These entries, no more than so many bytes of bodies.
-    Ask(Run, usize),
+    Fetch(LedgerRange, usize),
     /// It is complete.
     Reply(LogReply),
 }
 
 impl Read {
     pub(crate) fn range(
-        ticket: Ticket,
+        op_id: OpId,
         from: Position,
         until: Position,
         entries_max: u32,
@@ -53,8 +53,8 @@ impl Read {
     ) -> Read {
         let entries_left = (entries_max as usize).max(1);
         Read::new(
-            ticket,
-            Wanted::Range {
+            op_id,
+            Selection::Range {
                 next: from,
                 until,
                 entries_left,
@@ -63,19 +63,19 @@ impl Read {
         )
     }
 
-    pub(crate) fn exactly(ticket: Ticket, mut positions: Vec<Position>) -> Read {
+    pub(crate) fn positions(op_id: OpId, mut positions: Vec<Position>) -> Read {
         positions.sort_unstable();
         positions.dedup();
-        Read::new(ticket, Wanted::Exactly(positions.into()))
+        Read::new(op_id, Selection::Positions(positions.into()))
     }
 
-    fn new(ticket: Ticket, wanted: Wanted) -> Read {
+    fn new(op_id: OpId, selection: Selection) -> Read {
         Read {
-            ticket,
-            wanted,
-            got: Vec::new(),
+            op_id,
+            selection,
+            entries: Vec::new(),
             damaged: Vec::new(),
-            asked: None,
+            in_flight: None,
         }
     }
 
@@ -86,14 +86,14 @@ impl Read {
         ledgers: &ManagedLedger,
         cache: &mut TailCache,
     ) -> Next {
-        let ask = match &self.wanted {
-            Wanted::Range { .. } => self.next_of_range(log, ledgers, cache),
-            Wanted::Exactly(_) => self.next_of_positions(log, ledgers, cache),
+        let fetch = match &self.selection {
+            Selection::Range { .. } => self.next_of_range(log, ledgers, cache),
+            Selection::Positions(_) => self.next_of_positions(log, ledgers, cache),
         };
-        match ask {
-            Some((run, bytes_max)) => {
-                self.asked = Some(run);
-                Next::Ask(run, bytes_max)
+        match fetch {
+            Some((range, bytes_max)) => {
+                self.in_flight = Some(range);
+                Next::Fetch(range, bytes_max)
             }
             None => Next::Reply(self.reply()),
         }
@@ -104,40 +104,40 @@ impl Read {
         log: u32,
         ledgers: &ManagedLedger,
         cache: &mut TailCache,
-    ) -> Option<(Run, usize)> {
-        let Wanted::Range {
+    ) -> Option<(LedgerRange, usize)> {
+        let Selection::Range {
             next,
             until,
             entries_left,
             bytes_left,
-        } = &mut self.wanted
+        } = &mut self.selection
         else {
             return None;
         };
-        if *entries_left == 0 || !self.got.is_empty() {
+        if *entries_left == 0 || !self.entries.is_empty() {
             return None;
         }
-        let run = ledgers.next_run(*next, *until)?;
-        let last = run
+        let range = ledgers.next_range(*next, *until)?;
+        let last = range
             .last
-            .min(run.first.saturating_add(*entries_left as i64 - 1));
-        for entry in run.first..=last {
-            let position = Position::new(run.ledger, entry);
+            .min(range.first.saturating_add(*entries_left as i64 - 1));
+        for entry in range.first..=last {
+            let position = Position::new(range.ledger, entry);
             let Some(body) = cache.get(log, position) else {
                 break;
             };
-            if !self.got.is_empty() && body.len() > *bytes_left {
+            if !self.entries.is_empty() && body.len() > *bytes_left {
                 break;
             }
             *bytes_left = bytes_left.saturating_sub(body.len());
             cache.hits += 1;
-            self.got.push(StoredEntry { position, body });
+            self.entries.push(StoredEntry { position, body });
         }
-        if !self.got.is_empty() {
+        if !self.entries.is_empty() {
             return None;
         }
         cache.misses += 1;
-        Some((Run { last, ..run }, *bytes_left))
+        Some((LedgerRange { last, ..range }, *bytes_left))
     }
 
     fn next_of_positions(
@@ -145,28 +145,28 @@ impl Read {
         log: u32,
         ledgers: &ManagedLedger,
         cache: &mut TailCache,
-    ) -> Option<(Run, usize)> {
-        let Wanted::Exactly(positions) = &mut self.wanted else {
+    ) -> Option<(LedgerRange, usize)> {
+        let Selection::Positions(positions) = &mut self.selection else {
             return None;
         };
-        let mut run: Option<Run> = None;
+        let mut range: Option<LedgerRange> = None;
         while let Some(position) = positions.front().copied() {
-            match &mut run {
-                Some(run) if Position::new(run.ledger, run.last + 1) != position => break,
-                _ if ledgers.next_run(position, position).is_none() => {
+            match &mut range {
+                Some(range) if Position::new(range.ledger, range.last + 1) != position => break,
+                _ if ledgers.next_range(position, position).is_none() => {
                     positions.pop_front();
                     continue;
                 }
-                Some(run) if cache.get(log, position).is_none() => run.last = position.entry,
+                Some(range) if cache.get(log, position).is_none() => range.last = position.entry,
                 Some(_) => break,
                 None => match cache.get(log, position) {
                     Some(body) => {
                         cache.hits += 1;
-                        self.got.push(StoredEntry { position, body });
+                        self.entries.push(StoredEntry { position, body });
                     }
                     None => {
                         cache.misses += 1;
-                        run = Some(Run {
+                        range = Some(LedgerRange {
                             ledger: position.ledger,
                             first: position.entry,
                             last: position.entry,
@@ -176,47 +176,47 @@ impl Read {
             }
             positions.pop_front();
         }
-        run.map(|run| (run, STEP_BYTES_MAX))
+        range.map(|range| (range, STEP_BYTES_MAX))
     }
 
     /// The store answered. An error ends the read; a damaged entry does not.
-    pub(crate) fn answered(
+    pub(crate) fn handle_reply(
         &mut self,
         log: u32,
         ledgers: &ManagedLedger,
         cache: &mut TailCache,
         result: Result<Vec<Entry>, LedgerError>,
     ) -> Next {
-        let Some(run) = self.asked.take() else {
+        let Some(range) = self.in_flight.take() else {
             return Next::Reply(self.reply());
         };
-        let first = Position::new(run.ledger, run.first);
+        let first = Position::new(range.ledger, range.first);
         match result {
             Ok(entries) => {
-                let numbers = run.first..=run.last;
-                let fitting: Vec<Entry> = numbers
+                let numbers = range.first..=range.last;
+                let contiguous: Vec<Entry> = numbers
                     .zip(entries)
                     .take_while(|(number, entry)| entry.entry == *number)
                     .map(|(_, e)| e)
                     .collect();
-                if fitting.is_empty() {
+                if contiguous.is_empty() {
                     return self.fail(LogError::Io(format!("storage gave no entry for {first}")));
                 }
-                self.take(log, run, fitting, cache);
+                self.add_entries(log, range, contiguous, cache);
             }
-            Err(LedgerError::Damaged(..)) => self.pass_over(
-                Run {
-                    last: run.first,
-                    ..run
+            Err(LedgerError::Corrupt(..)) => self.skip_damaged(
+                LedgerRange {
+                    last: range.first,
+                    ..range
                 },
-                run.last,
+                range.last,
             ),
-            Err(LedgerError::NoSuchLedger(_)) if ledgers.next_run(first, first).is_none() => {
-                self.trimmed(run)
+            Err(LedgerError::NoSuchLedger(_)) if ledgers.next_range(first, first).is_none() => {
+                self.skip_trimmed(range)
             }
             Err(error @ (LedgerError::NoSuchEntry(..) | LedgerError::NoSuchLedger(_))) => {
-                tracing::error!("entries {first} to {} should be there: {error}", run.last);
-                self.pass_over(run, run.last);
+                tracing::error!("entries {first} to {} should be there: {error}", range.last);
+                self.skip_damaged(range, range.last);
             }
             Err(LedgerError::Timeout(text)) => return self.fail(LogError::Timeout(text)),
             Err(error) => return self.fail(LogError::Io(error.to_string())),
@@ -224,43 +224,49 @@ impl Read {
         self.next(log, ledgers, cache)
     }
 
-    fn take(&mut self, log: u32, run: Run, entries: Vec<Entry>, cache: &mut TailCache) {
-        let next = run.first + entries.len() as i64;
+    fn add_entries(
+        &mut self,
+        log: u32,
+        range: LedgerRange,
+        entries: Vec<Entry>,
+        cache: &mut TailCache,
+    ) {
+        let next = range.first + entries.len() as i64;
         for Entry { entry, body } in entries {
-            let position = Position::new(run.ledger, entry);
-            cache.keep_read(log, position, &body);
-            self.got.push(StoredEntry { position, body });
+            let position = Position::new(range.ledger, entry);
+            cache.insert_read(log, position, &body);
+            self.entries.push(StoredEntry { position, body });
         }
-        if let Wanted::Exactly(positions) = &mut self.wanted {
-            for entry in (next..=run.last).rev() {
-                positions.push_front(Position::new(run.ledger, entry));
+        if let Selection::Positions(positions) = &mut self.selection {
+            for entry in (next..=range.last).rev() {
+                positions.push_front(Position::new(range.ledger, entry));
             }
         }
     }
 
     /// Entries that cannot be read are named, and reading goes on behind them. The store was asked for
     /// entries up to `asked_last`.
-    fn pass_over(&mut self, bad: Run, asked_last: i64) {
+    fn skip_damaged(&mut self, bad: LedgerRange, requested_last: i64) {
         self.damaged
             .extend((bad.first..=bad.last).map(|entry| Position::new(bad.ledger, entry)));
-        match &mut self.wanted {
-            Wanted::Range {
+        match &mut self.selection {
+            Selection::Range {
                 next, entries_left, ..
             } => {
                 *next = Position::new(bad.ledger, bad.last).after();
                 *entries_left = entries_left.saturating_sub((bad.last - bad.first + 1) as usize);
             }
-            Wanted::Exactly(positions) => {
-                for entry in (bad.last + 1..=asked_last).rev() {
+            Selection::Positions(positions) => {
+                for entry in (bad.last + 1..=requested_last).rev() {
                     positions.push_front(Position::new(bad.ledger, entry));
                 }
             }
         }
     }
 
-    fn trimmed(&mut self, run: Run) {
-        if let Wanted::Range { next, .. } = &mut self.wanted {
-            *next = Position::new(run.ledger, run.last).after();
+    fn skip_trimmed(&mut self, range: LedgerRange) {
+        if let Selection::Range { next, .. } = &mut self.selection {
+            *next = Position::new(range.ledger, range.last).after();
         }
     }
 
@@ -268,20 +274,20 @@ impl Read {
     pub(crate) fn fail(&mut self, error: LogError) -> Next {
         let damaged = std::mem::take(&mut self.damaged);
         Next::Reply(LogReply::Read {
-            ticket: self.ticket,
+            op_id: self.op_id,
             result: Err(error),
             damaged,
         })
     }
 
     fn reply(&mut self) -> LogReply {
-        let (got, damaged) = (
-            std::mem::take(&mut self.got),
+        let (entries, damaged) = (
+            std::mem::take(&mut self.entries),
             std::mem::take(&mut self.damaged),
         );
         LogReply::Read {
-            ticket: self.ticket,
-            result: Ok(got),
+            op_id: self.op_id,
+            result: Ok(entries),
             damaged,
         }
     }

@@ -32,7 +32,7 @@ pub struct Stats {
     /// Logs with a ledger that takes entries.
     pub ledgers_open: u64,
     /// Ledgers left for a new one, since the start.
-    pub rolls: u64,
+    pub rollovers: u64,
     /// Ledgers removed after everything in them was consumed, since the start.
     pub trims: u64,
 }

@@ -4,18 +4,18 @@
 //! and [`storm()`] with logs that make all the trouble they can. A check panics with a message that names
 //! what was promised.
 
-mod bench;
 mod buckets;
 mod cursors;
 mod entries;
-mod life;
-mod storm;
+mod fault_injection;
+mod fixture;
+mod lifecycle;
 
-use bench::Bench;
+use fixture::Fixture;
 use hulse_events::{LogReply, LogRequest};
 use hulse_model::{NamespaceName, TopicName};
 
-pub use storm::{Score, storm};
+pub use fault_injection::{RunStats, run_with_faults};
 
 /// Topic logs as the suite drives them.
 pub trait LogsUnderTest {
@@ -26,57 +26,54 @@ pub trait LogsUnderTest {
     /// Hands over a request.
     fn submit(&mut self, topic: &TopicName, request: LogRequest);
     /// Carries on a little; time passes.
-    fn turn(&mut self) -> Vec<(TopicName, LogReply)>;
+    fn step(&mut self) -> Vec<(TopicName, LogReply)>;
     /// The process dies and starts again: no log is open, what was promised to last is there.
     fn crash(&mut self);
 }
 
-type Check = (&'static str, fn(&mut Bench<'_>));
+type Check = (&'static str, fn(&mut Fixture<'_>));
 
 const CHECKS: &[Check] = &[
     (
         "missing topic",
-        life::a_missing_topic_is_made_only_when_asked_and_allowed,
+        lifecycle::creation_requires_the_flag_and_the_namespace,
     ),
-    ("property", life::a_property_comes_back_as_it_was_set),
-    ("find", life::find_tells_what_exists),
-    (
-        "partitioned",
-        life::a_topic_with_partitions_has_no_log_of_its_own,
-    ),
-    ("open twice", life::a_log_is_open_once),
-    ("not open", life::a_log_that_is_not_open_refuses),
-    ("delete", life::a_deleted_log_is_gone_with_all_it_held),
-    ("raze", life::a_log_goes_without_being_opened),
-    ("terminate", life::a_terminated_log_takes_no_more_entries),
-    ("close", life::a_closed_log_opens_again_with_everything),
+    ("property", lifecycle::properties_survive_close_and_crash),
+    ("find", lifecycle::find_reports_existence),
+    ("partitioned", lifecycle::a_partitioned_topic_has_no_log),
+    ("open twice", lifecycle::a_log_cannot_be_opened_twice),
+    ("not open", lifecycle::an_unopened_log_rejects_requests),
+    ("delete", lifecycle::deletion_removes_all_contents),
+    ("raze", lifecycle::an_unopened_log_can_be_deleted),
+    ("terminate", lifecycle::a_terminated_log_rejects_appends),
+    ("close", lifecycle::entries_survive_close),
     (
         "append",
-        entries::appends_are_answered_in_order_with_growing_positions,
+        entries::appends_complete_in_order_with_increasing_positions,
     ),
-    ("read", entries::reads_keep_to_their_limits),
-    ("read at", entries::exact_reads_leave_out_what_is_not_there),
-    ("many ledgers", entries::reads_go_on_over_ledgers),
+    ("read", entries::reads_respect_their_limits),
+    ("read at", entries::read_at_skips_missing_entries),
+    ("many ledgers", entries::reads_continue_across_ledgers),
     ("crash", entries::stored_entries_survive_a_crash),
     ("trim", entries::trimming_removes_only_what_is_consumed),
-    ("trim now", entries::a_trim_that_is_waited_for_is_answered),
-    ("cursor", cursors::a_cursor_comes_back_as_it_was_saved),
-    ("cursors", cursors::many_cursors_are_kept_apart),
-    ("large cursor", cursors::a_large_snapshot_comes_back),
+    ("trim now", entries::trim_now_always_gets_a_reply),
+    ("cursor", cursors::cursors_survive_close_and_crash),
+    ("cursors", cursors::cursors_are_independent),
+    ("large cursor", cursors::a_large_snapshot_is_recovered),
     (
         "cursor rules",
-        cursors::creating_and_deleting_follow_the_rules,
+        cursors::create_is_exclusive_and_delete_is_idempotent,
     ),
-    ("bucket", buckets::a_bucket_comes_back_as_it_was_written),
-    ("buckets go", buckets::a_bucket_goes_when_it_is_forgotten),
+    ("bucket", buckets::buckets_survive_close_and_crash),
+    ("buckets go", buckets::a_deleted_bucket_is_not_recovered),
 ];
 
 /// Runs every check on fresh logs.
 pub fn run<L: LogsUnderTest>(mut fresh: impl FnMut() -> L) {
     for (name, check) in CHECKS {
         let mut logs = fresh();
-        let mut bench = Bench::new(&mut logs);
+        let mut fixture = Fixture::new(&mut logs);
         eprintln!("suite: {name}");
-        check(&mut bench);
+        check(&mut fixture);
     }
 }

@@ -2,7 +2,7 @@
 
 use hulse_events::LogRequest;
 use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest};
-use hulse_managed_ledger::{Answer, Call, Fault, Input, Tag};
+use hulse_managed_ledger::{CallId, Input, StorageCall, StorageError, StorageReply};
 use hulse_metadata_store::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest,
 };
@@ -13,36 +13,36 @@ use crate::logs::Effect;
 pub fn input(request: LogRequest) -> Option<Input> {
     Some(match request {
         LogRequest::CreateCursor {
-            ticket,
+            op_id,
             name,
             snapshot,
         } => Input::CreateCursor {
-            ticket,
+            op_id,
             name,
             snapshot,
         },
         LogRequest::SaveCursor {
-            ticket,
+            op_id,
             name,
             record,
         } => Input::SaveCursor {
-            ticket,
+            op_id,
             name,
             record,
         },
-        LogRequest::DeleteCursor { ticket, name } => Input::DeleteCursor { ticket, name },
-        LogRequest::SetProperties { ticket, changes } => Input::SetProperties { ticket, changes },
-        LogRequest::WriteBucket { ticket, blocks } => Input::WriteBucket { ticket, blocks },
+        LogRequest::DeleteCursor { op_id, name } => Input::DeleteCursor { op_id, name },
+        LogRequest::SetProperties { op_id, changes } => Input::SetProperties { op_id, changes },
+        LogRequest::WriteBucket { op_id, blocks } => Input::WriteBucket { op_id, blocks },
         LogRequest::ReadBlock {
-            ticket,
+            op_id,
             bucket,
             block,
         } => Input::ReadBlock {
-            ticket,
+            op_id,
             bucket,
             block,
         },
-        LogRequest::ForgetBuckets { buckets } => Input::ForgetBuckets { buckets },
+        LogRequest::DeleteBuckets { buckets } => Input::DeleteBuckets { buckets },
         LogRequest::Trim {
             up_to,
             no_subscription,
@@ -51,15 +51,15 @@ pub fn input(request: LogRequest) -> Option<Input> {
             no_subscription,
         },
         LogRequest::TrimNow {
-            ticket,
+            op_id,
             up_to,
-            regardless,
-            open_too,
+            ignore_retention,
+            include_open_ledger,
         } => Input::TrimNow {
-            ticket,
+            op_id,
             up_to,
-            regardless,
-            open_too,
+            ignore_retention,
+            include_open_ledger,
         },
         LogRequest::Terminate => Input::Terminate,
         LogRequest::Delete => Input::Delete,
@@ -69,22 +69,22 @@ pub fn input(request: LogRequest) -> Option<Input> {
         | LogRequest::ReadAt { .. }
         | LogRequest::Find { .. }
         | LogRequest::Open { .. }
-        | LogRequest::Raze => return None,
+        | LogRequest::DeleteUnopened => return None,
     })
 }
 
 /// The request that a call means. `ticket` numbers it for the whole shard.
-pub fn request(call: Call, ticket: impl Fn(Tag) -> u64) -> Effect {
+pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
     match call {
-        Call::CreateLedger { tag, custom } => Effect::Ledger(LedgerRequest::Create {
-            ticket: ticket(tag),
+        StorageCall::CreateLedger { call_id, custom } => Effect::Ledger(LedgerRequest::Create {
+            op_id: op_id(call_id),
             custom,
         }),
-        Call::RecoverLedger { tag, ledger } => Effect::Ledger(LedgerRequest::Recover {
-            ticket: ticket(tag),
+        StorageCall::RecoverLedger { call_id, ledger } => Effect::Ledger(LedgerRequest::Recover {
+            op_id: op_id(call_id),
             ledger,
         }),
-        Call::Append {
+        StorageCall::Append {
             ledger,
             entry,
             last_confirmed,
@@ -97,40 +97,40 @@ pub fn request(call: Call, ticket: impl Fn(Tag) -> u64) -> Effect {
             length,
             body,
         }),
-        Call::ReadLedger {
-            tag,
+        StorageCall::ReadLedger {
+            call_id,
             ledger,
             first,
             last,
             bytes_max,
         } => Effect::Ledger(LedgerRequest::Read {
-            ticket: ticket(tag),
+            op_id: op_id(call_id),
             ledger,
             first,
             last,
             bytes_max,
         }),
-        Call::SealLedger {
-            tag,
+        StorageCall::SealLedger {
+            call_id,
             ledger,
             last_entry,
             length,
         } => Effect::Ledger(LedgerRequest::Seal {
-            ticket: ticket(tag),
+            op_id: op_id(call_id),
             ledger,
             last_entry,
             length,
         }),
-        Call::DeleteLedger { tag, ledger } => Effect::Ledger(LedgerRequest::Delete {
-            ticket: ticket(tag),
+        StorageCall::DeleteLedger { call_id, ledger } => Effect::Ledger(LedgerRequest::Delete {
+            op_id: op_id(call_id),
             ledger,
         }),
-        Call::GetNode { tag, path } => Effect::Metadata(MetadataRequest::Get {
-            ticket: ticket(tag),
+        StorageCall::GetNode { call_id, path } => Effect::Metadata(MetadataRequest::Get {
+            ticket: op_id(call_id),
             path,
         }),
-        Call::PutNode {
-            tag,
+        StorageCall::PutNode {
+            call_id,
             path,
             value,
             expect,
@@ -138,7 +138,7 @@ pub fn request(call: Call, ticket: impl Fn(Tag) -> u64) -> Effect {
         } => {
             let version = |expect: Option<i64>| expect.map_or(Expect::Absent, Expect::Version);
             let put = MetadataRequest::Put {
-                ticket: ticket(tag),
+                ticket: op_id(call_id),
                 path,
                 value,
                 expect: version(expect),
@@ -154,40 +154,44 @@ pub fn request(call: Call, ticket: impl Fn(Tag) -> u64) -> Effect {
                 change: Box::new(put),
             })
         }
-        Call::DeleteNode { tag, path, expect } => {
+        StorageCall::DeleteNode {
+            call_id,
+            path,
+            expect,
+        } => {
             let expect = Expect::Version(expect);
             Effect::Metadata(MetadataRequest::Delete {
-                ticket: ticket(tag),
+                ticket: op_id(call_id),
                 path,
                 expect,
             })
         }
-        Call::ListNodes { tag, path } => Effect::Metadata(MetadataRequest::Children {
-            ticket: ticket(tag),
+        StorageCall::ListNodes { call_id, path } => Effect::Metadata(MetadataRequest::Children {
+            ticket: op_id(call_id),
             path,
         }),
     }
 }
 
 /// The answer that a reply of the ledger store is, with its tag replaced by the log's own.
-pub fn ledger_answer(reply: LedgerReply, tag: Tag) -> Answer {
+pub fn from_ledger_reply(reply: LedgerReply, call_id: CallId) -> StorageReply {
     match reply {
-        LedgerReply::Created { result, .. } => Answer::Created {
-            tag,
-            result: result.map_err(ledger_fault),
+        LedgerReply::Created { result, .. } => StorageReply::Created {
+            call_id,
+            result: result.map_err(from_ledger_error),
         },
-        LedgerReply::Recovered { result, .. } => Answer::Recovered {
-            tag,
-            result: result.map_err(ledger_fault),
+        LedgerReply::Recovered { result, .. } => StorageReply::Recovered {
+            call_id,
+            result: result.map_err(from_ledger_error),
         },
         LedgerReply::Appended {
             ledger,
             entry,
             result,
-        } => Answer::Appended {
+        } => StorageReply::Appended {
             ledger,
             entry,
-            result: result.map_err(ledger_fault),
+            result: result.map_err(from_ledger_error),
         },
         LedgerReply::Read { first, result, .. } => {
             let bodies = result.map(|entries| {
@@ -196,43 +200,45 @@ pub fn ledger_answer(reply: LedgerReply, tag: Tag) -> Answer {
                     .take_while(|(number, entry)| entry.entry == *number);
                 contiguous.map(|(_, entry)| entry.body).collect()
             });
-            Answer::Read {
-                tag,
-                result: bodies.map_err(ledger_fault),
+            StorageReply::Read {
+                call_id,
+                result: bodies.map_err(from_ledger_error),
             }
         }
-        LedgerReply::Sealed { result, .. } => Answer::Sealed {
-            tag,
-            result: result.map_err(ledger_fault),
+        LedgerReply::Sealed { result, .. } => StorageReply::Sealed {
+            call_id,
+            result: result.map_err(from_ledger_error),
         },
-        LedgerReply::Deleted { result, .. } => Answer::Deleted {
-            tag,
-            result: result.map_err(ledger_fault),
+        LedgerReply::Deleted { result, .. } => StorageReply::Deleted {
+            call_id,
+            result: result.map_err(from_ledger_error),
         },
     }
 }
 
 /// The answer that a reply of the metadata store is; none for a notification.
-pub fn metadata_answer(reply: MetadataReply, tag: Tag) -> Option<Answer> {
+pub fn from_metadata_reply(reply: MetadataReply, call_id: CallId) -> Option<StorageReply> {
     Some(match reply {
         MetadataReply::Got { result, .. } => {
             let result = result.map(|found| found.map(|(value, stat)| (value, stat.version)));
-            Answer::Got {
-                tag,
-                result: result.map_err(metadata_fault),
+            StorageReply::Got {
+                call_id,
+                result: result.map_err(from_metadata_error),
             }
         }
-        MetadataReply::Put { result, .. } => Answer::Put {
-            tag,
-            result: result.map(|(_, stat)| stat.version).map_err(metadata_fault),
+        MetadataReply::Put { result, .. } => StorageReply::Put {
+            call_id,
+            result: result
+                .map(|(_, stat)| stat.version)
+                .map_err(from_metadata_error),
         },
-        MetadataReply::Deleted { result, .. } => Answer::NodeDeleted {
-            tag,
-            result: result.map_err(metadata_fault),
+        MetadataReply::Deleted { result, .. } => StorageReply::NodeDeleted {
+            call_id,
+            result: result.map_err(from_metadata_error),
         },
-        MetadataReply::Children { result, .. } => Answer::Listed {
-            tag,
-            result: result.map_err(metadata_fault),
+        MetadataReply::Children { result, .. } => StorageReply::Listed {
+            call_id,
+            result: result.map_err(from_metadata_error),
         },
         MetadataReply::Changed { .. }
         | MetadataReply::SessionLost
@@ -243,24 +249,24 @@ pub fn metadata_answer(reply: MetadataReply, tag: Tag) -> Option<Answer> {
 }
 
 /// The ticket that a reply of the ledger store bears; none for an append.
-pub fn ledger_ticket(reply: &LedgerReply) -> Option<u64> {
+pub fn ledger_op_id(reply: &LedgerReply) -> Option<u64> {
     match reply {
-        LedgerReply::Created { ticket, .. }
-        | LedgerReply::Recovered { ticket, .. }
-        | LedgerReply::Read { ticket, .. }
-        | LedgerReply::Sealed { ticket, .. }
-        | LedgerReply::Deleted { ticket, .. } => Some(*ticket),
+        LedgerReply::Created { op_id, .. }
+        | LedgerReply::Recovered { op_id, .. }
+        | LedgerReply::Read { op_id, .. }
+        | LedgerReply::Sealed { op_id, .. }
+        | LedgerReply::Deleted { op_id, .. } => Some(*op_id),
         LedgerReply::Appended { .. } => None,
     }
 }
 
 /// The ticket that a reply of the metadata store bears; none for a notification.
-pub fn metadata_ticket(reply: &MetadataReply) -> Option<u64> {
+pub fn metadata_op_id(reply: &MetadataReply) -> Option<u64> {
     match reply {
-        MetadataReply::Got { ticket, .. }
-        | MetadataReply::Put { ticket, .. }
-        | MetadataReply::Deleted { ticket, .. }
-        | MetadataReply::Children { ticket, .. } => Some(*ticket),
+        MetadataReply::Got { ticket: op_id, .. }
+        | MetadataReply::Put { ticket: op_id, .. }
+        | MetadataReply::Deleted { ticket: op_id, .. }
+        | MetadataReply::Children { ticket: op_id, .. } => Some(*op_id),
         MetadataReply::Changed { .. }
         | MetadataReply::SessionLost
         | MetadataReply::SessionEstablished => None,
@@ -268,26 +274,26 @@ pub fn metadata_ticket(reply: &MetadataReply) -> Option<u64> {
 }
 
 /// What follows from an error of the ledger store.
-pub(crate) fn ledger_fault(error: LedgerError) -> Fault {
+pub(crate) fn from_ledger_error(error: LedgerError) -> StorageError {
     let text = error.to_string();
     match error {
-        LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..) => Fault::Missing(text),
-        LedgerError::Fenced(_) => Fault::Taken(text),
-        LedgerError::Damaged(..) => Fault::Damaged(text),
-        LedgerError::Full(_) => Fault::Full(text),
-        LedgerError::NotAllowed(..) => Fault::Refused(text),
-        LedgerError::Timeout(_) => Fault::Unsure(text),
-        LedgerError::Io(_) => Fault::Io(text),
+        LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..) => StorageError::NotFound(text),
+        LedgerError::Fenced(_) => StorageError::Fenced(text),
+        LedgerError::Corrupt(..) => StorageError::Corrupt(text),
+        LedgerError::Full(_) => StorageError::Full(text),
+        LedgerError::NotAllowed(..) => StorageError::Rejected(text),
+        LedgerError::Timeout(_) => StorageError::Timeout(text),
+        LedgerError::Io(_) => StorageError::Io(text),
     }
 }
 
 /// What follows from an error of the metadata store.
-pub(crate) fn metadata_fault(error: MetadataError) -> Fault {
+pub(crate) fn from_metadata_error(error: MetadataError) -> StorageError {
     let text = error.to_string();
     match error {
-        MetadataError::BadVersion(..) => Fault::Taken(text),
-        MetadataError::NotEmpty(_) | MetadataError::BadPath(..) => Fault::Refused(text),
-        MetadataError::Timeout(_) => Fault::Unsure(text),
-        MetadataError::Io(..) => Fault::Io(text),
+        MetadataError::BadVersion(..) => StorageError::Fenced(text),
+        MetadataError::NotEmpty(_) | MetadataError::BadPath(..) => StorageError::Rejected(text),
+        MetadataError::Timeout(_) => StorageError::Timeout(text),
+        MetadataError::Io(..) => StorageError::Io(text),
     }
 }

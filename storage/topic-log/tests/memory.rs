@@ -3,12 +3,12 @@
 use hulse_events::{LogReply, LogRequest};
 use hulse_model::{NamespaceName, TopicName};
 use hulse_sim_io::SimDice;
-use hulse_topic_log::memory::{MemoryLogs, Trouble};
+use hulse_topic_log::memory::{Faults, MemoryLogs};
 use hulse_topic_log::suite::{self, LogsUnderTest};
 
 struct Memory {
     logs: MemoryLogs,
-    dice: SimDice,
+    rng: SimDice,
 }
 
 impl LogsUnderTest for Memory {
@@ -24,42 +24,42 @@ impl LogsUnderTest for Memory {
         self.logs.submit(topic, request);
     }
 
-    fn turn(&mut self) -> Vec<(TopicName, LogReply)> {
-        self.logs.turn(&mut self.dice)
+    fn step(&mut self) -> Vec<(TopicName, LogReply)> {
+        self.logs.step(&mut self.rng)
     }
 
     fn crash(&mut self) {
-        self.logs.crash(&mut self.dice);
+        self.logs.crash(&mut self.rng);
     }
 }
 
 #[test]
-fn it_passes_the_suite() {
+fn passes_the_suite() {
     suite::run(|| Memory {
-        logs: MemoryLogs::well_behaved(),
-        dice: SimDice::new(1),
+        logs: MemoryLogs::reliable(),
+        rng: SimDice::new(1),
     });
     suite::run(|| Memory {
-        logs: MemoryLogs::adversary(Trouble::only_late()),
-        dice: SimDice::new(2),
+        logs: MemoryLogs::with_faults(Faults::delays_only()),
+        rng: SimDice::new(2),
     });
 }
 
 #[test]
-fn it_keeps_its_promises_in_a_storm() {
-    let (mut stored, mut ends) = (0, 0);
+fn loses_nothing_under_faults() {
+    let (mut stored, mut interruptions) = (0, 0);
     for seed in 0..300 {
-        let logs = MemoryLogs::adversary(Trouble::everything());
+        let logs = MemoryLogs::with_faults(Faults::all());
         let mut memory = Memory {
             logs,
-            dice: SimDice::new(seed),
+            rng: SimDice::new(seed),
         };
-        let score = suite::storm(&mut memory, &mut SimDice::new(!seed));
-        stored += score.stored;
-        ends += score.ends;
+        let stats = suite::run_with_faults(&mut memory, &mut SimDice::new(!seed));
+        stored += stats.stored;
+        interruptions += stats.interruptions;
     }
     assert!(
-        stored > 20_000 && ends > 1_000,
-        "{stored} stored, {ends} ends"
+        stored > 20_000 && interruptions > 1_000,
+        "{stored} stored, {interruptions} ends"
     );
 }

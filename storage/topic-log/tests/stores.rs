@@ -4,44 +4,44 @@ mod support;
 
 use hulse_sim_io::SimDice;
 use hulse_topic_log::{Settings, suite};
-use support::machine::Machine;
+use support::disk::OnDisk;
 use support::memory::InMemory;
-use support::{Rig, small};
+use support::{Fixture, small_ledgers};
 
 #[test]
-fn over_memory_they_pass_the_suite() {
-    suite::run(|| Rig::new(InMemory::well_behaved(), Settings::default()));
-    suite::run(|| Rig::new(InMemory::well_behaved(), small()));
-    suite::run(|| Rig::new(InMemory::late(3), small()));
+fn passes_the_suite_in_memory() {
+    suite::run(|| Fixture::new(InMemory::reliable(), Settings::default()));
+    suite::run(|| Fixture::new(InMemory::reliable(), small_ledgers()));
+    suite::run(|| Fixture::new(InMemory::with_delays(3), small_ledgers()));
 }
 
 #[test]
-fn over_a_disk_they_pass_the_suite() {
-    suite::run(|| Rig::new(Machine::new(1), small()));
+fn passes_the_suite_on_disk() {
+    suite::run(|| Fixture::new(OnDisk::new(1), small_ledgers()));
 }
 
 #[test]
-fn over_hostile_memory_they_lose_nothing() {
-    let (mut stored, mut not_stored, mut ends) = (0, 0, 0);
+fn loses_nothing_under_faults_in_memory() {
+    let (mut stored, mut not_stored, mut interruptions) = (0, 0, 0);
     for seed in 0..150 {
-        let mut rig = Rig::new(InMemory::hostile(seed), small());
-        let score = suite::storm(&mut rig, &mut SimDice::new(!seed));
-        stored += score.stored;
-        not_stored += score.not_stored;
-        ends += score.ends;
+        let mut fixture = Fixture::new(InMemory::with_all_faults(seed), small_ledgers());
+        let stats = suite::run_with_faults(&mut fixture, &mut SimDice::new(!seed));
+        stored += stats.stored;
+        not_stored += stats.not_stored;
+        interruptions += stats.interruptions;
     }
     assert!(
-        stored > 4_000 && not_stored > 400 && ends > 400,
-        "{stored}, {not_stored}, {ends}"
+        stored > 4_000 && not_stored > 400 && interruptions > 400,
+        "{stored}, {not_stored}, {interruptions}"
     );
 }
 
 #[test]
-fn over_a_disk_they_lose_nothing() {
+fn loses_nothing_across_crashes_on_disk() {
     let mut stored = 0;
     for seed in 0..15 {
-        let mut rig = Rig::new(Machine::new(seed), small());
-        stored += suite::storm(&mut rig, &mut SimDice::new(!seed)).stored;
+        let mut fixture = Fixture::new(OnDisk::new(seed), small_ledgers());
+        stored += suite::run_with_faults(&mut fixture, &mut SimDice::new(!seed)).stored;
     }
     assert!(stored > 1_000, "{stored}");
 }

@@ -28,7 +28,7 @@ const ALL: [CompressionType; 5] = [
 ];
 
 #[test]
-fn every_compression_of_the_protocol_is_undone() {
+fn every_codec_round_trips() {
     for codec in ALL {
         assert_eq!(
             decompress(codec, &compressed(codec), TEXT.len()).as_deref(),
@@ -40,7 +40,7 @@ fn every_compression_of_the_protocol_is_undone() {
 
 /// As the Java client does it.
 #[test]
-fn a_zlib_stream_need_not_end() {
+fn unfinished_zlib_stream_is_accepted() {
     let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::default());
     encoder.write_all(TEXT).unwrap();
     encoder.flush().unwrap();
@@ -55,7 +55,7 @@ fn a_zlib_stream_need_not_end() {
 
 /// As the Rust client does it.
 #[test]
-fn snappy_may_come_in_frames() {
+fn framed_snappy_is_accepted() {
     let mut encoder = snap::write::FrameEncoder::new(Vec::new());
     encoder.write_all(TEXT).unwrap();
     let framed = encoder.into_inner().unwrap();
@@ -65,7 +65,7 @@ fn snappy_may_come_in_frames() {
 }
 
 #[test]
-fn other_sizes_than_promised_are_refused() {
+fn size_mismatch_is_rejected() {
     for codec in &ALL[1..] {
         for size in [TEXT.len() - 1, TEXT.len() + 1] {
             assert!(
@@ -77,7 +77,7 @@ fn other_sizes_than_promised_are_refused() {
 }
 
 #[test]
-fn damaged_and_boundless_payloads_are_refused() {
+fn corrupt_and_oversized_payloads_are_rejected() {
     for codec in &ALL[1..] {
         assert!(
             decompress(*codec, b"\xff\xff\xff\xffnothing of the kind", TEXT.len()).is_err(),

@@ -13,7 +13,7 @@ const PAYLOAD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// How Snappy's framing format begins. The Rust client pulsar-rs writes that, all others a block without frames; as a block this
 /// would be a copy of what does not exist.
-const SNAPPY_FRAMES: &[u8] = b"\xff\x06\x00\x00sNaPpY";
+const SNAPPY_FRAME_MAGIC: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 
 /// Why a payload cannot be shown.
 #[derive(Debug, Error, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub enum DecompressError {
     TooLarge(usize),
     /// The codec did not understand its input.
     #[error("the payload is not {codec}: {reason}")]
-    Damaged {
+    Corrupt {
         /// The codec by its protocol name.
         codec: &'static str,
         /// What the codec said.
@@ -53,36 +53,36 @@ pub fn decompress(
     if size > PAYLOAD_BYTES_MAX {
         return Err(DecompressError::TooLarge(size));
     }
-    let damaged = |reason: String| DecompressError::Damaged {
+    let corrupt = |reason: String| DecompressError::Corrupt {
         codec: codec.as_str_name(),
         reason,
     };
     let plain = match codec {
         CompressionType::None => payload.to_vec(),
         CompressionType::Lz4 => lz4_flex::block::decompress(payload, size)
-            .map_err(|error| damaged(error.to_string()))?,
+            .map_err(|error| corrupt(error.to_string()))?,
         CompressionType::Zlib => {
-            inflate(payload, size).map_err(|error| damaged(error.to_string()))?
+            inflate(payload, size).map_err(|error| corrupt(error.to_string()))?
         }
         CompressionType::Zstd => zstd::stream::read::Decoder::new(payload)
-            .and_then(|decoder| take(decoder, size))
-            .map_err(|error| damaged(error.to_string()))?,
-        CompressionType::Snappy if payload.starts_with(SNAPPY_FRAMES) => {
-            take(snap::read::FrameDecoder::new(payload), size)
-                .map_err(|error| damaged(error.to_string()))?
+            .and_then(|decoder| read_limited(decoder, size))
+            .map_err(|error| corrupt(error.to_string()))?,
+        CompressionType::Snappy if payload.starts_with(SNAPPY_FRAME_MAGIC) => {
+            read_limited(snap::read::FrameDecoder::new(payload), size)
+                .map_err(|error| corrupt(error.to_string()))?
         }
         CompressionType::Snappy => {
-            let promised =
-                snap::raw::decompress_len(payload).map_err(|error| damaged(error.to_string()))?;
-            if promised != size {
+            let declared =
+                snap::raw::decompress_len(payload).map_err(|error| corrupt(error.to_string()))?;
+            if declared != size {
                 return Err(DecompressError::WrongSize {
                     expected: size,
-                    found: promised,
+                    found: declared,
                 });
             }
             snap::raw::Decoder::new()
                 .decompress_vec(payload)
-                .map_err(|error| damaged(error.to_string()))?
+                .map_err(|error| corrupt(error.to_string()))?
         }
     };
     if plain.len() == size {
@@ -96,7 +96,7 @@ pub fn decompress(
 }
 
 /// Reads one byte more than expected at most, so that too much is noticed and costs nothing.
-fn take(reader: impl Read, size: usize) -> std::io::Result<Vec<u8>> {
+fn read_limited(reader: impl Read, size: usize) -> std::io::Result<Vec<u8>> {
     let mut plain = Vec::new();
     reader.take(size as u64 + 1).read_to_end(&mut plain)?;
     Ok(plain)

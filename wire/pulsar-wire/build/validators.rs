@@ -183,18 +183,18 @@ fn rust_field(name: &str) -> String {
 fn snake(name: &str) -> String {
     let mut out = String::new();
     let mut previous_is_lower = false;
-    let letters: Vec<char> = name.chars().collect();
-    for (at, letter) in letters.iter().enumerate() {
-        let next_is_lower = letters.get(at + 1).is_some_and(|next| next.is_lowercase());
-        if letter.is_uppercase()
+    let chars: Vec<char> = name.chars().collect();
+    for (at, ch) in chars.iter().enumerate() {
+        let next_is_lower = chars.get(at + 1).is_some_and(|next| next.is_lowercase());
+        if ch.is_uppercase()
             && at > 0
             && (previous_is_lower || next_is_lower)
             && !out.ends_with('_')
         {
             out.push('_');
         }
-        previous_is_lower = letter.is_lowercase() || letter.is_ascii_digit();
-        out.extend(letter.to_lowercase());
+        previous_is_lower = ch.is_lowercase() || ch.is_ascii_digit();
+        out.extend(ch.to_lowercase());
     }
     out
 }
@@ -203,10 +203,10 @@ fn upper_camel(name: &str) -> String {
     snake(name)
         .split('_')
         .filter_map(|word| {
-            let mut letters = word.chars();
-            letters
+            let mut chars = word.chars();
+            chars
                 .next()
-                .map(|first| first.to_uppercase().chain(letters).collect::<String>())
+                .map(|first| first.to_uppercase().chain(chars).collect::<String>())
         })
         .collect()
 }

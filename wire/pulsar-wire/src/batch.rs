@@ -27,12 +27,12 @@ pub struct BatchError {
     /// How many the batch should hold.
     pub count: u32,
     /// What is wrong with it.
-    pub problem: BatchProblem,
+    pub problem: BatchErrorKind,
 }
 
 /// What is wrong with one message of a batch.
 #[derive(Debug, Clone, PartialEq, Error)]
-pub enum BatchProblem {
+pub enum BatchErrorKind {
     /// The batch ends within or before the message.
     #[error("the batch ends within its {part}")]
     Truncated {
@@ -54,17 +54,17 @@ pub enum BatchProblem {
 ///
 /// Bytes after the last message are left alone, as Pulsar's clients leave them; `rest` shows them.
 #[derive(Debug, Clone)]
-pub struct BatchWalk {
+pub struct BatchIter {
     rest: Bytes,
     count: u32,
     next_index: u32,
     failed: bool,
 }
 
-impl BatchWalk {
+impl BatchIter {
     /// Starts at the first of `count` messages. Nothing is read or set aside yet, however large `count` is.
-    pub fn new(batch: Bytes, count: u32) -> BatchWalk {
-        BatchWalk {
+    pub fn new(batch: Bytes, count: u32) -> BatchIter {
+        BatchIter {
             rest: batch,
             count,
             next_index: 0,
@@ -77,20 +77,20 @@ impl BatchWalk {
         &self.rest
     }
 
-    fn take(&mut self) -> Result<SingleMessage, BatchProblem> {
-        let truncated = |part| BatchProblem::Truncated { part };
+    fn read_message(&mut self) -> Result<SingleMessage, BatchErrorKind> {
+        let truncated = |part| BatchErrorKind::Truncated { part };
         let length = self.rest.try_get_u32().map_err(|_| truncated("length"))?;
         let metadata = take_bytes(&mut self.rest, length).ok_or(truncated("metadata"))?;
         let metadata = lenient::single_message_metadata(&metadata)?;
         metadata.validate()?;
         let size = metadata.payload_size();
-        let size = u32::try_from(size).map_err(|_| BatchProblem::NegativeSize(size))?;
+        let size = u32::try_from(size).map_err(|_| BatchErrorKind::NegativeSize(size))?;
         let payload = take_bytes(&mut self.rest, size).ok_or(truncated("payload"))?;
         Ok(SingleMessage { metadata, payload })
     }
 }
 
-impl Iterator for BatchWalk {
+impl Iterator for BatchIter {
     type Item = Result<SingleMessage, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -99,7 +99,7 @@ impl Iterator for BatchWalk {
         }
         let index = self.next_index;
         self.next_index += 1;
-        let message = self.take();
+        let message = self.read_message();
         self.failed = message.is_err();
         Some(message.map_err(|problem| BatchError {
             index,

@@ -26,9 +26,9 @@ fn three() -> Bytes {
 }
 
 #[test]
-fn what_was_built_is_walked() {
+fn batch_round_trips() {
     let batch = three();
-    let messages: Vec<_> = BatchWalk::new(batch.clone(), 3)
+    let messages: Vec<_> = BatchIter::new(batch.clone(), 3)
         .map(Result::unwrap)
         .collect();
     let payloads: Vec<_> = messages
@@ -50,19 +50,19 @@ fn what_was_built_is_walked() {
 }
 
 #[test]
-fn the_walk_ends_at_the_count_and_shows_the_rest() {
+fn iteration_stops_at_count_and_exposes_rest() {
     let batch = three();
-    let mut walk = BatchWalk::new(batch, 2);
-    assert_eq!(walk.by_ref().filter(Result::is_ok).count(), 2);
-    assert!(!walk.rest().is_empty());
-    assert_eq!(walk.next(), None);
+    let mut iter = BatchIter::new(batch, 2);
+    assert_eq!(iter.by_ref().filter(Result::is_ok).count(), 2);
+    assert!(!iter.rest().is_empty());
+    assert_eq!(iter.next(), None);
 }
 
 #[test]
-fn every_cut_ends_the_walk_with_one_error() {
+fn every_truncation_yields_one_error() {
     let batch = three();
     for length in 0..batch.len() {
-        let results: Vec<_> = BatchWalk::new(batch.slice(..length), 3).collect();
+        let results: Vec<_> = BatchIter::new(batch.slice(..length), 3).collect();
         let (last, before) = results.split_last().unwrap();
         assert!(last.is_err(), "{length}");
         assert!(before.iter().all(Result::is_ok), "{length}");
@@ -72,21 +72,21 @@ fn every_cut_ends_the_walk_with_one_error() {
 
 #[test]
 fn a_count_beyond_the_batch_is_an_error_not_an_allocation() {
-    let results: Vec<_> = BatchWalk::new(three(), u32::MAX).collect();
+    let results: Vec<_> = BatchIter::new(three(), u32::MAX).collect();
     assert_eq!(results.len(), 4);
     let error = results[3].as_ref().unwrap_err();
-    assert_eq!(error.problem, BatchProblem::Truncated { part: "length" });
+    assert_eq!(error.problem, BatchErrorKind::Truncated { part: "length" });
     assert_eq!(
         error.to_string(),
         "message 3 of a batch of 4294967295: the batch ends within its length"
     );
 }
 
-fn problem_of(metadata: &SingleMessageMetadata) -> BatchProblem {
+fn problem_of(metadata: &SingleMessageMetadata) -> BatchErrorKind {
     let mut bytes = BytesMut::new();
     bytes.put_u32(metadata.encoded_len() as u32);
     metadata.encode(&mut bytes).unwrap();
-    BatchWalk::new(bytes.freeze(), 1)
+    BatchIter::new(bytes.freeze(), 1)
         .next()
         .unwrap()
         .unwrap_err()
@@ -94,20 +94,23 @@ fn problem_of(metadata: &SingleMessageMetadata) -> BatchProblem {
 }
 
 #[test]
-fn bad_metadata_is_named() {
+fn invalid_metadata_is_reported() {
     let negative = SingleMessageMetadata {
         payload_size: Some(-1),
         ..Default::default()
     };
-    assert_eq!(problem_of(&negative), BatchProblem::NegativeSize(-1));
+    assert_eq!(problem_of(&negative), BatchErrorKind::NegativeSize(-1));
     let missing = MissingField {
         message: "SingleMessageMetadata",
         field: "payload_size",
     };
-    assert_eq!(problem_of(&named("a")), BatchProblem::MissingField(missing));
+    assert_eq!(
+        problem_of(&named("a")),
+        BatchErrorKind::MissingField(missing)
+    );
     let garbage = Bytes::from_static(&[0, 0, 0, 1, 0xff]);
-    let error = BatchWalk::new(garbage, 1).next().unwrap().unwrap_err();
-    assert!(matches!(error.problem, BatchProblem::Undecodable(_)));
+    let error = BatchIter::new(garbage, 1).next().unwrap().unwrap_err();
+    assert!(matches!(error.problem, BatchErrorKind::Undecodable(_)));
 }
 
 #[test]

@@ -4,11 +4,11 @@ use crc_fast::{CrcAlgorithm, Digest};
 
 /// CRC32C of the bytes: reflected, initial value and final xor all ones, as Pulsar writes it.
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    of_parts(&[bytes])
+    crc32c_parts(&[bytes])
 }
 
 /// CRC32C of several slices read one after the other.
-pub fn of_parts(parts: &[&[u8]]) -> u32 {
+pub fn crc32c_parts(parts: &[&[u8]]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for part in parts {
         digest.update(part);
@@ -40,7 +40,7 @@ mod tests {
             let expected = crc32c::crc32c(&bytes);
             prop_assert_eq!(super::crc32c(&bytes), expected);
             let (head, tail) = bytes.split_at(cut.min(bytes.len()));
-            prop_assert_eq!(super::of_parts(&[head, tail]), expected);
+            prop_assert_eq!(super::crc32c_parts(&[head, tail]), expected);
         }
     }
 }

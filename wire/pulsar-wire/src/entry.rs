@@ -165,7 +165,7 @@ pub fn encode_entry(metadata: &MessageMetadata, payload: &[u8]) -> Bytes {
 
 fn put_checksum(covered: &[&[u8]], out: &mut BytesMut) {
     out.put_u16(CHECKSUM_MAGIC);
-    out.put_u32(checksum::of_parts(covered));
+    out.put_u32(checksum::crc32c_parts(covered));
 }
 
 fn put_length_prefixed(bytes: &[u8], out: &mut BytesMut) {

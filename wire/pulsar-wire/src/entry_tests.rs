@@ -25,7 +25,7 @@ fn every_part_is_found() {
 }
 
 #[test]
-fn a_changed_bit_anywhere_under_the_checksum_is_noticed() {
+fn checksum_detects_any_flipped_bit() {
     let entry = full_entry();
     let covered_from = entry.len() - 7;
     for bit in covered_from * 8..entry.len() * 8 {
@@ -39,7 +39,7 @@ fn a_changed_bit_anywhere_under_the_checksum_is_noticed() {
 }
 
 #[test]
-fn the_brokers_section_is_not_under_the_checksum() {
+fn checksum_excludes_broker_entry_metadata() {
     let mut entry = full_entry().to_vec();
     entry[7] ^= 0xff;
     assert_eq!(
@@ -49,7 +49,7 @@ fn the_brokers_section_is_not_under_the_checksum() {
 }
 
 #[test]
-fn every_cut_is_refused_by_the_name_of_the_part() {
+fn truncation_error_names_the_part() {
     let entry = full_entry();
     // 6 + 3 bytes of the broker's section, 6 of the checksum, 4 + 1 of the metadata; the payload may be empty.
     let part_at = |length| match length {
@@ -77,7 +77,7 @@ fn every_cut_is_refused_by_the_name_of_the_part() {
 }
 
 #[test]
-fn a_length_beyond_the_entry_is_refused() {
+fn length_beyond_entry_is_rejected() {
     for magic in [&[][..], &[0x0e, 0x02]] {
         let mut entry = magic.to_vec();
         entry.extend_from_slice(&u32::MAX.to_be_bytes());

@@ -133,7 +133,7 @@ pub fn decode_frame(
 ///
 /// # Errors
 /// [`FrameError::CommandTooLarge`].
-pub fn expect_small_command(buffer: &[u8], limit: u32) -> Result<(), FrameError> {
+pub fn check_command_size(buffer: &[u8], limit: u32) -> Result<(), FrameError> {
     match read_u32(buffer, LENGTH_SIZE) {
         Some(command_length) if command_length > limit => Err(FrameError::CommandTooLarge {
             command_length,
@@ -169,15 +169,17 @@ impl Lengths {
         if total > limit {
             return Err(FrameError::TooLarge { total, limit });
         }
-        let Some(room) = total.checked_sub(LENGTH_SIZE as u32) else {
+        let Some(available) = total.checked_sub(LENGTH_SIZE as u32) else {
             return Err(FrameError::TooShort { total });
         };
         let command_length = read_u32(buffer, LENGTH_SIZE);
         match command_length {
-            Some(command_length) if command_length > room => Err(FrameError::CommandBeyondFrame {
-                command_length,
-                total,
-            }),
+            Some(command_length) if command_length > available => {
+                Err(FrameError::CommandBeyondFrame {
+                    command_length,
+                    total,
+                })
+            }
             _ => Ok(Some(Lengths {
                 total,
                 command_length,

@@ -4,7 +4,7 @@ use crate::validate::MissingField;
 
 const LIMIT: u32 = 1000;
 
-fn refused(bytes: &[u8]) -> FrameError {
+fn decode_error(bytes: &[u8]) -> FrameError {
     decode_frame(&mut BytesMut::from(bytes), LIMIT).unwrap_err()
 }
 
@@ -35,7 +35,7 @@ fn send() -> BaseCommand {
 }
 
 #[test]
-fn a_frame_at_the_limit_passes_and_one_beyond_is_refused_at_four_bytes() {
+fn frame_size_limit_is_checked_after_four_bytes() {
     let mut at_limit = framed(&encoded(send()), &[]);
     let payload = LIMIT as usize - (at_limit.len() - 4);
     at_limit = framed(&encoded(send()), &vec![1; payload]);
@@ -44,7 +44,7 @@ fn a_frame_at_the_limit_passes_and_one_beyond_is_refused_at_four_bytes() {
     assert!(decode_frame(&mut buffer, LIMIT).unwrap().is_some());
     let beyond = (LIMIT + 1).to_be_bytes();
     assert_eq!(
-        refused(&beyond),
+        decode_error(&beyond),
         FrameError::TooLarge {
             total: LIMIT + 1,
             limit: LIMIT
@@ -53,7 +53,7 @@ fn a_frame_at_the_limit_passes_and_one_beyond_is_refused_at_four_bytes() {
 }
 
 #[test]
-fn waiting_for_a_large_frame_sets_nothing_aside() {
+fn incomplete_large_frame_does_not_allocate() {
     let mut buffer = BytesMut::from(&LIMIT.to_be_bytes()[..]);
     assert_eq!(decode_frame(&mut buffer, LIMIT), Ok(None));
     assert!(buffer.capacity() < LIMIT as usize);
@@ -63,23 +63,26 @@ fn waiting_for_a_large_frame_sets_nothing_aside() {
 }
 
 #[test]
-fn lengths_that_do_not_fit_are_refused_before_the_rest_arrives() {
-    assert_eq!(refused(&[0, 0, 0, 3]), FrameError::TooShort { total: 3 });
+fn inconsistent_lengths_are_rejected_early() {
+    assert_eq!(
+        decode_error(&[0, 0, 0, 3]),
+        FrameError::TooShort { total: 3 }
+    );
     let beyond = FrameError::CommandBeyondFrame {
         command_length: 7,
         total: 10,
     };
-    assert_eq!(refused(&[0, 0, 0, 10, 0, 0, 0, 7]), beyond);
+    assert_eq!(decode_error(&[0, 0, 0, 10, 0, 0, 0, 7]), beyond);
     let most = FrameError::CommandBeyondFrame {
         command_length: u32::MAX,
         total: 10,
     };
-    assert_eq!(refused(&[0, 0, 0, 10, 255, 255, 255, 255]), most);
+    assert_eq!(decode_error(&[0, 0, 0, 10, 255, 255, 255, 255]), most);
 }
 
 #[test]
-fn undecodable_commands_are_refused() {
-    let error = refused(&framed(&[0xff, 0xff], &[]));
+fn undecodable_commands_are_rejected() {
+    let error = decode_error(&framed(&[0xff, 0xff], &[]));
     assert!(
         matches!(
             error,
@@ -98,35 +101,38 @@ fn an_absent_type_is_a_missing_field() {
         message: "BaseCommand",
         field: "type",
     });
-    assert_eq!(refused(&framed(&[], &[])), FrameError::Invalid(missing));
+    assert_eq!(
+        decode_error(&framed(&[], &[])),
+        FrameError::Invalid(missing)
+    );
     let body_only = &encoded(ping())[2..];
     assert_eq!(
-        refused(&framed(body_only, &[])),
+        decode_error(&framed(body_only, &[])),
         FrameError::Invalid(missing)
     );
 }
 
 #[test]
-fn unknown_types_are_refused_by_number() {
+fn unknown_types_are_rejected() {
     for number in [1, 41, 69, 82, -1] {
         let command = BaseCommand {
             r#type: number,
             ..ping()
         };
         let expected = FrameError::Invalid(InvalidCommand::UnknownType(number));
-        assert_eq!(refused(&framed(&encoded(command), &[])), expected);
+        assert_eq!(decode_error(&framed(&encoded(command), &[])), expected);
     }
 }
 
 #[test]
-fn the_body_must_be_there_and_belong_to_the_type() {
+fn body_must_be_present_and_match_type() {
     let bare = BaseCommand {
         cmd: None,
         ..ping()
     };
     let expected = InvalidCommand::MissingBody(Type::Ping);
     assert_eq!(
-        refused(&framed(&encoded(bare), &[])),
+        decode_error(&framed(&encoded(bare), &[])),
         FrameError::Invalid(expected)
     );
     let swapped = BaseCommand {
@@ -138,24 +144,27 @@ fn the_body_must_be_there_and_belong_to_the_type() {
         carried: Type::Ping,
     };
     assert_eq!(
-        refused(&framed(&encoded(swapped), &[])),
+        decode_error(&framed(&encoded(swapped), &[])),
         FrameError::Invalid(expected)
     );
 }
 
 #[test]
-fn of_several_bodies_the_last_counts() {
+fn last_of_several_bodies_wins() {
     let mut two = encoded(ping());
     two.extend_from_slice(&encoded(BaseCommand::new(Cmd::Pong(proto::CommandPong {})))[2..]);
     let expected = InvalidCommand::MismatchedBody {
         announced: Type::Ping,
         carried: Type::Pong,
     };
-    assert_eq!(refused(&framed(&two, &[])), FrameError::Invalid(expected));
+    assert_eq!(
+        decode_error(&framed(&two, &[])),
+        FrameError::Invalid(expected)
+    );
 }
 
 #[test]
-fn a_required_enum_with_an_unknown_number_is_missing_and_an_error_code_is_not() {
+fn unknown_required_enum_value_is_missing_except_for_error_codes() {
     let ack = |ack_type| {
         BaseCommand::new(Cmd::Ack(proto::CommandAck {
             consumer_id: Some(1),
@@ -178,7 +187,7 @@ fn a_required_enum_with_an_unknown_number_is_missing_and_an_error_code_is_not() 
 }
 
 #[test]
-fn payloads_belong_to_send_and_message_and_mean_nothing_elsewhere() {
+fn payload_is_required_for_send_and_ignored_for_ping() {
     let mut buffer = BytesMut::from(&framed(&encoded(ping()), b"abc")[..]);
     let frame = decode_frame(&mut buffer, LIMIT).unwrap().unwrap();
     assert_eq!((frame.command, frame.payload), (ping(), None));
@@ -186,7 +195,7 @@ fn payloads_belong_to_send_and_message_and_mean_nothing_elsewhere() {
     let expected = FrameError::MissingPayload {
         command: Type::Send,
     };
-    assert_eq!(refused(&framed(&encoded(send()), b"")), expected);
+    assert_eq!(decode_error(&framed(&encoded(send()), b"")), expected);
 }
 
 #[test]
@@ -201,9 +210,9 @@ fn the_payload_shares_the_read_buffer() {
 }
 
 #[test]
-fn errors_say_what_was_wrong() {
+fn error_message_names_missing_field() {
     assert_eq!(
-        refused(&framed(
+        decode_error(&framed(
             &encoded(BaseCommand::new(Cmd::Flow(proto::CommandFlow::default()))),
             &[]
         ))
@@ -214,19 +223,19 @@ fn errors_say_what_was_wrong() {
 
 #[test]
 #[should_panic = "required field `producer_id` of CommandSend is missing"]
-fn a_command_that_is_not_whole_is_never_sent() {
+fn encoding_invalid_command_panics() {
     let command = BaseCommand::new(Cmd::Send(proto::CommandSend::default()));
     encode_payload_header(&command, 10, &mut BytesMut::new());
 }
 
 #[test]
 #[should_panic = "payload and Send do not fit"]
-fn a_send_is_never_sent_without_its_entry() {
+fn encoding_send_without_payload_panics() {
     encode_command(&send(), &mut BytesMut::new());
 }
 
 #[test]
-fn limits_leave_room_for_the_headers_and_do_not_overflow() {
+fn max_frame_size_adds_padding_without_overflow() {
     assert_eq!(max_frame_size(DEFAULT_MAX_MESSAGE_SIZE), 5_253_120);
     assert_eq!(max_frame_size(u32::MAX), u32::MAX);
 }

@@ -112,8 +112,8 @@ pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
 /// A batch yields no more messages than asked for, nor more bytes than it has.
 pub fn fuzz_batch(data: &[u8]) {
     let mut size = 0;
-    let walk = batch::BatchWalk::new(Bytes::copy_from_slice(data), 1000);
-    for (index, message) in walk.enumerate() {
+    let messages = batch::BatchIter::new(Bytes::copy_from_slice(data), 1000);
+    for (index, message) in messages.enumerate() {
         assert!(index < 1000);
         if let Ok(message) = message {
             size += message.payload.len();

@@ -8,26 +8,26 @@ use crate::scan::{Fields, Malformed};
 use prost::{DecodeError, Message};
 
 /// Where a message has text that may be anything: field numbers.
-struct Shape {
-    texts: &'static [u32],
+struct StringFields {
+    strings: &'static [u32],
     /// Fields that are messages with text of their own.
-    inner: &'static [(u32, &'static Shape)],
+    inner: &'static [(u32, &'static StringFields)],
 }
 
-const PAIR: Shape = Shape {
-    texts: &[1, 2],
+const PAIR: StringFields = StringFields {
+    strings: &[1, 2],
     inner: &[],
 };
-const ENCRYPTION_KEYS: Shape = Shape {
-    texts: &[1],
+const ENCRYPTION_KEYS: StringFields = StringFields {
+    strings: &[1],
     inner: &[(3, &PAIR)],
 };
-const ENTRY: Shape = Shape {
-    texts: &[5, 6, 7, 14],
+const ENTRY: StringFields = StringFields {
+    strings: &[5, 6, 7, 14],
     inner: &[(4, &PAIR), (13, &ENCRYPTION_KEYS)],
 };
-const SINGLE: Shape = Shape {
-    texts: &[2],
+const SINGLE: StringFields = StringFields {
+    strings: &[2],
     inner: &[(1, &PAIR)],
 };
 
@@ -47,34 +47,34 @@ pub fn single_message_metadata(encoded: &[u8]) -> Result<SingleMessageMetadata, 
     decode(encoded, &SINGLE)
 }
 
-fn decode<M: Message + Default>(encoded: &[u8], shape: &Shape) -> Result<M, DecodeError> {
-    M::decode(encoded).or_else(|error| match mended(encoded, shape) {
-        Ok(mended) => M::decode(mended.as_slice()),
+fn decode<M: Message + Default>(encoded: &[u8], layout: &StringFields) -> Result<M, DecodeError> {
+    M::decode(encoded).or_else(|error| match sanitized(encoded, layout) {
+        Ok(sanitized) => M::decode(sanitized.as_slice()),
         Err(_) => Err(error),
     })
 }
 
 /// The same message with replacement characters where text is none.
-fn mended(message: &[u8], shape: &Shape) -> Result<Vec<u8>, Malformed> {
+fn sanitized(message: &[u8], layout: &StringFields) -> Result<Vec<u8>, Malformed> {
     let mut result = Vec::with_capacity(message.len());
-    let mut fields = Fields::of(message);
+    let mut fields = Fields::new(message);
     loop {
         let before = fields.rest();
         let Some(field) = fields.next().transpose()? else {
             return Ok(result);
         };
-        let as_it_was = before.len() - fields.rest().len();
-        let inner = shape
+        let field_length = before.len() - fields.rest().len();
+        let inner = layout
             .inner
             .iter()
             .find(|(number, _)| *number == field.number);
         let content = match inner {
-            Some((_, inner)) => mended(field.bytes()?, inner)?,
-            None if shape.texts.contains(&field.number) => {
+            Some((_, inner)) => sanitized(field.bytes()?, inner)?,
+            None if layout.strings.contains(&field.number) => {
                 String::from_utf8_lossy(field.bytes()?).into_owned().into()
             }
             None => {
-                result.extend_from_slice(before.get(..as_it_was).unwrap_or_default());
+                result.extend_from_slice(before.get(..field_length).unwrap_or_default());
                 continue;
             }
         };

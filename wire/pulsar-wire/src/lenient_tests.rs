@@ -5,11 +5,11 @@ use crate::peek::peek;
 use prost::Message;
 
 /// Producer `p`, sequence id 0, published at 1.
-const WHOLE: &[u8] = b"\x0a\x01p\x10\x00\x18\x01";
+const REQUIRED_FIELDS: &[u8] = b"\x0a\x01p\x10\x00\x18\x01";
 
 #[test]
-fn a_key_of_any_bytes_is_read() {
-    let encoded = [WHOLE, b"\x32\x03a\xffb"].concat();
+fn non_utf8_key_is_decoded() {
+    let encoded = [REQUIRED_FIELDS, b"\x32\x03a\xffb"].concat();
     assert_eq!(peek(&encoded).unwrap().partition_key, Some(&b"a\xffb"[..]));
     let decoded = message_metadata(&encoded).unwrap();
     assert_eq!(decoded.partition_key(), "a\u{fffd}b");
@@ -22,9 +22,9 @@ fn a_key_of_any_bytes_is_read() {
 }
 
 #[test]
-fn so_are_properties_and_the_names_of_encryption_keys() {
+fn non_utf8_properties_and_encryption_key_names_are_decoded() {
     let pairs: &[u8] = b"\x22\x06\x0a\x01\xff\x12\x01v\x6a\x0e\x0a\x01\xfe\x12\x01\xff\x1a\x06\x0a\x01k\x12\x01\xfd";
-    let encoded = [WHOLE, pairs].concat();
+    let encoded = [REQUIRED_FIELDS, pairs].concat();
     assert!(peek(&encoded).is_ok());
     let decoded = message_metadata(&encoded).unwrap();
     assert_eq!(decoded.properties[0].key(), "\u{fffd}");
@@ -34,9 +34,9 @@ fn so_are_properties_and_the_names_of_encryption_keys() {
 }
 
 #[test]
-fn what_is_no_metadata_stays_none() {
+fn malformed_metadata_is_still_rejected() {
     for encoded in [&b"\x0a\x01\xff"[..], b"\x32\x05a", b"\x30\x01"] {
-        let encoded = [WHOLE, encoded].concat();
+        let encoded = [REQUIRED_FIELDS, encoded].concat();
         assert!(message_metadata(&encoded).is_err(), "{encoded:02x?}");
         assert!(peek(&encoded).is_err());
         assert!(crate::proto::MessageMetadata::decode(&encoded[..]).is_err());

@@ -13,7 +13,7 @@ pub mod frame;
 pub mod proto;
 pub mod validate;
 
-pub mod described;
+pub mod attributes;
 pub mod entry;
 pub mod lenient;
 pub mod peek;

@@ -88,13 +88,13 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
     let (mut producer_name, mut sequence_id, mut publish_time_ms) = (None, None, None);
     // A missing field inside is reported after everything was read: bytes that are no message at all come first.
     let mut missing_inside = None;
-    for field in Fields::of(metadata) {
+    for field in Fields::new(metadata) {
         let field = field?;
         match field.number {
             1 => producer_name = Some(field.text()?),
             2 => sequence_id = Some(field.varint()?),
             3 => publish_time_ms = Some(field.varint()?),
-            4 => note(&mut missing_inside, check_key_value(field.bytes()?)?),
+            4 => keep_first(&mut missing_inside, check_key_value(field.bytes()?)?),
             6 => peek.partition_key = Some(field.bytes()?),
             8 => peek.compression = field.int32()?,
             9 => peek.uncompressed_size = field.varint()? as u32,
@@ -102,7 +102,7 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
             12 => drop(field.varint()?),
             13 => {
                 peek.encrypted = true;
-                note(&mut missing_inside, check_encryption_keys(field.bytes()?)?);
+                keep_first(&mut missing_inside, check_encryption_keys(field.bytes()?)?);
             }
             5 | 7 | 14 | 15 | 16 | 32 => drop(field.bytes()?),
             17 => peek.partition_key_b64_encoded = field.bool()?,
@@ -136,14 +136,14 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
 }
 
 /// Keeps the first finding.
-fn note(kept: &mut Option<MissingField>, found: Option<MissingField>) {
+fn keep_first(kept: &mut Option<MissingField>, found: Option<MissingField>) {
     *kept = kept.or(found);
 }
 
 /// Checks the form of a KeyValue; says which required field it lacks.
 fn check_key_value(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
     let (mut has_key, mut has_value) = (false, false);
-    for field in Fields::of(message) {
+    for field in Fields::new(message) {
         let field = field?;
         match field.number {
             1 => {
@@ -157,13 +157,13 @@ fn check_key_value(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
             _ => {}
         }
     }
-    Ok(lacking("KeyValue", has_key, has_value))
+    Ok(missing_field("KeyValue", has_key, has_value))
 }
 
 /// Checks the form of an EncryptionKeys; says which required field it, or a KeyValue inside, lacks.
 fn check_encryption_keys(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
     let (mut has_key, mut has_value, mut missing_inside) = (false, false, None);
-    for field in Fields::of(message) {
+    for field in Fields::new(message) {
         let field = field?;
         match field.number {
             1 => {
@@ -174,14 +174,14 @@ fn check_encryption_keys(message: &[u8]) -> Result<Option<MissingField>, Malform
                 field.bytes()?;
                 has_value = true;
             }
-            3 => note(&mut missing_inside, check_key_value(field.bytes()?)?),
+            3 => keep_first(&mut missing_inside, check_key_value(field.bytes()?)?),
             _ => {}
         }
     }
-    Ok(lacking("EncryptionKeys", has_key, has_value).or(missing_inside))
+    Ok(missing_field("EncryptionKeys", has_key, has_value).or(missing_inside))
 }
 
-fn lacking(message: &'static str, has_key: bool, has_value: bool) -> Option<MissingField> {
+fn missing_field(message: &'static str, has_key: bool, has_value: bool) -> Option<MissingField> {
     match (has_key, has_value) {
         (false, _) => Some(MissingField {
             message,

@@ -152,27 +152,27 @@ proptest! {
 }
 
 /// The required fields, so that what follows decides.
-fn whole(more: &[u8]) -> Vec<u8> {
+fn with_required_fields(more: &[u8]) -> Vec<u8> {
     [b"\x0a\x01p\x10\x00\x18\x01", more].concat()
 }
 
 #[test]
 fn a_later_value_replaces_an_earlier_one() {
-    let bytes = whole(b"\x10\x05\x10\x06");
+    let bytes = with_required_fields(b"\x10\x05\x10\x06");
     assert_eq!(peek(&bytes).unwrap().sequence_id, 6);
 }
 
 #[test]
 fn unknown_fields_of_every_wire_type_are_skipped() {
     // Field 100 as varint, eight bytes, delimited, four bytes.
-    let bytes = whole(b"\xa0\x06\x07\xa1\x0612345678\xa2\x06\x02hi\xa5\x061234");
+    let bytes = with_required_fields(b"\xa0\x06\x07\xa1\x0612345678\xa2\x06\x02hi\xa5\x061234");
     assert!(peek(&bytes).is_ok());
     fuzz_peek(&bytes);
 }
 
 #[test]
-fn groups_are_refused_though_prost_skips_them() {
-    let bytes = whole(b"\xa3\x06\xa4\x06");
+fn groups_are_rejected_although_prost_skips_them() {
+    let bytes = with_required_fields(b"\xa3\x06\xa4\x06");
     assert!(MessageMetadata::decode(&bytes[..]).is_ok());
     assert_eq!(
         peek(&bytes),
@@ -182,20 +182,23 @@ fn groups_are_refused_though_prost_skips_them() {
 
 #[test]
 fn packed_numbers_are_read_as_prost_reads_them() {
-    fuzz_peek(&whole(b"\xfa\x01\x03\x01\x80\x01"));
-    assert!(peek(&whole(b"\xfa\x01\x03\x01\x80\x01")).is_ok());
+    fuzz_peek(&with_required_fields(b"\xfa\x01\x03\x01\x80\x01"));
+    assert!(peek(&with_required_fields(b"\xfa\x01\x03\x01\x80\x01")).is_ok());
     // The packed run ends within a number.
-    assert!(peek(&whole(b"\xfa\x01\x02\x01\x80")).is_err());
-    fuzz_peek(&whole(b"\xfa\x01\x02\x01\x80"));
+    assert!(peek(&with_required_fields(b"\xfa\x01\x02\x01\x80")).is_err());
+    fuzz_peek(&with_required_fields(b"\xfa\x01\x02\x01\x80"));
 }
 
 #[test]
-fn numbers_beyond_64_bits_are_refused() {
+fn varints_over_64_bits_are_rejected() {
     let largest = [b"\x10".as_slice(), &[0xff; 9], b"\x01"].concat();
-    assert_eq!(peek(&whole(&largest)).unwrap().sequence_id, u64::MAX);
+    assert_eq!(
+        peek(&with_required_fields(&largest)).unwrap().sequence_id,
+        u64::MAX
+    );
     let beyond = [b"\x10".as_slice(), &[0xff; 9], b"\x02"].concat();
     assert_eq!(
-        peek(&whole(&beyond)),
+        peek(&with_required_fields(&beyond)),
         Err(PeekError::Malformed(Malformed::Varint))
     );
 }
@@ -217,13 +220,18 @@ fn every_missing_required_field_is_named() {
 
 #[test]
 fn a_batch_of_one_is_a_batch() {
-    let bytes = whole(b"\x58\x01");
+    let bytes = with_required_fields(b"\x58\x01");
     assert_eq!(peek(&bytes).unwrap().num_messages_in_batch, Some(1));
-    assert_eq!(peek(&whole(b"")).unwrap().num_messages_in_batch, None);
+    assert_eq!(
+        peek(&with_required_fields(b""))
+            .unwrap()
+            .num_messages_in_batch,
+        None
+    );
 }
 
 #[test]
-fn counts_no_client_means_count_as_one() {
+fn non_positive_batch_size_counts_as_one() {
     for (count, expected) in [(None, 1), (Some(0), 1), (Some(-3), 1), (Some(7), 7)] {
         let peek = MetadataPeek {
             num_messages_in_batch: count,

@@ -106,7 +106,7 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    pub fn of(message: &'a [u8]) -> Fields<'a> {
+    pub fn new(message: &'a [u8]) -> Fields<'a> {
         Fields { rest: message }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Fields<'a> {
         self.rest
     }
 
-    fn take(&mut self) -> Result<Field<'a>, Malformed> {
+    fn read_field(&mut self) -> Result<Field<'a>, Malformed> {
         let key = take_varint(&mut self.rest)?;
         let number = u32::try_from(key).map_err(|_| Malformed::Key { key })? >> 3;
         if number == 0 {
@@ -152,7 +152,7 @@ impl<'a> Iterator for Fields<'a> {
         if self.rest.is_empty() {
             None
         } else {
-            Some(self.take())
+            Some(self.read_field())
         }
     }
 }

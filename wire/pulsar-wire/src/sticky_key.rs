@@ -13,7 +13,7 @@ impl<'a> MetadataPeek<'a> {
         match (self.ordering_key, self.partition_key) {
             (Some(key), _) => key.into(),
             (None, Some(key)) if self.partition_key_b64_encoded => {
-                decoded(key).map_or(NONE_KEY.into(), Cow::Owned)
+                decode_base64(key).map_or(NONE_KEY.into(), Cow::Owned)
             }
             (None, Some(key)) => key.into(),
             // As Java writes it: the id is a signed number there.
@@ -25,7 +25,7 @@ impl<'a> MetadataPeek<'a> {
 }
 
 /// Base64 as Java's decoder takes it: padding may be left out, but not half of it.
-fn decoded(text: &[u8]) -> Option<Vec<u8>> {
+fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let digits = match text {
         [digits @ .., b'=', b'='] if text.len().is_multiple_of(4) => digits,
         [digits @ .., b'='] if text.len().is_multiple_of(4) => digits,
@@ -38,7 +38,7 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     for group in digits.chunks(4) {
         let mut word = 0u32;
         for digit in group {
-            word = word << 6 | value(*digit)?;
+            word = word << 6 | base64_digit(*digit)?;
         }
         let word = word << (6 * (4 - group.len())) << 8;
         bytes.extend(word.to_be_bytes().into_iter().take(group.len() * 3 / 4));
@@ -46,7 +46,7 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-fn value(digit: u8) -> Option<u32> {
+fn base64_digit(digit: u8) -> Option<u32> {
     Some(u32::from(match digit {
         b'A'..=b'Z' => digit - b'A',
         b'a'..=b'z' => digit - b'a' + 26,

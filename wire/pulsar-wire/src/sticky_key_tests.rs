@@ -1,4 +1,4 @@
-use super::{NONE_KEY, decoded};
+use super::{NONE_KEY, decode_base64};
 use crate::peek::MetadataPeek;
 
 fn message() -> MetadataPeek<'static> {
@@ -10,7 +10,7 @@ fn message() -> MetadataPeek<'static> {
 }
 
 #[test]
-fn the_ordering_key_goes_before_the_partition_key_and_that_before_none() {
+fn ordering_key_takes_precedence_over_partition_key() {
     let mut peek = message();
     assert_eq!(&*peek.sticky_key(), b"p-7");
     peek.partition_key = Some(b"k");
@@ -29,7 +29,7 @@ fn a_sequence_id_is_signed_as_in_java() {
 }
 
 #[test]
-fn an_encoded_key_counts_as_its_bytes_and_a_broken_one_as_none() {
+fn base64_key_is_decoded_and_invalid_one_is_none_key() {
     let mut peek = message();
     peek.partition_key_b64_encoded = true;
     peek.partition_key = Some(b"a2V5");
@@ -53,6 +53,6 @@ fn base64_is_read_as_java_reads_it() {
         ("=", None),
     ];
     for (text, bytes) in cases {
-        assert_eq!(decoded(text.as_bytes()).as_deref(), bytes, "{text:?}");
+        assert_eq!(decode_base64(text.as_bytes()).as_deref(), bytes, "{text:?}");
     }
 }

@@ -18,7 +18,7 @@ pub fn topics_hash<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 /// A checksum is a remainder in the arithmetic of polynomials: of a text with another behind it, it is the first one's times
 /// x to the number of the second one's bits, plus the second one's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct JoinedNames {
+pub struct PartialTopicsHash {
     checksum: u32,
     /// x to the number of bits of the text.
     shift: u32,
@@ -28,36 +28,36 @@ pub struct JoinedNames {
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 const ONE: u32 = 1 << 31;
 
-impl JoinedNames {
+impl PartialTopicsHash {
     /// No name.
-    pub const NONE: JoinedNames = JoinedNames {
+    pub const EMPTY: PartialTopicsHash = PartialTopicsHash {
         checksum: 0,
         shift: ONE,
     };
 
     /// One name.
     #[must_use]
-    pub fn of(name: &str) -> JoinedNames {
+    pub fn from_name(name: &str) -> PartialTopicsHash {
         let bits = 8 * (name.len() + 1);
-        JoinedNames {
-            checksum: checksum::of_parts(&[name.as_bytes(), b","]),
-            shift: (0..bits).fold(ONE, |shift, _| times_x(shift)),
+        PartialTopicsHash {
+            checksum: checksum::crc32c_parts(&[name.as_bytes(), b","]),
+            shift: (0..bits).fold(ONE, |shift, _| multiply_by_x(shift)),
         }
     }
 
     /// With the names that follow.
     #[must_use]
-    pub fn and(self, next: JoinedNames) -> JoinedNames {
-        JoinedNames {
-            checksum: times(self.checksum, next.shift) ^ next.checksum,
-            shift: times(self.shift, next.shift),
+    pub fn concat(self, next: PartialTopicsHash) -> PartialTopicsHash {
+        PartialTopicsHash {
+            checksum: multiply(self.checksum, next.shift) ^ next.checksum,
+            shift: multiply(self.shift, next.shift),
         }
     }
 
     /// What [`topics_hash`] says of them.
     #[must_use]
     pub fn hash(self) -> String {
-        if self == JoinedNames::NONE {
+        if self == PartialTopicsHash::EMPTY {
             return topics_hash([]);
         }
         // The last comma is taken back, bit by bit.
@@ -70,15 +70,15 @@ impl JoinedNames {
     }
 }
 
-fn times_x(value: u32) -> u32 {
+fn multiply_by_x(value: u32) -> u32 {
     value >> 1 ^ POLYNOMIAL & (value & 1).wrapping_neg()
 }
 
-fn times(one: u32, mut other: u32) -> u32 {
+fn multiply(one: u32, mut other: u32) -> u32 {
     let mut product = 0;
     for bit in (0..32).rev() {
         product ^= other & (one >> bit & 1).wrapping_neg();
-        other = times_x(other);
+        other = multiply_by_x(other);
     }
     product
 }
@@ -88,11 +88,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_of_many_is_had_from_parts() {
+    fn combined_partial_hashes_match_full_hash() {
         let names: Vec<String> = (100..200).map(|number| format!("t-{number}")).collect();
         let joined = |names: &[String]| {
-            let each = names.iter().map(|name| JoinedNames::of(name));
-            each.fold(JoinedNames::NONE, JoinedNames::and)
+            let each = names.iter().map(|name| PartialTopicsHash::from_name(name));
+            each.fold(PartialTopicsHash::EMPTY, PartialTopicsHash::concat)
         };
         for cut in [0, 1, 50, 99, 100] {
             let (head, tail) = names.split_at(cut);
@@ -100,7 +100,7 @@ mod tests {
                 let whole = topics_hash(part.iter().map(String::as_str));
                 assert_eq!(joined(part).hash(), whole);
             }
-            assert_eq!(joined(head).and(joined(tail)), joined(&names));
+            assert_eq!(joined(head).concat(joined(tail)), joined(&names));
         }
     }
 

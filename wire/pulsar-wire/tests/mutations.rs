@@ -8,9 +8,9 @@ use hulse_pulsar_wire::fuzz;
 const ROUNDS: usize = 200_000;
 
 /// Marsaglia's xorshift: small, and the same everywhere.
-struct Sequence(u64);
+struct Rng(u64);
 
-impl Sequence {
+impl Rng {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -63,28 +63,28 @@ fn golden_parts(frames: &[Vec<u8>]) -> [Vec<Vec<u8>>; 3] {
 }
 
 /// One to four changes of the kinds that break decoders: flipped bits, extreme bytes, cuts, doubled and moved pieces.
-fn alter(bytes: &mut Vec<u8>, seeds: &[Vec<u8>], random: &mut Sequence) {
+fn mutate(bytes: &mut Vec<u8>, seeds: &[Vec<u8>], rng: &mut Rng) {
     const EXTREMES: [u8; 6] = [0x00, 0x01, 0x7f, 0x80, 0xfe, 0xff];
-    for _ in 0..=random.below(4) {
-        let at = random.below(bytes.len());
-        match random.below(7) {
-            0 | 1 if !bytes.is_empty() => bytes[at] ^= 1 << random.below(8),
-            2 if !bytes.is_empty() => bytes[at] = EXTREMES[random.below(EXTREMES.len())],
+    for _ in 0..=rng.below(4) {
+        let at = rng.below(bytes.len());
+        match rng.below(7) {
+            0 | 1 if !bytes.is_empty() => bytes[at] ^= 1 << rng.below(8),
+            2 if !bytes.is_empty() => bytes[at] = EXTREMES[rng.below(EXTREMES.len())],
             3 => bytes.truncate(at),
-            4 => bytes.insert(at, random.next() as u8),
+            4 => bytes.insert(at, rng.next() as u8),
             5 => {
                 let piece: Vec<u8> = bytes[at..]
                     .iter()
-                    .take(1 + random.below(16))
+                    .take(1 + rng.below(16))
                     .copied()
                     .collect();
-                let to = random.below(bytes.len() + 1);
+                let to = rng.below(bytes.len() + 1);
                 bytes.splice(to..to, piece);
             }
             _ => {
-                let other = &seeds[random.below(seeds.len())];
+                let other = &seeds[rng.below(seeds.len())];
                 bytes.truncate(at);
-                bytes.extend_from_slice(&other[random.below(other.len())..]);
+                bytes.extend_from_slice(&other[rng.below(other.len())..]);
             }
         }
     }
@@ -94,10 +94,10 @@ fn run(seeds: &[Vec<u8>], seed: u64, target: fn(&[u8])) {
     for bytes in seeds {
         target(bytes);
     }
-    let mut random = Sequence(seed);
+    let mut rng = Rng(seed);
     for _ in 0..ROUNDS {
-        let mut bytes = seeds[random.below(seeds.len())].clone();
-        alter(&mut bytes, seeds, &mut random);
+        let mut bytes = seeds[rng.below(seeds.len())].clone();
+        mutate(&mut bytes, seeds, &mut rng);
         target(&bytes);
     }
 }

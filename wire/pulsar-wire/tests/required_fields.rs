@@ -9,7 +9,9 @@ use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::frame::{FrameError, decode_frame, encode_command, encode_payload_header};
 use hulse_pulsar_wire::validate::{InvalidCommand, MissingField};
 use prost_reflect::{Cardinality, MessageDescriptor};
-use reflected::{DEPTH, Lacking, descriptor, every_command, filled, frame_of, lacking_each};
+use reflected::{
+    DEPTH, IncompleteMessage, descriptor, every_command, filled, frame_of, omit_each_required_field,
+};
 
 type DecodeAndValidate = fn(&[u8]) -> Result<(), MissingField>;
 
@@ -17,26 +19,26 @@ type DecodeAndValidate = fn(&[u8]) -> Result<(), MissingField>;
 const MESSAGES: &[(&str, DecodeAndValidate)] =
     include!(concat!(env!("OUT_DIR"), "/validator_table.rs"));
 
-fn assert_names(lacking: &Lacking, missing: MissingField) {
+fn assert_names(incomplete: &IncompleteMessage, missing: MissingField) {
     assert_eq!(
         (missing.message, missing.field),
-        (&lacking.message[..], &lacking.field[..])
+        (&incomplete.message[..], &incomplete.field[..])
     );
 }
 
 #[test]
-fn every_message_lacking_a_required_field_is_refused() {
+fn message_without_required_field_is_rejected() {
     let mut own_fields = 0;
     for (name, decode_and_validate) in MESSAGES {
-        let whole = filled(&descriptor(name), DEPTH);
+        let complete = filled(&descriptor(name), DEPTH);
         assert_eq!(
-            decode_and_validate(&whole.encode_to_vec()),
+            decode_and_validate(&complete.encode_to_vec()),
             Ok(()),
             "{name}"
         );
-        for lacking in lacking_each(&whole) {
-            let refused = decode_and_validate(&lacking.bytes.encode_to_vec());
-            assert_names(&lacking, refused.expect_err(name));
+        for incomplete in omit_each_required_field(&complete) {
+            let rejected = decode_and_validate(&incomplete.bytes.encode_to_vec());
+            assert_names(&incomplete, rejected.expect_err(name));
         }
         own_fields += required_count(&descriptor(name));
     }
@@ -63,7 +65,7 @@ fn required_in_proto_files() -> usize {
 }
 
 #[test]
-fn every_command_passes_whole_and_comes_back_byte_for_byte() {
+fn every_command_round_trips() {
     let commands = every_command();
     assert_eq!(commands.len(), 70);
     for (command, payload) in commands {
@@ -84,15 +86,18 @@ fn every_command_passes_whole_and_comes_back_byte_for_byte() {
 }
 
 #[test]
-fn every_command_lacking_a_required_field_is_refused() {
+fn command_without_required_field_is_rejected() {
     for (command, payload) in every_command() {
-        for lacking in lacking_each(&command) {
-            let refused = decode_frame(&mut frame_of(&lacking.bytes, payload), u32::MAX);
-            match refused {
+        for incomplete in omit_each_required_field(&command) {
+            let rejected = decode_frame(&mut frame_of(&incomplete.bytes, payload), u32::MAX);
+            match rejected {
                 Err(FrameError::Invalid(InvalidCommand::MissingField(missing))) => {
-                    assert_names(&lacking, missing);
+                    assert_names(&incomplete, missing);
                 }
-                other => panic!("{} without {}: {other:?}", lacking.message, lacking.field),
+                other => panic!(
+                    "{} without {}: {other:?}",
+                    incomplete.message, incomplete.field
+                ),
             }
         }
     }

@@ -157,7 +157,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn what_is_encoded_is_decoded_wherever_the_stream_is_cut(
+    fn frames_round_trip_regardless_of_splits(
         frames in vec(frame(), 0..6),
         cuts in vec(any::<Index>(), 0..12),
     ) {
@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_streams_end_the_same_wherever_they_are_cut(
+    fn corrupt_streams_decode_the_same_regardless_of_splits(
         frames in vec(frame(), 1..4),
         changes in vec((any::<Index>(), any::<u8>()), 1..4),
         cuts in vec(any::<Index>(), 0..12),
@@ -184,7 +184,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_or_waited_on(bytes in vec(any::<u8>(), 0..100), small_total in 0u8..80) {
+    fn arbitrary_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..100), small_total in 0u8..80) {
         decode([&bytes[..]]).1.ok();
         // The same behind a length that is no obstacle.
         let mut framed = vec![0, 0, 0, small_total, 0, 0, 0, small_total.saturating_sub(4)];

@@ -163,9 +163,9 @@ fn print_value(field: &FieldDescriptor, value: &Value, text: &mut String) {
             }
             text.push(']');
         }
-        (Value::String(words), _) => quote(text, words),
+        (Value::String(string), _) => quote(text, string),
         (Value::Bytes(bytes), _) => match std::str::from_utf8(bytes) {
-            Ok(words) if !words.contains(|letter: char| letter.is_control()) => quote(text, words),
+            Ok(string) if !string.contains(|ch: char| ch.is_control()) => quote(text, string),
             _ => {
                 text.push_str("0x");
                 push_hex(text, bytes);
@@ -178,19 +178,19 @@ fn print_value(field: &FieldDescriptor, value: &Value, text: &mut String) {
         (Value::I32(number), _) => push(text, number),
         // With a point or an exponent, as other lines of the conversations have it.
         (Value::F64(number), _) => push(text, format_args!("{number:?}")),
-        (Value::Bool(yes), _) => push(text, yes),
+        (Value::Bool(flag), _) => push(text, flag),
         (other, _) => push(text, format_args!("{other:?}")),
     }
 }
 
-fn push(text: &mut String, what: impl std::fmt::Display) {
+fn push(text: &mut String, value: impl std::fmt::Display) {
     // Writing to a String cannot fail.
-    let _ = write!(text, "{what}");
+    let _ = write!(text, "{value}");
 }
 
 /// As JSON writes it, so that any text comes back as it was.
-fn quote(text: &mut String, words: &str) {
-    push(text, serde_json::Value::from(words));
+fn quote(text: &mut String, string: &str) {
+    push(text, serde_json::Value::from(string));
 }
 
 /// Appends two digits for each byte.

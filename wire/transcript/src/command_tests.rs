@@ -4,7 +4,7 @@ use bytes::Bytes;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
 use hulse_pulsar_wire::proto::{BaseCommand, CommandAck, CommandConnect, MessageIdData};
 
-fn there_and_back(text: &str) -> String {
+fn round_trip(text: &str) -> String {
     print_command(&parse_command(&parse(text).unwrap()).unwrap())
 }
 
@@ -14,21 +14,21 @@ fn every_command_has_a_name_and_a_body() {
     let mut count = 0;
     for kind in types {
         let name = kind.as_str_name();
-        assert_eq!(there_and_back(name), name);
+        assert_eq!(round_trip(name), name);
         count += 1;
     }
     assert!(count > 60, "{count}");
 }
 
 #[test]
-fn fields_go_there_and_back() {
+fn fields_round_trip() {
     for text in [
         r#"CONNECT client_version="a \"b\" c\n" auth_data=0x00ff protocol_version=21"#,
         r#"ACK consumer_id=1 ack_type=Individual message_id=[{ledgerId=-1 entryId=3 ack_set=[-5 7]} {ledgerId=1 entryId=0}] request_id=-1"#,
         r#"SUBSCRIBE topic="t" subscription="s" subType=Shared consumer_id=0 request_id=4 durable=false metadata=[{key="k" value="v"}]"#,
         r#"CONSUMER_STATS_RESPONSE request_id=1 msgRateOut=0.0 msgThroughputOut=0.1 msgRateRedeliver=1e300"#,
     ] {
-        assert_eq!(there_and_back(text), text);
+        assert_eq!(round_trip(text), text);
     }
 }
 
@@ -47,7 +47,7 @@ fn presence_is_kept() {
 }
 
 #[test]
-fn bytes_that_are_no_text_come_back_whole() {
+fn binary_fields_round_trip() {
     let connect = CommandConnect {
         auth_data: Some(Bytes::from_static(&[0, 0xff, 10])),
         ..CommandConnect::default()
@@ -59,7 +59,7 @@ fn bytes_that_are_no_text_come_back_whole() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named() {
+fn parse_errors_name_the_problem() {
     let error = |text: &str| match parse(text) {
         Ok(parts) => parse_command(&parts).unwrap_err().to_string(),
         Err(error) => error.to_string(),

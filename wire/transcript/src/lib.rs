@@ -13,7 +13,7 @@ pub mod line;
 pub mod node;
 
 pub use command::{parse_command, print_command};
-pub use line::{Line, Said, Speaker};
+pub use line::{Endpoint, Line, LineEvent};
 pub use node::{Node, TextError};
 
 #[cfg(test)]

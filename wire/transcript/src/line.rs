@@ -21,7 +21,7 @@ use std::str::FromStr;
 
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Speaker {
+pub enum Endpoint {
     /// Who connected.
     Client,
     /// Who was connected to.
@@ -30,15 +30,15 @@ pub enum Speaker {
 
 /// What happened on a connection.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Said {
+pub enum LineEvent {
     /// It was made.
     Opened,
     /// A frame.
-    Frame(Speaker, Box<Frame>),
+    Frame(Endpoint, Box<Frame>),
     /// What is no frame.
-    Bytes(Speaker, Bytes),
+    Bytes(Endpoint, Bytes),
     /// One end closed it, or it broke.
-    Closed(Speaker),
+    Closed(Endpoint),
 }
 
 /// One line.
@@ -49,21 +49,21 @@ pub struct Line {
     /// The number of the connection, from 1.
     pub connection: u32,
     /// What happened.
-    pub said: Said,
+    pub event: LineEvent,
 }
 
-impl Speaker {
-    fn letter(self) -> char {
+impl Endpoint {
+    fn abbreviation(self) -> char {
         match self {
-            Speaker::Client => 'C',
-            Speaker::Broker => 'B',
+            Endpoint::Client => 'C',
+            Endpoint::Broker => 'B',
         }
     }
 
     fn name(self) -> &'static str {
         match self {
-            Speaker::Client => "client",
-            Speaker::Broker => "broker",
+            Endpoint::Client => "client",
+            Endpoint::Broker => "broker",
         }
     }
 }
@@ -71,13 +71,15 @@ impl Speaker {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:<6} {} ", self.at_millis, self.connection)?;
-        match &self.said {
-            Said::Opened => f.write_str("opened"),
-            Said::Closed(by) => write!(f, "closed by {}", by.name()),
-            Said::Bytes(by, bytes) => write!(f, "{}! {}", by.letter(), hex(bytes)),
-            Said::Frame(by, frame) => {
+        match &self.event {
+            LineEvent::Opened => f.write_str("opened"),
+            LineEvent::Closed(endpoint) => write!(f, "closed by {}", endpoint.name()),
+            LineEvent::Bytes(endpoint, bytes) => {
+                write!(f, "{}! {}", endpoint.abbreviation(), hex(bytes))
+            }
+            LineEvent::Frame(endpoint, frame) => {
                 let command = print_command(&frame.command);
-                write!(f, "{} {command}", by.letter())?;
+                write!(f, "{} {command}", endpoint.abbreviation())?;
                 match &frame.payload {
                     Some(entry) => write!(f, " + {}", hex(entry)),
                     None => Ok(()),
@@ -104,26 +106,26 @@ impl FromStr for Line {
         Ok(Line {
             at_millis,
             connection,
-            said: said(rest)?,
+            event: parse_event(rest)?,
         })
     }
 }
 
-fn said(text: &str) -> Result<Said, TextError> {
+fn parse_event(text: &str) -> Result<LineEvent, TextError> {
     match text {
-        "opened" => return Ok(Said::Opened),
-        "closed by client" => return Ok(Said::Closed(Speaker::Client)),
-        "closed by broker" => return Ok(Said::Closed(Speaker::Broker)),
+        "opened" => return Ok(LineEvent::Opened),
+        "closed by client" => return Ok(LineEvent::Closed(Endpoint::Client)),
+        "closed by broker" => return Ok(LineEvent::Closed(Endpoint::Broker)),
         _ => {}
     }
-    let (who, rest) = text
+    let (sender, rest) = text
         .split_once(' ')
         .ok_or_else(|| expected("who says what", text))?;
-    match who {
-        "C" => Ok(Said::Frame(Speaker::Client, Box::new(frame(rest)?))),
-        "B" => Ok(Said::Frame(Speaker::Broker, Box::new(frame(rest)?))),
-        "C!" => Ok(Said::Bytes(Speaker::Client, bytes(rest)?)),
-        "B!" => Ok(Said::Bytes(Speaker::Broker, bytes(rest)?)),
+    match sender {
+        "C" => Ok(LineEvent::Frame(Endpoint::Client, Box::new(frame(rest)?))),
+        "B" => Ok(LineEvent::Frame(Endpoint::Broker, Box::new(frame(rest)?))),
+        "C!" => Ok(LineEvent::Bytes(Endpoint::Client, bytes(rest)?)),
+        "B!" => Ok(LineEvent::Bytes(Endpoint::Broker, bytes(rest)?)),
         _ => Err(expected("C, B, C!, B!, opened or closed", text)),
     }
 }

@@ -113,9 +113,9 @@ impl Reader<'_> {
         word.to_owned()
     }
 
-    fn eat(&mut self, what: char) -> bool {
+    fn eat(&mut self, expected: char) -> bool {
         self.skip_spaces();
-        match self.rest.strip_prefix(what) {
+        match self.rest.strip_prefix(expected) {
             Some(rest) => {
                 self.rest = rest;
                 true
@@ -144,12 +144,12 @@ impl Reader<'_> {
         if self.depth > DEPTH_MAX {
             return Err(TextError::expected("fewer brackets", self.rest));
         }
-        let node = self.node_within();
+        let node = self.node_inner();
         self.depth -= 1;
         node
     }
 
-    fn node_within(&mut self) -> Result<Node, TextError> {
+    fn node_inner(&mut self) -> Result<Node, TextError> {
         if self.eat('{') {
             let fields = self.fields()?;
             if !self.eat('}') {

@@ -78,32 +78,32 @@ pub struct Mismatch {
 /// An answer without what differs from run to run: volatile fields, addresses of this machine and the ledger of positions become `*`,
 /// a server's stack trace and a server's page of HTML too, lists of texts are sorted.
 #[must_use]
-pub fn normal(value: &Value) -> Value {
+pub fn normalize(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
             let fields = fields.iter().map(|(name, value)| {
                 let is_never = NEVER_IS_ZERO.contains(&name.as_str()) && *value == 0;
                 let value = match VOLATILE.contains(&name.as_str()) && !is_never {
                     true => Value::from(ANY),
-                    false => normal(value),
+                    false => normalize(value),
                 };
                 (name.clone(), value)
             });
             Value::Object(fields.collect())
         }
         Value::Array(all) => {
-            let mut all: Vec<Value> = all.iter().map(normal).collect();
+            let mut all: Vec<Value> = all.iter().map(normalize).collect();
             if all.iter().all(Value::is_string) {
                 all.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
             }
             Value::Array(all)
         }
-        Value::String(text) => Value::String(normal_text(text)),
+        Value::String(text) => Value::String(normalize_text(text)),
         other => other.clone(),
     }
 }
 
-fn normal_text(text: &str) -> String {
+fn normalize_text(text: &str) -> String {
     if text.contains("\nStacktrace:") || text.starts_with("<html>") {
         return ANY.to_owned();
     }
@@ -115,7 +115,7 @@ fn normal_text(text: &str) -> String {
     }
 }
 
-/// Where an answer is not what it should be; both are made [`normal`] first.
+/// Where an answer is not what it should be; both are made [`normalize`] first.
 #[must_use]
 pub fn mismatches(expected: (u16, &Value), found: (u16, &Value)) -> Vec<Mismatch> {
     let mut all = Vec::new();
@@ -128,8 +128,8 @@ pub fn mismatches(expected: (u16, &Value), found: (u16, &Value)) -> Vec<Mismatch
     }
     compare(
         String::new(),
-        &normal(expected.1),
-        &normal(found.1),
+        &normalize(expected.1),
+        &normalize(found.1),
         &mut all,
     );
     all
@@ -137,29 +137,29 @@ pub fn mismatches(expected: (u16, &Value), found: (u16, &Value)) -> Vec<Mismatch
 
 fn compare(field: String, expected: &Value, found: &Value, all: &mut Vec<Mismatch>) {
     match (expected, found) {
-        (Value::Object(wanted), Value::Object(had)) => {
+        (Value::Object(wanted), Value::Object(actual)) => {
             let names = wanted
                 .keys()
-                .chain(had.keys().filter(|name| !wanted.contains_key(*name)));
+                .chain(actual.keys().filter(|name| !wanted.contains_key(*name)));
             for name in names {
                 let field = match field.is_empty() {
                     true => name.clone(),
                     false => format!("{field}.{name}"),
                 };
-                match (wanted.get(name), had.get(name)) {
-                    (Some(wanted), Some(had)) => compare(field, wanted, had, all),
-                    (wanted, had) => all.push(mismatch(field, wanted, had)),
+                match (wanted.get(name), actual.get(name)) {
+                    (Some(wanted), Some(actual)) => compare(field, wanted, actual, all),
+                    (wanted, actual) => all.push(mismatch(field, wanted, actual)),
                 }
             }
         }
-        (Value::Array(wanted), Value::Array(had)) if wanted.len() == had.len() => {
-            for (at, (wanted, had)) in wanted.iter().zip(had).enumerate() {
-                compare(format!("{field}.{at}"), wanted, had, all);
+        (Value::Array(wanted), Value::Array(actual)) if wanted.len() == actual.len() => {
+            for (at, (wanted, actual)) in wanted.iter().zip(actual).enumerate() {
+                compare(format!("{field}.{at}"), wanted, actual, all);
             }
         }
-        (Value::Number(wanted), Value::Number(had)) if wanted.as_f64() == had.as_f64() => {}
-        (wanted, had) if wanted == had => {}
-        (wanted, had) => all.push(mismatch(field, Some(wanted), Some(had))),
+        (Value::Number(wanted), Value::Number(actual)) if wanted.as_f64() == actual.as_f64() => {}
+        (wanted, actual) if wanted == actual => {}
+        (wanted, actual) => all.push(mismatch(field, Some(wanted), Some(actual))),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::Mismatch;
 use std::collections::BTreeSet;
 
 /// How the names of steps of conversations begin.
-const CONVERSATION: &str = "conversation ";
+const TRANSCRIPT_PREFIX: &str = "conversation ";
 
 /// One line of the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Differences {
         let all = lines.map(|line| {
             let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
             match cells[..] {
-                [call, field, why] if !why.is_empty() => Ok(Difference {
+                [call, field, reason] if !reason.is_empty() => Ok(Difference {
                     call: call.trim_matches('`').to_owned(),
                     field: field.trim_matches('`').to_owned(),
                 }),
@@ -52,15 +52,17 @@ impl Differences {
 
     /// Those of HTTP calls.
     #[must_use]
-    pub fn of_calls(mut self) -> Differences {
-        self.all.retain(|one| !one.call.starts_with(CONVERSATION));
+    pub fn for_http(mut self) -> Differences {
+        self.all
+            .retain(|one| !one.call.starts_with(TRANSCRIPT_PREFIX));
         self
     }
 
     /// Those of conversations.
     #[must_use]
-    pub fn of_conversations(mut self) -> Differences {
-        self.all.retain(|one| one.call.starts_with(CONVERSATION));
+    pub fn for_transcripts(mut self) -> Differences {
+        self.all
+            .retain(|one| one.call.starts_with(TRANSCRIPT_PREFIX));
         self
     }
 
@@ -69,13 +71,13 @@ impl Differences {
         &self,
         name: &str,
         found: Vec<Mismatch>,
-        met: &mut BTreeSet<usize>,
+        matched: &mut BTreeSet<usize>,
     ) -> Vec<Mismatch> {
         let is_unexplained = |mismatch: &Mismatch| {
             let mut explained = false;
             for (number, difference) in self.all.iter().enumerate() {
-                if difference.is_of(name) && difference.covers(&mismatch.field) {
-                    met.insert(number);
+                if difference.applies_to(name) && difference.covers(&mismatch.field) {
+                    matched.insert(number);
                     explained = true;
                 }
             }
@@ -86,17 +88,17 @@ impl Differences {
 
     /// Lines that explain nothing any more.
     #[must_use]
-    pub fn stale(&self, met: &BTreeSet<usize>) -> Vec<&Difference> {
+    pub fn stale(&self, matched: &BTreeSet<usize>) -> Vec<&Difference> {
         let numbered = self.all.iter().enumerate();
-        let unmet = numbered.filter(|(number, _)| !met.contains(number));
-        unmet.map(|(_, difference)| difference).collect()
+        let unmatched = numbered.filter(|(number, _)| !matched.contains(number));
+        unmatched.map(|(_, difference)| difference).collect()
     }
 }
 
 impl Difference {
-    fn is_of(&self, name: &str) -> bool {
+    fn applies_to(&self, name: &str) -> bool {
         match self.call.strip_suffix('*') {
-            Some(begin) => name.starts_with(begin),
+            Some(prefix) => name.starts_with(prefix),
             None => self.call == name,
         }
     }

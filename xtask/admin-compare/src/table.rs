@@ -5,7 +5,7 @@
 //! ```
 //! A path that begins with `/` is whole, others are below `/admin/v2/`. `$LEDGER` in a path or body is the ledger of the
 //! last `lastMessageId` that was answered. The method `SEND` publishes: its path is the topic, its body the messages,
-//! separated by `|`. Answers are JSON, as [`crate::normal`] leaves it; empty: no body.
+//! separated by `|`. Answers are JSON, as [`crate::normalize`] leaves it; empty: no body.
 
 use serde_json::Value;
 
@@ -21,7 +21,7 @@ pub struct Row {
     /// What a real Pulsar said.
     pub status: u16,
     /// Its body; null where there was none.
-    pub answer: Value,
+    pub response: Value,
 }
 
 impl Row {
@@ -47,7 +47,7 @@ impl Row {
 /// All of it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
-    head: String,
+    header: String,
     /// In order.
     pub rows: Vec<Row>,
 }
@@ -59,20 +59,20 @@ impl Table {
     /// Names the line that cannot be read.
     pub fn parse(text: &str) -> Result<Table, String> {
         let mut lines = text.lines();
-        let head = lines.next().unwrap_or_default().to_owned();
+        let header = lines.next().unwrap_or_default().to_owned();
         let rows = lines.enumerate().map(|(at, line)| row(at + 2, line));
         let rows = rows.collect::<Result<_, _>>()?;
-        Ok(Table { head, rows })
+        Ok(Table { header, rows })
     }
 
     /// As it is kept.
     #[must_use]
     pub fn to_text(&self) -> String {
-        let mut text = format!("{}\n", self.head);
+        let mut text = format!("{}\n", self.header);
         for row in &self.rows {
-            let answer = match &row.answer {
+            let response = match &row.response {
                 Value::Null => String::new(),
-                answer => answer.to_string(),
+                response => response.to_string(),
             };
             let status = match row.is_send() {
                 true => String::new(),
@@ -81,7 +81,7 @@ impl Table {
             let Row {
                 method, path, body, ..
             } = row;
-            text.push_str(&format!("{method}\t{path}\t{body}\t{status}\t{answer}\n"));
+            text.push_str(&format!("{method}\t{path}\t{body}\t{status}\t{response}\n"));
         }
         text
     }
@@ -91,21 +91,23 @@ fn row(number: usize, line: &str) -> Result<Row, String> {
     let mut cells = line.split('\t');
     let mut next = || cells.next().unwrap_or_default().to_owned();
     let (method, path, body) = (next(), next(), next());
-    let (status, answer) = (next(), next());
-    let wrong = |what: &str| format!("line {number}: {what}: {line}");
+    let (status, response) = (next(), next());
+    let parse_error = |what: &str| format!("line {number}: {what}: {line}");
     let status = match (status.as_str(), method.as_str()) {
         ("", _) => 0,
-        (status, _) => status.parse().map_err(|_| wrong("no status"))?,
+        (status, _) => status.parse().map_err(|_| parse_error("no status"))?,
     };
-    let answer = match answer.as_str() {
+    let response = match response.as_str() {
         "" => Value::Null,
-        answer => serde_json::from_str(answer).map_err(|_| wrong("the answer is no JSON"))?,
+        response => {
+            serde_json::from_str(response).map_err(|_| parse_error("the answer is no JSON"))?
+        }
     };
     Ok(Row {
         method,
         path,
         body,
         status,
-        answer,
+        response,
     })
 }

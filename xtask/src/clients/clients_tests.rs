@@ -1,35 +1,35 @@
-use super::{Played, ROWS, text};
+use super::{ROWS, ScenarioResults, text};
 
-fn all_but(scenario: &str) -> Played {
-    let mut played = Played::default();
+fn all_but(scenario: &str) -> ScenarioResults {
+    let mut results = ScenarioResults::default();
     for (_, row) in ROWS {
         if row != scenario {
-            played.take("one", &format!("ok {row}\n"));
-            played.take("two", &format!("ok {row}\n"));
+            results.add_output("one", &format!("ok {row}\n"));
+            results.add_output("two", &format!("ok {row}\n"));
         }
     }
-    played
+    results
 }
 
-fn page(played: &Played) -> anyhow::Result<String> {
+fn page(results: &ScenarioResults) -> anyhow::Result<String> {
     text(
         &[("one", "One".to_owned()), ("two", "Two".to_owned())],
-        played,
+        results,
     )
 }
 
 #[test]
-fn what_was_played_what_fails_and_what_a_client_lacks_is_told_apart() {
-    let mut played = all_but("seek");
-    played.take(
+fn page_distinguishes_passes_failures_and_gaps() {
+    let mut results = all_but("seek");
+    results.add_output(
         "one",
         "gap seek: it cannot: ever\nFAILED readers: why\nsome noise\n",
     );
-    played.take(
+    results.add_output(
         "two",
         "gap seek: it cannot: ever\nok something_else\ngap not_this: why\n",
     );
-    let page = page(&played).expect("a page");
+    let page = page(&results).expect("a page");
     assert!(
         page.contains("| | One | Two |\n| --- | --- | --- |\n"),
         "{page}"
@@ -48,9 +48,9 @@ fn what_was_played_what_fails_and_what_a_client_lacks_is_told_apart() {
 }
 
 #[test]
-fn a_client_that_is_silent_about_a_row_is_an_error() {
-    let mut played = all_but("seek");
-    played.take("one", "ok seek\n");
-    let problem = page(&played).expect_err("two says nothing").to_string();
-    assert_eq!(problem, "two neither plays 'seek' nor says what it lacks");
+fn missing_scenario_result_is_an_error() {
+    let mut results = all_but("seek");
+    results.add_output("one", "ok seek\n");
+    let error = page(&results).expect_err("two says nothing").to_string();
+    assert_eq!(error, "two neither plays 'seek' nor says what it lacks");
 }

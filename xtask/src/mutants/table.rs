@@ -63,10 +63,10 @@ fn parse(text: &str) -> Result<Vec<Mutant>> {
 }
 
 /// Who noticed a fault: a test, a promise of the city.
-pub type Noticed = (Option<String>, Option<String>);
+pub type Detection = (Option<String>, Option<String>);
 
 /// docs/mutants.md: a row for each fault. Those that were not run keep theirs from the page `before`.
-pub fn page(all: &[Mutant], noticed: &BTreeMap<&str, Noticed>, before: &str) -> String {
+pub fn page(all: &[Mutant], detected: &BTreeMap<&str, Detection>, before: &str) -> String {
     let mut page = String::from(
         "# Planted faults\n\n\
          Made by `cargo xtask mutants --write`. Each fault is switched on by itself; the table says which test notices it\n\
@@ -76,15 +76,15 @@ pub fn page(all: &[Mutant], noticed: &BTreeMap<&str, Noticed>, before: &str) -> 
          | fault | in | test | city |\n| --- | --- | --- | --- |\n",
     );
     for mutant in all {
-        let begin = format!("| {} | {} | ", mutant.name, mutant.file);
-        let found = noticed.get(mutant.name.as_str()).map(|(test, city)| {
+        let prefix = format!("| {} | {} | ", mutant.name, mutant.file);
+        let found = detected.get(mutant.name.as_str()).map(|(test, simulator)| {
             let or_dash = |text: &Option<String>| text.clone().unwrap_or("-".to_owned());
-            format!("{} | {} |", or_dash(test), or_dash(city))
+            format!("{} | {} |", or_dash(test), or_dash(simulator))
         });
-        let old = || before.lines().find_map(|line| line.strip_prefix(&begin));
+        let old = || before.lines().find_map(|line| line.strip_prefix(&prefix));
         let rest = found.as_deref().or_else(old).unwrap_or("not run yet | |");
         // Writing into a String cannot fail.
-        let _ = writeln!(page, "{begin}{rest}");
+        let _ = writeln!(page, "{prefix}{rest}");
     }
     page
 }

@@ -13,39 +13,40 @@ static CHILDREN: Mutex<Vec<Child>> = Mutex::new(Vec::new());
 
 /// A broker in a process of its own; one that was started here is killed when dropped.
 pub struct Broker {
-    is_ours: bool,
+    is_child: bool,
     pid: u32,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
     /// Where its pages are, `127.0.0.1:PORT`.
     pub web: String,
     /// When it was told to start.
-    pub began: Instant,
+    pub started: Instant,
 }
 
 /// A broker that somebody else started, on this machine.
 #[derive(Clone, Debug)]
-pub struct Running {
+pub struct ExternalBroker {
     pub url: String,
     pub pid: u32,
 }
 
 impl Broker {
     /// One that runs already.
-    pub fn running(running: &Running) -> Broker {
+    pub fn external(running: &ExternalBroker) -> Broker {
         Broker {
-            is_ours: false,
+            is_child: false,
             pid: running.pid,
             url: running.url.clone(),
             web: String::new(),
-            began: Instant::now(),
+            started: Instant::now(),
         }
     }
 
     /// Starts it and waits until it serves.
     pub fn start(data: &Path, sets: &[String]) -> Result<Broker, BenchError> {
-        let no = |why: &dyn std::fmt::Display| BenchError::NoBroker(why.to_string());
-        let program = std::env::current_exe().map_err(|error| no(&error))?;
+        let start_error =
+            |reason: &dyn std::fmt::Display| BenchError::BrokerStart(reason.to_string());
+        let program = std::env::current_exe().map_err(|error| start_error(&error))?;
         let mut command = Command::new(program);
         command.arg("standalone").arg("--data-dir").arg(data);
         let local = [
@@ -57,34 +58,37 @@ impl Broker {
         for set in local.into_iter().chain(sets.iter().map(String::as_str)) {
             command.args(["--set", set]);
         }
-        let began = Instant::now();
+        let started = Instant::now();
         command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .env("RUST_LOG", "error");
         let mut children = children();
-        let mut child = command.spawn().map_err(|error| no(&error))?;
+        let mut child = command.spawn().map_err(|error| start_error(&error))?;
         let out = child.stdout.take();
         let mut broker = Broker {
-            is_ours: true,
+            is_child: true,
             pid: child.id(),
             url: String::new(),
             web: String::new(),
-            began,
+            started,
         };
         children.push(child);
         drop(children);
         let mut line = String::new();
         if let Some(out) = out {
             let mut out = BufReader::new(out);
-            out.read_line(&mut line).map_err(|error| no(&error))?;
+            out.read_line(&mut line)
+                .map_err(|error| start_error(&error))?;
             // What it says later is read, so that it never waits for us.
             std::thread::spawn(move || out.read_to_end(&mut Vec::new()));
         }
         let word = |begin: &str| line.split_whitespace().find(|word| word.starts_with(begin));
         let web = word("http://").and_then(|web| web.strip_prefix("http://"));
-        let (url, web) = word("pulsar://").zip(web).ok_or_else(|| no(&"see above"))?;
+        let (url, web) = word("pulsar://")
+            .zip(web)
+            .ok_or_else(|| start_error(&"see above"))?;
         broker.url = url.to_owned();
         broker.web = web.to_owned();
         Ok(broker)
@@ -92,23 +96,23 @@ impl Broker {
 
     /// The whole name of a topic of ours. In a broker that was there before us, nobody else has it.
     pub fn topic(&self, name: &str) -> String {
-        let ours = match self.is_ours {
+        let prefix = match self.is_child {
             true => String::new(),
             false => format!("bench-{}-", std::process::id()),
         };
-        format!("persistent://public/default/{ours}{name}")
+        format!("persistent://public/default/{prefix}{name}")
     }
 
     /// What it has used so far.
     pub fn usage(&self) -> Usage {
-        Usage::of(self.pid)
+        Usage::read(self.pid)
     }
 
     /// What share of one core it uses during this time.
-    pub fn share_during(&self, time: Duration) -> f64 {
-        let before = self.usage().processor;
+    pub fn cpu_share_during(&self, time: Duration) -> f64 {
+        let before = self.usage().cpu;
         std::thread::sleep(time);
-        let used = self.usage().processor.saturating_sub(before);
+        let used = self.usage().cpu.saturating_sub(before);
         used.as_secs_f64() / time.as_secs_f64()
     }
 }
@@ -117,16 +121,16 @@ impl Drop for Broker {
     fn drop(&mut self) {
         let mut children = children();
         let at = children.iter().position(|child| child.id() == self.pid);
-        if let Some(at) = at.filter(|_| self.is_ours) {
-            end(children.swap_remove(at));
+        if let Some(at) = at.filter(|_| self.is_child) {
+            kill(children.swap_remove(at));
         }
     }
 }
 
 /// Ends all that run. While the answer is held no other can be started, and none dropped.
-pub fn end_all() -> MutexGuard<'static, Vec<Child>> {
+pub fn kill_all() -> MutexGuard<'static, Vec<Child>> {
     let mut children = children();
-    children.drain(..).for_each(end);
+    children.drain(..).for_each(kill);
     children
 }
 
@@ -134,7 +138,7 @@ fn children() -> MutexGuard<'static, Vec<Child>> {
     CHILDREN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn end(mut child: Child) {
+fn kill(mut child: Child) {
     let _ = child.kill();
     let _ = child.wait();
 }

@@ -1,7 +1,7 @@
 //! Two results side by side.
 
 use super::BenchError;
-use super::report::shown;
+use super::report::format_value;
 use serde_json::{Map, Value};
 use std::path::Path;
 
@@ -12,18 +12,21 @@ pub fn files(before: &Path, after: &Path) -> Result<String, BenchError> {
         "{:<46} {:>10} {:>10} {:>7}\n",
         "", "before", "after", "ratio"
     );
-    for (name, figure) in &before {
-        let number = |figure: &Value| figure.get("value").and_then(Value::as_f64);
-        let found = number(figure).zip(after.get(name).and_then(number));
+    for (name, measurement) in &before {
+        let number = |measurement: &Value| measurement.get("value").and_then(Value::as_f64);
+        let found = number(measurement).zip(after.get(name).and_then(number));
         let Some((one, other)) = found else {
             continue;
         };
-        let unit = figure.get("unit").and_then(Value::as_str).unwrap_or("");
+        let unit = measurement
+            .get("unit")
+            .and_then(Value::as_str)
+            .unwrap_or("");
         let ratio = match one == 0.0 {
             true => "-".to_owned(),
             false => format!("{:.2}", other / one),
         };
-        let (one, other) = (shown(one), shown(other));
+        let (one, other) = (format_value(one), format_value(other));
         text += &format!("{name:<46} {one:>10} {other:>10} {ratio:>7} {unit}\n");
     }
     Ok(text)
@@ -32,10 +35,10 @@ pub fn files(before: &Path, after: &Path) -> Result<String, BenchError> {
 fn read(path: &Path) -> Result<Map<String, Value>, BenchError> {
     let name = || path.display().to_string();
     let text = std::fs::read_to_string(path).map_err(|error| BenchError::File(name(), error))?;
-    let no = |why: &str| BenchError::NoResult(name(), why.to_owned());
-    let value: Value = serde_json::from_str(&text).map_err(|error| no(&error.to_string()))?;
+    let invalid = |reason: &str| BenchError::InvalidResultFile(name(), reason.to_owned());
+    let value: Value = serde_json::from_str(&text).map_err(|error| invalid(&error.to_string()))?;
     match value.get("figures") {
         Some(Value::Object(figures)) => Ok(figures.clone()),
-        _ => Err(no("it has no figures")),
+        _ => Err(invalid("it has no figures")),
     }
 }

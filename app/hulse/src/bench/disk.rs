@@ -2,7 +2,7 @@
 
 use super::BenchError;
 use super::report::Latencies;
-use hulse_io::{Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode};
 use hulse_os_io::OsDisk;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -14,40 +14,40 @@ use std::time::{Duration, Instant};
 const FILE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Sizes of groups that are tried.
-pub const GROUPS: [usize; 3] = [64 * 1024, 256 * 1024, 1024 * 1024];
+pub const GROUP_SIZES: [usize; 3] = [64 * 1024, 256 * 1024, 1024 * 1024];
 
 /// Linux's number of file systems that are in memory.
-const IN_MEMORY: [i64; 2] = [0x0102_1994, 0x8584_58f6];
+const MEMORY_FS_MAGIC: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// How long each size is tried.
 const PROBE_TIME: Duration = Duration::from_millis(300);
 
 /// A file that is written and synced.
-pub struct Probe {
+pub struct DiskProbe {
     file: File,
     /// The same, as the broker's log writes it when it has much to write.
     log: Arc<dyn DiskFile>,
-    at: u64,
+    offset: u64,
     bytes: Vec<u8>,
 }
 
 /// Syncs mean nothing in memory.
-pub fn expect_disk(directory: &Path) -> Result<(), BenchError> {
+pub fn ensure_on_disk(directory: &Path) -> Result<(), BenchError> {
     let found = rustix::fs::statfs(directory)
         .map_err(|error| BenchError::File(directory.display().to_string(), error.into()))?;
-    match IN_MEMORY.contains(&(found.f_type as i64)) {
+    match MEMORY_FS_MAGIC.contains(&(found.f_type as i64)) {
         true => Err(BenchError::InMemory(directory.display().to_string())),
         false => Ok(()),
     }
 }
 
 /// Lets the system forget what it holds of all files below a directory, so that they are read from the disk.
-pub fn forget_cached(directory: &Path) -> Result<(), BenchError> {
+pub fn drop_page_cache(directory: &Path) -> Result<(), BenchError> {
     let failed = |error| BenchError::File(directory.display().to_string(), error);
     for entry in std::fs::read_dir(directory).map_err(failed)? {
         let entry = entry.map_err(failed)?;
         if entry.file_type().map_err(failed)?.is_dir() {
-            forget_cached(&entry.path())?;
+            drop_page_cache(&entry.path())?;
             continue;
         }
         let file = match File::open(entry.path()) {
@@ -63,87 +63,91 @@ pub fn forget_cached(directory: &Path) -> Result<(), BenchError> {
     Ok(())
 }
 
-impl Probe {
+impl DiskProbe {
     /// Writes the file once.
-    pub fn new(directory: &Path) -> Result<Probe, BenchError> {
-        let place = directory.join("probe");
-        let failed = |error| BenchError::File(place.display().to_string(), error);
+    pub fn new(directory: &Path) -> Result<DiskProbe, BenchError> {
+        let path = directory.join("probe");
+        let failed = |error| BenchError::File(path.display().to_string(), error);
         let file = OpenOptions::new()
             .write(true)
             .create(true)
             .truncate(true)
-            .open(&place)
+            .open(&path)
             .map_err(failed)?;
         // Not all the same byte: some disks would notice.
-        let bytes: Vec<u8> = (0..GROUPS[2]).map(|at| (at % 251) as u8).collect();
-        for at in (0..FILE_BYTES).step_by(bytes.len()) {
-            file.write_all_at(&bytes, at).map_err(failed)?;
+        let bytes: Vec<u8> = (0..GROUP_SIZES[2])
+            .map(|offset| (offset % 251) as u8)
+            .collect();
+        for offset in (0..FILE_BYTES).step_by(bytes.len()) {
+            file.write_all_at(&bytes, offset).map_err(failed)?;
         }
         file.sync_all().map_err(failed)?;
         let disk = OsDisk::new(directory).map_err(failed)?;
-        Ok(Probe {
+        Ok(DiskProbe {
             file,
-            log: disk.open("probe", OpenHow::ReadWriteOnce).map_err(failed)?,
-            at: 0,
+            log: disk
+                .open("probe", OpenMode::ReadWriteOnce)
+                .map_err(failed)?,
+            offset: 0,
             bytes,
         })
     }
 
     /// Writes so many bytes through the system's cache and waits until they are on disk.
     pub fn write(&mut self, bytes: usize) {
-        let (at, bytes) = self.next(bytes);
-        let written = self.file.write_all_at(&self.bytes[..bytes], at);
+        let (offset, bytes) = self.next(bytes);
+        let written = self.file.write_all_at(&self.bytes[..bytes], offset);
         expect_written(written.and_then(|()| self.file.sync_data()));
     }
 
     /// The same in the broker's way: whole blocks, and past the cache if they are many.
     fn write_as_log(&mut self, bytes: usize) {
-        let (at, bytes) = self.next(bytes.next_multiple_of(4096));
-        let written = self.log.write_at(&[&self.bytes[..bytes]], at);
+        let (offset, bytes) = self.next(bytes.next_multiple_of(4096));
+        let written = self.log.write_at(&[&self.bytes[..bytes]], offset);
         expect_written(written.and_then(|()| self.log.sync_data()));
     }
 
     /// Where the next bytes go, and how many.
     fn next(&mut self, bytes: usize) -> (u64, usize) {
         let bytes = bytes.clamp(1, self.bytes.len());
-        if self.at + bytes as u64 > FILE_BYTES {
-            self.at = 0;
+        if self.offset + bytes as u64 > FILE_BYTES {
+            self.offset = 0;
         }
-        let at = self.at;
-        self.at += bytes as u64;
-        (at, bytes)
+        let offset = self.offset;
+        self.offset += bytes as u64;
+        (offset, bytes)
     }
 
     /// Bytes a second in groups of each size.
     pub fn group_commit(&mut self) -> [f64; 3] {
-        GROUPS.map(|group| {
-            let began = Instant::now();
+        GROUP_SIZES.map(|group| {
+            let started = Instant::now();
             let mut bytes = 0;
-            while began.elapsed() < PROBE_TIME {
+            while started.elapsed() < PROBE_TIME {
                 self.write(group);
                 bytes += group;
             }
-            bytes as f64 / began.elapsed().as_secs_f64()
+            bytes as f64 / started.elapsed().as_secs_f64()
         })
     }
 
     /// Bytes a second in the largest groups, past the system's cache.
-    pub fn past_cache(&mut self) -> f64 {
-        self.at = 0;
-        let began = Instant::now();
+    pub fn direct_write_rate(&mut self) -> f64 {
+        self.offset = 0;
+        let started = Instant::now();
         let mut bytes = 0;
-        while began.elapsed() < PROBE_TIME {
-            self.write_as_log(GROUPS[2]);
-            bytes += GROUPS[2];
+        while started.elapsed() < PROBE_TIME {
+            self.write_as_log(GROUP_SIZES[2]);
+            bytes += GROUP_SIZES[2];
         }
-        bytes as f64 / began.elapsed().as_secs_f64()
+        bytes as f64 / started.elapsed().as_secs_f64()
     }
 
     /// How long one small write takes.
-    pub fn one_at_a_time(&mut self, bytes: usize, each: Duration) -> Latencies {
+    pub fn sync_latency(&mut self, bytes: usize, duration: Duration) -> Latencies {
         let mut latencies = Latencies::default();
-        let began = Instant::now();
-        while began.elapsed() < each {
+        let started = Instant::now();
+        while started.elapsed() < duration {
             let one = Instant::now();
             self.write(bytes);
             latencies.add(one.elapsed());
@@ -153,24 +157,24 @@ impl Probe {
 
     /// Writes of so many bytes that fall due at a steady pace; those that wait are written together. From when each was
     /// due until it is on disk.
-    pub fn paced(&mut self, bytes: usize, interval: Duration, each: Duration) -> Latencies {
+    pub fn paced(&mut self, bytes: usize, interval: Duration, duration: Duration) -> Latencies {
         let mut latencies = Latencies::default();
-        self.at = 0;
-        let began = Instant::now();
+        self.offset = 0;
+        let started = Instant::now();
         let mut next = 0u32;
-        while began.elapsed() < each {
+        while started.elapsed() < duration {
             let due = interval * next;
-            if let Some(wait) = due.checked_sub(began.elapsed()) {
+            if let Some(wait) = due.checked_sub(started.elapsed()) {
                 std::thread::sleep(wait);
             }
-            let passed = began.elapsed();
+            let passed = started.elapsed();
             let mut waiting = 0u32;
             while interval * (next + waiting) <= passed {
                 waiting += 1;
             }
             let waiting = waiting.max(1);
             self.write_as_log(bytes * waiting as usize);
-            let done = began.elapsed();
+            let done = started.elapsed();
             for one in next..next + waiting {
                 latencies.add(done.saturating_sub(interval * one));
             }

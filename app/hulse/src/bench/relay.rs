@@ -1,10 +1,10 @@
 //! The least that any broker has to do for a message, and nothing else: one thread reads what has come, writes it, syncs, and
 //! sends it on. What a stream of messages waits for here, it waits for because of the machine.
 
-use super::disk::Probe;
-use super::load::Pace;
-use super::metronome::Metronome;
+use super::clients::Schedule;
+use super::disk::DiskProbe;
 use super::report::Latencies;
+use super::ticker::Ticker;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -15,12 +15,12 @@ use tokio::runtime::Runtime;
 const READ_BYTES: usize = 256 * 1024;
 
 /// Sends messages of so many bytes through it for this long: from when each was due until it is back.
-pub fn carried(
+pub fn measure(
     runtime: &Runtime,
-    probe: &mut Probe,
+    probe: &mut DiskProbe,
     bytes: usize,
-    pace: Pace,
-    each: Duration,
+    schedule: Schedule,
+    duration: Duration,
 ) -> io::Result<Latencies> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let client = TcpStream::connect(listener.local_addr()?)?;
@@ -28,11 +28,11 @@ pub fn carried(
     std::thread::scope(|scope| {
         // If it fails its socket is closed, and the client says so.
         scope.spawn(|| relay(server, probe));
-        runtime.block_on(send_and_hear(client, bytes, pace, each))
+        runtime.block_on(send_and_receive(client, bytes, schedule, duration))
     })
 }
 
-fn relay(mut socket: TcpStream, probe: &mut Probe) -> io::Result<()> {
+fn relay(mut socket: TcpStream, probe: &mut DiskProbe) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let mut buffer = vec![0; READ_BYTES];
     while let count @ 1.. = socket.read(&mut buffer)? {
@@ -42,35 +42,35 @@ fn relay(mut socket: TcpStream, probe: &mut Probe) -> io::Result<()> {
     Ok(())
 }
 
-async fn send_and_hear(
+async fn send_and_receive(
     socket: TcpStream,
     bytes: usize,
-    pace: Pace,
-    each: Duration,
+    schedule: Schedule,
+    duration: Duration,
 ) -> io::Result<Latencies> {
     socket.set_nodelay(true)?;
     socket.set_nonblocking(true)?;
     let (reader, mut writer) = tokio::net::TcpStream::from_std(socket)?.into_split();
-    let (began, count) = (Instant::now(), pace.within(each));
-    let clock = Metronome::start(pace.interval)?;
+    let (started, count) = (Instant::now(), schedule.count_within(duration));
+    let clock = Ticker::start(schedule.interval)?;
     let send = async {
         let message = vec![7; bytes];
         for number in 0..count {
-            while pace.due(number) > began.elapsed() {
-                clock.beat().await?;
+            while schedule.due(number) > started.elapsed() {
+                clock.tick().await?;
             }
             writer.write_all(&message).await?;
         }
         io::Result::Ok(())
     };
-    let hear = async {
+    let receive = async {
         let mut reader = tokio::io::BufReader::with_capacity(READ_BYTES, reader);
         let (mut message, mut latencies) = (vec![0; bytes], Latencies::default());
         for number in 0..count {
             reader.read_exact(&mut message).await?;
-            latencies.add(began.elapsed().saturating_sub(pace.due(number)));
+            latencies.add(started.elapsed().saturating_sub(schedule.due(number)));
         }
         Ok(latencies)
     };
-    tokio::try_join!(send, hear).map(|((), latencies)| latencies)
+    tokio::try_join!(send, receive).map(|((), latencies)| latencies)
 }

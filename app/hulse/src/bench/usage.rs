@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// Ticks of the processor a second, as Linux counts them for every program.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A process at one moment.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     /// Time of the processor, its own and the system's on its behalf.
-    pub processor: Duration,
+    pub cpu: Duration,
     /// Bytes of memory that it holds now.
     pub resident: u64,
     /// The most it ever held.
@@ -20,41 +20,43 @@ pub struct Usage {
 
 impl Usage {
     /// Reads it; zeros if there is no such process.
-    pub fn of(pid: u32) -> Usage {
+    pub fn read(pid: u32) -> Usage {
         let read = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}"));
         let stat = read("stat").unwrap_or_default();
         let status = read("status").unwrap_or_default();
         let io = read("io").unwrap_or_default();
         Usage {
-            processor: processor_of(&stat).unwrap_or_default(),
-            resident: number_of(&status, "VmRSS:") * 1024,
-            peak: number_of(&status, "VmHWM:") * 1024,
-            written: number_of(&io, "write_bytes:"),
+            cpu: parse_cpu_time(&stat).unwrap_or_default(),
+            resident: parse_field(&status, "VmRSS:") * 1024,
+            peak: parse_field(&status, "VmHWM:") * 1024,
+            written: parse_field(&io, "write_bytes:"),
         }
     }
 }
 
 /// For how long the host of a virtual machine has kept its processors from running, all together; zero on a real one.
-pub fn stolen() -> Duration {
-    stolen_of(&std::fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
+pub fn total_steal_time() -> Duration {
+    parse_steal_time(&std::fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
 }
 
 /// The eighth number of the first line.
-fn stolen_of(stat: &str) -> Option<Duration> {
+fn parse_steal_time(stat: &str) -> Option<Duration> {
     let ticks: f64 = stat.split_whitespace().nth(8)?.parse().ok()?;
-    Duration::try_from_secs_f64(ticks / TICKS).ok()
+    Duration::try_from_secs_f64(ticks / TICKS_PER_SECOND).ok()
 }
 
 /// The 14th and 15th field; the second is a name in parentheses that may hold anything.
-fn processor_of(stat: &str) -> Option<Duration> {
+fn parse_cpu_time(stat: &str) -> Option<Duration> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);
     let ticks: f64 = fields.next()?.parse().ok()?;
-    let of_system: f64 = fields.next()?.parse().ok()?;
-    Some(Duration::from_secs_f64((ticks + of_system) / TICKS))
+    let system_ticks: f64 = fields.next()?.parse().ok()?;
+    Some(Duration::from_secs_f64(
+        (ticks + system_ticks) / TICKS_PER_SECOND,
+    ))
 }
 
-fn number_of(text: &str, name: &str) -> u64 {
+fn parse_field(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|line| line.split_whitespace().next()?.parse().ok());
     number.unwrap_or(0)
@@ -62,20 +64,20 @@ fn number_of(text: &str, name: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::{number_of, processor_of, stolen_of};
+    use super::{parse_cpu_time, parse_field, parse_steal_time};
     use std::time::Duration;
 
     #[test]
-    fn stolen_time_is_that_of_all_processors() {
+    fn steal_time_covers_all_cpus() {
         let stat = "cpu  1 2 3 4 5 6 7 150 0 0\ncpu0 1 2 3 4 5 6 7 50 0 0\n";
-        assert_eq!(stolen_of(stat), Some(Duration::from_millis(1500)));
+        assert_eq!(parse_steal_time(stat), Some(Duration::from_millis(1500)));
     }
 
     #[test]
-    fn names_of_processes_may_hold_anything() {
+    fn process_names_may_contain_parentheses() {
         let stat = "7 (a) b) (c) S 1 7 7 0 -1 4194560 3 0 0 0 250 50 0 0 20 0 5 0 1 2 3";
-        assert_eq!(processor_of(stat), Some(Duration::from_secs(3)));
-        assert_eq!(processor_of("7"), None);
-        assert_eq!(number_of("Name:\tx\nVmRSS:\t  12 kB\n", "VmRSS:"), 12);
+        assert_eq!(parse_cpu_time(stat), Some(Duration::from_secs(3)));
+        assert_eq!(parse_cpu_time("7"), None);
+        assert_eq!(parse_field("Name:\tx\nVmRSS:\t  12 kB\n", "VmRSS:"), 12);
     }
 }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 /// A name or an address, without the brackets of IPv6.
 pub fn host(text: &str) -> Option<String> {
-    let fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | ':' | '_' | '%');
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | ':' | '_' | '%');
     let bare = text
         .strip_prefix('[')
         .and_then(|t| t.strip_suffix(']'))
         .unwrap_or(text);
-    (!bare.is_empty() && bare.chars().all(fine)).then(|| bare.to_owned())
+    (!bare.is_empty() && bare.chars().all(is_valid)).then(|| bare.to_owned())
 }
 
 /// `NAME:SCHEME://HOST:PORT`, taken apart.
@@ -30,8 +30,8 @@ impl Address<'_> {
         let (host, port) = authority.rsplit_once(':')?;
         let listener = listener.trim();
         let is_ipv6 = self::host(host)?.contains(':');
-        let is_whole = !listener.is_empty() && (!is_ipv6 || host.starts_with('['));
-        is_whole.then_some(Address {
+        let is_valid = !listener.is_empty() && (!is_ipv6 || host.starts_with('['));
+        is_valid.then_some(Address {
             listener,
             scheme: scheme.to_ascii_lowercase(),
             host,
@@ -46,7 +46,7 @@ fn parts(text: &str) -> impl Iterator<Item = Option<Address<'_>>> {
 }
 
 /// `advertisedListeners`; `None` if Pulsar would not start with it, or could never be reached.
-pub fn advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
+pub fn parse_advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
     let mut all: Vec<AdvertisedListener> = Vec::new();
     let mut owners = BTreeMap::new();
     for part in parts(text) {
@@ -68,7 +68,7 @@ pub fn advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
             }
         };
         let one = all.get_mut(at)?;
-        let place = match part.scheme.as_str() {
+        let slot = match part.scheme.as_str() {
             "pulsar" => &mut one.binary,
             "pulsar+ssl" => &mut one.binary_tls,
             "http" => &mut one.web,
@@ -76,7 +76,7 @@ pub fn advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
             _ => return None,
         };
         let url = format!("{}://{}:{}", part.scheme, part.host, part.port);
-        if place.replace(url).is_some() {
+        if slot.replace(url).is_some() {
             return None;
         }
     }
@@ -84,8 +84,8 @@ pub fn advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
 }
 
 /// `bindAddresses`.
-pub fn to_bind(text: &str) -> Option<Vec<BindAddress>> {
-    let place = |part: Option<Address<'_>>| {
+pub fn parse_bind_addresses(text: &str) -> Option<Vec<BindAddress>> {
+    let convert = |part: Option<Address<'_>>| {
         let part = part.filter(|part| part.scheme == "pulsar")?;
         Some(BindAddress {
             listener: part.listener.to_owned(),
@@ -93,7 +93,7 @@ pub fn to_bind(text: &str) -> Option<Vec<BindAddress>> {
             port: part.port,
         })
     };
-    parts(text).map(place).collect()
+    parts(text).map(convert).collect()
 }
 
 fn is_advertised(settings: &BrokerSettings, name: &str) -> bool {
@@ -109,25 +109,25 @@ pub fn missing_listener(settings: &BrokerSettings) -> Option<&str> {
 }
 
 /// What works only if somebody else does his part.
-pub fn notices(settings: &BrokerSettings) -> Vec<String> {
-    let mut notices = Vec::new();
+pub fn warnings(settings: &BrokerSettings) -> Vec<String> {
+    let mut warnings = Vec::new();
     let encrypted = settings.advertised_listeners.iter();
     let encrypted = encrypted.flat_map(|one| one.binary_tls.iter().chain(&one.web_tls));
     for url in encrypted {
-        notices.push(format!(
+        warnings.push(format!(
             "advertisedListeners sends clients to {url}: this program does not encrypt, a proxy must answer there"
         ));
     }
-    for place in &settings.bind_addresses {
-        if !is_advertised(settings, &place.listener) {
-            notices.push(format!(
+    for address in &settings.bind_addresses {
+        if !is_advertised(settings, &address.listener) {
+            warnings.push(format!(
                 "bindAddresses has a port for the listener {0}, and advertisedListeners no address: who comes by it must \
                  ask for another listener in each lookup",
-                place.listener
+                address.listener
             ));
         }
     }
-    notices
+    warnings
 }
 
 #[cfg(test)]

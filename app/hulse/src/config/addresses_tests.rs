@@ -4,7 +4,7 @@ use super::*;
 fn listeners_are_read_in_order_with_all_their_addresses() {
     let text = "external:pulsar://b.example:6650,internal:pulsar://10.0.0.1:6650, external:PULSAR+SSL://b.example:6651/,\
                 internal:http://10.0.0.1:8080,six:pulsar://[fe80::1]:6650";
-    let all = advertised(text).unwrap();
+    let all = parse_advertised(text).unwrap();
     let some = |text: &str| Some(text.to_owned());
     assert_eq!(all.len(), 3);
     assert_eq!(all[0].name, "external");
@@ -15,7 +15,7 @@ fn listeners_are_read_in_order_with_all_their_addresses() {
 }
 
 #[test]
-fn what_pulsar_refuses_and_what_leads_nowhere_is_refused() {
+fn invalid_or_unreachable_listeners_are_rejected() {
     for text in [
         "pulsar://host:6650",
         ":pulsar://host:6650",
@@ -30,22 +30,22 @@ fn what_pulsar_refuses_and_what_leads_nowhere_is_refused() {
         "a:pulsar://one:1,b",
         "a:pulsar://on e:1",
     ] {
-        assert_eq!(advertised(text), None, "{text}");
+        assert_eq!(parse_advertised(text), None, "{text}");
     }
 }
 
 #[test]
 fn only_plain_ports_are_bound() {
-    let place = |listener: &str, host: &str, port| BindAddress {
+    let address = |listener: &str, host: &str, port| BindAddress {
         listener: listener.to_owned(),
         host: host.to_owned(),
         port,
     };
     assert_eq!(
-        to_bind("external:pulsar://0.0.0.0:6652,internal:pulsar://[::]:0"),
+        parse_bind_addresses("external:pulsar://0.0.0.0:6652,internal:pulsar://[::]:0"),
         Some(vec![
-            place("external", "0.0.0.0", 6652),
-            place("internal", "::", 0)
+            address("external", "0.0.0.0", 6652),
+            address("internal", "::", 0)
         ])
     );
     for text in [
@@ -54,6 +54,6 @@ fn only_plain_ports_are_bound() {
         "pulsar://0.0.0.0:6652",
         "external",
     ] {
-        assert_eq!(to_bind(text), None, "{text}");
+        assert_eq!(parse_bind_addresses(text), None, "{text}");
     }
 }

@@ -19,13 +19,13 @@ pub enum ConfigError {
     },
     /// Nobody writes that much configuration.
     #[error(
-        "configuration file {path} has more than {most} bytes, which is the most that is read: is this the right file?"
+        "configuration file {path} has more than {max} bytes, which is the most that is read: is this the right file?"
     )]
     TooLarge {
         /// Which file.
         path: PathBuf,
         /// What would be read, bytes.
-        most: u64,
+        max: u64,
     },
     /// The syntax is broken.
     #[error("configuration file {path}, {reason}")]
@@ -47,7 +47,7 @@ pub enum ConfigError {
     },
     /// A word that nobody writes by hand.
     #[error(
-        "{key} ({origin}) is too long: expected a key of at most {key_most} and a value of at most {value_most} bytes"
+        "{key} ({origin}) is too long: expected a key of at most {key_max} and a value of at most {value_max} bytes"
     )]
     TooLong {
         /// The beginning of the key.
@@ -55,15 +55,15 @@ pub enum ConfigError {
         /// Who said it.
         origin: Origin,
         /// Longest key, bytes.
-        key_most: usize,
+        key_max: usize,
         /// Longest value, bytes.
-        value_most: usize,
+        value_max: usize,
     },
     /// A file that contradicts itself.
     #[error(
         "{key}={value} ({origin}) contradicts line {first_line}, which says {key}={first}: remove one of the two"
     )]
-    SaidTwice {
+    DuplicateKey {
         /// The key.
         key: String,
         /// The later value.
@@ -92,7 +92,7 @@ pub enum ConfigError {
     },
     /// A value that asks for protection that is not there.
     #[error("{key}={value} ({origin}) is not supported, and must not be ignored: {note}")]
-    Refused {
+    Unsupported {
         /// The key.
         key: &'static str,
         /// What was given, as it may be shown.
@@ -114,7 +114,7 @@ pub enum ConfigError {
     },
     /// Two values that do not go together.
     #[error("{0}")]
-    Contradiction(String),
+    Conflict(String),
 }
 
 /// All reasons, a line each.
@@ -124,8 +124,8 @@ pub struct ConfigErrors(pub Vec<ConfigError>);
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, error) in self.0.iter().enumerate() {
-            let before = if index == 0 { "" } else { "\n" };
-            write!(f, "{before}{error}")?;
+            let separator = if index == 0 { "" } else { "\n" };
+            write!(f, "{separator}{error}")?;
         }
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! No setting that protects somebody is dropped in silence: each such key, each with a value that asks for protection.
 
 use super::check::check;
-use super::layers::Given;
+use super::layers::RawConfig;
 use super::table::{self, Class};
 use std::ffi::OsString;
 
 /// Every guard with values that Pulsar would follow and this program cannot.
-const PROTECTING: &[(&str, &[&str])] = &[
+const REJECTED_VALUES: &[(&str, &[&str])] = &[
     (
         "metadataStoreUrl",
         &["zk:one:2181,two:2181/chroot", "rocksdb://data"],
@@ -46,16 +46,16 @@ const PROTECTING: &[(&str, &[&str])] = &[
 ];
 
 fn check_set(set: &str) -> Result<(), String> {
-    let mut given = Given::default();
-    given.read_set(set).unwrap();
-    check(&given)
+    let mut config = RawConfig::default();
+    config.read_set(set).unwrap();
+    check(&config)
         .map(|_| ())
         .map_err(|errors| errors.to_string())
 }
 
 #[test]
 fn each_guard_keeps_the_program_from_starting_and_says_what_to_do() {
-    for (key, values) in PROTECTING {
+    for (key, values) in REJECTED_VALUES {
         let note = table::find(key).unwrap().note;
         for value in *values {
             assert_eq!(
@@ -70,8 +70,8 @@ fn each_guard_keeps_the_program_from_starting_and_says_what_to_do() {
 }
 
 #[test]
-fn no_guard_is_forgotten_here() {
-    let tested: Vec<&str> = PROTECTING.iter().map(|(key, _)| *key).collect();
+fn every_guard_is_tested() {
+    let tested: Vec<&str> = REJECTED_VALUES.iter().map(|(key, _)| *key).collect();
     let mut guards: Vec<&str> = table::keys()
         .iter()
         .filter(|key| key.class == Class::Guards)
@@ -82,8 +82,8 @@ fn no_guard_is_forgotten_here() {
 }
 
 #[test]
-fn a_guard_lets_pass_what_asks_for_nothing() {
-    for (key, _) in PROTECTING {
+fn guard_accepts_default_values() {
+    for (key, _) in REJECTED_VALUES {
         let default = table::find(key).unwrap().default;
         assert_eq!(check_set(&format!("{key}={default}")), Ok(()));
     }
@@ -105,10 +105,10 @@ fn a_guard_in_the_environment_counts_with_and_without_the_prefix() {
         "PULSAR_PREFIX_authenticationEnabled",
         "authenticationEnabled",
     ] {
-        let mut given = Given::default();
+        let mut config = RawConfig::default();
         let variable = (OsString::from(name), OsString::from("true"));
-        given.read_environment([variable].into_iter()).unwrap();
-        let text = check(&given).unwrap_err().to_string();
+        config.read_environment([variable].into_iter()).unwrap();
+        let text = check(&config).unwrap_err().to_string();
         assert!(
             text.starts_with(&format!(
                 "authenticationEnabled=true (environment variable {name}) is not supported"
@@ -119,9 +119,9 @@ fn a_guard_in_the_environment_counts_with_and_without_the_prefix() {
 }
 
 #[test]
-fn a_later_layer_may_take_a_guard_back() {
-    let mut given = Given::default();
-    given.read_set("authenticationEnabled=true").unwrap();
-    given.read_set("authenticationEnabled=false").unwrap();
-    assert!(check(&given).is_ok());
+fn later_layer_overrides_a_guarded_value() {
+    let mut config = RawConfig::default();
+    config.read_set("authenticationEnabled=true").unwrap();
+    config.read_set("authenticationEnabled=false").unwrap();
+    assert!(check(&config).is_ok());
 }

@@ -1,12 +1,12 @@
 use super::check::check;
-use super::kind::{Kind, Typed};
-use super::layers::Given;
+use super::kind::{Kind, TypedValue};
+use super::layers::RawConfig;
 
 /// What is said about a value on the command line.
-fn said(set: &str) -> String {
-    let mut given = Given::default();
-    given.read_set(set).unwrap();
-    match check(&given) {
+fn validate(set: &str) -> String {
+    let mut config = RawConfig::default();
+    config.read_set(set).unwrap();
+    match check(&config) {
         Ok(_) => "fine".to_owned(),
         Err(errors) => errors.to_string(),
     }
@@ -73,12 +73,12 @@ fn each_kind_of_bad_value_says_what_is_allowed() {
         ),
     ] {
         let expected = format!("{} (--set) is not allowed: expected {allowed}", set);
-        assert_eq!(said(set), expected);
+        assert_eq!(validate(set), expected);
     }
 }
 
 #[test]
-fn pulsars_parser_is_no_stricter_nor_is_ours() {
+fn accepts_values_that_pulsar_accepts() {
     for set in [
         "maxProducersPerTopic=+5",
         "  maxProducersPerTopic  =  5  ",
@@ -92,30 +92,33 @@ fn pulsars_parser_is_no_stricter_nor_is_ours() {
         "backlogQuotaDefaultRetentionPolicy=PRODUCER_EXCEPTION",
         "advertisedAddress=[::1]",
     ] {
-        assert_eq!(said(set), "fine", "{set}");
+        assert_eq!(validate(set), "fine", "{set}");
     }
 }
 
 #[test]
-fn values_that_say_the_same_are_the_same() {
-    assert!(Kind::Decimal.is_same("1", "1.00"));
-    assert!(Kind::Int.is_same("07", "+7"));
-    assert!(Kind::Switch.is_same("True", "true"));
-    assert!(Kind::List.is_same("a, b,,b", "b,a"));
-    assert!(!Kind::List.is_same("a", ""));
-    assert!(!Kind::Text.is_same("A", "a"));
+fn equivalent_values_compare_equal() {
+    assert!(Kind::Decimal.is_equivalent("1", "1.00"));
+    assert!(Kind::Int.is_equivalent("07", "+7"));
+    assert!(Kind::Bool.is_equivalent("True", "true"));
+    assert!(Kind::List.is_equivalent("a, b,,b", "b,a"));
+    assert!(!Kind::List.is_equivalent("a", ""));
+    assert!(!Kind::Text.is_equivalent("A", "a"));
     assert!(Kind::Int.matches("-3", "..0") && !Kind::Int.matches("1", "..0"));
     assert!(!Kind::Text.matches("../x", "..x"));
 }
 
 #[test]
 fn bounds_may_be_open() {
-    assert_eq!(Kind::Int.read("0", "1.. bytes"), None);
-    assert_eq!(Kind::Int.read("1", "1.. bytes"), Some(Typed::Whole(1)));
-    assert_eq!(Kind::Int.read("4", "..3"), None);
+    assert_eq!(Kind::Int.parse("0", "1.. bytes"), None);
     assert_eq!(
-        Kind::Long.read("3000000000", ""),
-        Some(Typed::Whole(3_000_000_000))
+        Kind::Int.parse("1", "1.. bytes"),
+        Some(TypedValue::Integer(1))
     );
-    assert_eq!(Kind::Int.read("3000000000", ""), None);
+    assert_eq!(Kind::Int.parse("4", "..3"), None);
+    assert_eq!(
+        Kind::Long.parse("3000000000", ""),
+        Some(TypedValue::Integer(3_000_000_000))
+    );
+    assert_eq!(Kind::Int.parse("3000000000", ""), None);
 }

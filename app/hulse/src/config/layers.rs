@@ -1,7 +1,7 @@
 //! Values with where they came from.
 
 use super::error::ConfigError;
-use super::secrets::{printable, shown};
+use super::secrets::{printable, redact};
 use super::{properties, table};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -44,13 +44,13 @@ pub struct Value {
 
 /// All that was given, by key; of several values the last one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Given {
+pub struct RawConfig {
     values: BTreeMap<String, Value>,
     /// Variables of the environment that are called like a key, without the prefix.
-    bare: BTreeMap<String, Value>,
+    unprefixed: BTreeMap<String, Value>,
 }
 
-impl Given {
+impl RawConfig {
     /// Adds what a file says.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         let bytes = read_limited(path)?;
@@ -64,25 +64,26 @@ impl Given {
             },
         )?;
         let is_utf8 = matches!(text, std::borrow::Cow::Borrowed(_));
-        let mut said = BTreeMap::new();
+        let mut seen = BTreeMap::new();
         for property in all {
             let origin = Origin::File(path.to_owned(), property.line);
-            let has_gap = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
-            if !is_utf8 && (has_gap(&property.key) || has_gap(&property.value)) {
+            let has_invalid_bytes = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
+            if !is_utf8 && (has_invalid_bytes(&property.key) || has_invalid_bytes(&property.value))
+            {
                 return Err(ConfigError::NotUtf8 {
                     key: printable(&property.key),
                     origin,
                 });
             }
-            let first = said.insert(
+            let first = seen.insert(
                 property.key.clone(),
                 (property.line, property.value.clone()),
             );
             match first {
                 Some((first_line, first)) if first != property.value => {
-                    return Err(ConfigError::SaidTwice {
-                        value: shown(&property.key, &property.value),
-                        first: shown(&property.key, &first),
+                    return Err(ConfigError::DuplicateKey {
+                        value: redact(&property.key, &property.value),
+                        first: redact(&property.key, &first),
                         key: printable(&property.key),
                         origin,
                         first_line,
@@ -103,8 +104,9 @@ impl Given {
         for (name, value) in variables {
             let Some(name) = name.to_str() else { continue };
             let key = name.strip_prefix(ENVIRONMENT_PREFIX);
-            let is_bare = table::find(name).is_some_and(|key| !key.name.starts_with("hulse."));
-            if key.is_none() && !is_bare {
+            let is_unprefixed =
+                table::find(name).is_some_and(|key| !key.name.starts_with("hulse."));
+            if key.is_none() && !is_unprefixed {
                 continue;
             }
             let origin = Origin::Environment(printable(name));
@@ -117,7 +119,8 @@ impl Given {
             match key {
                 Some(key) => self.put(key.to_owned(), text, origin)?,
                 None => {
-                    self.bare.insert(name.to_owned(), Value { text, origin });
+                    self.unprefixed
+                        .insert(name.to_owned(), Value { text, origin });
                 }
             }
         }
@@ -144,8 +147,8 @@ impl Given {
             return Err(ConfigError::TooLong {
                 key: printable(&key),
                 origin,
-                key_most: KEY_BYTES_MAX,
-                value_most: VALUE_BYTES_MAX,
+                key_max: KEY_BYTES_MAX,
+                value_max: VALUE_BYTES_MAX,
             });
         }
         self.values.insert(key, Value { text, origin });
@@ -158,8 +161,10 @@ impl Given {
     }
 
     /// The variables of the environment that are called like a key but lack the prefix.
-    pub fn bare(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.bare.iter().map(|(key, value)| (key.as_str(), value))
+    pub fn unprefixed(&self) -> impl Iterator<Item = (&str, &Value)> {
+        self.unprefixed
+            .iter()
+            .map(|(key, value)| (key.as_str(), value))
     }
 
     /// The value of a key, if somebody gave one.
@@ -182,7 +187,7 @@ fn read_limited(path: &Path) -> Result<Vec<u8>, ConfigError> {
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(ConfigError::TooLarge {
             path: path.to_owned(),
-            most: FILE_BYTES_MAX,
+            max: FILE_BYTES_MAX,
         });
     }
     Ok(bytes)

@@ -1,15 +1,15 @@
 //! Every key with its value, its origin, its default, and whether it acts: what `hulse config` prints.
 
-use super::layers::{Given, Origin, Value};
-use super::secrets::{printable, shown};
+use super::layers::{Origin, RawConfig, Value};
+use super::secrets::{printable, redact};
 use super::table::{self, Class, Key};
 use serde_json::json;
 
 /// How much to list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Extent {
+pub enum KeySelection {
     /// Keys that act, and whatever was given.
-    Usual,
+    SupportedOrSet,
     /// Every known key too.
     All,
     /// Only values that are not the default.
@@ -23,70 +23,70 @@ pub struct Row {
     value: String,
     default: String,
     origin: String,
-    acts: String,
+    support: String,
 }
 
 /// The keys in the order of the table, unknown ones last.
-pub fn rows(given: &Given, extent: Extent) -> Vec<Row> {
+pub fn rows(config: &RawConfig, selection: KeySelection) -> Vec<Row> {
     let known = table::keys()
         .iter()
-        .filter(|key| is_wanted(key, given.get(key.name), extent))
-        .map(|key| known(key, given.get(key.name)));
-    let unknown = given
+        .filter(|key| is_wanted(key, config.get(key.name), selection))
+        .map(|key| known_row(key, config.get(key.name)));
+    let unknown = config
         .iter()
         .filter(|(name, _)| table::find(name).is_none())
-        .map(|(name, value)| unknown(name, value));
+        .map(|(name, value)| unknown_row(name, value));
     known.chain(unknown).collect()
 }
 
-fn is_wanted(key: &Key, value: Option<&Value>, extent: Extent) -> bool {
-    match extent {
-        Extent::All => true,
-        Extent::Usual => key.acts() || value.is_some(),
-        Extent::Changed => value.is_some_and(|value| !key.is_default(&value.text)),
+fn is_wanted(key: &Key, value: Option<&Value>, selection: KeySelection) -> bool {
+    match selection {
+        KeySelection::All => true,
+        KeySelection::SupportedOrSet => key.is_supported() || value.is_some(),
+        KeySelection::Changed => value.is_some_and(|value| !key.is_default(&value.text)),
     }
 }
 
-fn known(key: &Key, value: Option<&Value>) -> Row {
-    let said = value.filter(|value| !key.is_silent(&value.text));
-    let text = said.map_or(key.default, |value| value.text.as_str());
-    let is_followed = key.is_usual(text);
-    let acts = match key.class {
+fn known_row(key: &Key, value: Option<&Value>) -> Row {
+    let explicit = value.filter(|value| !key.is_unset(&value.text));
+    let text = explicit.map_or(key.default, |value| value.text.as_str());
+    let is_satisfied = key.is_satisfied(text);
+    let support = match key.class {
         Class::Works => "yes".to_owned(),
         Class::Partly => "partly".to_owned(),
         Class::NotYet => "not yet".to_owned(),
         Class::Inert => format!("never ({})", key.note),
-        Class::Guards if is_followed => "not yet".to_owned(),
+        Class::Guards if is_satisfied => "not yet".to_owned(),
         Class::Guards => "refused".to_owned(),
-        Class::Durable if is_followed => "yes".to_owned(),
+        Class::Durable if is_satisfied => "yes".to_owned(),
         Class::Durable => format!("not followed: {} it is", key.default),
     };
     Row {
         key: key.name.to_owned(),
-        value: shown(key.name, text),
+        value: redact(key.name, text),
         default: key.default.to_owned(),
-        origin: said.map_or("default".to_owned(), origin),
-        acts,
+        origin: explicit.map_or("default".to_owned(), origin),
+        support,
     }
 }
 
-fn unknown(name: &str, value: &Value) -> Row {
-    let acts = match table::handed_through(name) {
-        Some(why) => format!("never ({why})"),
+fn unknown_row(name: &str, value: &Value) -> Row {
+    let support = match table::passthrough_reason(name) {
+        Some(reason) => format!("never ({reason})"),
         None => "unknown".to_owned(),
     };
     Row {
         key: printable(name),
-        value: shown(name, &value.text),
+        value: redact(name, &value.text),
         default: String::new(),
         origin: origin(value),
-        acts,
+        support,
     }
 }
 
 /// Every key with its value, for the page that shows them.
-pub fn values(given: &Given) -> Vec<(String, String)> {
-    let rows = rows(given, Extent::All).into_iter();
+pub fn values(config: &RawConfig) -> Vec<(String, String)> {
+    let rows = rows(config, KeySelection::All).into_iter();
     rows.map(|row| (row.key, row.value)).collect()
 }
 
@@ -105,29 +105,36 @@ pub fn as_text(rows: &[Row]) -> String {
         .chain(rows.iter().map(cells))
         .collect();
     // A column is no wider than this, so that one long list does not push everything off the screen.
-    const WIDEST: [usize; 4] = [52, 24, 24, 40];
+    const WIDTHS_MAX: [usize; 4] = [52, 24, 24, 40];
     let widths: Vec<usize> = (0..4)
         .map(|column| {
             let lengths = lines.iter().map(|line| line[column].chars().count());
             lengths
-                .filter(|length| *length <= WIDEST[column])
+                .filter(|length| *length <= WIDTHS_MAX[column])
                 .max()
                 .unwrap_or(0)
         })
         .collect();
     let mut text = String::new();
-    for [key, value, default, origin, acts] in lines {
+    for [key, value, default, origin, support] in lines {
         for (cell, width) in [key, value, default, origin].iter().zip(&widths) {
             text.push_str(&format!("{cell:width$}  "));
         }
-        text.push_str(&acts);
+        text.push_str(&support);
         text.push('\n');
     }
     text
 }
 
 fn cells(row: &Row) -> [String; 5] {
-    [&row.key, &row.value, &row.default, &row.origin, &row.acts].map(|cell| {
+    [
+        &row.key,
+        &row.value,
+        &row.default,
+        &row.origin,
+        &row.support,
+    ]
+    .map(|cell| {
         if cell.is_empty() {
             "-".to_owned()
         } else {
@@ -146,7 +153,7 @@ pub fn as_json(rows: &[Row]) -> serde_json::Value {
                 "value": row.value,
                 "default": row.default,
                 "origin": row.origin,
-                "acts": row.acts,
+                "acts": row.support,
             })
         })
         .collect();

@@ -7,10 +7,10 @@ use super::table;
 const MASK: &str = "********";
 
 /// More of a value than this helps nobody, characters.
-const SHOWN_MAX: usize = 200;
+const DISPLAY_CHARS_MAX: usize = 200;
 
 /// The value of a key as it may be shown: secrets masked, long ones cut, control characters escaped.
-pub fn shown(key: &str, text: &str) -> String {
+pub fn redact(key: &str, text: &str) -> String {
     if text.is_empty() {
         String::new()
     } else if is_secret(key) {
@@ -23,14 +23,14 @@ pub fn shown(key: &str, text: &str) -> String {
 /// A word from outside, fit for one line.
 pub fn printable(text: &str) -> String {
     let mut printable = String::new();
-    for character in text.chars().take(SHOWN_MAX) {
+    for character in text.chars().take(DISPLAY_CHARS_MAX) {
         if character.is_control() {
             printable.extend(character.escape_debug());
         } else {
             printable.push(character);
         }
     }
-    if text.chars().nth(SHOWN_MAX).is_some() {
+    if text.chars().nth(DISPLAY_CHARS_MAX).is_some() {
         printable.push_str(&format!("... ({} bytes)", text.len()));
     }
     printable

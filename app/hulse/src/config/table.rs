@@ -1,13 +1,13 @@
 //! The table of all keys, `keys.tsv`: what each takes, its default, and what becomes of it here. The pages
 //! `docs/configuration.md` and `docs/status.md` are made from the same file.
 
-use super::kind::{Kind, Typed};
+use super::kind::{Kind, TypedValue};
 use std::sync::OnceLock;
 
 const TABLE: &str = include_str!("keys.tsv");
 
 /// Settings for somebody else's library, handed through by Pulsar; there is no such library here.
-const HANDED_THROUGH: [(&str, &str); 2] = [
+const PASSTHROUGH_PREFIXES: [(&str, &str); 2] = [
     ("bookkeeper_", "bookie inside"),
     ("brokerClient_", "no inner client"),
 ];
@@ -43,7 +43,7 @@ pub struct Key {
     pub allowed: &'static str,
     /// Other values that ask for nothing that is not given: defaults of other versions, values that shipped files
     /// carry. `..0`: all up to 0.
-    pub also: Vec<&'static str>,
+    pub also_accepted: Vec<&'static str>,
     /// What becomes of it.
     pub class: Class,
     /// For people.
@@ -52,8 +52,8 @@ pub struct Key {
 
 impl Key {
     /// The value that `text` stands for; `None` if it is not allowed.
-    pub fn read<'a>(&self, text: &'a str) -> Option<Typed<'a>> {
-        self.kind.read(text, self.allowed)
+    pub fn parse<'a>(&self, text: &'a str) -> Option<TypedValue<'a>> {
+        self.kind.parse(text, self.allowed)
     }
 
     /// What is allowed, as it completes "expected ...".
@@ -62,24 +62,24 @@ impl Key {
     }
 
     /// Whether `text` says nothing: Pulsar's parser takes the default for an empty value, except for lists.
-    pub fn is_silent(&self, text: &str) -> bool {
+    pub fn is_unset(&self, text: &str) -> bool {
         let is_list = self.kind == Kind::List && !self.default.is_empty();
         text.is_empty() && !is_list
     }
 
     /// Whether `text` is the default.
     pub fn is_default(&self, text: &str) -> bool {
-        self.is_silent(text) || self.kind.is_same(text, self.default)
+        self.is_unset(text) || self.kind.is_equivalent(text, self.default)
     }
 
     /// Whether `text` asks for nothing that is not given.
-    pub fn is_usual(&self, text: &str) -> bool {
+    pub fn is_satisfied(&self, text: &str) -> bool {
         let is_same = |pattern: &&&str| self.kind.matches(text, pattern);
-        self.is_default(text) || self.also.iter().find(is_same).is_some()
+        self.is_default(text) || self.also_accepted.iter().find(is_same).is_some()
     }
 
     /// Whether it acts at all.
-    pub fn acts(&self) -> bool {
+    pub fn is_supported(&self) -> bool {
         matches!(self.class, Class::Works | Class::Partly)
     }
 }
@@ -96,23 +96,26 @@ pub fn find(name: &str) -> Option<&'static Key> {
 }
 
 /// Why a key that is not in the table is nevertheless no mistake, if it is none.
-pub fn handed_through(name: &str) -> Option<&'static str> {
-    HANDED_THROUGH
+pub fn passthrough_reason(name: &str) -> Option<&'static str> {
+    PASSTHROUGH_PREFIXES
         .iter()
-        .find_map(|(prefix, why)| name.starts_with(prefix).then_some(*why))
+        .find_map(|(prefix, reason)| name.starts_with(prefix).then_some(*reason))
 }
 
 fn key(line: &'static str) -> Key {
     let columns: Vec<&'static str> = line.split('\t').collect();
     let parsed = match columns[..] {
-        [name, kind, default, allowed, also, class, note] => Kind::named(kind)
-            .zip(class_named(class))
+        [name, kind, default, allowed, also_accepted, class, note] => Kind::from_name(kind)
+            .zip(parse_class(class))
             .map(|(kind, class)| Key {
                 name,
                 kind,
                 default,
                 allowed,
-                also: also.split('|').filter(|value| !value.is_empty()).collect(),
+                also_accepted: also_accepted
+                    .split('|')
+                    .filter(|value| !value.is_empty())
+                    .collect(),
                 class,
                 note,
             }),
@@ -122,7 +125,7 @@ fn key(line: &'static str) -> Key {
     parsed.unwrap_or_else(|| panic!("keys.tsv has a broken line: {line}"))
 }
 
-fn class_named(name: &str) -> Option<Class> {
+fn parse_class(name: &str) -> Option<Class> {
     Some(match name {
         "works" => Class::Works,
         "partly" => Class::Partly,

@@ -1,20 +1,20 @@
-use super::acting::{ACTING, apply};
 use super::kind::Kind;
+use super::setters::{SETTERS, apply};
 use super::table::{Class, find, keys};
 use hulse_broker::BrokerSettings;
 use std::collections::BTreeSet;
 
 #[test]
-fn every_line_is_whole_and_every_key_stands_once() {
+fn rows_are_valid_and_keys_are_unique() {
     let names: BTreeSet<&str> = keys().iter().map(|key| key.name).collect();
     assert_eq!(names.len(), keys().len());
     for key in keys() {
         let is_computed = key.default.starts_with('(');
-        let is_fine = key.default.is_empty() || is_computed || key.read(key.default).is_some();
-        assert!(is_fine, "{}: the default is not allowed", key.name);
-        for also in &key.also {
-            let is_fine = also.starts_with("..") || key.read(also).is_some();
-            assert!(is_fine, "{}: '{also}' is not allowed", key.name);
+        let is_valid = key.default.is_empty() || is_computed || key.parse(key.default).is_some();
+        assert!(is_valid, "{}: the default is not allowed", key.name);
+        for also in &key.also_accepted {
+            let is_valid = also.starts_with("..") || key.parse(also).is_some();
+            assert!(is_valid, "{}: '{also}' is not allowed", key.name);
         }
         let needs_note = matches!(key.class, Class::Guards | Class::Inert | Class::Partly);
         assert!(!needs_note || !key.note.is_empty(), "{}: why?", key.name);
@@ -23,35 +23,35 @@ fn every_line_is_whole_and_every_key_stands_once() {
 }
 
 #[test]
-fn exactly_the_keys_that_act_have_a_setting() {
-    let mut told: Vec<&str> = keys()
+fn exactly_the_supported_keys_have_a_setter() {
+    let mut supported: Vec<&str> = keys()
         .iter()
-        .filter(|key| key.acts())
+        .filter(|key| key.is_supported())
         .map(|key| key.name)
         .collect();
-    let mut acting: Vec<&str> = ACTING.iter().map(|(name, _)| *name).collect();
-    told.sort_unstable();
-    acting.sort_unstable();
-    assert_eq!(told, acting);
+    let mut with_setter: Vec<&str> = SETTERS.iter().map(|(name, _)| *name).collect();
+    supported.sort_unstable();
+    with_setter.sort_unstable();
+    assert_eq!(supported, with_setter);
 }
 
 #[test]
 fn the_defaults_of_the_table_are_those_of_the_broker() {
     let mut settings = BrokerSettings::default();
-    for (name, _) in ACTING {
+    for (name, _) in SETTERS {
         let key = find(name).unwrap();
-        apply(name, key.read(key.default).unwrap(), &mut settings).unwrap();
+        apply(name, key.parse(key.default).unwrap(), &mut settings).unwrap();
         assert_eq!(settings, BrokerSettings::default(), "{name}");
     }
     assert!(settings.topics.batch_index_acks);
 }
 
 #[test]
-fn every_allowed_number_has_a_setting_of_its_own() {
-    for (name, _) in ACTING {
+fn boundary_values_change_the_settings() {
+    for (name, _) in SETTERS {
         let key = find(name).unwrap();
         let ends: Vec<String> = match key.kind {
-            Kind::Switch => vec!["true".into(), "false".into()],
+            Kind::Bool => vec!["true".into(), "false".into()],
             Kind::Port => vec!["0".into(), "65535".into()],
             Kind::Int | Kind::Long => {
                 let words = key.expected();
@@ -70,7 +70,7 @@ fn every_allowed_number_has_a_setting_of_its_own() {
         };
         let both = ends.iter().map(|end| {
             let mut settings = BrokerSettings::default();
-            apply(name, key.read(end).unwrap(), &mut settings)
+            apply(name, key.parse(end).unwrap(), &mut settings)
                 .unwrap_or_else(|| panic!("{name}={end}"));
             settings
         });
@@ -85,6 +85,6 @@ fn every_allowed_number_has_a_setting_of_its_own() {
 fn a_bucket_of_delayed_messages_fits_into_memory() {
     let mut settings = BrokerSettings::default();
     let key = find("delayedDeliveryMinIndexCountPerBucket").unwrap();
-    apply(key.name, key.read("1000000").unwrap(), &mut settings).unwrap();
+    apply(key.name, key.parse("1000000").unwrap(), &mut settings).unwrap();
     assert!(settings.topics.delayed_bucket_entries < settings.topics.delayed_max);
 }

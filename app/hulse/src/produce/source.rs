@@ -9,23 +9,23 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// All messages that are not confirmed together, bytes: memory stays small whatever stdin holds.
-const ROOM: u32 = 16 * 1024 * 1024;
+const PENDING_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Messages that are read ahead.
-const AHEAD_MAX: usize = 500;
+const READ_AHEAD_MAX: usize = 500;
 
 /// A message to send.
-pub struct Draft {
+pub struct InputMessage {
     pub payload: Bytes,
     /// To be kept until the message is confirmed.
-    pub room: OwnedSemaphorePermit,
+    pub permit: OwnedSemaphorePermit,
 }
 
 /// The messages, read by a thread of their own. An error is the last of them.
-pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Result<Draft>> {
-    let (sender, receiver) = channel(AHEAD_MAX);
-    let desk = Desk {
-        room: Arc::new(Semaphore::new(ROOM as usize)),
+pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Result<InputMessage>> {
+    let (sender, receiver) = channel(READ_AHEAD_MAX);
+    let input_sender = InputSender {
+        memory: Arc::new(Semaphore::new(PENDING_BYTES_MAX as usize)),
         runtime: Handle::current(),
         sender,
     };
@@ -39,46 +39,48 @@ pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Res
         if given.is_empty() {
             let mut input = stdin().lock();
             let lines = (1..).map_while(|number| line(&mut input, number, size_max).transpose());
-            desk.hand_over(lines);
+            input_sender.send_all(lines);
         } else {
-            desk.hand_over((0..times).flat_map(|_| given.iter().cloned().map(Ok)));
+            input_sender.send_all((0..times).flat_map(|_| given.iter().cloned().map(Ok)));
         }
     });
     receiver
 }
 
-struct Desk {
-    room: Arc<Semaphore>,
+struct InputSender {
+    memory: Arc<Semaphore>,
     runtime: Handle,
-    sender: Sender<io::Result<Draft>>,
+    sender: Sender<io::Result<InputMessage>>,
 }
 
-impl Desk {
+impl InputSender {
     /// Until there are no more, or nobody wants them.
-    fn hand_over(&self, messages: impl Iterator<Item = io::Result<Bytes>>) {
+    fn send_all(&self, messages: impl Iterator<Item = io::Result<Bytes>>) {
         for message in messages {
-            let draft = message.and_then(|payload| self.draft(payload));
-            let is_last = draft.is_err();
-            if self.sender.blocking_send(draft).is_err() || is_last {
+            let reserved = message.and_then(|payload| self.reserve(payload));
+            let is_last = reserved.is_err();
+            if self.sender.blocking_send(reserved).is_err() || is_last {
                 return;
             }
         }
     }
 
     /// Waits for room.
-    fn draft(&self, payload: Bytes) -> io::Result<Draft> {
-        let size = u32::try_from(payload.len()).unwrap_or(ROOM).min(ROOM);
-        let room = Arc::clone(&self.room).acquire_many_owned(size);
-        let room = self.runtime.block_on(room).map_err(io::Error::other)?;
-        Ok(Draft { payload, room })
+    fn reserve(&self, payload: Bytes) -> io::Result<InputMessage> {
+        let size = u32::try_from(payload.len())
+            .unwrap_or(PENDING_BYTES_MAX)
+            .min(PENDING_BYTES_MAX);
+        let permit = Arc::clone(&self.memory).acquire_many_owned(size);
+        let permit = self.runtime.block_on(permit).map_err(io::Error::other)?;
+        Ok(InputMessage { payload, permit })
     }
 }
 
 /// The next line, without its end. One that no broker would take is not read to its end: it may have none.
 fn line(input: &mut impl BufRead, number: u64, size_max: u32) -> io::Result<Option<Bytes>> {
     let mut line = Vec::new();
-    let with_its_end = u64::from(size_max) + 2;
-    if input.take(with_its_end).read_until(b'\n', &mut line)? == 0 {
+    let read_limit = u64::from(size_max) + 2;
+    if input.take(read_limit).read_until(b'\n', &mut line)? == 0 {
         return Ok(None);
     }
     for end in *b"\n\r" {

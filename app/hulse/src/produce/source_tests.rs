@@ -1,4 +1,4 @@
-use super::{AHEAD_MAX, Desk, ROOM, line};
+use super::{InputSender, PENDING_BYTES_MAX, READ_AHEAD_MAX, line};
 use bytes::Bytes;
 use std::io::{BufReader, Read, repeat};
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::channel;
 
 #[test]
-fn lines_come_without_their_ends() {
+fn line_terminators_are_stripped() {
     let mut input = &b"one\r\n\ntwo\r\r\nfive5\r\nlast\r"[..];
     let mut lines = Vec::new();
     while let Some(next) = line(&mut input, 1, 5).unwrap() {
@@ -16,7 +16,7 @@ fn lines_come_without_their_ends() {
 }
 
 #[test]
-fn a_line_without_end_is_not_read_for_ever() {
+fn unterminated_line_stops_at_the_size_limit() {
     let mut input = BufReader::new(repeat(b'x')).take(1_000_000);
     let error = line(&mut input, 7, 1000).unwrap_err().to_string();
     assert!(
@@ -27,24 +27,24 @@ fn a_line_without_end_is_not_read_for_ever() {
 }
 
 #[test]
-fn what_is_read_ahead_is_counted_in_bytes() {
+fn read_ahead_is_limited_in_bytes() {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
         .unwrap();
-    let (sender, mut receiver) = channel(AHEAD_MAX);
-    let room = Arc::new(Semaphore::new(ROOM as usize));
-    let desk = Desk {
-        room: Arc::clone(&room),
+    let (sender, mut receiver) = channel(READ_AHEAD_MAX);
+    let memory = Arc::new(Semaphore::new(PENDING_BYTES_MAX as usize));
+    let input_sender = InputSender {
+        memory: Arc::clone(&memory),
         runtime: runtime.handle().clone(),
         sender,
     };
-    let half = Bytes::from(vec![0; ROOM as usize / 2]);
+    let half = Bytes::from(vec![0; PENDING_BYTES_MAX as usize / 2]);
     let reading = std::thread::spawn(move || {
-        desk.hand_over(std::iter::repeat_n(half, 3).map(Ok));
+        input_sender.send_all(std::iter::repeat_n(half, 3).map(Ok));
     });
     let first = receiver.blocking_recv().unwrap();
     let second = receiver.blocking_recv().unwrap();
-    assert_eq!(room.available_permits(), 0);
+    assert_eq!(memory.available_permits(), 0);
     assert!(receiver.try_recv().is_err());
     drop(first);
     assert!(receiver.blocking_recv().unwrap().is_ok());

@@ -1,8 +1,8 @@
 //! Messages that are too large, and SENDs of nobody.
 
-use crate::house::await_peace;
-use crate::neighbour::{Neighbour, entry};
+use crate::canary::{Canary, entry};
 use crate::peer::Peer;
+use crate::resources::await_cleanup;
 use crate::support::Broker;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, ServerError};
@@ -16,35 +16,35 @@ fn send(producer_id: u64, sequence_id: u64) -> CommandSend {
 }
 
 #[test]
-fn a_message_too_large_is_refused_and_a_frame_too_large_ends_the_connection() {
+fn oversized_message_is_rejected_and_oversized_frame_disconnects() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["maxMessageSize=100000"]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     let mut peer = Peer::connected(&broker);
-    peer.say(r#"PRODUCER topic="t" producer_id=1 request_id=1"#);
-    assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
+    peer.send_text(r#"PRODUCER topic="t" producer_id=1 request_id=1"#);
+    assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
     peer.publish(send(1, 0), &entry(&[7; 100_000]));
-    assert!(matches!(peer.hear(), Some(Cmd::SendReceipt(_))));
+    assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
     // Within the frame's padding, which is for headers.
     peer.publish(send(1, 1), &entry(&[7; 110_000]));
-    match peer.hear() {
-        Some(Cmd::SendError(no)) => assert_eq!(no.error(), ServerError::NotAllowedError),
+    match peer.receive() {
+        Some(Cmd::SendError(error)) => assert_eq!(error.error(), ServerError::NotAllowedError),
         other => panic!("{other:?}"),
     }
     peer.publish(send(1, 2), &entry(&[7; 111_000]));
-    assert_eq!(peer.hears(), "closed");
-    neighbour.round_trip();
-    await_peace(&broker);
+    assert_eq!(peer.receive_text(), "closed");
+    canary.round_trip();
+    await_cleanup(&broker);
 }
 
 #[test]
-fn a_send_of_nobody_ends_the_connection() {
+fn send_for_unknown_producer_disconnects() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     let mut peer = Peer::connected(&broker);
     peer.publish(send(9, 0), &entry(b"x"));
-    assert_eq!(peer.hears(), "closed");
-    neighbour.round_trip();
-    await_peace(&broker);
+    assert_eq!(peer.receive_text(), "closed");
+    canary.round_trip();
+    await_cleanup(&broker);
 }

@@ -3,9 +3,9 @@
 //! Whoever does not read is not read from: at most some answers are kept for him, and a bounded number of questions is
 //! under way. What that costs is `BYTES_MAX`, whatever is asked.
 
-use crate::house::{MIB, assert_grew_less, await_peace, resident};
-use crate::neighbour::{Neighbour, entry};
+use crate::canary::{Canary, entry};
 use crate::peer::{Peer, frame, message};
+use crate::resources::{MIB, assert_memory_growth_below, await_cleanup, resident};
 use crate::support::Broker;
 use bytes::Bytes;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -17,7 +17,7 @@ use hulse_pulsar_wire::proto::*;
 const BYTES_MAX: u64 = 64 * MIB;
 
 /// More than a broker takes that stops reading: what its system takes for it, and what it answered before it stopped.
-const TAKEN_MAX: usize = 64 * MIB as usize;
+const ACCEPTED_BYTES_MAX: usize = 64 * MIB as usize;
 
 /// A connection may have 100 000 producers, and as many consumers; each costs less than that, bytes.
 const HANDLES_BYTES_MAX: u64 = 100_000 * 1536;
@@ -27,34 +27,34 @@ fn flood(bytes_max: u64, prepare: fn(&Broker), frames: fn(u64) -> Bytes) {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     prepare(&broker);
-    let mut neighbour = Neighbour::at(&broker);
-    neighbour.round_trip();
+    let mut canary = Canary::connect(&broker);
+    canary.round_trip();
     let before = resident(&broker);
     for _ in 0..2 {
         let mut peer = Peer::connected(&broker);
-        let count = peer.flood(TAKEN_MAX, frames);
+        let count = peer.flood(ACCEPTED_BYTES_MAX, frames);
         println!("{count} frames were taken");
-        neighbour.round_trip();
-        assert_grew_less(&broker, before, bytes_max);
+        canary.round_trip();
+        assert_memory_growth_below(&broker, before, bytes_max);
         drop(peer);
-        neighbour.round_trip();
-        await_peace(&broker);
+        canary.round_trip();
+        await_cleanup(&broker);
     }
 }
 
-fn nothing(_: &Broker) {}
+fn no_setup(_: &Broker) {}
 
 /// A topic that must be made first would stop a flood before it begins.
-fn topic_is_there(broker: &Broker) {
+fn create_topic(broker: &Broker) {
     let mut peer = Peer::connected(broker);
     peer.send(producer("flooded".to_owned(), 1));
-    assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
+    assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
     peer.send(consumer(1));
-    assert!(matches!(peer.hear(), Some(Cmd::Success(_))));
+    assert!(matches!(peer.receive(), Some(Cmd::Success(_))));
 }
 
 /// So many that a batch is written at once.
-fn many(number: u64, one: impl Fn(u64) -> Cmd) -> Bytes {
+fn frame_batch(number: u64, one: impl Fn(u64) -> Cmd) -> Bytes {
     let frames = (number * 64..(number + 1) * 64).map(|number| frame(one(number)));
     frames.flatten().collect()
 }
@@ -81,15 +81,15 @@ fn consumer(number: u64) -> Cmd {
 
 #[test]
 fn pings() {
-    flood(BYTES_MAX, nothing, |number| {
-        many(number, |_| Cmd::Ping(CommandPing {}))
+    flood(BYTES_MAX, no_setup, |number| {
+        frame_batch(number, |_| Cmd::Ping(CommandPing {}))
     });
 }
 
 #[test]
 fn lookups_of_ever_new_topics() {
-    flood(BYTES_MAX, nothing, |number| {
-        many(number, |number| {
+    flood(BYTES_MAX, no_setup, |number| {
+        frame_batch(number, |number| {
             Cmd::LookupTopic(CommandLookupTopic {
                 topic: Some(format!("{}-{number}", "long".repeat(20))),
                 request_id: Some(number),
@@ -108,11 +108,11 @@ fn lists_of_topics() {
             peer.send(producer(format!("{}-{number}", "x".repeat(860)), number));
         }
         for _ in 0..1000 {
-            assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
+            assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
         }
     };
     flood(BYTES_MAX, prepare, |number| {
-        many(number, |number| {
+        frame_batch(number, |number| {
             Cmd::GetTopicsOfNamespace(CommandGetTopicsOfNamespace {
                 request_id: Some(number),
                 namespace: Some("public/default".to_owned()),
@@ -124,15 +124,15 @@ fn lists_of_topics() {
 
 #[test]
 fn producers() {
-    flood(BYTES_MAX + HANDLES_BYTES_MAX, topic_is_there, |number| {
-        many(number, |number| producer("flooded".to_owned(), number))
+    flood(BYTES_MAX + HANDLES_BYTES_MAX, create_topic, |number| {
+        frame_batch(number, |number| producer("flooded".to_owned(), number))
     });
 }
 
 #[test]
 fn consumers() {
-    flood(BYTES_MAX + HANDLES_BYTES_MAX, topic_is_there, |number| {
-        many(number, consumer)
+    flood(BYTES_MAX + HANDLES_BYTES_MAX, create_topic, |number| {
+        frame_batch(number, consumer)
     });
 }
 
@@ -140,12 +140,14 @@ fn consumers() {
 fn messages_whose_receipts_are_not_read() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["managedLedgerCacheSizeMB=8"]);
-    let mut neighbour = Neighbour::at(&broker);
-    neighbour.round_trip();
+    let mut canary = Canary::connect(&broker);
+    canary.round_trip();
     let before = resident(&broker);
     let mut peer = Peer::connected(&broker);
-    peer.say(r#"PRODUCER topic="non-persistent://public/default/t" producer_id=1 request_id=1"#);
-    assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
+    peer.send_text(
+        r#"PRODUCER topic="non-persistent://public/default/t" producer_id=1 request_id=1"#,
+    );
+    assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
     let entry = entry(b"x");
     let one = |number| {
         let send = CommandSend {
@@ -155,34 +157,34 @@ fn messages_whose_receipts_are_not_read() {
         };
         message(send, &entry)
     };
-    peer.flood(TAKEN_MAX, |number| {
+    peer.flood(ACCEPTED_BYTES_MAX, |number| {
         let frames = (number * 64..(number + 1) * 64).map(one);
         frames.flatten().collect()
     });
-    neighbour.round_trip();
-    assert_grew_less(&broker, before, BYTES_MAX);
+    canary.round_trip();
+    assert_memory_growth_below(&broker, before, BYTES_MAX);
     drop(peer);
-    await_peace(&broker);
+    await_cleanup(&broker);
 }
 
 #[test]
-fn messages_that_wait_for_the_rate_of_their_topic() {
+fn rate_limited_messages() {
     let folder = tempfile::tempdir().unwrap();
     let settings = [
         "maxPublishRatePerTopicInMessages=1",
         "maxMessagePublishBufferSizeInMB=16",
     ];
     let broker = Broker::start(folder.path(), &settings);
-    let mut neighbour = Neighbour::at(&broker);
-    neighbour.round_trip();
+    let mut canary = Canary::connect(&broker);
+    canary.round_trip();
     let before = resident(&broker);
     let entry = entry(&[7; 100_000]);
     let mut peers = Vec::new();
     for _ in 0..8 {
         let mut peer = Peer::connected(&broker);
-        peer.say(r#"PRODUCER topic="slow" producer_id=1 request_id=1"#);
-        assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
-        peer.flood(TAKEN_MAX, |number| {
+        peer.send_text(r#"PRODUCER topic="slow" producer_id=1 request_id=1"#);
+        assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
+        peer.flood(ACCEPTED_BYTES_MAX, |number| {
             let send = CommandSend {
                 producer_id: Some(1),
                 sequence_id: Some(number),
@@ -191,31 +193,31 @@ fn messages_that_wait_for_the_rate_of_their_topic() {
             message(send, &entry)
         });
         // Others are read from all the while, though all the memory for messages is taken.
-        neighbour.round_trip();
+        canary.round_trip();
         peers.push(peer);
     }
-    assert_grew_less(&broker, before, BYTES_MAX);
+    assert_memory_growth_below(&broker, before, BYTES_MAX);
 }
 
 #[test]
-fn a_consumer_that_never_reads_holds_nobody_up() {
+fn stalled_consumer_does_not_block_other_clients() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["managedLedgerCacheSizeMB=8"]);
-    let mut neighbour = Neighbour::at(&broker);
-    neighbour.round_trip();
+    let mut canary = Canary::connect(&broker);
+    canary.round_trip();
     let before = resident(&broker);
-    let mut deaf = Peer::connected(&broker);
-    deaf.say(
+    let mut stalled = Peer::connected(&broker);
+    stalled.send_text(
         r#"SUBSCRIBE topic="t" subscription="deaf" subType=Exclusive consumer_id=1 request_id=1"#,
     );
-    assert!(matches!(deaf.hear(), Some(Cmd::Success(_))));
-    deaf.say("FLOW consumer_id=1 messagePermits=1000000");
+    assert!(matches!(stalled.receive(), Some(Cmd::Success(_))));
+    stalled.send_text("FLOW consumer_id=1 messagePermits=1000000");
     // 100 MB of messages, by several producers.
     let entry = entry(&[7; 50_000]);
     for number in 0..4 {
         let mut peer = Peer::connected(&broker);
-        peer.say(r#"PRODUCER topic="t" producer_id=1 request_id=1"#);
-        assert!(matches!(peer.hear(), Some(Cmd::ProducerSuccess(_))));
+        peer.send_text(r#"PRODUCER topic="t" producer_id=1 request_id=1"#);
+        assert!(matches!(peer.receive(), Some(Cmd::ProducerSuccess(_))));
         for sequence_id in 0..500 {
             let send = CommandSend {
                 producer_id: Some(1),
@@ -224,18 +226,21 @@ fn a_consumer_that_never_reads_holds_nobody_up() {
             };
             peer.publish(send, &entry);
             if sequence_id >= 50 {
-                assert!(matches!(peer.hear(), Some(Cmd::SendReceipt(_))));
+                assert!(matches!(peer.receive(), Some(Cmd::SendReceipt(_))));
             }
         }
         for _ in 0..50 {
-            assert!(matches!(peer.hear(), Some(Cmd::SendReceipt(_))), "{number}");
+            assert!(
+                matches!(peer.receive(), Some(Cmd::SendReceipt(_))),
+                "{number}"
+            );
         }
-        neighbour.round_trip();
+        canary.round_trip();
     }
     // As many bytes of their messages are on their way to the disk and in the cache.
-    assert_grew_less(&broker, before, BYTES_MAX + 32 * MIB);
+    assert_memory_growth_below(&broker, before, BYTES_MAX + 32 * MIB);
     // The rest is there for who reads it.
     assert_eq!(broker.consume("t", 2000, &["-s", "ears"]).len(), 2000);
-    drop(deaf);
-    await_peace(&broker);
+    drop(stalled);
+    await_cleanup(&broker);
 }

@@ -1,9 +1,9 @@
 //! What is no frame, and commands that are not whole.
 
-use crate::house::{MIB, assert_grew_less, await_peace, resident};
-use crate::neighbour::Neighbour;
+use crate::canary::Canary;
 use crate::peer::{Peer, connect, frame};
-use crate::reflected::{every_command, frame_of, lacking_each};
+use crate::reflected::{every_command, frame_of, omit_each_required_field};
+use crate::resources::{MIB, assert_memory_growth_below, await_cleanup, resident};
 use crate::support::Broker;
 use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, max_frame_size};
 use hulse_pulsar_wire::proto::CommandPing;
@@ -13,32 +13,32 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 fn a_command_without_a_required_field_ends_its_connection() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     let mut count = 0;
     for (command, payload) in every_command() {
-        for lacking in lacking_each(&command) {
+        for lacking in omit_each_required_field(&command) {
             // Nobody is let in by half a CONNECT either.
             let mut peer = match lacking.message.as_str() {
-                "CommandConnect" => Peer::stranger(&broker),
+                "CommandConnect" => Peer::without_handshake(&broker),
                 _ => Peer::connected(&broker),
             };
             peer.write(&frame_of(&lacking.bytes, payload));
-            let answer = peer.hears();
+            let response = peer.receive_text();
             let (message, field) = (&lacking.message, &lacking.field);
-            assert_eq!(answer, "closed", "{message} without {field}");
+            assert_eq!(response, "closed", "{message} without {field}");
             count += 1;
         }
     }
     assert!(count > 250, "{count}");
-    neighbour.round_trip();
-    await_peace(&broker);
+    canary.round_trip();
+    await_cleanup(&broker);
 }
 
 #[test]
-fn lengths_that_lie_end_their_connection() {
+fn invalid_lengths_close_the_connection() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     let ping = frame(Cmd::Ping(CommandPing {}));
     let command = &ping[8..];
     let with = |total: u32, length: u32| {
@@ -46,14 +46,14 @@ fn lengths_that_lie_end_their_connection() {
         [&lengths, command].concat()
     };
     let fitting = 4 + command.len() as u32;
-    let most = max_frame_size(DEFAULT_MAX_MESSAGE_SIZE);
+    let max = max_frame_size(DEFAULT_MAX_MESSAGE_SIZE);
     let all = [
         ("no room for the command's length", with(0, 0)),
         ("nearly room for it", with(3, 0)),
         ("no command", with(4, 0)),
         ("a command beyond its frame", with(fitting, fitting - 3)),
         ("a huge command", with(fitting, u32::MAX)),
-        ("a frame that is too large", with(most + 1, 4)),
+        ("a frame that is too large", with(max + 1, 4)),
         ("a huge frame", with(u32::MAX, 4)),
         (
             "another protocol",
@@ -69,58 +69,58 @@ fn lengths_that_lie_end_their_connection() {
         ),
     ];
     for (what, bytes) in &all {
-        for mut peer in [Peer::stranger(&broker), Peer::connected(&broker)] {
+        for mut peer in [Peer::without_handshake(&broker), Peer::connected(&broker)] {
             peer.write(bytes);
-            assert_eq!(peer.hears(), "closed", "{what}");
+            assert_eq!(peer.receive_text(), "closed", "{what}");
         }
     }
-    neighbour.round_trip();
-    await_peace(&broker);
+    canary.round_trip();
+    await_cleanup(&broker);
 }
 
 #[test]
-fn a_frame_that_is_claimed_costs_nothing_before_it_comes() {
+fn declared_frame_size_is_not_preallocated() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
-    neighbour.round_trip();
+    let mut canary = Canary::connect(&broker);
+    canary.round_trip();
     let before = resident(&broker);
-    let most = max_frame_size(DEFAULT_MAX_MESSAGE_SIZE);
+    let max = max_frame_size(DEFAULT_MAX_MESSAGE_SIZE);
     let mut peers = Vec::new();
     for _ in 0..500 {
         let mut peer = Peer::connected(&broker);
-        peer.write(&[&most.to_be_bytes()[..], &[0, 0, 0, 16], &[0; 16]].concat());
+        peer.write(&[&max.to_be_bytes()[..], &[0, 0, 0, 16], &[0; 16]].concat());
         peers.push(peer);
     }
-    neighbour.round_trip();
+    canary.round_trip();
     // They claim 2 500 MiB.
-    assert_grew_less(&broker, before, 32 * MIB);
+    assert_memory_growth_below(&broker, before, 32 * MIB);
     drop(peers);
-    await_peace(&broker);
+    await_cleanup(&broker);
 }
 
 #[test]
 fn a_frame_may_come_byte_by_byte() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
-    let mut peers: Vec<Peer> = (0..200).map(|_| Peer::stranger(&broker)).collect();
+    let mut canary = Canary::connect(&broker);
+    let mut peers: Vec<Peer> = (0..200).map(|_| Peer::without_handshake(&broker)).collect();
     for byte in connect() {
         for peer in &mut peers {
             peer.write(&[byte]);
         }
-        neighbour.round_trip();
+        canary.round_trip();
     }
     for peer in &mut peers {
-        assert!(matches!(peer.hear(), Some(Cmd::Connected(_))));
+        assert!(matches!(peer.receive(), Some(Cmd::Connected(_))));
     }
     drop(peers);
-    await_peace(&broker);
+    await_cleanup(&broker);
 }
 
 /// On a slow line a large message takes longer than the broker waits for a sign of life.
 #[test]
-fn a_frame_that_comes_slowly_is_waited_for() {
+fn slow_frame_does_not_trigger_keepalive_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["keepAliveIntervalSeconds=1"]);
     let mut peer = Peer::connected(&broker);
@@ -130,5 +130,5 @@ fn a_frame_that_comes_slowly_is_waited_for() {
         std::thread::sleep(std::time::Duration::from_millis(5000 / ping.len() as u64));
         peer.write(&[*byte]);
     }
-    assert!(matches!(peer.hear(), Some(Cmd::Pong(_))));
+    assert!(matches!(peer.receive(), Some(Cmd::Pong(_))));
 }

@@ -12,13 +12,13 @@ mod support;
 #[allow(dead_code, reason = "the other suite needs more of it")]
 mod reflected;
 
-mod crowds;
+mod canary;
 mod entries;
 mod floods;
 mod frames;
-mod hoarders;
-mod house;
-mod neighbour;
+mod idle_connections;
 mod peer;
-mod sleepers;
+mod resources;
+mod stalled_consumers;
 mod states;
+mod unacked_limit;

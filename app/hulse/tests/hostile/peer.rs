@@ -11,10 +11,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// Longer than anything here takes; only a test that fails waits so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A broker that has taken nothing for so long does not read from us.
-const DEAF_AFTER: Duration = Duration::from_millis(500);
+const WRITE_STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// No broker here sends more at once.
 const FRAME_BYTES_MAX: u32 = 6 * 1024 * 1024;
@@ -27,14 +27,14 @@ pub struct Peer {
 
 impl Peer {
     /// One that has said nothing yet.
-    pub fn stranger(broker: &Broker) -> Peer {
-        Peer::at(&broker.binary)
+    pub fn without_handshake(broker: &Broker) -> Peer {
+        Peer::open(&broker.binary)
     }
 
-    fn at(address: &str) -> Peer {
+    fn open(address: &str) -> Peer {
         let socket = TcpStream::connect(address).unwrap();
         socket.set_nodelay(true).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Peer {
             socket,
             buffer: BytesMut::new(),
@@ -48,15 +48,15 @@ impl Peer {
 
     /// One that was let in there.
     pub fn connected_to(address: &str) -> Peer {
-        let mut peer = Peer::at(address);
+        let mut peer = Peer::open(address);
         peer.write(&connect());
-        assert!(matches!(peer.hear(), Some(Cmd::Connected(_))));
+        assert!(matches!(peer.receive(), Some(Cmd::Connected(_))));
         peer
     }
 
     /// From now on the system keeps little of what it has not read: as if it were on another machine, whose memory is not
     /// the broker's.
-    pub fn is_far_away(&self) {
+    pub fn shrink_receive_buffer(&self) {
         rustix::net::sockopt::set_socket_recv_buffer_size(&self.socket, 32 * 1024).unwrap();
     }
 
@@ -71,7 +71,7 @@ impl Peer {
     }
 
     /// Sends a command that is written as in the conversations, whole or not.
-    pub fn say(&mut self, line: &str) {
+    pub fn send_text(&mut self, line: &str) {
         let command = parse_command(&hulse_transcript::node::parse(line).unwrap()).unwrap();
         let mut bytes = BytesMut::new();
         encode_command(&command, &mut bytes);
@@ -84,16 +84,16 @@ impl Peer {
     }
 
     /// The next command, without the broker's PINGs, which are answered. `None`: the connection is closed.
-    pub fn hear(&mut self) -> Option<Cmd> {
+    pub fn receive(&mut self) -> Option<Cmd> {
         loop {
-            match self.hear_frame()?.command.cmd {
+            match self.receive_frame()?.command.cmd {
                 Some(Cmd::Ping(_)) => self.send(Cmd::Pong(CommandPong {})),
                 other => return other,
             }
         }
     }
 
-    fn hear_frame(&mut self) -> Option<Frame> {
+    fn receive_frame(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = decode_frame(&mut self.buffer, FRAME_BYTES_MAX).unwrap() {
                 return Some(frame);
@@ -109,8 +109,8 @@ impl Peer {
     }
 
     /// The next command as it is written in the conversations; `closed` if there is none.
-    pub fn hears(&mut self) -> String {
-        let command = self.hear().map(BaseCommand::new);
+    pub fn receive_text(&mut self) -> String {
+        let command = self.receive().map(BaseCommand::new);
         command.map_or("closed".to_owned(), |command| print_command(&command))
     }
 
@@ -118,27 +118,32 @@ impl Peer {
     ///
     /// # Panics
     /// If it takes more than `most` bytes.
-    pub fn flood(&mut self, most: usize, mut frames: impl FnMut(u64) -> Bytes) -> u64 {
+    pub fn flood(&mut self, max: usize, mut frames: impl FnMut(u64) -> Bytes) -> u64 {
         use rustix::net::sockopt;
         // Short pipes: what the system keeps for us is not what is looked at.
         sockopt::set_socket_recv_buffer_size(&self.socket, 16 * 1024).unwrap();
         sockopt::set_socket_send_buffer_size(&self.socket, 64 * 1024).unwrap();
-        self.socket.set_write_timeout(Some(DEAF_AFTER)).unwrap();
-        let mut taken = 0;
+        self.socket
+            .set_write_timeout(Some(WRITE_STALL_TIMEOUT))
+            .unwrap();
+        let mut accepted = 0;
         for number in 0.. {
             let bytes = frames(number);
             let mut left = &bytes[..];
             while !left.is_empty() {
                 match self.socket.write(left) {
                     Ok(count) => {
-                        taken += count;
+                        accepted += count;
                         left = &left[count..];
                     }
                     Err(error) if is_timeout(error.kind()) => return number,
-                    Err(error) => panic!("the broker hangs up after {taken} bytes: {error}"),
+                    Err(error) => panic!("the broker hangs up after {accepted} bytes: {error}"),
                 }
             }
-            assert!(taken < most, "the broker reads on, though nobody reads it");
+            assert!(
+                accepted < max,
+                "the broker reads on, though nobody reads it"
+            );
         }
         unreachable!("numbers do not end");
     }

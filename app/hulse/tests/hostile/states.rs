@@ -1,15 +1,15 @@
 //! Commands at the wrong time, for what is not there, or of the wrong side. What Pulsar 4.0.8 answers to a connected client is
 //! in `conversations/oracle` too.
 
-use crate::house::await_peace;
-use crate::neighbour::Neighbour;
+use crate::canary::Canary;
 use crate::peer::Peer;
 use crate::reflected::{every_command, frame_of};
+use crate::resources::await_cleanup;
 use crate::support::Broker;
 use prost_reflect::DynamicMessage;
 
 /// What clients send; the rest is the broker's to say.
-const OF_CLIENTS: [&str; 37] = [
+const CLIENT_COMMANDS: [&str; 37] = [
     "connect",
     "subscribe",
     "producer",
@@ -56,55 +56,55 @@ fn body_of(command: &DynamicMessage) -> String {
 }
 
 #[test]
-fn before_connect_only_its_life_signs_are_answered() {
+fn only_ping_and_pong_are_allowed_before_connect() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     for (command, payload) in every_command() {
         let body = body_of(&command);
-        let mut peer = Peer::stranger(&broker);
+        let mut peer = Peer::without_handshake(&broker);
         peer.write(&frame_of(&command, payload));
         match body.as_str() {
-            "connect" => assert!(peer.hears().starts_with("CONNECTED ")),
-            "ping" => assert_eq!(peer.hears(), "PONG"),
+            "connect" => assert!(peer.receive_text().starts_with("CONNECTED ")),
+            "ping" => assert_eq!(peer.receive_text(), "PONG"),
             "pong" => {
-                peer.say("PING");
-                assert_eq!(peer.hears(), "PONG");
+                peer.send_text("PING");
+                assert_eq!(peer.receive_text(), "PONG");
             }
-            name => assert_eq!(peer.hears(), "closed", "{name}"),
+            name => assert_eq!(peer.receive_text(), "closed", "{name}"),
         }
     }
-    neighbour.round_trip();
-    await_peace(&broker);
+    canary.round_trip();
+    await_cleanup(&broker);
 }
 
 #[test]
-fn what_only_brokers_say_ends_the_connection() {
+fn broker_only_commands_close_the_connection() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     let mut count = 0;
     for (command, payload) in every_command() {
         let body = body_of(&command);
-        if OF_CLIENTS.contains(&body.as_str()) {
+        if CLIENT_COMMANDS.contains(&body.as_str()) {
             continue;
         }
         let mut peer = Peer::connected(&broker);
         peer.write(&frame_of(&command, payload));
-        assert_eq!(peer.hears(), "closed", "{}", body.as_str());
+        assert_eq!(peer.receive_text(), "closed", "{}", body.as_str());
         count += 1;
     }
-    assert_eq!(count, 70 - OF_CLIENTS.len());
-    Neighbour::at(&broker).round_trip();
-    await_peace_of_nobody(&broker);
+    assert_eq!(count, 70 - CLIENT_COMMANDS.len());
+    Canary::connect(&broker).round_trip();
+    await_cleanup_with_new_canary(&broker);
 }
 
 #[test]
-fn what_is_not_there_is_told_or_passed_over() {
+fn unknown_ids_are_rejected_or_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let mut neighbour = Neighbour::at(&broker);
+    let mut canary = Canary::connect(&broker);
     let not_found = r#"ERROR request_id=5 error=MetadataError message="Consumer not found""#;
-    for (said, answer) in [
+    for (request, response) in [
         (r#"CONNECT client_version="again""#, "closed"),
         (
             "CLOSE_PRODUCER producer_id=9 request_id=5",
@@ -129,17 +129,17 @@ fn what_is_not_there_is_told_or_passed_over() {
         ),
     ] {
         let mut peer = Peer::connected(&broker);
-        peer.say(said);
-        peer.say("PING");
-        assert_eq!(peer.hears(), answer, "{said}");
+        peer.send_text(request);
+        peer.send_text("PING");
+        assert_eq!(peer.receive_text(), response, "{request}");
     }
-    neighbour.round_trip();
-    await_peace(&broker);
+    canary.round_trip();
+    await_cleanup(&broker);
 }
 
 /// Waits until nobody is left at all.
-fn await_peace_of_nobody(broker: &Broker) {
-    Neighbour::at(broker).round_trip();
-    let _last = Neighbour::at(broker);
-    await_peace(broker);
+fn await_cleanup_with_new_canary(broker: &Broker) {
+    Canary::connect(broker).round_trip();
+    let _last = Canary::connect(broker);
+    await_cleanup(broker);
 }

@@ -4,21 +4,25 @@
 use crate::formats::open_format_1;
 use crate::support::Broker;
 use hulse_admin_compare::differences::Difference;
-use hulse_admin_compare::{Asker, Differences, Table, mismatches};
+use hulse_admin_compare::{AdminClient, Differences, Table, mismatches};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 /// Status, the `Warning` header if there is one, and the body.
 fn call(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, Option<String>, String) {
-    let said = hulse_admin_compare::call::call(&broker.web, method, path, body).unwrap();
-    let mut headers = said.headers.into_iter();
+    let response = hulse_admin_compare::http::call(&broker.web, method, path, body).unwrap();
+    let mut headers = response.headers.into_iter();
     let warning = headers.find(|(name, _)| name == "warning");
-    (said.status, warning.map(|(_, text)| text), said.body)
+    (
+        response.status,
+        warning.map(|(_, text)| text),
+        response.body,
+    )
 }
 
 /// The table, as Pulsar answered; where Hulse answers otherwise, `docs/differences.md` says why.
 #[test]
-fn it_answers_as_pulsar_does() {
+fn responses_match_pulsar() {
     let folder = tempfile::tempdir().unwrap();
     // As in the configuration file that comes with Pulsar.
     let sets = [
@@ -28,27 +32,30 @@ fn it_answers_as_pulsar_does() {
     let broker = Broker::start(folder.path(), &sets);
     let table = Table::parse(include_str!("../data/admin-of-pulsar-4.0.8.tsv")).unwrap();
     let page = include_str!("../../../../docs/differences.md");
-    let differences = Differences::parse(page).unwrap().of_calls();
-    let mut asker = Asker::new(&broker.web);
-    let mut met = BTreeSet::new();
+    let differences = Differences::parse(page).unwrap().for_http();
+    let mut client = AdminClient::new(&broker.web);
+    let mut matched = BTreeSet::new();
     let mut wrong = Vec::new();
     for row in &table.rows {
         if row.is_send() {
             broker.produce(&row.path, &row.messages());
             continue;
         }
-        let said = asker.ask(row).unwrap();
-        let found = mismatches((row.status, &row.answer), (said.status, &said.body));
-        let left = differences.unexplained(&row.name(), found, &mut met);
+        let response = client.send(row).unwrap();
+        let found = mismatches(
+            (row.status, &row.response),
+            (response.status, &response.body),
+        );
+        let left = differences.unexplained(&row.name(), found, &mut matched);
         wrong.extend(left.into_iter().map(|left| (row.name(), left)));
     }
     assert_eq!(wrong, []);
-    assert_eq!(differences.stale(&met), Vec::<&Difference>::new());
+    assert_eq!(differences.stale(&matched), Vec::<&Difference>::new());
     assert!(table.rows.len() > 250, "{}", table.rows.len());
 }
 
 #[test]
-fn policies_that_do_not_act_are_stored_and_named() {
+fn unenforced_policies_are_stored_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     let path = "admin/v2/namespaces/public/default/compactionThreshold";
@@ -82,7 +89,7 @@ fn policies_that_do_not_act_are_stored_and_named() {
 
 /// The topic has one entry: a batch of eight.
 #[test]
-fn whoever_expires_a_part_of_a_batch_loses_none_of_the_rest() {
+fn expiring_part_of_a_batch_keeps_the_rest() {
     let folder = tempfile::tempdir().unwrap();
     let broker = open_format_1(&folder);
     let topic = "/admin/v2/persistent/public/default/batched";
@@ -98,8 +105,8 @@ fn whoever_expires_a_part_of_a_batch_loses_none_of_the_rest() {
         let body =
             json!({"ledgerId": ledger, "entryId": 0, "batchIndex": index, "excluded": excluded});
         let expire = format!("{subscription}/expireMessages");
-        let (status, _, said) = call(&broker, "POST", &expire, &body.to_string());
-        assert_eq!(status, 204, "{said}");
+        let (status, _, response) = call(&broker, "POST", &expire, &body.to_string());
+        assert_eq!(status, 204, "{response}");
         let backlog = &json("stats")["subscriptions"]["s"]["msgBacklog"];
         assert_eq!(*backlog, left, "up to {index}, excluded: {excluded}");
     }
@@ -107,7 +114,7 @@ fn whoever_expires_a_part_of_a_batch_loses_none_of_the_rest() {
 
 /// What Pulsar Manager reads once a minute: each topic under its namespace, bundle and domain.
 #[test]
-fn the_figures_of_all_topics_are_one_page() {
+fn broker_stats_list_all_topics() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["hulse.shards=3"]);
     for topic in ["a", "b", "c"] {
@@ -140,7 +147,7 @@ fn the_figures_of_all_topics_are_one_page() {
 }
 
 #[test]
-fn bodies_and_paths_that_cannot_be_are_refused() {
+fn invalid_bodies_and_paths_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["maxNumPartitionsPerPartitionedTopic=5"]);
     let status = |method: &str, path: &str, body: &str| call(&broker, method, path, body).0;
@@ -229,7 +236,7 @@ fn topics_are_deleted_with_all_they_held() {
 }
 
 #[test]
-fn a_persistent_topic_keeps_its_schemas_when_its_namesake_goes() {
+fn deleting_non_persistent_topic_keeps_persistent_topic_schemas() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     broker.produce("t", &["one"]);

@@ -9,21 +9,21 @@ use std::process::Stdio;
 
 #[test]
 fn without_a_command_it_prints_help() {
-    let said = text(run(&mut hulse(&[])));
+    let output = text(run(&mut hulse(&[])));
     for word in ["standalone", "config", "produce", "consume", "--help"] {
-        assert!(said.contains(word), "{word}: {said}");
+        assert!(output.contains(word), "{word}: {output}");
     }
 }
 
 #[test]
-fn a_bad_value_ends_with_2_before_any_door_opens() {
+fn bad_value_exits_with_2_before_startup() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let (code, said) = failure(run(&mut standalone(&data, &["maxMessageSize=big"])));
+    let (code, output) = failure(run(&mut standalone(&data, &["maxMessageSize=big"])));
     assert_eq!(code, Some(2));
     assert!(
-        said.contains("maxMessageSize=big (--set) is not allowed: expected whole bytes"),
-        "{said}"
+        output.contains("maxMessageSize=big (--set) is not allowed: expected whole bytes"),
+        "{output}"
     );
     assert!(!data.exists());
 }
@@ -34,23 +34,23 @@ fn a_bad_line_of_a_file_is_named_with_its_number() {
     let file = folder.path().join("broker.conf");
     std::fs::write(&file, "# a comment\n\nkeepAliveIntervalSeconds = never\n").unwrap();
     let mut command = hulse(&["standalone", "-c"]);
-    let (code, said) = failure(run(command.arg(&file)));
+    let (code, output) = failure(run(command.arg(&file)));
     assert_eq!(code, Some(2));
     assert!(
-        said.contains(&format!(
+        output.contains(&format!(
             "keepAliveIntervalSeconds=never ({}:3)",
             file.display()
         )),
-        "{said}"
+        "{output}"
     );
-    let (code, said) = failure(run(&mut hulse(&["standalone", "-c", "no-such-file.conf"])));
+    let (code, output) = failure(run(&mut hulse(&["standalone", "-c", "no-such-file.conf"])));
     assert_eq!(code, Some(2));
-    assert!(said.contains("no-such-file.conf"), "{said}");
+    assert!(output.contains("no-such-file.conf"), "{output}");
 }
 
 #[test]
-fn visitors_need_a_url_and_somebody_behind_it() {
-    let (code, said) = failure(run(&mut hulse(&[
+fn client_commands_need_a_valid_reachable_url() {
+    let (code, output) = failure(run(&mut hulse(&[
         "produce",
         "t",
         "-m",
@@ -59,9 +59,9 @@ fn visitors_need_a_url_and_somebody_behind_it() {
         "http://localhost",
     ])));
     assert_eq!(code, Some(2));
-    assert!(said.contains("expected pulsar://host:port"), "{said}");
+    assert!(output.contains("expected pulsar://host:port"), "{output}");
     // Port 1 is nobody's.
-    let (code, said) = failure(run(&mut hulse(&[
+    let (code, output) = failure(run(&mut hulse(&[
         "consume",
         "t",
         "-s",
@@ -71,10 +71,10 @@ fn visitors_need_a_url_and_somebody_behind_it() {
     ])));
     assert_eq!(code, Some(1));
     assert!(
-        said.contains("127.0.0.1:1") && said.contains("hulse standalone"),
-        "{said}"
+        output.contains("127.0.0.1:1") && output.contains("hulse standalone"),
+        "{output}"
     );
-    let (code, said) = failure(run(&mut hulse(&[
+    let (code, output) = failure(run(&mut hulse(&[
         "produce",
         "a/b",
         "-m",
@@ -83,43 +83,46 @@ fn visitors_need_a_url_and_somebody_behind_it() {
         "pulsar://127.0.0.1:1",
     ])));
     assert_eq!(code, Some(2));
-    assert!(said.contains("'a/b'"), "{said}");
+    assert!(output.contains("'a/b'"), "{output}");
 }
 
 #[test]
-fn a_directory_whose_name_is_no_text_is_refused() {
+fn non_utf8_data_directory_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join(OsStr::from_bytes(b"d\xff"));
-    let (code, said) = failure(run(&mut standalone(&data, &[])));
+    let (code, output) = failure(run(&mut standalone(&data, &[])));
     assert_eq!(code, Some(2));
-    assert!(said.contains("(--data-dir) is not UTF-8"), "{said}");
+    assert!(output.contains("(--data-dir) is not UTF-8"), "{output}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 
 #[test]
-fn a_bench_without_end_is_refused() {
+fn excessive_bench_duration_is_rejected() {
     let seconds = u64::MAX.to_string();
     let (code, _) = failure(run(&mut hulse(&["bench", "--seconds", &seconds])));
     assert_eq!(code, Some(2));
 }
 
 #[test]
-fn who_is_not_let_in_hears_why_at_once() {
+fn rejected_connection_fails_with_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["brokerMaxConnections=1"]);
-    let refused = |address: &str, reason: &str| {
+    let rejected = |address: &str, reason: &str| {
         let url = format!("pulsar://{address}");
-        let (code, said) = failure(run(&mut hulse(&["produce", "t", "-m", "x", "--url", &url])));
+        let (code, output) = failure(run(&mut hulse(&["produce", "t", "-m", "x", "--url", &url])));
         assert_eq!(code, Some(1));
-        assert!(said.contains(address) && said.contains(reason), "{said}");
+        assert!(
+            output.contains(address) && output.contains(reason),
+            "{output}"
+        );
     };
-    refused(&broker.web, "is this the web port?");
+    rejected(&broker.web, "is this the web port?");
     let _first = TcpStream::connect(&broker.binary).unwrap();
-    refused(&broker.binary, "brokerMaxConnections");
+    rejected(&broker.binary, "brokerMaxConnections");
 }
 
 #[test]
-fn who_does_not_listen_is_no_failure_and_a_full_disk_is() {
+fn closed_stdout_succeeds_and_full_stdout_fails() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     let web = format!("http://{}", broker.web);
@@ -146,8 +149,8 @@ fn lines_that_cannot_be_read_are_a_failure() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(&folder.path().join("data"), &[]);
     let mut command = hulse(&["produce", "t", "--url", &broker.url]);
-    let (code, said) = failure(run(command.stdin(File::open(folder.path()).unwrap())));
+    let (code, output) = failure(run(command.stdin(File::open(folder.path()).unwrap())));
     assert_eq!(code, Some(1));
     let expected = "0 messages were stored, then stdin could not be read";
-    assert!(said.contains(expected), "{said}");
+    assert!(output.contains(expected), "{output}");
 }

@@ -12,13 +12,13 @@ fn shipped(name: &str) -> PathBuf {
 }
 
 /// The line of a key.
-fn line<'a>(said: &'a str, key: &str) -> Vec<&'a str> {
-    let mut lines = said
+fn line<'a>(output: &'a str, key: &str) -> Vec<&'a str> {
+    let mut lines = output
         .lines()
         .map(|line| line.split_whitespace().collect::<Vec<_>>());
     lines
         .find(|words| words.first() == Some(&key))
-        .unwrap_or_else(|| panic!("{key}: {said}"))
+        .unwrap_or_else(|| panic!("{key}: {output}"))
 }
 
 #[test]
@@ -36,13 +36,13 @@ fn every_layer_is_shown_with_its_origin() {
         .arg(&file)
         .env("PULSAR_PREFIX_maxMessageSize", "4096")
         .env("PULSAR_PREFIX_hulse.shards", "3");
-    let said = text(run(&mut command));
+    let output = text(run(&mut command));
     assert_eq!(
-        line(&said, "maxMessageSize"),
+        line(&output, "maxMessageSize"),
         ["maxMessageSize", "2048", "5242880", "--set", "yes"]
     );
     assert_eq!(
-        line(&said, "hulse.shards"),
+        line(&output, "hulse.shards"),
         [
             "hulse.shards",
             "3",
@@ -52,16 +52,16 @@ fn every_layer_is_shown_with_its_origin() {
         ]
     );
     assert_eq!(
-        line(&said, "hulse.dataDirectory")[3..],
+        line(&output, "hulse.dataDirectory")[3..],
         ["--data-dir", "yes"]
     );
-    let (_, memory) = said.split_once("MEMORY").unwrap();
+    let (_, memory) = output.split_once("MEMORY").unwrap();
     assert!(
         memory.contains("48 MB  requests in front of the desks (hulse.shards)"),
         "{memory}"
     );
     assert!(memory.contains("old segments of the log"), "{memory}");
-    let sync = line(&said, "journalSyncData").join(" ");
+    let sync = line(&output, "journalSyncData").join(" ");
     assert!(
         sync.contains("standalone.conf:") && sync.ends_with("not followed: true it is"),
         "{sync}"
@@ -69,7 +69,7 @@ fn every_layer_is_shown_with_its_origin() {
 }
 
 #[test]
-fn all_changed_and_json_are_other_sights_of_the_same() {
+fn all_changed_and_json_options() {
     let all = text(run(&mut hulse(&["config", "--all"])));
     assert!(all.lines().count() > 600, "{all}");
     let set = ["--set", "hulse.shards=2"];
@@ -86,26 +86,26 @@ fn all_changed_and_json_are_other_sights_of_the_same() {
     let json = text(run(hulse(&["config", "--json"]).args(set)));
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     let memory = json["memory"].as_array().unwrap();
-    let desks = "requests in front of the desks";
-    let desks = memory.iter().find(|it| it["what"] == desks).unwrap();
+    let shard_queues = "requests in front of the desks";
+    let shard_queues = memory.iter().find(|it| it["what"] == shard_queues).unwrap();
     assert_eq!(
-        (&desks["bytes"], &desks["key"]),
+        (&shard_queues["bytes"], &shard_queues["key"]),
         (&(32 << 20).into(), &"hulse.shards".into())
     );
     assert!(json["openFiles"]["segments"].as_u64() > Some(0));
 }
 
 #[test]
-fn what_must_not_be_ignored_ends_both_commands_with_2_before_anything_is_opened() {
+fn guarded_settings_exit_with_2_before_startup() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let sets = ["authenticationEnabled=true", "brokerServicePortTls=6651"];
-    let (code, said) = failure(run(&mut standalone(&data, &sets)));
+    let (code, output) = failure(run(&mut standalone(&data, &sets)));
     assert_eq!(code, Some(2));
     for set in sets {
         assert!(
-            said.contains(&format!("{set} (--set) is not supported")),
-            "{said}"
+            output.contains(&format!("{set} (--set) is not supported")),
+            "{output}"
         );
     }
     assert!(!data.exists());
@@ -116,16 +116,16 @@ fn what_must_not_be_ignored_ends_both_commands_with_2_before_anything_is_opened(
         line(&shown, "authorizationEnabled").last(),
         Some(&"refused")
     );
-    let (code, said) = failure(output);
+    let (code, output) = failure(output);
     assert_eq!(code, Some(2));
     assert!(
-        said.contains("(environment variable PULSAR_PREFIX_authorizationEnabled)"),
-        "{said}"
+        output.contains("(environment variable PULSAR_PREFIX_authorizationEnabled)"),
+        "{output}"
     );
 }
 
 #[test]
-fn a_shipped_file_starts_and_what_does_not_act_is_said_once() {
+fn shipped_files_start_and_warn_once() {
     for name in [
         "pulsar-4.0-broker.conf",
         "pulsar-4.0-standalone.conf",
@@ -135,12 +135,12 @@ fn a_shipped_file_starts_and_what_does_not_act_is_said_once() {
         let mut command = hulse(&["config", "-c"]);
         let output = run(command.arg(shipped(name)));
         assert!(output.status.success(), "{name}: {output:?}");
-        let notices = String::from_utf8(output.stderr).unwrap();
-        let about_sync = notices.matches("journalSyncData").count();
+        let warnings = String::from_utf8(output.stderr).unwrap();
+        let about_sync = warnings.matches("journalSyncData").count();
         assert_eq!(
             about_sync,
             usize::from(name.contains("standalone")),
-            "{notices}"
+            "{warnings}"
         );
         let folder = tempfile::tempdir().unwrap();
         let mut child = standalone(folder.path(), &[])

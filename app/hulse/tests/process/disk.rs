@@ -1,7 +1,7 @@
 //! A disk that fills: who publishes waits, who reads goes on, and what was consumed makes room.
 
 use crate::support::{Broker, hulse};
-use hulse_admin_compare::call::call;
+use hulse_admin_compare::http::call;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -28,14 +28,14 @@ fn publish(broker: &Broker) -> Option<Child> {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = String::new();
+    let mut output = String::new();
     let mut errors = BufReader::new(child.stderr.take().unwrap());
-    errors.read_line(&mut said).unwrap();
-    if said.is_empty() {
+    errors.read_line(&mut output).unwrap();
+    if output.is_empty() {
         assert!(child.wait().unwrap().success());
         return None;
     }
-    assert!(said.contains("disk is nearly full"), "{said}");
+    assert!(output.contains("disk is nearly full"), "{output}");
     Some(child)
 }
 
@@ -44,8 +44,8 @@ fn much_more_than_the_disk_holds_passes_through_it() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &SMALL);
     let subscription = "/admin/v2/persistent/public/default/flood/subscription/s";
-    let made = call(&broker.web, "PUT", subscription, "").unwrap();
-    assert_eq!(made.status, 204, "{made:?}");
+    let created = call(&broker.web, "PUT", subscription, "").unwrap();
+    assert_eq!(created.status, 204, "{created:?}");
     let mut megabytes = 0;
     for _ in 0..4 {
         let mut round = 0;
@@ -67,7 +67,7 @@ fn much_more_than_the_disk_holds_passes_through_it() {
 
 /// The ledgers of these topics are neither full nor old: they would stay open for hours.
 #[test]
-fn what_is_consumed_makes_room_although_no_ledger_is_full() {
+fn consuming_frees_space_in_open_ledgers() {
     let folder = tempfile::tempdir().unwrap();
     let sets = [
         "hulse.segmentSizeMb=1",
@@ -76,8 +76,8 @@ fn what_is_consumed_makes_room_although_no_ledger_is_full() {
     ];
     let broker = Broker::start(folder.path(), &sets);
     let subscription = "/admin/v2/persistent/public/default/flood/subscription/s";
-    let made = call(&broker.web, "PUT", subscription, "").unwrap();
-    assert_eq!(made.status, 204, "{made:?}");
+    let created = call(&broker.web, "PUT", subscription, "").unwrap();
+    assert_eq!(created.status, 204, "{created:?}");
     let mut waiting = loop {
         if let Some(waiting) = publish(&broker) {
             break waiting;
@@ -97,9 +97,9 @@ fn what_is_consumed_makes_room_although_no_ledger_is_full() {
 }
 
 /// Somebody else's file in the same room, as large as what is left of it and `more`. The broker has held back its part.
-fn others_take_the_rest(data: &Path, more: u64) {
-    let held_back = || fs::metadata(data.join("reserve")).map_or(0, |found| found.len());
-    while held_back() < 5 << 19 {
+fn fill_disk(data: &Path, more: u64) {
+    let reserved = || fs::metadata(data.join("reserve")).map_or(0, |found| found.len());
+    while reserved() < 5 << 19 {
         std::thread::yield_now();
     }
     let others = File::create(data.join("others")).unwrap();
@@ -120,25 +120,25 @@ fn bytes_below(directory: &Path) -> u64 {
 }
 
 /// The status of an answer to the wish for a new topic.
-fn make_topic(broker: &Broker, number: u32) -> u16 {
+fn create_topic(broker: &Broker, number: u32) -> u16 {
     let topic = format!("/admin/v2/persistent/public/default/t{number}");
     call(&broker.web, "PUT", &topic, "").unwrap().status
 }
 
 /// The room ends while everything is under way, and not by our doing.
 #[test]
-fn who_reads_and_acknowledges_goes_on_when_others_have_filled_the_disk() {
+fn consumers_continue_when_other_files_fill_the_disk() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();
     let broker = Broker::start(data, &SMALL);
     let subscription = "/admin/v2/persistent/public/default/flood/subscription/";
     let subscribe = |broker: &Broker, name: &str| {
-        let made = call(&broker.web, "PUT", &format!("{subscription}{name}"), "").unwrap();
-        assert_eq!(made.status, 204, "{made:?}");
+        let created = call(&broker.web, "PUT", &format!("{subscription}{name}"), "").unwrap();
+        assert_eq!(created.status, 204, "{created:?}");
     };
     subscribe(&broker, "s");
     assert!(publish(&broker).is_none());
-    others_take_the_rest(data, 0);
+    fill_disk(data, 0);
     let mut stored = 10;
     let mut waiting = loop {
         match publish(&broker) {
@@ -150,7 +150,7 @@ fn who_reads_and_acknowledges_goes_on_when_others_have_filled_the_disk() {
     // A subscription that is made now, and gets what is stored.
     broker.consume("flood", 1, &["-s", "late"]);
     for number in 0..100 {
-        assert_eq!(make_topic(&broker, number), 204, "topic {number}");
+        assert_eq!(create_topic(&broker, number), 204, "topic {number}");
     }
     let gone = "/admin/v2/persistent/public/default/t7";
     let gone = call(&broker.web, "DELETE", gone, "").unwrap();
@@ -171,7 +171,7 @@ fn who_reads_and_acknowledges_goes_on_when_others_have_filled_the_disk() {
 
 /// What was held back is not enough: then a wish fails, and the next one may work.
 #[test]
-fn without_any_room_at_all_it_says_no_and_lives() {
+fn exhausted_reserve_fails_requests_without_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path();
     let broker = Broker::start(data, &SMALL);
@@ -181,15 +181,15 @@ fn without_any_room_at_all_it_says_no_and_lives() {
         204
     );
     broker.produce("kept", &["a", "b"]);
-    others_take_the_rest(data, 16 << 20);
-    let refused = (0..5000).find(|number| make_topic(&broker, *number) != 204);
-    let refused = refused.expect("metadata needs room at some time");
-    assert!(make_topic(&broker, refused) >= 500);
+    fill_disk(data, 16 << 20);
+    let rejected = (0..5000).find(|number| create_topic(&broker, *number) != 204);
+    let rejected = rejected.expect("metadata needs room at some time");
+    assert!(create_topic(&broker, rejected) >= 500);
     assert_eq!(broker.consume("kept", 2, &["-s", "s"]).len(), 2);
     fs::remove_file(data.join("others")).unwrap();
-    assert_eq!(make_topic(&broker, refused), 204);
-    assert_eq!(make_topic(&broker, 0), 409, "what was confirmed is there");
+    assert_eq!(create_topic(&broker, rejected), 204);
+    assert_eq!(create_topic(&broker, 0), 409, "what was confirmed is there");
     broker.kill();
     let broker = Broker::start(data, &SMALL);
-    assert_eq!(make_topic(&broker, refused), 409);
+    assert_eq!(create_topic(&broker, rejected), 409);
 }

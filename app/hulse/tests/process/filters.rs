@@ -1,26 +1,26 @@
 //! Entry filters and lag, from the outside.
 
 use crate::support::{Broker, hulse, run, text};
-use hulse_admin_compare::call::call;
+use hulse_admin_compare::http::call;
 
 const TOPIC: &str = "/admin/v2/persistent/public/default/t";
 
 #[test]
-fn a_topic_and_a_subscription_choose_messages() {
+fn topic_and_subscription_filters_apply() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let said = |method: &str, path: &str, body: &str| {
-        let said = call(&broker.web, method, &format!("{TOPIC}{path}"), body).unwrap();
-        (said.status, said.body)
+    let admin = |method: &str, path: &str, body: &str| {
+        let admin = call(&broker.web, method, &format!("{TOPIC}{path}"), body).unwrap();
+        (admin.status, admin.body)
     };
     for subscription in ["all", "own"] {
         assert_eq!(
-            said("PUT", &format!("/subscription/{subscription}"), "").0,
+            admin("PUT", &format!("/subscription/{subscription}"), "").0,
             204
         );
     }
     let properties = "/subscription/own/properties";
-    let wrong = said("PUT", properties, r#"{"hulse.filter":"key = 'a'"}"#);
+    let wrong = admin("PUT", properties, r#"{"hulse.filter":"key = 'a'"}"#);
     assert_eq!(wrong.0, 412);
     assert!(
         wrong.1.contains("hulse.filter: character 5 of the filter"),
@@ -28,10 +28,10 @@ fn a_topic_and_a_subscription_choose_messages() {
         wrong.1
     );
     assert_eq!(
-        said("PUT", properties, r#"{"hulse.filter":"key == 'a'"}"#).0,
+        admin("PUT", properties, r#"{"hulse.filter":"key == 'a'"}"#).0,
         204
     );
-    let java = said(
+    let java = admin(
         "POST",
         "/entryFilters",
         r#"{"entryFilterNames":"org.example.Jms"}"#,
@@ -43,8 +43,8 @@ fn a_topic_and_a_subscription_choose_messages() {
         java.1
     );
     let filter = r#"{"entryFilterNames":"hulse:key != 'c'"}"#;
-    assert_eq!(said("POST", "/entryFilters", filter).0, 204);
-    assert_eq!(said("GET", "/entryFilters", ""), (200, filter.to_owned()));
+    assert_eq!(admin("POST", "/entryFilters", filter).0, 204);
+    assert_eq!(admin("GET", "/entryFilters", ""), (200, filter.to_owned()));
 
     for key in ["c", "b", "a"] {
         let message = format!("of {key}");
@@ -82,7 +82,7 @@ fn a_topic_and_a_subscription_choose_messages() {
 fn a_broker_with_a_java_filter_does_not_start() {
     let folder = tempfile::tempdir().unwrap();
     let mut standalone = crate::support::standalone(folder.path(), &["entryFilterNames=jms"]);
-    let (code, said) = crate::support::failure(run(&mut standalone));
-    assert_eq!(code, Some(2), "{said}");
-    assert!(said.contains("Entry filter 'jms' not found"), "{said}");
+    let (code, output) = crate::support::failure(run(&mut standalone));
+    assert_eq!(code, Some(2), "{output}");
+    assert!(output.contains("Entry filter 'jms' not found"), "{output}");
 }

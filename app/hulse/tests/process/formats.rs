@@ -21,8 +21,8 @@ fn copy(from: &Path, to: &Path) {
 
 /// A broker on such a directory, which is a copy in `folder`.
 pub fn open_format_1(folder: &tempfile::TempDir) -> Broker {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1");
-    copy(&kept, folder.path());
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1");
+    copy(&fixture, folder.path());
     let last = folder.path().join("log/segments/0000000000000041.seg");
     let segment = File::options().write(true).open(last).unwrap();
     segment.set_len(SEGMENT_BYTES).unwrap();
@@ -30,7 +30,7 @@ pub fn open_format_1(folder: &tempfile::TempDir) -> Broker {
 }
 
 #[test]
-fn a_directory_of_format_1_that_was_killed_is_opened_with_all_that_was_confirmed() {
+fn format_1_directory_recovers_all_confirmed_data() {
     let folder = tempfile::tempdir().unwrap();
     let broker = open_format_1(&folder);
     let from_the_sixth: Vec<String> = (5..15).map(|number| format!("m{number}")).collect();

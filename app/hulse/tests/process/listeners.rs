@@ -2,7 +2,7 @@
 
 use crate::peer::Peer;
 use crate::support::Broker;
-use hulse_admin_compare::call::call;
+use hulse_admin_compare::http::call;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
@@ -10,10 +10,10 @@ const LISTENERS: &str = "advertisedListeners=inside:pulsar://10.0.0.1:6650,outsi
                          outside:pulsar+ssl://b.example:6651";
 
 /// What a client is told that comes by that port and asks for that listener.
-fn lookup(address: &str, asked: &str) -> String {
+fn lookup(address: &str, extra_fields: &str) -> String {
     let mut peer = Peer::connected_to(address);
-    peer.say(&format!("LOOKUP topic=\"t\" request_id=1{asked}"));
-    peer.hears()
+    peer.send_text(&format!("LOOKUP topic=\"t\" request_id=1{extra_fields}"));
+    peer.receive_text()
 }
 
 fn connect_to(urls: &str) -> String {
@@ -23,23 +23,23 @@ fn connect_to(urls: &str) -> String {
 }
 
 /// Status and body of the page that looks a topic up.
-fn page(broker: &Broker, query: &str, header: &str) -> String {
+fn http_lookup(broker: &Broker, query: &str, header: &str) -> String {
     let mut socket = TcpStream::connect(&broker.web).unwrap();
     write!(
         socket,
         "GET /lookup/v2/topic/persistent/public/default/t{query} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{header}\r\n"
     )
     .unwrap();
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[test]
-fn who_was_on_an_unloaded_topic_is_told_where_it_is_if_that_is_wanted() {
+fn unload_sends_assigned_broker_url_when_enabled() {
     let extensible = "loadManagerClassName=org.apache.pulsar.broker.loadbalance.extensions.ExtensibleLoadManagerImpl";
     let close = "CLOSE_PRODUCER producer_id=1 request_id=-1";
-    for (sets, is_told) in [
+    for (sets, has_assigned_url) in [
         (&[extensible][..], true),
         (
             &[extensible, "loadBalancerMultiPhaseBundleUnload=false"],
@@ -50,15 +50,15 @@ fn who_was_on_an_unloaded_topic_is_told_where_it_is_if_that_is_wanted() {
         let folder = tempfile::tempdir().unwrap();
         let broker = Broker::start(folder.path(), sets);
         let mut peer = Peer::connected(&broker);
-        peer.say("PRODUCER topic=\"t\" producer_id=1 request_id=1");
-        assert!(peer.hears().starts_with("PRODUCER_SUCCESS"));
+        peer.send_text("PRODUCER topic=\"t\" producer_id=1 request_id=1");
+        assert!(peer.receive_text().starts_with("PRODUCER_SUCCESS"));
         let unload = "/admin/v2/persistent/public/default/t/unload";
         assert_eq!(call(&broker.web, "PUT", unload, "").unwrap().status, 204);
-        let expected = match is_told {
+        let expected = match has_assigned_url {
             true => format!("{close} assignedBrokerServiceUrl=\"{}\"", broker.url),
             false => close.to_owned(),
         };
-        assert_eq!(peer.hears(), expected);
+        assert_eq!(peer.receive_text(), expected);
     }
 }
 
@@ -67,9 +67,9 @@ fn a_lookup_names_the_address_of_the_listener_asked_for_or_of_the_port() {
     let folder = tempfile::tempdir().unwrap();
     // A port of an address that no other test uses, so that it is still free in a moment.
     let free = TcpListener::bind("127.0.0.77:0").unwrap();
-    let door = free.local_addr().unwrap().to_string();
+    let address = free.local_addr().unwrap().to_string();
     drop(free);
-    let bind = format!("bindAddresses=outside:pulsar://{door}");
+    let bind = format!("bindAddresses=outside:pulsar://{address}");
     let broker = Broker::start(folder.path(), &[LISTENERS, &bind]);
     let inside = connect_to(r#"brokerServiceUrl="pulsar://10.0.0.1:6650""#);
     // Without a listener: the first one, and TLS where there is any.
@@ -79,25 +79,25 @@ fn a_lookup_names_the_address_of_the_listener_asked_for_or_of_the_port() {
     let outside = connect_to(
         r#"brokerServiceUrl="pulsar://b.example:6650" brokerServiceUrlTls="pulsar+ssl://b.example:6651""#,
     );
-    let ask = |name| format!(" advertised_listener_name=\"{name}\"");
+    let listener_field = |name| format!(" advertised_listener_name=\"{name}\"");
     assert_eq!(lookup(&broker.binary, ""), main);
-    assert_eq!(lookup(&broker.binary, &ask("")), main);
-    assert_eq!(lookup(&broker.binary, &ask("outside")), outside);
-    assert_eq!(lookup(&door, ""), outside);
-    assert_eq!(lookup(&door, &ask("inside")), inside);
+    assert_eq!(lookup(&broker.binary, &listener_field("")), main);
+    assert_eq!(lookup(&broker.binary, &listener_field("outside")), outside);
+    assert_eq!(lookup(&address, ""), outside);
+    assert_eq!(lookup(&address, &listener_field("inside")), inside);
     let unknown = "LOOKUP_RESPONSE response=Failed request_id=1 error=ServiceNotReady \
                    message=\"the broker do not have beside listener\"";
-    assert_eq!(lookup(&door, &ask("beside")), unknown);
+    assert_eq!(lookup(&address, &listener_field("beside")), unknown);
 
     let of_outside = r#""brokerUrl":"pulsar://b.example:6650""#;
     let header = "X-Pulsar-ListenerName: outside\r\n";
-    assert!(page(&broker, "", "").contains(r#""brokerUrl":"pulsar://10.0.0.1:6650""#));
-    assert!(page(&broker, "?listenerName=outside", "").contains(of_outside));
-    assert!(page(&broker, "", header).contains(of_outside));
-    assert!(page(&broker, "?listenerName=inside", header).contains("10.0.0.1:6650"));
-    let refused = page(&broker, "?listenerName=beside", "");
-    assert!(refused.starts_with("HTTP/1.1 500"), "{refused}");
-    assert!(refused.contains("the broker do not have beside listener"));
+    assert!(http_lookup(&broker, "", "").contains(r#""brokerUrl":"pulsar://10.0.0.1:6650""#));
+    assert!(http_lookup(&broker, "?listenerName=outside", "").contains(of_outside));
+    assert!(http_lookup(&broker, "", header).contains(of_outside));
+    assert!(http_lookup(&broker, "?listenerName=inside", header).contains("10.0.0.1:6650"));
+    let rejected = http_lookup(&broker, "?listenerName=beside", "");
+    assert!(rejected.starts_with("HTTP/1.1 500"), "{rejected}");
+    assert!(rejected.contains("the broker do not have beside listener"));
 }
 
 /// `0.0.0.0` is every address of this machine, as it is for Pulsar: those of IPv6 too, where there are any.

@@ -7,11 +7,11 @@ use std::process::Stdio;
 use std::time::Duration;
 
 #[test]
-fn a_log_that_nobody_reads_holds_nobody_up() {
+fn blocked_stderr_does_not_block_the_broker() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = standalone(folder.path(), &[]);
     let command = command.env("RUST_LOG", "debug").stderr(Stdio::piped());
-    let mut broker = Broker::begin(command);
+    let mut broker = Broker::spawn(command);
     let mut unread = broker.stderr();
     // Each of these is a line or two; a pipe holds 64 KiB.
     for _ in 0..1500 {
@@ -26,15 +26,15 @@ fn a_log_that_nobody_reads_holds_nobody_up() {
         }
     }
     broker.produce("t", &["still here"]);
-    let (code, said) = broker.signal("TERM");
-    assert_eq!((code, said.as_str()), (Some(0), "hulse has stopped\n"));
+    let (code, output) = broker.signal("TERM");
+    assert_eq!((code, output.as_str()), (Some(0), "hulse has stopped\n"));
     let mut text = Vec::new();
     unread.read_to_end(&mut text).unwrap();
     assert!(text.len() > 60_000, "the pipe was not full: {}", text.len());
 }
 
 #[test]
-fn a_log_level_of_nothing_is_the_usual_one() {
+fn empty_rust_log_uses_the_default_level() {
     let mut command = hulse(&[
         "config",
         "--changed",
@@ -42,26 +42,26 @@ fn a_log_level_of_nothing_is_the_usual_one() {
         "webSocketServiceEnabled=true",
     ]);
     let output = run(command.env("RUST_LOG", ""));
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("not acting in this version"), "{said}");
+    let output = String::from_utf8(output.stderr).unwrap();
+    assert!(output.contains("not acting in this version"), "{output}");
 }
 
 #[test]
-fn why_a_command_failed_is_said_at_any_level() {
+fn fatal_errors_are_printed_at_any_level() {
     let mut command = hulse(&["standalone", "-c", "no-such-file.conf"]);
-    let (_, said) = failure(run(command.env("RUST_LOG", "off")));
-    assert!(said.contains("no-such-file.conf"), "{said}");
+    let (_, output) = failure(run(command.env("RUST_LOG", "off")));
+    assert!(output.contains("no-such-file.conf"), "{output}");
 }
 
 #[test]
-fn what_may_take_memory_is_said_at_the_start_beside_the_memory_there_is() {
+fn memory_budget_is_logged_at_startup() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = standalone(folder.path(), &[]);
-    let mut broker = Broker::begin(command.stderr(Stdio::piped()));
-    let mut said = broker.stderr();
+    let mut broker = Broker::spawn(command.stderr(Stdio::piped()));
+    let mut output = broker.stderr();
     broker.signal("TERM");
     let mut text = String::new();
-    said.read_to_string(&mut text).unwrap();
+    output.read_to_string(&mut text).unwrap();
     let line = text
         .lines()
         .find(|line| line.contains("queues and caches may take"))

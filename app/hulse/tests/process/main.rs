@@ -1,29 +1,29 @@
 //! The real program: what it says, serves, keeps and survives.
 
 mod admin;
-mod administered;
+mod admin_with_clients;
 mod bench;
 mod command_line;
 mod configuration;
-mod conversations;
+mod consume;
 mod disk;
-mod elsewhere;
 mod filters;
 mod formats;
-mod interrupted;
-mod lagging;
+mod http_endpoints;
+mod interrupts;
+mod lag;
 mod listeners;
 mod log;
+mod lookup_redirect;
 mod migration;
-mod pages;
 #[path = "../hostile/peer.rs"]
 #[allow(dead_code, reason = "the other suite needs more of it")]
 mod peer;
 mod policies;
-mod producing;
-mod readers;
+mod produce;
 mod recording;
 mod round_trips;
 mod start_and_stop;
 mod support;
-mod time;
+mod suspend;
+mod transcripts;

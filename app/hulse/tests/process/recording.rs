@@ -14,14 +14,14 @@ fn record(broker: &Broker, file: &Path) -> (Child, String) {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut said = String::new();
+    let mut output = String::new();
     let mut err = BufReader::new(child.stderr.take().unwrap());
-    err.read_line(&mut said).unwrap();
-    let url = said
+    err.read_line(&mut output).unwrap();
+    let url = output
         .split_whitespace()
         .find(|word| word.starts_with("pulsar://"));
     let url = url
-        .unwrap_or_else(|| panic!("no url of a recorder: {said:?}"))
+        .unwrap_or_else(|| panic!("no url of a recorder: {output:?}"))
         .to_owned();
     // What it says at its end goes nowhere, and it may go on.
     std::thread::spawn(move || std::io::copy(&mut err, &mut std::io::sink()));
@@ -36,7 +36,7 @@ fn stop(mut recorder: Child) {
 }
 
 #[test]
-fn what_both_sides_say_is_written_down_and_reaches_the_other() {
+fn both_directions_are_recorded_and_forwarded() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(&folder.path().join("data"), &[]);
     let file = folder.path().join("said.txt");
@@ -65,7 +65,7 @@ fn what_both_sides_say_is_written_down_and_reaches_the_other() {
         from += found.unwrap_or_else(|| panic!("{step} is missing from\n{text}"));
     }
     let line: hulse_transcript::Line = text.lines().next().unwrap().parse().unwrap();
-    assert_eq!(line.said, hulse_transcript::Said::Opened);
+    assert_eq!(line.event, hulse_transcript::LineEvent::Opened);
 }
 
 #[test]
@@ -74,22 +74,22 @@ fn a_recording_overwrites_nothing() {
     let file = folder.path().join("said.txt");
     std::fs::write(&file, "precious").unwrap();
     let mut command = hulse(&["record", "--listen", "127.0.0.1:0", "--file"]);
-    let (code, said) = failure(run(command.arg(&file)));
+    let (code, output) = failure(run(command.arg(&file)));
     assert_eq!(code, Some(1));
-    assert!(said.contains("is there already"), "{said}");
+    assert!(output.contains("is there already"), "{output}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "precious");
 }
 
 #[test]
 fn a_recorder_that_cannot_work_says_why() {
-    let said = |arguments: &[&str]| failure(run(&mut hulse(arguments)));
-    let (code, text) = said(&["record", "--to", "localhost"]);
+    let run_failing = |arguments: &[&str]| failure(run(&mut hulse(arguments)));
+    let (code, text) = run_failing(&["record", "--to", "localhost"]);
     assert_eq!(code, Some(2));
     assert!(text.contains("expected pulsar://host:port"), "{text}");
-    let (code, text) = said(&["record", "--to", "pulsar+ssl://localhost:6651"]);
+    let (code, text) = run_failing(&["record", "--to", "pulsar+ssl://localhost:6651"]);
     assert_eq!(code, Some(2));
     assert!(text.contains("speaks no TLS"), "{text}");
-    let (code, text) = said(&["record", "--listen", "203.0.113.1:1"]);
+    let (code, text) = run_failing(&["record", "--listen", "203.0.113.1:1"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot listen on 203.0.113.1:1"), "{text}");
 }

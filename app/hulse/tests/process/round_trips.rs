@@ -1,6 +1,6 @@
 //! Messages through the real process, and what is left of them after it died.
 
-use crate::support::{Broker, end_of, failure, hulse, run, text};
+use crate::support::{Broker, failure, hulse, run, text, wait_for_exit};
 use std::io::Write;
 use std::process::Stdio;
 
@@ -15,13 +15,13 @@ fn publish(broker: &Broker, topic: &str, from: usize, to: usize) {
 }
 
 #[test]
-fn what_is_produced_is_consumed_in_order() {
+fn messages_are_consumed_in_order() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let said = broker.produce("t", &["hello", "", "wörld"]);
+    let output = broker.produce("t", &["hello", "", "wörld"]);
     assert!(
-        said.starts_with("3 messages stored in persistent://public/default/t, the last at "),
-        "{said}"
+        output.starts_with("3 messages stored in persistent://public/default/t, the last at "),
+        "{output}"
     );
     for kind in ["exclusive", "shared", "failover"] {
         assert_eq!(
@@ -59,25 +59,25 @@ fn lines_of_stdin_are_messages_and_keys_travel_with_them() {
 }
 
 #[test]
-fn after_a_kill_messages_are_there_and_acks_hold() {
+fn messages_and_acks_survive_a_kill() {
     let folder = tempfile::tempdir().unwrap();
     // What all have acknowledged is kept here too, so that it can be looked at.
-    let kept = [
+    let retention = [
         "defaultRetentionTimeInMinutes=-1",
         "defaultRetentionSizeInMB=-1",
     ];
-    let broker = Broker::start(folder.path(), &kept);
+    let broker = Broker::start(folder.path(), &retention);
     publish(&broker, "t", 0, 20);
     assert_eq!(broker.consume("t", 12, &["-s", "s"]), names(0, 12));
     broker.kill();
-    let broker = Broker::start(folder.path(), &kept);
+    let broker = Broker::start(folder.path(), &retention);
     publish(&broker, "t", 20, 22);
     assert_eq!(broker.consume("t", 10, &["-s", "s"]), names(12, 22));
     assert_eq!(broker.consume("t", 22, &["-s", "new"]), names(0, 22));
 }
 
 #[test]
-fn after_a_stop_a_subscription_goes_on_where_it_was() {
+fn subscription_resumes_after_restart() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["hulse.shards=3"]);
     for topic in ["a", "b", "c", "d"] {
@@ -99,7 +99,7 @@ fn after_a_stop_a_subscription_goes_on_where_it_was() {
 }
 
 #[test]
-fn a_broker_that_goes_away_and_comes_back_does_not_end_a_consumer() {
+fn consume_survives_a_broker_restart() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     publish(&broker, "t", 0, 1);
@@ -130,8 +130,8 @@ fn a_consumer_finds_partitions_that_are_added() {
     let broker = Broker::start(folder.path(), &[]);
     let path = "admin/v2/persistent/public/default/wide/partitions";
     let call = |broker: &Broker, method, count| {
-        let answer = hulse_admin_compare::call::call(&broker.web, method, path, count).unwrap();
-        assert_eq!(answer.status, 204);
+        let response = hulse_admin_compare::http::call(&broker.web, method, path, count).unwrap();
+        assert_eq!(response.status, 204);
     };
     call(&broker, "PUT", "1");
     broker.produce("wide-partition-0", &["old"]);
@@ -149,7 +149,7 @@ fn a_consumer_finds_partitions_that_are_added() {
     let port = broker.binary.rsplit(':').next().unwrap().to_owned();
     assert_eq!(broker.signal("TERM").0, Some(0));
     let _broker = Broker::start(folder.path(), &[&format!("brokerServicePort={port}")]);
-    let output = end_of(consumer);
+    let output = wait_for_exit(consumer);
     assert_eq!(String::from_utf8(output.stdout).unwrap(), "old\nnew\n");
 }
 
@@ -158,8 +158,8 @@ fn a_topic_with_partitions_is_written_and_read_as_one() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     let path = "admin/v2/persistent/public/default/wide/partitions";
-    let made = hulse_admin_compare::call::call(&broker.web, "PUT", path, "3").unwrap();
-    assert_eq!(made.status, 204);
+    let created = hulse_admin_compare::http::call(&broker.web, "PUT", path, "3").unwrap();
+    assert_eq!(created.status, 204);
     broker.produce("wide", &["0", "1", "2", "3", "4", "5"]);
     let each = ["wide-partition-0", "wide-partition-1", "wide-partition-2"];
     for partition in each {
@@ -187,13 +187,13 @@ fn a_topic_with_partitions_is_written_and_read_as_one() {
 }
 
 #[test]
-fn a_refusal_of_the_broker_reaches_the_terminal() {
+fn broker_errors_are_printed() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["allowAutoTopicCreation=false"]);
     let mut produce = hulse(&["produce", "no-such-topic", "-m", "x", "--url", &broker.url]);
-    let (code, said) = failure(run(&mut produce));
+    let (code, output) = failure(run(&mut produce));
     assert_eq!(code, Some(1));
-    assert!(said.contains("no-such-topic"), "{said}");
+    assert!(output.contains("no-such-topic"), "{output}");
     let mut produce = hulse(&[
         "produce",
         "no-such-tenant/n/t",
@@ -202,13 +202,13 @@ fn a_refusal_of_the_broker_reaches_the_terminal() {
         "--url",
         &broker.url,
     ]);
-    let (code, said) = failure(run(&mut produce));
+    let (code, output) = failure(run(&mut produce));
     assert_eq!(code, Some(1));
-    assert!(said.contains("no-such-tenant/n"), "{said}");
+    assert!(output.contains("no-such-tenant/n"), "{output}");
 }
 
 #[test]
-fn why_a_message_is_not_delivered_is_said_in_a_sentence() {
+fn why_explains_undelivered_messages() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     broker.produce("t", &["one"]);
@@ -221,9 +221,9 @@ fn why_a_message_is_not_delivered_is_said_in_a_sentence() {
         all.extend(["--url", &url]);
         run(&mut hulse(&all))
     };
-    let said = "subscription 's', message 1:1: no consumer is connected\n";
-    assert_eq!(text(why(&[])), said);
-    assert_eq!(text(why(&["s"])), said);
+    let output = "subscription 's', message 1:1: no consumer is connected\n";
+    assert_eq!(text(why(&[])), output);
+    assert_eq!(text(why(&["s"])), output);
     assert!(text(why(&["s", "1:7"])).contains("there is no such message; the last one is 1:2"));
     broker.consume("t", 2, &["-s", "s"]);
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Starting, being refused, ending.
 
-use crate::support::{Broker, end_of, failure, run, send, standalone};
+use crate::support::{Broker, failure, run, send_signal, standalone, wait_for_exit};
 use bytes::BytesMut;
 
 use hulse_pulsar_wire::frame::{decode_frame, encode_command};
@@ -11,46 +11,49 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 #[test]
-fn a_second_start_on_the_same_directory_is_refused_and_names_the_first() {
+fn locked_directory_error_names_the_owner() {
     let folder = tempfile::tempdir().unwrap();
     let first = Broker::start(folder.path(), &[]);
-    let (code, said) = failure(run(&mut standalone(folder.path(), &[])));
+    let (code, output) = failure(run(&mut standalone(folder.path(), &[])));
     assert_eq!(code, Some(1));
     assert!(
-        said.contains(&folder.path().display().to_string()),
-        "{said}"
+        output.contains(&folder.path().display().to_string()),
+        "{output}"
     );
-    assert!(said.contains(&format!("process {}", first.pid())), "{said}");
+    assert!(
+        output.contains(&format!("process {}", first.pid())),
+        "{output}"
+    );
     first.kill();
     // What a killed process held is free at once.
     Broker::start(folder.path(), &[]);
 }
 
 #[test]
-fn a_taken_port_is_refused_with_its_key() {
+fn port_in_use_error_names_the_key() {
     let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let first = Broker::start(one.path(), &[]);
     let port = first.binary.rsplit(':').next().unwrap().to_owned();
-    let (code, said) = failure(run(&mut standalone(
+    let (code, output) = failure(run(&mut standalone(
         two.path(),
         &[&format!("brokerServicePort={port}")],
     )));
     assert_eq!(code, Some(1));
     assert!(
-        said.contains(&format!("127.0.0.1:{port} (brokerServicePort)")),
-        "{said}"
+        output.contains(&format!("127.0.0.1:{port} (brokerServicePort)")),
+        "{output}"
     );
 }
 
 #[test]
-fn sigterm_and_sigint_end_it_in_good_order() {
+fn sigterm_and_sigint_shut_down_gracefully() {
     let folder = tempfile::tempdir().unwrap();
     for signal in ["TERM", "INT"] {
         let broker = Broker::start(folder.path(), &[]);
         broker.produce("t", &["one"]);
-        let (code, said) = broker.signal(signal);
+        let (code, output) = broker.signal(signal);
         assert_eq!(
-            (code, said.as_str()),
+            (code, output.as_str()),
             (Some(0), "hulse has stopped\n"),
             "{signal}"
         );
@@ -65,8 +68,8 @@ fn a_start_that_hangs_can_be_ended() {
         std::fs::create_dir(folder.path().join("log")).unwrap();
         // Opening a pipe to read from it waits for somebody who writes.
         let manifest = folder.path().join("log/MANIFEST");
-        let made = Command::new("mkfifo").arg(manifest).status().unwrap();
-        assert!(made.success());
+        let created = Command::new("mkfifo").arg(manifest).status().unwrap();
+        assert!(created.success());
         let child = standalone(folder.path(), &[])
             .stdout(Stdio::piped())
             .spawn();
@@ -74,14 +77,14 @@ fn a_start_that_hangs_can_be_ended() {
         while !folder.path().join("LOCK").exists() {
             std::thread::yield_now();
         }
-        send(signal, child.id());
-        let output = end_of(child);
+        send_signal(signal, child.id());
+        let output = wait_for_exit(child);
         assert_eq!((output.status.code(), output.stdout), (Some(0), vec![]));
     }
 }
 
 #[test]
-fn settings_that_do_nothing_are_named_at_start() {
+fn ignored_settings_are_logged_at_startup() {
     let folder = tempfile::tempdir().unwrap();
     let sets = [
         "webSocketServiceEnabled=true",
@@ -99,12 +102,12 @@ fn settings_that_do_nothing_are_named_at_start() {
         .unwrap();
     assert!(line.starts_with("hulse is ready: "), "{line}");
     child.kill().unwrap();
-    let mut said = String::new();
+    let mut output = String::new();
     child
         .stderr
         .take()
         .unwrap()
-        .read_to_string(&mut said)
+        .read_to_string(&mut output)
         .unwrap();
     child.wait().unwrap();
     for part in [
@@ -112,19 +115,19 @@ fn settings_that_do_nothing_are_named_at_start() {
         "did you mean brokerServicePort?",
         "journalSyncData=false (--set) is not followed",
     ] {
-        assert_eq!(said.matches(part).count(), 1, "{part}: {said}");
+        assert_eq!(output.matches(part).count(), 1, "{part}: {output}");
     }
 }
 
 #[test]
-fn a_connection_too_many_is_told_so_before_it_is_closed() {
+fn excess_connection_gets_an_error_before_close() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["brokerMaxConnections=1"]);
     let _first = TcpStream::connect(&broker.binary).unwrap();
     let mut second = TcpStream::connect(&broker.binary).unwrap();
-    let mut said = Vec::new();
-    second.read_to_end(&mut said).unwrap();
-    let mut bytes = said.as_slice().into();
+    let mut output = Vec::new();
+    second.read_to_end(&mut output).unwrap();
+    let mut bytes = output.as_slice().into();
     let frame = decode_frame(&mut bytes, 1 << 20).unwrap().unwrap();
     let Some(Cmd::Error(error)) = frame.command.cmd else {
         panic!("{frame:?}")
@@ -138,7 +141,7 @@ fn a_connection_too_many_is_told_so_before_it_is_closed() {
 }
 
 #[test]
-fn half_a_data_directory_is_refused_and_left_as_it_is() {
+fn incomplete_data_directory_is_rejected_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     broker.produce("t", &["one"]);
@@ -146,9 +149,9 @@ fn half_a_data_directory_is_refused_and_left_as_it_is() {
     for half in ["metadata.redb", "log"] {
         let (whole, aside) = (folder.path().join(half), folder.path().join("aside"));
         std::fs::rename(&whole, &aside).unwrap();
-        let (code, said) = failure(run(&mut standalone(folder.path(), &[])));
+        let (code, output) = failure(run(&mut standalone(folder.path(), &[])));
         assert_eq!(code, Some(1));
-        assert!(said.contains(half), "{said}");
+        assert!(output.contains(half), "{output}");
         assert!(!whole.exists(), "{half}");
         std::fs::rename(&aside, &whole).unwrap();
     }
@@ -156,36 +159,36 @@ fn half_a_data_directory_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn a_place_that_is_no_directory_of_ours_is_named() {
+fn invalid_data_directory_is_reported() {
     let folder = tempfile::tempdir().unwrap();
-    let refused = |place: &std::path::Path| {
-        let (code, said) = failure(run(&mut standalone(place, &[])));
+    let rejected = |path: &std::path::Path| {
+        let (code, output) = failure(run(&mut standalone(path, &[])));
         assert_eq!(code, Some(1));
-        said
+        output
     };
-    let link = folder.path().join("link");
-    std::os::unix::fs::symlink(folder.path().join("nowhere"), &link).unwrap();
-    let said = refused(&link);
-    assert!(said.contains("which is no directory; choose"), "{said}");
+    let connection = folder.path().join("link");
+    std::os::unix::fs::symlink(folder.path().join("nowhere"), &connection).unwrap();
+    let output = rejected(&connection);
+    assert!(output.contains("which is no directory; choose"), "{output}");
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();
-    let said = refused(&file);
-    assert!(said.contains("is a file; choose a directory"), "{said}");
-    let said = refused(folder.path());
+    let output = rejected(&file);
+    assert!(output.contains("is a file; choose a directory"), "{output}");
+    let output = rejected(folder.path());
     assert!(
-        said.contains("holds file and nothing of a broker"),
-        "{said}"
+        output.contains("holds file and nothing of a broker"),
+        "{output}"
     );
     let mut command = standalone(
         &folder.path().join("new"),
         &["bindAddress=no.such.host.invalid"],
     );
-    let (_, said) = failure(run(&mut command));
-    assert!(said.contains("--set bindAddress=ADDRESS"), "{said}");
+    let (_, output) = failure(run(&mut command));
+    assert!(output.contains("--set bindAddress=ADDRESS"), "{output}");
 }
 
 #[test]
-fn a_second_sigterm_at_once_is_the_first_ones_echo() {
+fn immediate_second_sigterm_is_ignored() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     broker.produce("t", &["one"]);
@@ -193,12 +196,12 @@ fn a_second_sigterm_at_once_is_the_first_ones_echo() {
     let sent = Command::new("kill").args(["-TERM", &pid]).status();
     assert!(sent.unwrap().success());
     // It may be gone already.
-    let (code, said) = broker.signal_anyway("TERM");
-    assert_eq!((code, said.as_str()), (Some(0), "hulse has stopped\n"));
+    let (code, output) = broker.signal_if_running("TERM");
+    assert_eq!((code, output.as_str()), (Some(0), "hulse has stopped\n"));
 }
 
 #[test]
-fn a_write_beyond_the_limit_for_files_is_an_error_and_no_end() {
+fn sigxfsz_does_not_kill_the_broker() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
     let pid = broker.pid().to_string();
@@ -236,7 +239,7 @@ fn a_command_too_large_ends_its_connection_and_no_other() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn it_takes_all_the_open_files_it_may_have() {
+fn open_file_limit_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let plain = standalone(folder.path(), &[]);
     // As a shell starts it.
@@ -275,17 +278,17 @@ fn it_serves_though_its_log_cannot_be_written() {
         .stderr(log.unwrap())
         .spawn()
         .unwrap();
-    let mut said = String::new();
+    let mut output = String::new();
     let out = child.stdout.take().unwrap();
-    BufReader::new(out).read_line(&mut said).unwrap();
+    BufReader::new(out).read_line(&mut output).unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
-    assert!(said.starts_with("hulse is ready"), "{said}");
+    assert!(output.starts_with("hulse is ready"), "{output}");
 }
 
 /// Numbers of ledgers begin again where the copy was made, and nobody there knows what came later.
 #[test]
-fn metadata_from_a_copy_costs_no_message_before_the_next_start() {
+fn stale_metadata_deletes_no_messages_on_first_start() {
     let folder = tempfile::tempdir().unwrap();
     let store = folder.path().join("metadata.redb");
     let (copy, newer) = (folder.path().join("copy"), folder.path().join("newer"));
@@ -300,13 +303,13 @@ fn metadata_from_a_copy_costs_no_message_before_the_next_start() {
     std::fs::rename(&store, &newer).unwrap();
     std::fs::rename(&copy, &store).unwrap();
     let mut command = standalone(folder.path(), &[]);
-    let mut broker = Broker::begin(command.stderr(Stdio::piped()));
-    let mut said = broker.stderr();
+    let mut broker = Broker::spawn(command.stderr(Stdio::piped()));
+    let mut output = broker.stderr();
     broker.produce("third", &["three"]);
     assert!(broker.consume("third", 1, &["-s", "s"])[0].contains("three"));
     broker.signal("TERM");
     let mut log = String::new();
-    said.read_to_string(&mut log).unwrap();
+    output.read_to_string(&mut log).unwrap();
     assert!(
         log.contains("the metadata is older than the messages"),
         "{log}"

@@ -7,7 +7,7 @@ use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 
 /// Longer than anything here takes; only a test that fails waits so long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker, killed when dropped.
 pub struct Broker {
@@ -50,11 +50,11 @@ pub fn standalone(data: &Path, sets: &[&str]) -> Command {
 impl Broker {
     /// Starts one and waits for its line.
     pub fn start(data: &Path, sets: &[&str]) -> Broker {
-        Broker::begin(standalone(data, sets).stderr(Stdio::null()))
+        Broker::spawn(standalone(data, sets).stderr(Stdio::null()))
     }
 
     /// The same, with a command that says where its log goes.
-    pub fn begin(command: &mut Command) -> Broker {
+    pub fn spawn(command: &mut Command) -> Broker {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap());
         let mut line = String::new();
@@ -94,21 +94,21 @@ impl Broker {
 
     /// Sends a signal, waits for the end; returns the exit code and what it said last on stdout.
     pub fn signal(self, name: &str) -> (Option<i32>, String) {
-        send(name, self.pid());
-        self.end()
+        send_signal(name, self.pid());
+        self.wait()
     }
 
     /// Like `signal`, of a process that may have ended by itself.
-    pub fn signal_anyway(self, name: &str) -> (Option<i32>, String) {
+    pub fn signal_if_running(self, name: &str) -> (Option<i32>, String) {
         let _ = Command::new("kill")
             .args([format!("-{name}"), self.pid().to_string()])
             .stderr(Stdio::null())
             .status()
             .unwrap();
-        self.end()
+        self.wait()
     }
 
-    fn end(mut self) -> (Option<i32>, String) {
+    fn wait(mut self) -> (Option<i32>, String) {
         let mut rest = String::new();
         self.out.read_to_string(&mut rest).unwrap();
         (self.child.wait().unwrap().code(), rest)
@@ -151,16 +151,19 @@ impl Broker {
             self.web
         )
         .unwrap();
-        let mut answer = String::new();
-        socket.read_to_string(&mut answer).unwrap();
-        let status = answer.split_whitespace().nth(1).unwrap().parse().unwrap();
-        (status, answer.split_once("\r\n\r\n").unwrap().1.to_owned())
+        let mut response = String::new();
+        socket.read_to_string(&mut response).unwrap();
+        let status = response.split_whitespace().nth(1).unwrap().parse().unwrap();
+        (
+            status,
+            response.split_once("\r\n\r\n").unwrap().1.to_owned(),
+        )
     }
 
     /// The value of a metric whose line begins so.
-    pub fn metric(&self, begin: &str) -> Option<f64> {
-        let page = self.get("/metrics").1;
-        let line = page.lines().find(|line| line.starts_with(begin))?;
+    pub fn metric(&self, prefix: &str) -> Option<f64> {
+        let metrics = self.get("/metrics").1;
+        let line = metrics.lines().find(|line| line.starts_with(prefix))?;
         line.rsplit(' ').next()?.parse().ok()
     }
 }
@@ -173,7 +176,7 @@ impl Drop for Broker {
 }
 
 /// Sends a signal to a process.
-pub fn send(name: &str, pid: u32) {
+pub fn send_signal(name: &str, pid: u32) {
     let signal = [format!("-{name}"), pid.to_string()];
     assert!(
         Command::new("kill")
@@ -187,25 +190,25 @@ pub fn send(name: &str, pid: u32) {
 /// Runs a command to its end; one that does not end is a failure.
 pub fn run(command: &mut Command) -> Output {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    end_of(command.spawn().unwrap())
+    wait_for_exit(command.spawn().unwrap())
 }
 
 /// Waits for the end of a process; one that does not end is a failure.
-pub fn end_of(child: Child) -> Output {
-    end_within(PATIENCE, child)
+pub fn wait_for_exit(child: Child) -> Output {
+    wait_with_timeout(TIMEOUT, child)
 }
 
 /// The same, for a process that would end by itself after a while.
-pub fn end_within(patience: Duration, child: Child) -> Output {
+pub fn wait_with_timeout(timeout: Duration, child: Child) -> Output {
     let pid = child.id().to_string();
-    let (tell, told) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     // What it says is read while it runs: pipes are short.
-    std::thread::spawn(move || tell.send(child.wait_with_output()));
-    match told.recv_timeout(patience) {
+    std::thread::spawn(move || sender.send(child.wait_with_output()));
+    match receiver.recv_timeout(timeout) {
         Ok(output) => output.unwrap(),
         Err(_) => {
             let _ = Command::new("kill").args(["-KILL", &pid]).status();
-            panic!("it did not end; it said {:?}", told.recv());
+            panic!("it did not end; it said {:?}", receiver.recv());
         }
     }
 }

@@ -1,28 +1,28 @@
 //! A bucket counts when it is whole, and leaves no ledger behind when it does not.
 
-use crate::support::world::World;
-use crate::support::{Asker, Trouble};
+use crate::support::fixture::Fixture;
+use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::LogReply;
 use hulse_events::log::BucketId;
 use hulse_managed_ledger::{Input, Settings};
 
-fn opened(seed: u64) -> (World, Asker) {
-    let mut world = World::new(seed, Settings::default());
-    let owner = world.open();
-    world.settle();
-    world.take_replies();
-    (world, owner)
+fn opened(seed: u64) -> (Fixture, OwnerId) {
+    let mut fixture = Fixture::new(seed, Settings::default());
+    let owner = fixture.open();
+    fixture.settle();
+    fixture.take_replies();
+    (fixture, owner)
 }
 
-fn write(world: &mut World, owner: Asker, ticket: u64) {
+fn write(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
     let blocks = ["a", "b", "c"].map(Bytes::from).to_vec();
-    let input = Input::WriteBucket { ticket, blocks };
-    world.tell(owner, input);
+    let input = Input::WriteBucket { op_id, blocks };
+    fixture.send(owner, input);
 }
 
-fn written(world: &mut World) -> Option<BucketId> {
-    world.take_replies().into_iter().find_map(|(_, reply)| {
+fn written(fixture: &mut Fixture) -> Option<BucketId> {
+    fixture.take_replies().into_iter().find_map(|(_, reply)| {
         let LogReply::BucketWritten { result, .. } = reply else {
             return None;
         };
@@ -31,10 +31,10 @@ fn written(world: &mut World) -> Option<BucketId> {
 }
 
 /// Opens the log anew: its buckets. Then time passes, so that what has to go is gone.
-fn found(world: &mut World) -> (Asker, Vec<BucketId>) {
-    let next = world.open();
-    world.settle();
-    let found = world.take_replies().into_iter().find_map(|(_, reply)| {
+fn reopen(fixture: &mut Fixture) -> (OwnerId, Vec<BucketId>) {
+    let next = fixture.open();
+    fixture.settle();
+    let found = fixture.take_replies().into_iter().find_map(|(_, reply)| {
         let LogReply::Opened { buckets, .. } = reply else {
             return None;
         };
@@ -44,107 +44,107 @@ fn found(world: &mut World) -> (Asker, Vec<BucketId>) {
 }
 
 #[test]
-fn a_crash_at_any_moment_leaves_the_new_one_whole_or_nothing_of_it() {
-    let mut ends = [0; 2];
+fn a_bucket_write_is_atomic_across_crashes() {
+    let mut outcomes = [0; 2];
     for steps in 0..20 {
-        let (mut world, owner) = opened(steps);
-        write(&mut world, owner, 1);
-        world.settle();
-        let old = written(&mut world).expect("it is written");
-        write(&mut world, owner, 2);
+        let (mut fixture, owner) = opened(steps);
+        write(&mut fixture, owner, 1);
+        fixture.settle();
+        let old = written(&mut fixture).expect("it is written");
+        write(&mut fixture, owner, 2);
         for _ in 0..steps {
-            world.step();
+            fixture.step();
         }
-        let new = written(&mut world);
-        world.crash(owner);
-        let (_, buckets) = found(&mut world);
+        let new = written(&mut fixture);
+        fixture.crash(owner);
+        let (_, buckets) = reopen(&mut fixture);
         assert_eq!(buckets.first(), Some(&old), "after {steps} answers");
         assert!(
             new.is_none_or(|new| buckets == [old, new]),
             "after {steps} answers: {buckets:?}, {new:?} was confirmed"
         );
-        ends[buckets.len() - 1] += 1;
+        outcomes[buckets.len() - 1] += 1;
         // Between the making of a ledger and its first mention in the list a crash leaves an empty one, as everywhere.
-        let full = world.storage.ledgers.iter();
+        let full = fixture.storage.ledgers.iter();
         let full = full.filter(|(_, ledger)| !ledger.entries.is_empty());
         let full: Vec<_> = full.map(|(id, _)| *id).collect();
         assert_eq!(full, buckets, "after {steps} answers");
     }
-    assert!(ends.iter().all(|count| *count > 0), "{ends:?}");
+    assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
 }
 
 #[test]
-fn closing_at_any_moment_leaves_no_ledger_that_nobody_knows() {
+fn closing_leaves_no_orphan_ledger() {
     for steps in 0..12 {
-        let (mut world, owner) = opened(steps);
+        let (mut fixture, owner) = opened(steps);
         let body = Bytes::from("m");
-        world.tell(
+        fixture.send(
             owner,
             Input::Append {
-                ticket: 9,
+                op_id: 9,
                 messages: 1,
                 deliver_at_ms: None,
                 body,
             },
         );
-        world.settle();
-        write(&mut world, owner, 1);
+        fixture.settle();
+        write(&mut fixture, owner, 1);
         for _ in 0..steps {
-            world.step();
+            fixture.step();
         }
-        world.tell(owner, Input::Close);
-        world.settle();
-        let (_, buckets) = found(&mut world);
+        fixture.send(owner, Input::Close);
+        fixture.settle();
+        let (_, buckets) = reopen(&mut fixture);
         let kept = 1 + buckets.len();
-        let ledgers: Vec<_> = world.storage.ledgers.keys().collect();
+        let ledgers: Vec<_> = fixture.storage.ledgers.keys().collect();
         assert_eq!(ledgers.len(), kept, "after {steps} answers: {ledgers:?}");
     }
 }
 
 #[test]
-fn trouble_is_told_and_leaves_nothing() {
-    let mut told = [0; 2];
+fn storage_faults_are_reported_and_leak_nothing() {
+    let mut outcomes = [0; 2];
     for seed in 0..200 {
-        let (mut world, owner) = opened(seed);
-        world.storage.trouble = Trouble {
+        let (mut fixture, owner) = opened(seed);
+        fixture.storage.faults = Faults {
             timeouts: 100,
             errors: 100,
         };
-        write(&mut world, owner, 1);
+        write(&mut fixture, owner, 1);
         for _ in 0..100 {
-            world.settle();
-            world.pass(60_000);
+            fixture.settle();
+            fixture.advance_time(60_000);
         }
-        let replies = world.take_replies();
-        let answers = replies.iter().filter_map(|(_, reply)| match reply {
-            LogReply::BucketWritten { ticket: 1, result } => Some(result.is_ok()),
+        let replies = fixture.take_replies();
+        let results = replies.iter().filter_map(|(_, reply)| match reply {
+            LogReply::BucketWritten { op_id: 1, result } => Some(result.is_ok()),
             _ => None,
         });
-        let answers: Vec<bool> = answers.collect();
-        assert_eq!(answers.len(), 1, "seed {seed}: {replies:?}");
-        told[usize::from(answers[0])] += 1;
-        world.storage.trouble = Trouble::default();
-        world.crash(owner);
-        let (next, buckets) = found(&mut world);
-        assert!(!answers[0] || buckets.len() == 1, "seed {seed}");
-        world.tell(next, Input::Delete);
-        world.settle();
-        let full = world.storage.ledgers.values();
+        let results: Vec<bool> = results.collect();
+        assert_eq!(results.len(), 1, "seed {seed}: {replies:?}");
+        outcomes[usize::from(results[0])] += 1;
+        fixture.storage.faults = Faults::default();
+        fixture.crash(owner);
+        let (next, buckets) = reopen(&mut fixture);
+        assert!(!results[0] || buckets.len() == 1, "seed {seed}");
+        fixture.send(next, Input::Delete);
+        fixture.settle();
+        let full = fixture.storage.ledgers.values();
         let full = full.filter(|ledger| !ledger.entries.is_empty()).count();
         assert_eq!(full, 0, "seed {seed}: a ledger is left");
     }
-    assert!(told.iter().all(|count| *count > 20), "{told:?}");
+    assert!(outcomes.iter().all(|count| *count > 20), "{outcomes:?}");
 }
 
 /// The messages are there; only what is known of their times is not.
 #[test]
-fn a_bucket_that_the_disk_cannot_read_keeps_no_log_closed() {
-    let (mut world, owner) = opened(1);
-    write(&mut world, owner, 1);
-    world.settle();
-    let bucket = written(&mut world).expect("it is written");
-    world.crash(owner);
-    world.storage.unreadable.push(bucket);
-    let (_, buckets) = found(&mut world);
+fn an_unreadable_bucket_does_not_prevent_open() {
+    let (mut fixture, owner) = opened(1);
+    write(&mut fixture, owner, 1);
+    fixture.settle();
+    let bucket = written(&mut fixture).expect("it is written");
+    fixture.crash(owner);
+    fixture.storage.unreadable.push(bucket);
+    let (_, buckets) = reopen(&mut fixture);
     assert_eq!(buckets, []);
 }

@@ -1,32 +1,32 @@
 //! How cursors are kept and restored, on a storage that does as it is told.
 
-use crate::support::world::World;
-use crate::support::{Asker, Trouble};
+use crate::support::fixture::Fixture;
+use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::LogReply;
 use hulse_events::log::CursorRecord;
 use hulse_managed_ledger::{Input, Settings};
 use std::time::Duration;
 
-fn young() -> Settings {
+fn no_min_rollover_age() -> Settings {
     Settings {
         rollover_age_min: Duration::ZERO,
         ..Settings::default()
     }
 }
 
-fn opened(world: &mut World) -> Asker {
-    let owner = world.open();
-    world.settle();
-    world.take_replies();
+fn opened(fixture: &mut Fixture) -> OwnerId {
+    let owner = fixture.open();
+    fixture.settle();
+    fixture.take_replies();
     owner
 }
 
-fn save(world: &mut World, owner: Asker, ticket: u64, record: CursorRecord) {
-    world.tell(
+fn save(fixture: &mut Fixture, owner: OwnerId, op_id: u64, record: CursorRecord) {
+    fixture.send(
         owner,
         Input::SaveCursor {
-            ticket,
+            op_id,
             name: "a/b".to_owned(),
             record,
         },
@@ -42,12 +42,12 @@ fn snapshot(text: &'static str) -> CursorRecord {
 }
 
 /// Snapshot and deltas of the one cursor, after a crash.
-fn restored(world: &mut World, owner: Asker) -> (Asker, String) {
-    world.crash(owner);
-    world.take_replies();
-    let owner = world.open();
-    world.settle();
-    let replies = world.take_replies();
+fn restored(fixture: &mut Fixture, owner: OwnerId) -> (OwnerId, String) {
+    fixture.crash(owner);
+    fixture.take_replies();
+    let owner = fixture.open();
+    fixture.settle();
+    let replies = fixture.take_replies();
     let [(_, LogReply::Opened { cursors, .. })] = replies.as_slice() else {
         panic!("{replies:?}")
     };
@@ -69,128 +69,128 @@ fn restored(world: &mut World, owner: Asker) -> (Asker, String) {
     )
 }
 
-fn with_cursor(settings: Settings) -> (World, Asker) {
-    let mut world = World::new(1, settings);
-    let owner = opened(&mut world);
+fn with_cursor(settings: Settings) -> (Fixture, OwnerId) {
+    let mut fixture = Fixture::new(1, settings);
+    let owner = opened(&mut fixture);
     let snapshot = Bytes::from_static(b"zero");
-    world.tell(
+    fixture.send(
         owner,
         Input::CreateCursor {
-            ticket: 1,
+            op_id: 1,
             name: "a/b".to_owned(),
             snapshot,
         },
     );
-    world.settle();
-    (world, owner)
+    fixture.settle();
+    (fixture, owner)
 }
 
 #[test]
-fn a_cursor_is_restored_from_node_ledger_and_the_ledger_after_that() {
-    let (mut world, owner) = with_cursor(young());
+fn a_cursor_is_recovered_from_its_node_and_successive_ledgers() {
+    let (mut fixture, owner) = with_cursor(no_min_rollover_age());
     assert!(
-        world
+        fixture
             .storage
             .nodes
             .contains_key("/managed-ledgers/public/default/persistent/orders/a%2Fb")
     );
-    let (owner, found) = restored(&mut world, owner);
+    let (owner, found) = restored(&mut fixture, owner);
     assert_eq!(found, "zero");
-    for (ticket, record) in [delta("1"), delta("2")].into_iter().enumerate() {
-        save(&mut world, owner, ticket as u64, record);
+    for (op_id, record) in [delta("1"), delta("2")].into_iter().enumerate() {
+        save(&mut fixture, owner, op_id as u64, record);
     }
-    world.settle();
-    let (owner, found) = restored(&mut world, owner);
+    fixture.settle();
+    let (owner, found) = restored(&mut fixture, owner);
     assert_eq!(found, "zero+1+2");
-    save(&mut world, owner, 3, delta("3"));
-    save(&mut world, owner, 4, snapshot("four"));
-    save(&mut world, owner, 5, delta("5"));
-    world.settle();
-    let (owner, found) = restored(&mut world, owner);
+    save(&mut fixture, owner, 3, delta("3"));
+    save(&mut fixture, owner, 4, snapshot("four"));
+    save(&mut fixture, owner, 5, delta("5"));
+    fixture.settle();
+    let (owner, found) = restored(&mut fixture, owner);
     assert_eq!(found, "four+5");
     assert_eq!(
-        world.storage.ledgers.len(),
+        fixture.storage.ledgers.len(),
         1,
         "a ledger that is left behind is deleted"
     );
-    world.tell(
+    fixture.send(
         owner,
         Input::DeleteCursor {
-            ticket: 6,
+            op_id: 6,
             name: "a/b".to_owned(),
         },
     );
-    world.settle();
-    assert!(world.storage.ledgers.is_empty());
-    assert_eq!(restored(&mut world, owner).1, "none");
+    fixture.settle();
+    assert!(fixture.storage.ledgers.is_empty());
+    assert_eq!(restored(&mut fixture, owner).1, "none");
 }
 
 #[test]
-fn an_unfinished_snapshot_does_not_count() {
-    let (mut world, owner) = with_cursor(Settings {
+fn an_incomplete_snapshot_is_ignored() {
+    let (mut fixture, owner) = with_cursor(Settings {
         cursor_part_bytes_max: 2,
-        ..young()
+        ..no_min_rollover_age()
     });
-    save(&mut world, owner, 1, snapshot("abcdef"));
-    save(&mut world, owner, 2, delta("123"));
-    world.settle();
-    let (owner, found) = restored(&mut world, owner);
+    save(&mut fixture, owner, 1, snapshot("abcdef"));
+    save(&mut fixture, owner, 2, delta("123"));
+    fixture.settle();
+    let (owner, found) = restored(&mut fixture, owner);
     assert_eq!(found, "abcdef+123");
-    save(&mut world, owner, 3, delta("4"));
-    world.settle();
-    save(&mut world, owner, 4, snapshot("uvwxyz"));
+    save(&mut fixture, owner, 3, delta("4"));
+    fixture.settle();
+    save(&mut fixture, owner, 4, snapshot("uvwxyz"));
     for _ in 0..2 {
-        assert!(world.step());
+        assert!(fixture.step());
     }
-    let (owner, found) = restored(&mut world, owner);
+    let (owner, found) = restored(&mut fixture, owner);
     assert_eq!(found, "abcdef+123+4");
-    save(&mut world, owner, 5, delta("567"));
-    world.settle();
-    assert_eq!(restored(&mut world, owner).1, "abcdef+123+4+567");
+    save(&mut fixture, owner, 5, delta("567"));
+    fixture.settle();
+    assert_eq!(restored(&mut fixture, owner).1, "abcdef+123+4+567");
 }
 
 #[test]
-fn a_grown_cursor_ledger_is_left_at_a_snapshot() {
-    let (mut world, owner) = with_cursor(Settings {
+fn a_full_cursor_ledger_rolls_over_at_a_snapshot() {
+    let (mut fixture, owner) = with_cursor(Settings {
         cursor_ledger_entries_max: 3,
-        ..young()
+        ..no_min_rollover_age()
     });
-    for ticket in 0..4 {
-        save(&mut world, owner, ticket, delta("d"));
+    for op_id in 0..4 {
+        save(&mut fixture, owner, op_id, delta("d"));
     }
-    world.settle();
-    let before: Vec<i64> = world.storage.ledgers.keys().copied().collect();
-    save(&mut world, owner, 4, snapshot("s"));
-    save(&mut world, owner, 5, delta("e"));
-    world.settle();
-    let after: Vec<i64> = world.storage.ledgers.keys().copied().collect();
+    fixture.settle();
+    let before: Vec<i64> = fixture.storage.ledgers.keys().copied().collect();
+    save(&mut fixture, owner, 4, snapshot("s"));
+    save(&mut fixture, owner, 5, delta("e"));
+    fixture.settle();
+    let after: Vec<i64> = fixture.storage.ledgers.keys().copied().collect();
     assert_ne!(before, after);
-    assert_eq!(restored(&mut world, owner).1, "s+e");
+    assert_eq!(restored(&mut fixture, owner).1, "s+e");
 }
 
 #[test]
-fn after_a_failed_record_only_a_snapshot_helps() {
-    let (mut world, owner) = with_cursor(young());
-    save(&mut world, owner, 1, delta("1"));
-    world.settle();
-    world.take_replies();
-    world.storage.trouble = Trouble {
+fn a_failed_record_requires_a_snapshot() {
+    let (mut fixture, owner) = with_cursor(no_min_rollover_age());
+    save(&mut fixture, owner, 1, delta("1"));
+    fixture.settle();
+    fixture.take_replies();
+    fixture.storage.faults = Faults {
         errors: 1000,
         timeouts: 0,
     };
-    save(&mut world, owner, 2, delta("2"));
-    save(&mut world, owner, 3, delta("3"));
-    assert!(world.step());
-    world.storage.trouble = Trouble::default();
-    save(&mut world, owner, 4, delta("4"));
-    save(&mut world, owner, 5, snapshot("five"));
-    save(&mut world, owner, 6, delta("6"));
-    world.settle();
-    let results: Vec<(u64, bool)> = world
+    save(&mut fixture, owner, 2, delta("2"));
+    save(&mut fixture, owner, 3, delta("3"));
+    assert!(fixture.step());
+    fixture.storage.faults = Faults::default();
+    save(&mut fixture, owner, 4, delta("4"));
+    save(&mut fixture, owner, 5, snapshot("five"));
+    save(&mut fixture, owner, 6, delta("6"));
+    fixture.settle();
+    let results: Vec<(u64, bool)> = fixture
         .take_replies()
         .into_iter()
         .filter_map(|(_, reply)| match reply {
-            LogReply::CursorSaved { ticket, result, .. } => Some((ticket, result.is_ok())),
+            LogReply::CursorSaved { op_id, result, .. } => Some((op_id, result.is_ok())),
             _ => None,
         })
         .collect();
@@ -198,28 +198,28 @@ fn after_a_failed_record_only_a_snapshot_helps() {
         results,
         [(2, false), (3, false), (4, false), (5, true), (6, true)]
     );
-    assert_eq!(restored(&mut world, owner).1, "five+6");
+    assert_eq!(restored(&mut fixture, owner).1, "five+6");
 }
 
 #[test]
-fn a_second_owner_ends_the_log_at_the_next_record() {
+fn a_second_owner_fences_the_cursor_ledger() {
     for saves_before in [0, 1] {
-        let (mut world, first) = with_cursor(young());
-        for ticket in 0..saves_before {
-            save(&mut world, first, ticket, delta("1"));
+        let (mut fixture, first) = with_cursor(no_min_rollover_age());
+        for op_id in 0..saves_before {
+            save(&mut fixture, first, op_id, delta("1"));
         }
-        world.settle();
-        opened(&mut world);
-        save(&mut world, first, 9, delta("2"));
-        world.settle();
-        let replies = world.take_replies();
+        fixture.settle();
+        opened(&mut fixture);
+        save(&mut fixture, first, 9, delta("2"));
+        fixture.settle();
+        let replies = fixture.take_replies();
         let ended = matches!(
             replies.as_slice(),
             [
                 (
                     _,
                     LogReply::CursorSaved {
-                        ticket: 9,
+                        op_id: 9,
                         result: Err(hulse_events::LogError::Fenced(_)),
                         ..
                     }
@@ -236,29 +236,32 @@ fn a_second_owner_ends_the_log_at_the_next_record() {
 }
 
 #[test]
-fn a_cursor_that_another_owner_moved_ends_the_log() {
-    let (mut world, first) = with_cursor(young());
-    let second = opened(&mut world);
-    save(&mut world, second, 1, delta("1"));
-    world.settle();
-    world.take_replies();
-    save(&mut world, first, 2, delta("2"));
-    world.settle();
-    let replies = world.take_replies();
+fn a_cursor_node_conflict_fences_the_log() {
+    let (mut fixture, first) = with_cursor(no_min_rollover_age());
+    let second = opened(&mut fixture);
+    save(&mut fixture, second, 1, delta("1"));
+    fixture.settle();
+    fixture.take_replies();
+    save(&mut fixture, first, 2, delta("2"));
+    fixture.settle();
+    let replies = fixture.take_replies();
     assert!(
         matches!(replies.last(), Some((owner, LogReply::Lost { .. })) if *owner == first),
         "{replies:?}"
     );
-    assert_eq!(restored(&mut world, second).1, "zero+1");
+    assert_eq!(restored(&mut fixture, second).1, "zero+1");
 }
 
 /// What is lost of the one cursor, after a crash, and its snapshot.
-fn restored_in_part(world: &mut World, owner: Asker) -> (Asker, String, Option<String>) {
-    world.crash(owner);
-    world.take_replies();
-    let owner = world.open();
-    world.settle();
-    let replies = world.take_replies();
+fn restored_from_fallback(
+    fixture: &mut Fixture,
+    owner: OwnerId,
+) -> (OwnerId, String, Option<String>) {
+    fixture.crash(owner);
+    fixture.take_replies();
+    let owner = fixture.open();
+    fixture.settle();
+    let replies = fixture.take_replies();
     let [(_, LogReply::Opened { cursors, .. })] = replies.as_slice() else {
         panic!("{replies:?}")
     };
@@ -271,124 +274,124 @@ fn restored_in_part(world: &mut World, owner: Asker) -> (Asker, String, Option<S
 }
 
 #[test]
-fn a_cursor_whose_ledger_is_gone_or_damaged_begins_at_what_its_node_remembers() {
+fn an_unreadable_cursor_ledger_falls_back_to_the_node() {
     for gone in [true, false] {
-        for (small, remembered) in [(1024, "one"), (2, "")] {
-            let (mut world, owner) = with_cursor(Settings {
+        for (small, fallback) in [(1024, "one"), (2, "")] {
+            let (mut fixture, owner) = with_cursor(Settings {
                 node_snapshot_bytes_max: small,
-                ..young()
+                ..no_min_rollover_age()
             });
-            save(&mut world, owner, 1, snapshot("one"));
-            save(&mut world, owner, 2, delta("2"));
-            world.settle();
-            let ids: Vec<i64> = world.storage.ledgers.keys().copied().collect();
+            save(&mut fixture, owner, 1, snapshot("one"));
+            save(&mut fixture, owner, 2, delta("2"));
+            fixture.settle();
+            let ids: Vec<i64> = fixture.storage.ledgers.keys().copied().collect();
             let [ledger] = ids[..] else { panic!("{ids:?}") };
             match gone {
-                true => drop(world.storage.ledgers.remove(&ledger)),
-                false => world.storage.damaged.push(ledger),
+                true => drop(fixture.storage.ledgers.remove(&ledger)),
+                false => fixture.storage.damaged.push(ledger),
             }
-            let (owner, found, lost) = restored_in_part(&mut world, owner);
-            assert_eq!(found, remembered);
+            let (owner, found, lost) = restored_from_fallback(&mut fixture, owner);
+            assert_eq!(found, fallback);
             let lost = lost.expect("something is lost");
             assert!(lost.contains(&format!("ledger {ledger}")), "{lost}");
             // A delta to what is not there would be nonsense; a snapshot makes it whole, in a ledger of its own.
-            save(&mut world, owner, 3, delta("3"));
-            save(&mut world, owner, 4, snapshot("four"));
-            save(&mut world, owner, 5, delta("5"));
-            world.settle();
-            let saved: Vec<(u64, bool)> = world
+            save(&mut fixture, owner, 3, delta("3"));
+            save(&mut fixture, owner, 4, snapshot("four"));
+            save(&mut fixture, owner, 5, delta("5"));
+            fixture.settle();
+            let saved: Vec<(u64, bool)> = fixture
                 .take_replies()
                 .into_iter()
                 .filter_map(|(_, reply)| match reply {
-                    LogReply::CursorSaved { ticket, result, .. } => Some((ticket, result.is_ok())),
+                    LogReply::CursorSaved { op_id, result, .. } => Some((op_id, result.is_ok())),
                     _ => None,
                 })
                 .collect();
             assert_eq!(saved, [(3, false), (4, true), (5, true)]);
-            assert!(!world.storage.ledgers.contains_key(&ledger));
-            assert_eq!(restored(&mut world, owner).1, "four+5");
+            assert!(!fixture.storage.ledgers.contains_key(&ledger));
+            assert_eq!(restored(&mut fixture, owner).1, "four+5");
         }
     }
 }
 
 #[test]
-fn what_the_node_remembers_is_never_ahead_of_a_cursor_that_went_back() {
+fn the_fallback_is_never_ahead_of_a_rewound_cursor() {
     for kept in [1024, 2] {
-        let (mut world, owner) = with_cursor(Settings {
+        let (mut fixture, owner) = with_cursor(Settings {
             node_snapshot_bytes_max: kept,
-            ..young()
+            ..no_min_rollover_age()
         });
-        save(&mut world, owner, 1, snapshot("ahead"));
-        save(&mut world, owner, 2, CursorRecord::Anew("back".into()));
-        save(&mut world, owner, 3, delta("+"));
-        world.settle();
-        let ids: Vec<i64> = world.storage.ledgers.keys().copied().collect();
+        save(&mut fixture, owner, 1, snapshot("ahead"));
+        save(&mut fixture, owner, 2, CursorRecord::Reset("back".into()));
+        save(&mut fixture, owner, 3, delta("+"));
+        fixture.settle();
+        let ids: Vec<i64> = fixture.storage.ledgers.keys().copied().collect();
         let [ledger] = ids[..] else { panic!("{ids:?}") };
-        world.storage.damaged.push(ledger);
-        let (_, found, lost) = restored_in_part(&mut world, owner);
-        let remembered = if kept == 2 { "" } else { "back" };
-        assert_eq!((found.as_str(), lost.is_some()), (remembered, true));
+        fixture.storage.damaged.push(ledger);
+        let (_, found, lost) = restored_from_fallback(&mut fixture, owner);
+        let fallback = if kept == 2 { "" } else { "back" };
+        assert_eq!((found.as_str(), lost.is_some()), (fallback, true));
     }
 }
 
 #[test]
-fn a_cursor_that_could_not_be_removed_is_kept_from_its_next_snapshot_on() {
+fn a_snapshot_restores_a_cursor_after_a_failed_delete() {
     for removals in [[false, false, false], [false, false, true]] {
-        let (mut world, owner) = with_cursor(young());
-        save(&mut world, owner, 1, delta("1"));
-        world.settle();
-        world.take_replies();
-        world.storage.changes_late = removals.into();
+        let (mut fixture, owner) = with_cursor(no_min_rollover_age());
+        save(&mut fixture, owner, 1, delta("1"));
+        fixture.settle();
+        fixture.take_replies();
+        fixture.storage.write_timeouts = removals.into();
         let name = "a/b".to_owned();
-        world.tell(owner, Input::DeleteCursor { ticket: 2, name });
-        world.settle();
-        save(&mut world, owner, 3, delta("3"));
-        save(&mut world, owner, 4, snapshot("four"));
-        save(&mut world, owner, 5, delta("5"));
-        world.settle();
-        let results: Vec<(u64, bool)> = world
+        fixture.send(owner, Input::DeleteCursor { op_id: 2, name });
+        fixture.settle();
+        save(&mut fixture, owner, 3, delta("3"));
+        save(&mut fixture, owner, 4, snapshot("four"));
+        save(&mut fixture, owner, 5, delta("5"));
+        fixture.settle();
+        let results: Vec<(u64, bool)> = fixture
             .take_replies()
             .into_iter()
             .map(|(_, reply)| match reply {
-                LogReply::CursorSaved { ticket, result, .. }
-                | LogReply::CursorDeleted { ticket, result, .. } => (ticket, result.is_ok()),
+                LogReply::CursorSaved { op_id, result, .. }
+                | LogReply::CursorDeleted { op_id, result, .. } => (op_id, result.is_ok()),
                 other => panic!("{other:?}"),
             })
             .collect();
         assert_eq!(results, [(2, false), (3, false), (4, true), (5, true)]);
-        assert_eq!(world.storage.ledgers.len(), 1, "the old one is gone");
-        assert_eq!(restored(&mut world, owner).1, "four+5");
+        assert_eq!(fixture.storage.ledgers.len(), 1, "the old one is gone");
+        assert_eq!(restored(&mut fixture, owner).1, "four+5");
     }
 }
 
 /// Nearly nothing is answered in time for a while, but some of it happens: nobody else has written here.
 #[test]
-fn writes_of_its_own_that_were_unclear_are_not_taken_for_those_of_another_owner() {
+fn own_timed_out_writes_are_not_conflicts() {
     for seed in 0..300 {
-        let mut world = World::new(seed, young());
-        let owner = opened(&mut world);
+        let mut fixture = Fixture::new(seed, no_min_rollover_age());
+        let owner = opened(&mut fixture);
         let create = Input::CreateCursor {
-            ticket: 1,
+            op_id: 1,
             name: "a/b".to_owned(),
             snapshot: Bytes::from_static(b"0"),
         };
-        world.tell(owner, create);
-        world.settle();
-        world.storage.trouble.timeouts = 700;
-        for ticket in 2..40 {
+        fixture.send(owner, create);
+        fixture.settle();
+        fixture.storage.faults.timeouts = 700;
+        for op_id in 2..40 {
             save(
-                &mut world,
+                &mut fixture,
                 owner,
-                ticket,
-                CursorRecord::Anew(Bytes::from_static(b"s")),
+                op_id,
+                CursorRecord::Reset(Bytes::from_static(b"s")),
             );
-            world.settle();
-            world.pass(60_000);
+            fixture.settle();
+            fixture.advance_time(60_000);
         }
-        world.storage.trouble = Trouble::default();
-        save(&mut world, owner, 40, snapshot("last"));
-        world.settle();
-        let replies = world.take_replies();
+        fixture.storage.faults = Faults::default();
+        save(&mut fixture, owner, 40, snapshot("last"));
+        fixture.settle();
+        let replies = fixture.take_replies();
         let lost = replies
             .iter()
             .find(|(_, reply)| matches!(reply, LogReply::Lost { .. }));
@@ -398,33 +401,33 @@ fn writes_of_its_own_that_were_unclear_are_not_taken_for_those_of_another_owner(
 
 /// Who was told that there is no such cursor can make it, whatever lies in its node by then.
 #[test]
-fn a_cursor_that_could_not_be_made_can_be_made_later() {
+fn a_failed_cursor_creation_can_be_retried() {
     for seed in 0..300 {
-        let mut world = World::new(seed, young());
-        let owner = opened(&mut world);
-        world.storage.trouble.timeouts = 700;
-        let make = |world: &mut World, ticket: u64, text: &'static str| {
+        let mut fixture = Fixture::new(seed, no_min_rollover_age());
+        let owner = opened(&mut fixture);
+        fixture.storage.faults.timeouts = 700;
+        let make = |fixture: &mut Fixture, op_id: u64, text: &'static str| {
             let create = Input::CreateCursor {
-                ticket,
+                op_id,
                 name: "a/b".to_owned(),
                 snapshot: Bytes::from_static(text.as_bytes()),
             };
-            world.tell(owner, create);
-            world.settle();
-            let is_made = |(_, reply): &(Asker, LogReply)| {
+            fixture.send(owner, create);
+            fixture.settle();
+            let is_made = |(_, reply): &(OwnerId, LogReply)| {
                 matches!(reply, LogReply::CursorSaved { result: Ok(()), .. })
             };
-            world.take_replies().iter().any(is_made)
+            fixture.take_replies().iter().any(is_made)
         };
         if ["0", "1", "2"]
             .into_iter()
             .zip(1..)
-            .any(|(text, ticket)| make(&mut world, ticket, text))
+            .any(|(text, op_id)| make(&mut fixture, op_id, text))
         {
             continue;
         }
-        world.storage.trouble = Trouble::default();
-        assert!(make(&mut world, 9, "last"), "seed {seed}");
-        assert_eq!(restored(&mut world, owner).1, "last");
+        fixture.storage.faults = Faults::default();
+        assert!(make(&mut fixture, 9, "last"), "seed {seed}");
+        assert_eq!(restored(&mut fixture, owner).1, "last");
     }
 }

@@ -2,10 +2,10 @@
 
 mod buckets;
 mod cursors;
-mod deleting;
-mod dropping;
+mod deletion;
+mod dropped_ledgers;
+mod fault_injection;
 mod properties;
 mod rules;
-mod storms;
 mod support;
-mod terminating;
+mod termination;

@@ -1,30 +1,30 @@
 //! Properties of a topic, kept with the list of its ledgers.
 
-use crate::support::world::World;
-use crate::support::{Asker, Trouble};
+use crate::support::fixture::Fixture;
+use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::{LogError, LogReply};
 use hulse_managed_ledger::{Input, Settings};
 
-fn opened(world: &mut World) -> Asker {
-    let owner = world.open();
-    world.settle();
-    world.take_replies();
+fn opened(fixture: &mut Fixture) -> OwnerId {
+    let owner = fixture.open();
+    fixture.settle();
+    fixture.take_replies();
     owner
 }
 
-fn set(world: &mut World, owner: Asker, ticket: u64, key: &str, value: &str) {
+fn set(fixture: &mut Fixture, owner: OwnerId, op_id: u64, key: &str, value: &str) {
     let changes = vec![(key.to_owned(), Some(value.to_owned()))];
-    world.tell(owner, Input::SetProperties { ticket, changes });
+    fixture.send(owner, Input::SetProperties { op_id, changes });
 }
 
-fn set_well(ticket: u64) -> LogReply {
+fn set_ok(op_id: u64) -> LogReply {
     let result = Ok(());
-    LogReply::PropertiesSet { ticket, result }
+    LogReply::PropertiesSet { op_id, result }
 }
 
-fn stored(world: &World) -> Vec<(String, String)> {
-    world
+fn stored(fixture: &Fixture) -> Vec<(String, String)> {
+    fixture
         .stored_list()
         .map(|list| list.properties)
         .unwrap_or_default()
@@ -35,39 +35,39 @@ fn pair(key: &str, value: &str) -> (String, String) {
 }
 
 #[test]
-fn a_property_is_answered_when_it_is_stored_and_not_before() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    set(&mut world, owner, 1, "epoch", "0");
-    assert_eq!(world.take_replies(), []);
-    assert_eq!(stored(&world), []);
-    world.settle();
-    assert_eq!(world.take_replies(), [(owner, set_well(1))]);
-    assert_eq!(stored(&world), [pair("epoch", "0")]);
+fn a_property_is_confirmed_only_once_stored() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    set(&mut fixture, owner, 1, "epoch", "0");
+    assert_eq!(fixture.take_replies(), []);
+    assert_eq!(stored(&fixture), []);
+    fixture.settle();
+    assert_eq!(fixture.take_replies(), [(owner, set_ok(1))]);
+    assert_eq!(stored(&fixture), [pair("epoch", "0")]);
 }
 
 #[test]
-fn those_that_come_during_a_write_go_with_the_next_in_order() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    for ticket in 1..4 {
-        set(&mut world, owner, ticket, "epoch", &ticket.to_string());
+fn changes_during_a_write_are_batched_in_order() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    for op_id in 1..4 {
+        set(&mut fixture, owner, op_id, "epoch", &op_id.to_string());
     }
-    set(&mut world, owner, 4, "other", "x");
-    world.tell(
+    set(&mut fixture, owner, 4, "other", "x");
+    fixture.send(
         owner,
         Input::Append {
-            ticket: 5,
+            op_id: 5,
             messages: 1,
             deliver_at_ms: None,
             body: Bytes::from_static(b"m"),
         },
     );
-    world.step();
-    assert_eq!(world.take_replies(), [(owner, set_well(1))]);
-    assert_eq!(stored(&world), [pair("epoch", "1")]);
-    world.settle();
-    let replies = world.take_replies();
+    fixture.step();
+    assert_eq!(fixture.take_replies(), [(owner, set_ok(1))]);
+    assert_eq!(stored(&fixture), [pair("epoch", "1")]);
+    fixture.settle();
+    let replies = fixture.take_replies();
     let set: Vec<_> = replies
         .iter()
         .filter(|(_, reply)| matches!(reply, LogReply::PropertiesSet { .. }))
@@ -75,85 +75,85 @@ fn those_that_come_during_a_write_go_with_the_next_in_order() {
     assert_eq!(
         set,
         [2, 3, 4]
-            .map(|n| (owner, set_well(n)))
+            .map(|n| (owner, set_ok(n)))
             .iter()
             .collect::<Vec<_>>()
     );
     assert_eq!(replies.len(), 4, "the entry is stored, too: {replies:?}");
-    assert_eq!(stored(&world), [pair("epoch", "3"), pair("other", "x")]);
+    assert_eq!(stored(&fixture), [pair("epoch", "3"), pair("other", "x")]);
 }
 
 #[test]
-fn a_closing_log_finishes_what_it_was_asked_and_takes_no_more() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    set(&mut world, owner, 1, "epoch", "0");
-    set(&mut world, owner, 2, "epoch", "1");
-    world.tell(owner, Input::Close);
-    set(&mut world, owner, 3, "epoch", "2");
-    world.settle();
-    let replies = world.take_replies();
+fn closing_finishes_pending_changes_and_rejects_new_ones() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    set(&mut fixture, owner, 1, "epoch", "0");
+    set(&mut fixture, owner, 2, "epoch", "1");
+    fixture.send(owner, Input::Close);
+    set(&mut fixture, owner, 3, "epoch", "2");
+    fixture.settle();
+    let replies = fixture.take_replies();
     assert!(matches!(
         &replies[0].1,
         LogReply::PropertiesSet {
-            ticket: 3,
+            op_id: 3,
             result: Err(_)
         }
     ));
     assert_eq!(
         &replies[1..],
-        [set_well(1), set_well(2), LogReply::Closed { due: None }].map(|reply| (owner, reply))
+        [set_ok(1), set_ok(2), LogReply::Closed { due: None }].map(|reply| (owner, reply))
     );
-    assert_eq!(stored(&world), [pair("epoch", "1")]);
+    assert_eq!(stored(&fixture), [pair("epoch", "1")]);
 }
 
 #[test]
-fn a_second_owner_ends_the_first_before_it_can_set_anything() {
-    let mut world = World::new(1, Settings::default());
-    let first = opened(&mut world);
-    let second = opened(&mut world);
-    set(&mut world, first, 1, "epoch", "7");
-    world.settle();
-    let replies = world.take_replies();
+fn a_fenced_owner_cannot_set_properties() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let first = opened(&mut fixture);
+    let second = opened(&mut fixture);
+    set(&mut fixture, first, 1, "epoch", "7");
+    fixture.settle();
+    let replies = fixture.take_replies();
     assert!(matches!(
         &replies[0].1,
         LogReply::PropertiesSet {
-            ticket: 1,
+            op_id: 1,
             result: Err(LogError::Fenced(_))
         }
     ));
     assert!(matches!(&replies[1].1, LogReply::Lost { .. }));
-    assert_eq!(stored(&world), []);
-    set(&mut world, second, 2, "epoch", "8");
-    world.settle();
-    assert_eq!(world.take_replies(), [(second, set_well(2))]);
+    assert_eq!(stored(&fixture), []);
+    set(&mut fixture, second, 2, "epoch", "8");
+    fixture.settle();
+    assert_eq!(fixture.take_replies(), [(second, set_ok(2))]);
 }
 
 #[test]
-fn a_write_that_was_late_is_read_again() {
+fn a_timed_out_write_is_read_back() {
     for happened in [true, false] {
-        let mut world = World::new(1, Settings::default());
-        let owner = opened(&mut world);
-        world.storage.next_put_late = Some(happened);
-        set(&mut world, owner, 1, "epoch", "0");
-        world.settle();
-        assert_eq!(world.take_replies(), [(owner, set_well(1))]);
-        assert_eq!(stored(&world), [pair("epoch", "0")]);
+        let mut fixture = Fixture::new(1, Settings::default());
+        let owner = opened(&mut fixture);
+        fixture.storage.next_put_timeout = Some(happened);
+        set(&mut fixture, owner, 1, "epoch", "0");
+        fixture.settle();
+        assert_eq!(fixture.take_replies(), [(owner, set_ok(1))]);
+        assert_eq!(stored(&fixture), [pair("epoch", "0")]);
     }
 }
 
 #[test]
-fn broken_storage_fails_it_and_stores_it_when_it_recovers() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    world.storage.trouble = Trouble {
+fn a_failed_change_is_stored_when_storage_recovers() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    fixture.storage.faults = Faults {
         errors: 1000,
-        ..Trouble::default()
+        ..Faults::default()
     };
-    set(&mut world, owner, 1, "epoch", "0");
-    set(&mut world, owner, 2, "epoch", "1");
-    world.settle();
-    let replies = world.take_replies();
+    set(&mut fixture, owner, 1, "epoch", "0");
+    set(&mut fixture, owner, 2, "epoch", "1");
+    fixture.settle();
+    let replies = fixture.take_replies();
     assert_eq!(replies.len(), 2, "{replies:?}");
     for (_, reply) in replies {
         assert!(
@@ -161,44 +161,44 @@ fn broken_storage_fails_it_and_stores_it_when_it_recovers() {
             "{reply:?}"
         );
     }
-    world.storage.trouble = Trouble::default();
-    world.pass(60_000);
-    world.settle();
-    assert_eq!(world.take_replies(), []);
-    assert_eq!(stored(&world), [pair("epoch", "1")]);
+    fixture.storage.faults = Faults::default();
+    fixture.advance_time(60_000);
+    fixture.settle();
+    assert_eq!(fixture.take_replies(), []);
+    assert_eq!(stored(&fixture), [pair("epoch", "1")]);
 }
 
 #[test]
-fn nobody_sets_the_marks_of_the_log_itself() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    for (ticket, key) in [(1, "hulse.deleting"), (2, "hulse.buckets")] {
-        set(&mut world, owner, ticket, key, "1:0");
-        let refused = LogError::Io(format!("{key} is the log's own"));
-        let result = Err(refused);
-        let reply = LogReply::PropertiesSet { ticket, result };
-        assert_eq!(world.take_replies(), [(owner, reply)]);
+fn reserved_properties_are_rejected() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    for (op_id, key) in [(1, "hulse.deleting"), (2, "hulse.buckets")] {
+        set(&mut fixture, owner, op_id, key, "1:0");
+        let error = LogError::Io(format!("{key} is the log's own"));
+        let result = Err(error);
+        let reply = LogReply::PropertiesSet { op_id, result };
+        assert_eq!(fixture.take_replies(), [(owner, reply)]);
     }
-    world.settle();
-    assert_eq!(stored(&world), []);
+    fixture.settle();
+    assert_eq!(stored(&fixture), []);
 }
 
 /// The mark of a topic that has dead letters begins as the log's own do.
 #[test]
-fn what_the_broker_notes_of_a_topic_is_kept_and_told_at_the_next_opening() {
-    let mut world = World::new(1, Settings::default());
-    let owner = opened(&mut world);
-    set(&mut world, owner, 1, "hulse.dead-letters", "true");
-    world.settle();
-    assert_eq!(world.take_replies(), [(owner, set_well(1))]);
-    world.open();
-    world.settle();
-    let told = world
+fn other_hulse_properties_are_returned_on_open() {
+    let mut fixture = Fixture::new(1, Settings::default());
+    let owner = opened(&mut fixture);
+    set(&mut fixture, owner, 1, "hulse.dead-letters", "true");
+    fixture.settle();
+    assert_eq!(fixture.take_replies(), [(owner, set_ok(1))]);
+    fixture.open();
+    fixture.settle();
+    let reported = fixture
         .take_replies()
         .into_iter()
         .find_map(|(_, reply)| match reply {
             LogReply::Opened { properties, .. } => Some(properties),
             _ => None,
         });
-    assert_eq!(told, Some(vec![pair("hulse.dead-letters", "true")]));
+    assert_eq!(reported, Some(vec![pair("hulse.dead-letters", "true")]));
 }

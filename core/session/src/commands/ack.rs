@@ -1,28 +1,28 @@
 //! ACK: messages are done. Answer: ACK_RESPONSE if the client put a request id, else none.
 
 use super::subscribe::ack_set;
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{AckId, AckKind, Refusal, RefusalCode, TopicLetter};
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{AckId, AckKind, BrokerError, ErrorCode, TopicCommand};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 
 /// `Expectation:` pulsar-flex asks for an ACK_RESPONSE to every ACK and waits ten seconds for it. Pulsar leaves it
 /// waiting where the consumer is unknown; here it is told.
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandAck) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandAck) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id);
-    let topic = match allow(session, &command) {
+    let topic = match validate(session, &command) {
         Ok(topic) => topic,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::Ack(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::Ack(command), error);
+            return session.reject(ctx, response);
         }
     };
     if command.validation_error.is_some() {
-        session.counters.acks_of_unreadable_entries += 1;
+        session.counters.acks_with_validation_error += 1;
     }
     let kind = match command.ack_type() {
         command_ack::AckType::Individual => AckKind::Individual,
@@ -34,15 +34,15 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandA
     });
     let ids = ids.collect();
     let request_id = request_id.map(|request_id| {
-        session.await_answer(Waiter::Ack {
+        session.add_pending(PendingRequest::Ack {
             request_id,
             consumer_id,
         })
     });
-    session.write(
-        turn,
+    session.send_to_topic(
+        ctx,
         &topic,
-        TopicLetter::Ack {
+        TopicCommand::Ack {
             consumer_id,
             request_id,
             kind,
@@ -52,47 +52,47 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandA
 }
 
 /// The rules that do not need the topic. Returns its name.
-fn allow(session: &Session, command: &CommandAck) -> Result<TopicName, Refusal> {
+fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, BrokerError> {
     let Some(consumer) = session.consumers.ready(command.consumer_id()) else {
         let text = format!(
             "Consumer {} is not open on this connection",
             command.consumer_id()
         );
-        return Err(Refusal::new(RefusalCode::ConsumerNotFound, text));
+        return Err(BrokerError::new(ErrorCode::ConsumerNotFound, text));
     };
-    session.may(
+    session.authorize(
         Action::Acknowledge,
         Resource::Subscription(&consumer.topic, &consumer.subscription),
     )?;
     if command.txnid_least_bits.is_some() && command.txnid_most_bits.is_some() {
         let text = "Transactions are not served by this broker yet";
-        return Err(Refusal::new(RefusalCode::NotAllowedError, text));
+        return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
     if command.ack_type() == command_ack::AckType::Cumulative && command.message_id.len() != 1 {
         let text = format!(
             "A cumulative ack names one message, this one names {}",
             command.message_id.len()
         );
-        return Err(Refusal::new(RefusalCode::NotAllowedError, text));
+        return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
     Ok(consumer.topic.clone())
 }
 
-pub(crate) fn done(
+pub(crate) fn on_done(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: u64,
-    refusal: Option<Refusal>,
+    ctx: &mut Context<'_>,
+    op_id: u64,
+    failure: Option<BrokerError>,
 ) {
-    let Some(Waiter::Ack {
+    let Some(PendingRequest::Ack {
         request_id,
         consumer_id,
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
-    let (error, message) = refusal
-        .map(|refusal| (refusal.code as i32, refusal.message))
+    let (error, message) = failure
+        .map(|failure| (failure.code as i32, failure.message))
         .unzip();
     let response = CommandAckResponse {
         consumer_id: Some(consumer_id),
@@ -101,5 +101,5 @@ pub(crate) fn done(
         request_id: Some(request_id),
         ..Default::default()
     };
-    session.send(turn, Cmd::AckResponse(response));
+    session.send(ctx, Cmd::AckResponse(response));
 }

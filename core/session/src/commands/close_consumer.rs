@@ -1,136 +1,148 @@
 //! CLOSE_CONSUMER, from either side. Answer to the client's: SUCCESS, also for what is not there.
 
-use crate::answers::{self, NO_REQUEST};
-use crate::face::CloseReason;
-use crate::gate::{Action, Resource};
+use crate::authorization::{Action, Resource};
+use crate::error_responses::{self, NO_REQUEST};
+use crate::handles::HandleState;
+use crate::interface::CloseReason;
 use crate::listeners::ServiceAddress;
-use crate::parting;
-use crate::session::{Session, Turn};
-use crate::tables::Standing;
-use crate::waiting::{Tell, Waiter};
-use hulse_events::{Refusal, RefusalCode, TopicLetter};
+use crate::pending::{CloseNotification, PendingRequest};
+use crate::session::{Context, Session};
+use crate::shutdown;
+use hulse_events::{BrokerError, ErrorCode, TopicCommand};
 use hulse_model::ConsumerId;
 use hulse_pulsar_wire::proto::CommandCloseConsumer;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::sync::Arc;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandCloseConsumer) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandCloseConsumer) {
     let (id, request_id) = (command.consumer_id(), command.request_id());
     let found = session.consumers.get(id);
     let resource = found.map_or(Resource::Broker, |found| {
         Resource::Subscription(&found.topic, &found.subscription)
     });
-    let allowed = session.may(Action::CloseConsumer, resource);
-    let standing = found.map(|consumer| consumer.standing);
-    if let Err(refusal) = allowed {
-        let answer = answers::refusing(&Cmd::CloseConsumer(command), refusal);
-        return session.refuse(turn, answer);
+    let allowed = session.authorize(Action::CloseConsumer, resource);
+    let state = found.map(|consumer| consumer.state);
+    if let Err(error) = allowed {
+        let response = error_responses::for_command(&Cmd::CloseConsumer(command), error);
+        return session.reject(ctx, response);
     }
-    match standing {
-        None => session.send_success(turn, request_id),
-        Some(Standing::Ready | Standing::Leaving(_)) => {
-            ask_to_leave(session, turn, id, Tell::Success(request_id))
+    match state {
+        None => session.send_success(ctx, request_id),
+        Some(HandleState::Ready | HandleState::Closing(_)) => {
+            request_close(session, ctx, id, CloseNotification::Success(request_id))
         }
-        Some(Standing::Pending(ticket)) => {
+        Some(HandleState::Pending(op_id)) => {
             let text = "The consumer was closed before it was subscribed";
             cancel(
                 session,
-                turn,
-                ticket,
-                Refusal::new(RefusalCode::ServiceNotReady, text),
+                ctx,
+                op_id,
+                BrokerError::new(ErrorCode::ServiceNotReady, text),
             );
-            ask_to_leave(session, turn, id, Tell::Nothing);
-            session.send_success(turn, request_id);
+            request_close(session, ctx, id, CloseNotification::Nothing);
+            session.send_success(ctx, request_id);
         }
     }
 }
 
 /// Tells the client that its SUBSCRIBE came to nothing.
-fn cancel(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, refusal: Refusal) {
-    if let Some(Waiter::Consumer { request_id, .. }) = session.answered(ticket) {
-        session.send_error(turn, request_id, refusal);
+fn cancel(session: &mut Session, ctx: &mut Context<'_>, op_id: u64, error: BrokerError) {
+    if let Some(PendingRequest::Consumer { request_id, .. }) = session.take_pending(op_id) {
+        session.send_error(ctx, request_id, error);
     }
 }
 
-fn ask_to_leave(session: &mut Session, turn: &mut Turn<'_>, consumer_id: ConsumerId, tell: Tell) {
-    let ticket = session.await_answer(Waiter::ConsumerLeaves { consumer_id, tell });
+fn request_close(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    consumer_id: ConsumerId,
+    notification: CloseNotification,
+) {
+    let op_id = session.add_pending(PendingRequest::CloseConsumer {
+        consumer_id,
+        notification,
+    });
     let Some(consumer) = session.consumers.get_mut(consumer_id) else {
         return;
     };
-    if !matches!(consumer.standing, Standing::Leaving(_)) {
-        consumer.standing = Standing::Leaving(ticket);
+    if !matches!(consumer.state, HandleState::Closing(_)) {
+        consumer.state = HandleState::Closing(op_id);
     }
     let topic = consumer.topic.clone();
-    session.write(
-        turn,
+    session.send_to_topic(
+        ctx,
         &topic,
-        TopicLetter::CloseConsumer {
-            request_id: ticket,
+        TopicCommand::CloseConsumer {
+            request_id: op_id,
             consumer_id,
         },
     );
 }
 
 /// The topic let it go.
-pub(crate) fn left(session: &mut Session, turn: &mut Turn<'_>, ticket: u64) {
-    let Some(Waiter::ConsumerLeaves { consumer_id, tell }) = session.answered(ticket) else {
+pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
+    let Some(PendingRequest::CloseConsumer {
+        consumer_id,
+        notification,
+    }) = session.take_pending(op_id)
+    else {
         return;
     };
     if session
         .consumers
         .get(consumer_id)
-        .is_some_and(|consumer| consumer.standing == Standing::Leaving(ticket))
+        .is_some_and(|consumer| consumer.state == HandleState::Closing(op_id))
     {
         session.consumers.remove(consumer_id);
     }
-    match tell {
-        Tell::Success(request_id) => session.send_success(turn, request_id),
-        Tell::Nothing => {}
-        Tell::Close if session.peer.knows_close_consumer() => {
-            push_close(session, turn, consumer_id, None)
+    match notification {
+        CloseNotification::Success(request_id) => session.send_success(ctx, request_id),
+        CloseNotification::Nothing => {}
+        CloseNotification::Close if session.peer.supports_close_consumer() => {
+            send_close(session, ctx, consumer_id, None)
         }
-        Tell::Close => {}
+        CloseNotification::Close => {}
     }
 }
 
 /// The topic threw it out. `assigned`: where the client finds it without looking it up.
-pub(crate) fn by_topic(
+pub(crate) fn on_closed_by_topic(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     id: ConsumerId,
     assigned: Option<Arc<ServiceAddress>>,
 ) {
-    match session.consumers.get(id).map(|consumer| consumer.standing) {
-        Some(Standing::Ready) => {
+    match session.consumers.get(id).map(|consumer| consumer.state) {
+        Some(HandleState::Ready) => {
             session.consumers.remove(id);
-            if session.peer.knows_close_consumer() {
-                push_close(session, turn, id, assigned);
+            if session.peer.supports_close_consumer() {
+                send_close(session, ctx, id, assigned);
             } else {
-                session.close(turn, CloseReason::CannotBeTold("a consumer"));
+                session.close(ctx, CloseReason::CloseUnsupported("a consumer"));
             }
         }
         // Crossed the client's own CLOSE, whose answer is on its way; or meant an earlier one of that id.
-        Some(Standing::Leaving(_) | Standing::Pending(_)) | None => {
-            session.counters.letters_dropped += 1
+        Some(HandleState::Closing(_) | HandleState::Pending(_)) | None => {
+            session.counters.events_dropped += 1
         }
     }
 }
 
 /// The broker goes down: the client is told when the topic has let its consumer go.
-pub(crate) fn by_shutdown(session: &mut Session, turn: &mut Turn<'_>, id: ConsumerId) {
-    match session.consumers.get(id).map(|consumer| consumer.standing) {
-        Some(Standing::Ready) => ask_to_leave(session, turn, id, Tell::Close),
-        Some(Standing::Pending(ticket)) => {
-            cancel(session, turn, ticket, parting::shutting_down());
-            ask_to_leave(session, turn, id, Tell::Nothing);
+pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
+    match session.consumers.get(id).map(|consumer| consumer.state) {
+        Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),
+        Some(HandleState::Pending(op_id)) => {
+            cancel(session, ctx, op_id, shutdown::shutting_down_error());
+            request_close(session, ctx, id, CloseNotification::Nothing);
         }
-        Some(Standing::Leaving(_)) | None => {}
+        Some(HandleState::Closing(_)) | None => {}
     }
 }
 
-fn push_close(
+fn send_close(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     id: ConsumerId,
     assigned: Option<Arc<ServiceAddress>>,
 ) {
@@ -140,5 +152,5 @@ fn push_close(
         assigned_broker_service_url: assigned.as_ref().and_then(|found| found.url.clone()),
         assigned_broker_service_url_tls: assigned.and_then(|found| found.url_tls.clone()),
     };
-    session.send(turn, Cmd::CloseConsumer(close));
+    session.send(ctx, Cmd::CloseConsumer(close));
 }

@@ -1,24 +1,24 @@
 //! CONNECT: who the client is, and what both can do. Answer: CONNECTED, or ERROR(-1) and the end.
 
-use crate::answers;
-use crate::face::CloseReason;
-use crate::gate::{Action, Resource};
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::interface::CloseReason;
 use crate::peer::PROTOCOL_VERSION;
-use crate::session::{Phase, Session, Turn};
+use crate::session::{Context, Phase, Session};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
 
 /// Credentials are not looked at, as in Pulsar with authentication disabled. Nor is `proxy_to_broker_url`: a
 /// client that was told to keep to the address it used names us there.
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandConnect) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandConnect) {
     session
         .peer
-        .introduced(command.client_version(), command.protocol_version());
-    if let Err(refusal) = session.may(Action::Connect, Resource::Broker) {
-        let reason = CloseReason::ConnectRefused(refusal.message.clone());
-        let answer = answers::refusing(&Cmd::Connect(command), refusal);
-        session.refuse(turn, answer);
-        return session.close(turn, reason);
+        .set_versions(command.client_version(), command.protocol_version());
+    if let Err(error) = session.authorize(Action::Connect, Resource::Broker) {
+        let reason = CloseReason::ConnectRejected(error.message.clone());
+        let response = error_responses::for_command(&Cmd::Connect(command), error);
+        session.reject(ctx, response);
+        return session.close(ctx, reason);
     }
     session.phase = Phase::Connected;
     let connected = CommandConnected {
@@ -27,14 +27,14 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandC
         max_message_size: Some(
             i32::try_from(session.settings.max_message_size).unwrap_or(i32::MAX),
         ),
-        feature_flags: Some(served_features(session)),
+        feature_flags: Some(supported_features(session)),
     };
-    session.send(turn, Cmd::Connected(connected));
+    session.send(ctx, Cmd::Connected(connected));
 }
 
 /// Only what is served: clients rely on a flag without asking again.
-fn served_features(session: &Session) -> FeatureFlags {
-    let watchers = session.settings.topic_watchers_offered;
+fn supported_features(session: &Session) -> FeatureFlags {
+    let watchers = session.settings.topic_watchers_enabled;
     FeatureFlags {
         supports_topic_watchers: Some(watchers),
         supports_topic_watcher_reconcile: Some(watchers),

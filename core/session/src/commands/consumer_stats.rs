@@ -1,57 +1,59 @@
 //! CONSUMER_STATS: how does a consumer fare? Answer: CONSUMER_STATS_RESPONSE, errors inside.
 
-use super::asked_of;
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{ConsumerReport, Refusal, RefusalCode, SubscriptionType, TopicLetter};
+use super::authorized_consumer;
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, ConsumerReport, ErrorCode, SubscriptionType, TopicCommand};
 use hulse_model::{TopicName, WallTime};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConsumerStats, CommandConsumerStatsResponse};
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandConsumerStats) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandConsumerStats) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
-    let topic = match allow(session, consumer_id) {
+    let topic = match validate(session, consumer_id) {
         Ok(topic) => topic,
-        Err(refusal) => return refused(session, turn, request_id, refusal),
+        Err(error) => return on_rejected(session, ctx, request_id, error),
     };
-    let ticket = session.await_answer(Waiter::ConsumerStats { request_id });
-    let letter = TopicLetter::ReadConsumerStats {
-        request_id: ticket,
+    let op_id = session.add_pending(PendingRequest::ConsumerStats { request_id });
+    let topic_command = TopicCommand::ReadConsumerStats {
+        request_id: op_id,
         consumer_id,
     };
-    session.write(turn, &topic, letter);
+    session.send_to_topic(ctx, &topic, topic_command);
 }
 
 /// Pulsar closes the connection where the id is unknown, by mistake; what it meant to say is said here.
-fn allow(session: &Session, consumer_id: u64) -> Result<TopicName, Refusal> {
+fn validate(session: &Session, consumer_id: u64) -> Result<TopicName, BrokerError> {
     if session.consumers.ready(consumer_id).is_none() {
-        session.may(Action::ReadConsumerStats, Resource::Broker)?;
+        session.authorize(Action::ReadConsumerStats, Resource::Broker)?;
         let text = format!("Consumer {consumer_id} not found");
-        return Err(Refusal::new(RefusalCode::ConsumerNotFound, text));
+        return Err(BrokerError::new(ErrorCode::ConsumerNotFound, text));
     }
-    let consumer = asked_of(session, Action::ReadConsumerStats, consumer_id)?;
+    let consumer = authorized_consumer(session, Action::ReadConsumerStats, consumer_id)?;
     Ok(consumer.topic.clone())
 }
 
-pub(crate) fn refused(
+pub(crate) fn on_rejected(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     request_id: u64,
-    refusal: Refusal,
+    error: BrokerError,
 ) {
     let command = CommandConsumerStats {
         request_id: Some(request_id),
         ..Default::default()
     };
-    let answer = answers::refusing(&Cmd::ConsumerStats(command), refusal);
-    session.refuse(turn, answer);
+    let response = error_responses::for_command(&Cmd::ConsumerStats(command), error);
+    session.reject(ctx, response);
 }
 
 /// The error code is left out: clients take its presence for an error.
-pub(crate) fn told(session: &mut Session, turn: &mut Turn<'_>, report: ConsumerReport) {
-    let Some(Waiter::ConsumerStats { request_id }) = session.answered(report.request_id) else {
+pub(crate) fn on_stats(session: &mut Session, ctx: &mut Context<'_>, report: ConsumerReport) {
+    let Some(PendingRequest::ConsumerStats { request_id }) =
+        session.take_pending(report.request_id)
+    else {
         return;
     };
     let kind = match report.subscription_type {
@@ -71,18 +73,18 @@ pub(crate) fn told(session: &mut Session, turn: &mut Turn<'_>, report: ConsumerR
         unacked_messages: Some(report.unacked_messages),
         blocked_consumer_on_unacked_msgs: Some(report.blocked_on_unacked),
         address: Some(report.address),
-        connected_since: Some(in_utc(report.connected_since)),
+        connected_since: Some(format_utc(report.connected_since)),
         r#type: Some(kind.to_owned()),
         msg_rate_expired: Some(0.0),
         msg_backlog: Some(report.backlog_entries),
         message_ack_rate: Some(report.acks_rate),
         ..Default::default()
     };
-    session.send(turn, Cmd::ConsumerStatsResponse(response));
+    session.send(ctx, Cmd::ConsumerStatsResponse(response));
 }
 
 /// As Pulsar writes moments: `2024-02-29T23:59:59.5Z`, the fraction without zeros at its end.
-fn in_utc(time: WallTime) -> String {
+fn format_utc(time: WallTime) -> String {
     let (seconds, millis) = (time.0 / 1000, time.0 % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
     let (year, month, day) = date(days);

@@ -1,11 +1,11 @@
 //! GET_LAST_MESSAGE_ID: what is the last message that can be delivered? Answer: GET_LAST_MESSAGE_ID_RESPONSE, or ERROR.
 
-use super::asked_of;
+use super::authorized_consumer;
 use super::send::message_id;
-use crate::gate::Action;
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::TopicLetter;
+use crate::authorization::Action;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::TopicCommand;
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
@@ -13,45 +13,54 @@ use hulse_pulsar_wire::proto::{
 };
 
 /// What a topic found.
-pub(crate) struct Found {
+pub(crate) struct LastMessage {
     pub position: Position,
     pub batch_index: Option<u32>,
-    pub mark: Position,
+    pub mark_delete: Position,
 }
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandGetLastMessageId) {
+pub(crate) fn handle(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    command: &CommandGetLastMessageId,
+) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
-    let topic = match asked_of(session, Action::ReadLastMessageId, consumer_id) {
+    let topic = match authorized_consumer(session, Action::ReadLastMessageId, consumer_id) {
         Ok(consumer) => consumer.topic.clone(),
-        Err(refusal) => return session.send_error(turn, request_id, refusal),
+        Err(error) => return session.send_error(ctx, request_id, error),
     };
-    let ticket = session.await_answer(Waiter::LastMessageId {
+    let op_id = session.add_pending(PendingRequest::LastMessageId {
         request_id,
         partition: topic.partition(),
     });
-    let letter = TopicLetter::GetLastMessageId {
-        request_id: ticket,
+    let topic_command = TopicCommand::GetLastMessageId {
+        request_id: op_id,
         consumer_id,
     };
-    session.write(turn, &topic, letter);
+    session.send_to_topic(ctx, &topic, topic_command);
 }
 
-pub(crate) fn found(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, found: Found) {
-    let Some(Waiter::LastMessageId {
+pub(crate) fn on_found(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    op_id: u64,
+    last: LastMessage,
+) {
+    let Some(PendingRequest::LastMessageId {
         request_id,
         partition,
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
-    let batch_index = found
+    let batch_index = last
         .batch_index
         .and_then(|index| i32::try_from(index).ok())
         .unwrap_or(-1);
     // `Expectation:` a reader at "latest" takes what it may read from comparing the mark with the last message; without
     // the mark it reads nothing.
-    let mark = (found.mark.ledger >= 0).then(|| {
-        let (ledger, entry) = found.mark.to_wire();
+    let mark_delete = (last.mark_delete.ledger >= 0).then(|| {
+        let (ledger, entry) = last.mark_delete.to_wire();
         MessageIdData {
             ledger_id: Some(ledger),
             entry_id: Some(entry),
@@ -61,10 +70,10 @@ pub(crate) fn found(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, fou
     let response = CommandGetLastMessageIdResponse {
         last_message_id: Some(MessageIdData {
             batch_index: Some(batch_index),
-            ..message_id(found.position, partition)
+            ..message_id(last.position, partition)
         }),
         request_id: Some(request_id),
-        consumer_mark_delete_position: mark,
+        consumer_mark_delete_position: mark_delete,
     };
-    session.send(turn, Cmd::GetLastMessageIdResponse(response));
+    session.send(ctx, Cmd::GetLastMessageIdResponse(response));
 }

@@ -1,53 +1,53 @@
 //! LOOKUP: which broker has a topic? Answer: LOOKUP_RESPONSE, errors inside. There is one broker, so it is always
 //! the owner, and nobody is ever sent elsewhere.
 
-use super::partitioned_metadata::never_not_ready;
-use super::topic_named;
-use crate::answers;
-use crate::gate::{Action, Resource};
+use super::parse_topic;
+use super::partitioned_metadata::to_lookup_error;
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
 use crate::listeners::ServiceAddress;
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{Refusal, TopicLetter};
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, TopicCommand};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_lookup_topic_response::LookupType;
 use hulse_pulsar_wire::proto::{CommandLookupTopic, CommandLookupTopicResponse};
 use std::sync::Arc;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandLookupTopic) {
-    let allowed = topic_named(command.topic()).and_then(|topic| {
-        session.may(Action::Lookup, Resource::Topic(&topic))?;
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandLookupTopic) {
+    let allowed = parse_topic(command.topic()).and_then(|topic| {
+        session.authorize(Action::Lookup, Resource::Topic(&topic))?;
         let name = command.advertised_listener_name();
         let address = session.settings.listeners.address(name)?;
         Ok((topic, Arc::clone(address)))
     });
     let (topic, address) = match allowed {
         Ok(found) => found,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::LookupTopic(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::LookupTopic(command), error);
+            return session.reject(ctx, response);
         }
     };
-    session.reached_at = Some(Arc::clone(&address));
-    let request_id = session.await_answer(Waiter::Lookup {
+    session.lookup_address = Some(Arc::clone(&address));
+    let request_id = session.add_pending(PendingRequest::Lookup {
         request_id: command.request_id(),
         address,
     });
-    session.write(
-        turn,
+    session.send_to_topic(
+        ctx,
         &topic,
-        TopicLetter::FindTopic {
+        TopicCommand::FindTopic {
             request_id,
             may_create: true,
         },
     );
 }
 
-pub(crate) fn found(
+pub(crate) fn respond(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     request_id: u64,
-    result: Result<Arc<ServiceAddress>, Refusal>,
+    result: Result<Arc<ServiceAddress>, BrokerError>,
 ) {
     let mut response = CommandLookupTopicResponse {
         request_id: Some(request_id),
@@ -61,12 +61,12 @@ pub(crate) fn found(
             response.broker_service_url_tls = address.url_tls.clone();
             response.proxy_through_service_url = Some(address.is_proxied());
         }
-        Err(refusal) => {
-            let refusal = never_not_ready(refusal);
+        Err(error) => {
+            let error = to_lookup_error(error);
             response.response = Some(LookupType::Failed as i32);
-            response.error = Some(refusal.code as i32);
-            response.message = Some(refusal.message);
+            response.error = Some(error.code as i32);
+            response.message = Some(error.message);
         }
     }
-    session.send(turn, Cmd::LookupTopicResponse(response));
+    session.send(ctx, Cmd::LookupTopicResponse(response));
 }

@@ -1,9 +1,9 @@
 //! MESSAGE, ACTIVE_CONSUMER_CHANGE and REACHED_END_OF_TOPIC: what a topic has for a consumer.
 
 use super::send::message_id;
-use crate::face::{OutFrame, SessionEffect, WriteToken};
-use crate::session::{Session, Turn};
-use crate::tables::Standing;
+use crate::handles::HandleState;
+use crate::interface::{OutFrame, SessionEffect, WriteToken};
+use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::Delivery;
 use hulse_model::ConsumerId;
@@ -16,12 +16,12 @@ use hulse_pulsar_wire::proto::{
 /// Deliveries to a consumer that is leaving are dropped: its topic gives them to others when it has left.
 pub(crate) fn deliver(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     id: ConsumerId,
     deliveries: Vec<Delivery>,
 ) {
     let Some(consumer) = session.consumers.ready(id) else {
-        return session.counters.letters_dropped += 1;
+        return session.counters.events_dropped += 1;
     };
     let partition = consumer.topic.partition();
     let incarnation = consumer.incarnation;
@@ -43,9 +43,9 @@ pub(crate) fn deliver(
                 .then_some(delivery.permits),
         };
         let position = delivery.position;
-        turn.effects.push(SessionEffect::SendFrame(OutFrame {
+        ctx.effects.push(SessionEffect::SendFrame(OutFrame {
             command: BaseCommand::new(Cmd::Message(message)),
-            payload: Some(as_sent(delivery.entry)),
+            payload: Some(entry_for_delivery(delivery.entry)),
             token: WriteToken {
                 bytes,
                 delivered_to: Some((id, incarnation)),
@@ -58,34 +58,34 @@ pub(crate) fn deliver(
 /// An entry as consumers get it. Every entry has a checksum since it arrived here; one that came another way gets it now
 /// (see `add_checksum`), and one that cannot be read goes out as it is: its consumer acks it as such.
 #[must_use]
-pub fn as_sent(entry: Bytes) -> Bytes {
+pub fn entry_for_delivery(entry: Bytes) -> Bytes {
     add_checksum(&entry).unwrap_or(entry)
 }
 
 /// May come before SUCCESS of the SUBSCRIBE: a topic says it while it lets the consumer in.
 pub(crate) fn active_consumer_changed(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     id: ConsumerId,
     is_active: bool,
 ) {
-    let standing = session.consumers.get(id).map(|consumer| consumer.standing);
-    let here = matches!(standing, Some(Standing::Ready | Standing::Pending(_)));
-    if here && session.peer.knows_active_consumer_change() {
+    let state = session.consumers.get(id).map(|consumer| consumer.state);
+    let is_open = matches!(state, Some(HandleState::Ready | HandleState::Pending(_)));
+    if is_open && session.peer.supports_active_consumer_change() {
         let change = CommandActiveConsumerChange {
             consumer_id: Some(id),
             is_active: Some(is_active),
         };
-        session.send(turn, Cmd::ActiveConsumerChange(change));
+        session.send(ctx, Cmd::ActiveConsumerChange(change));
     }
 }
 
 /// The topic is terminated, and this consumer's subscription has nothing left.
-pub(crate) fn end_reached(session: &mut Session, turn: &mut Turn<'_>, id: ConsumerId) {
-    if session.consumers.ready(id).is_some() && session.peer.knows_end_of_topic() {
+pub(crate) fn reached_end_of_topic(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
+    if session.consumers.ready(id).is_some() && session.peer.supports_end_of_topic() {
         let end = CommandReachedEndOfTopic {
             consumer_id: Some(id),
         };
-        session.send(turn, Cmd::ReachedEndOfTopic(end));
+        session.send(ctx, Cmd::ReachedEndOfTopic(end));
     }
 }

@@ -1,11 +1,11 @@
 //! PARTITIONED_METADATA: how many partitions has a topic? Answer: PARTITIONED_METADATA_RESPONSE, errors inside.
 
-use super::topic_named;
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{Refusal, RefusalCode, TopicLetter};
+use super::parse_topic;
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, ErrorCode, TopicCommand};
 use hulse_model::TopicName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_partitioned_topic_metadata_response::LookupType;
@@ -13,44 +13,44 @@ use hulse_pulsar_wire::proto::{
     CommandPartitionedTopicMetadata, CommandPartitionedTopicMetadataResponse,
 };
 
-pub(crate) fn came(
+pub(crate) fn handle(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     command: CommandPartitionedTopicMetadata,
 ) {
-    let allowed = topic_named(command.topic()).and_then(|topic| {
-        session.may(Action::FindPartitions, Resource::Topic(&topic))?;
+    let allowed = parse_topic(command.topic()).and_then(|topic| {
+        session.authorize(Action::FindPartitions, Resource::Topic(&topic))?;
         Ok(topic)
     });
     let topic = match allowed {
         Ok(topic) => topic,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::PartitionMetadata(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::PartitionMetadata(command), error);
+            return session.reject(ctx, response);
         }
     };
-    let waiter = Waiter::Partitions {
+    let pending = PendingRequest::Partitions {
         request_id: command.request_id(),
         topic: topic.clone(),
     };
-    let request_id = session.await_answer(waiter);
+    let request_id = session.add_pending(pending);
     let may_create = command.metadata_auto_creation_enabled();
-    session.write(
-        turn,
+    session.send_to_topic(
+        ctx,
         &topic,
-        TopicLetter::FindTopic {
+        TopicCommand::FindTopic {
             request_id,
             may_create,
         },
     );
 }
 
-pub(crate) fn found(
+pub(crate) fn respond(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     request_id: u64,
     topic: &TopicName,
-    result: Result<u32, Refusal>,
+    result: Result<u32, BrokerError>,
 ) {
     let mut response = CommandPartitionedTopicMetadataResponse {
         request_id: Some(request_id),
@@ -66,24 +66,24 @@ pub(crate) fn found(
                 partitions
             });
         }
-        Err(refusal) => {
-            let refusal = never_not_ready(refusal);
+        Err(error) => {
+            let error = to_lookup_error(error);
             response.response = Some(LookupType::Failed as i32);
-            response.error = Some(refusal.code as i32);
-            response.message = Some(refusal.message);
+            response.error = Some(error.code as i32);
+            response.message = Some(error.message);
         }
     }
-    session.send(turn, Cmd::PartitionMetadataResponse(response));
+    session.send(ctx, Cmd::PartitionMetadataResponse(response));
 }
 
 /// `Expectation:` Java, Go and C++ close the connection, with everything on it, over ServiceNotReady in the answer
 /// to a lookup; MetadataError they retry.
-pub(crate) fn never_not_ready(refusal: Refusal) -> Refusal {
-    match refusal.code {
-        RefusalCode::ServiceNotReady => Refusal {
-            code: RefusalCode::MetadataError,
-            ..refusal
+pub(crate) fn to_lookup_error(error: BrokerError) -> BrokerError {
+    match error.code {
+        ErrorCode::ServiceNotReady => BrokerError {
+            code: ErrorCode::MetadataError,
+            ..error
         },
-        _ => refusal,
+        _ => error,
     }
 }

@@ -1,15 +1,15 @@
 //! PRODUCER: somebody wants to publish. Answer: PRODUCER_SUCCESS (twice for one that has to wait), or ERROR.
 
-use super::schema::{self, Held};
-use super::{check_length, pairs, present, size_of_pairs, topic_named};
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::parting;
-use crate::session::{Phase, Session, Turn};
-use crate::tables::{Producer, Standing};
-use crate::waiting::Waiter;
+use super::schema::{self, SchemaCheck};
+use super::{check_length, non_empty, pairs, parse_topic, size_of_pairs};
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::handles::{HandleState, Producer};
+use crate::pending::PendingRequest;
+use crate::session::{Context, Phase, Session};
+use crate::shutdown;
 use hulse_collections::SmallQueue;
-use hulse_events::{AccessMode, AddProducer, Refusal, RefusalCode, TopicLetter};
+use hulse_events::{AccessMode, AddProducer, BrokerError, ErrorCode, TopicCommand};
 use hulse_model::TopicName;
 use hulse_model::name::NAME_BYTES_MAX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -18,56 +18,56 @@ use hulse_pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, Producer
 /// Bytes of a producer's own key-value pairs. Pulsar has no such limit; something must bound them.
 const METADATA_BYTES_MAX: usize = 64 * 1024;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, mut command: CommandProducer) {
-    let allowed = allow(session, &command);
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandProducer) {
+    let allowed = validate(session, &command);
     let topic = match allowed {
         Ok(topic) => topic,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::Producer(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::Producer(command), error);
+            return session.reject(ctx, response);
         }
     };
     let (producer_id, request_id) = (command.producer_id(), command.request_id());
     if let Some(producer) = session.producers.get(producer_id)
-        && producer.standing == Standing::Ready
+        && producer.state == HandleState::Ready
     {
-        let again = success(request_id, producer, -1, true);
-        return session.send(turn, again);
+        let response = success(request_id, producer, -1, true);
+        return session.send(ctx, response);
     }
-    let ticket = session.await_answer(Waiter::Producer {
+    let op_id = session.add_pending(PendingRequest::Producer {
         request_id,
         producer_id,
-        told: false,
+        is_queued: false,
     });
     let producer = Producer {
         topic: topic.clone(),
         name: String::new(),
         topic_epoch: None,
         schema_version: None,
-        standing: Standing::Pending(ticket),
-        is_lost: false,
-        said_bytes: size_of_pairs(&command.metadata),
-        unsaid_drops: 0,
+        state: HandleState::Pending(op_id),
+        is_detached: false,
+        metadata_bytes: size_of_pairs(&command.metadata),
+        unreported_drops: 0,
         sends: SmallQueue::default(),
     };
-    let forgotten = session.producers.insert(producer_id, producer);
-    session.pressure.publishes.fall(forgotten);
-    let schema = schema::brought(command.schema.take());
-    let letter = Box::new(add_producer(session, command, ticket));
+    let discarded = session.producers.insert(producer_id, producer);
+    session.backpressure.publishes.decrease(discarded);
+    let schema = schema::from_wire(command.schema.take());
+    let add = Box::new(add_producer(session, command, op_id));
     if schema.is_some() || session.settings.schema_validation_enforced {
-        let held = Held::Producer(topic, letter, schema);
-        return schema::hold(session, turn, ticket, held);
+        let check = SchemaCheck::Producer(topic, add, schema);
+        return schema::begin_check(session, ctx, op_id, check);
     }
-    session.write(turn, &topic, TopicLetter::AddProducer(letter));
+    session.send_to_topic(ctx, &topic, TopicCommand::AddProducer(add));
 }
 
 /// The rules that do not need the topic. Returns its name.
-fn allow(session: &Session, command: &CommandProducer) -> Result<TopicName, Refusal> {
-    let topic = topic_named(command.topic())?;
-    session.may(Action::OpenProducer, Resource::Topic(&topic))?;
+fn validate(session: &Session, command: &CommandProducer) -> Result<TopicName, BrokerError> {
+    let topic = parse_topic(command.topic())?;
+    session.authorize(Action::OpenProducer, Resource::Topic(&topic))?;
     if !command.initial_subscription_name().is_empty() {
         let resource = Resource::Subscription(&topic, command.initial_subscription_name());
-        session.may(Action::Subscribe, resource)?;
+        session.authorize(Action::Subscribe, resource)?;
     }
     check_length(
         "producer's name",
@@ -84,52 +84,52 @@ fn allow(session: &Session, command: &CommandProducer) -> Result<TopicName, Refu
         size_of_pairs(&command.metadata),
         METADATA_BYTES_MAX,
     )?;
-    if session.phase == Phase::Parting {
-        return Err(parting::shutting_down());
+    if session.phase == Phase::ShuttingDown {
+        return Err(shutdown::shutting_down_error());
     }
     let id = command.producer_id();
     match session.producers.get(id) {
-        Some(producer) => may_be_reused(id, producer, &topic)?,
+        Some(producer) => check_id_reuse(id, producer, &topic)?,
         None if session.producers.len() >= session.settings.handles_max => {
             let text = format!(
                 "This connection has {} producers already",
                 session.producers.len()
             );
-            return Err(Refusal::new(RefusalCode::ProducerBusy, text));
+            return Err(BrokerError::new(ErrorCode::ProducerBusy, text));
         }
         None => {}
     }
-    let said = session.producers.said_bytes + size_of_pairs(&command.metadata);
-    if said > session.settings.handles_said_bytes_max {
+    let total_bytes = session.producers.metadata_bytes + size_of_pairs(&command.metadata);
+    if total_bytes > session.settings.handles_metadata_bytes_max {
         let text = "The metadata of this connection's producers takes too much memory already";
-        return Err(Refusal::new(RefusalCode::ProducerBusy, text));
+        return Err(BrokerError::new(ErrorCode::ProducerBusy, text));
     }
     Ok(topic)
 }
 
 /// Whether an id that is in use may be named in PRODUCER once more.
-fn may_be_reused(id: u64, producer: &Producer, topic: &TopicName) -> Result<(), Refusal> {
-    let refuse = |code, state: &str| {
+fn check_id_reuse(id: u64, producer: &Producer, topic: &TopicName) -> Result<(), BrokerError> {
+    let reject = |code, state: &str| {
         let text = format!(
             "Producer {id} of {} is {state} on this connection",
             producer.topic
         );
-        Err(Refusal::new(code, text))
+        Err(BrokerError::new(code, text))
     };
-    match producer.standing {
-        Standing::Pending(_) => refuse(RefusalCode::ServiceNotReady, "already being created"),
-        Standing::Ready if producer.topic != *topic => {
-            refuse(RefusalCode::NotAllowedError, "already open")
+    match producer.state {
+        HandleState::Pending(_) => reject(ErrorCode::ServiceNotReady, "already being created"),
+        HandleState::Ready if producer.topic != *topic => {
+            reject(ErrorCode::NotAllowedError, "already open")
         }
         // Letters of two topics could not be told apart.
-        Standing::Leaving(_) if producer.topic != *topic => {
-            refuse(RefusalCode::ServiceNotReady, "still closing")
+        HandleState::Closing(_) if producer.topic != *topic => {
+            reject(ErrorCode::ServiceNotReady, "still closing")
         }
-        Standing::Ready | Standing::Leaving(_) => Ok(()),
+        HandleState::Ready | HandleState::Closing(_) => Ok(()),
     }
 }
 
-fn add_producer(session: &Session, command: CommandProducer, ticket: u64) -> AddProducer {
+fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddProducer {
     let access_mode = match command.producer_access_mode() {
         ProducerAccessMode::Shared => AccessMode::Shared,
         ProducerAccessMode::Exclusive => AccessMode::Exclusive,
@@ -137,7 +137,7 @@ fn add_producer(session: &Session, command: CommandProducer, ticket: u64) -> Add
         ProducerAccessMode::ExclusiveWithFencing => AccessMode::ExclusiveWithFencing,
     };
     AddProducer {
-        request_id: ticket,
+        request_id: op_id,
         producer_id: command.producer_id(),
         user_provided_name: command.user_provided_producer_name(),
         epoch: command.epoch(),
@@ -147,63 +147,76 @@ fn add_producer(session: &Session, command: CommandProducer, ticket: u64) -> Add
             .topic_epoch
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
-        name: present(command.producer_name),
+        name: non_empty(command.producer_name),
         metadata: pairs(command.metadata),
-        initial_subscription: present(command.initial_subscription_name),
-        brings_dead_letters: false,
+        initial_subscription: non_empty(command.initial_subscription_name),
+        carries_dead_letters: false,
         client_version: session.peer.client_version.clone(),
         address: session.peer.address.clone(),
     }
 }
 
 /// How a topic lets a producer in.
-pub(crate) struct Let {
+pub(crate) struct ProducerAdded {
     pub name: String,
     pub last_sequence_id: i64,
     pub topic_epoch: Option<u64>,
     pub ready: bool,
 }
 
-pub(crate) fn let_in(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, how: Let) {
-    let waiter = if how.ready {
-        session.answered(ticket)
+pub(crate) fn on_added(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    op_id: u64,
+    added: ProducerAdded,
+) {
+    let pending = if added.ready {
+        session.take_pending(op_id)
     } else {
         // It may wait for ever, and nothing that the client says meanwhile has to wait with it.
-        let first = session.waiting.first_answer(ticket);
-        session.pressure.requests.fall(u64::from(first.is_some()));
+        let first = session.pending.mark_queued(op_id);
+        session
+            .backpressure
+            .requests
+            .decrease(u64::from(first.is_some()));
         first
     };
-    let Some(Waiter::Producer {
+    let Some(PendingRequest::Producer {
         request_id,
         producer_id,
         ..
-    }) = waiter
+    }) = pending
     else {
         return;
     };
     let Some(producer) = session.producers.get_mut(producer_id) else {
         return;
     };
-    producer.name = how.name;
-    producer.topic_epoch = how.topic_epoch;
-    if how.ready {
-        producer.standing = Standing::Ready;
+    producer.name = added.name;
+    producer.topic_epoch = added.topic_epoch;
+    if added.ready {
+        producer.state = HandleState::Ready;
     }
-    let answer = success(request_id, producer, how.last_sequence_id, how.ready);
-    session.send(turn, answer);
+    let response = success(request_id, producer, added.last_sequence_id, added.ready);
+    session.send(ctx, response);
 }
 
-pub(crate) fn refused(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, refusal: Refusal) {
-    let Some(Waiter::Producer {
+pub(crate) fn on_rejected(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    op_id: u64,
+    error: BrokerError,
+) {
+    let Some(PendingRequest::Producer {
         request_id,
         producer_id,
         ..
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
     session.remove_producer(producer_id);
-    session.send_error(turn, request_id, refusal);
+    session.send_error(ctx, request_id, error);
 }
 
 fn success(request_id: u64, producer: &Producer, last_sequence_id: i64, ready: bool) -> Cmd {

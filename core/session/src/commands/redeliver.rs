@@ -1,14 +1,14 @@
 //! REDELIVER_UNACKNOWLEDGED_MESSAGES: send these, or all, once more. No answer.
 
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use hulse_events::TopicLetter;
+use crate::authorization::{Action, Resource};
+use crate::session::{Context, Session};
+use hulse_events::TopicCommand;
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::CommandRedeliverUnacknowledgedMessages;
 
-pub(crate) fn came(
+pub(crate) fn handle(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     command: &CommandRedeliverUnacknowledgedMessages,
 ) {
     let consumer_id = command.consumer_id();
@@ -16,17 +16,17 @@ pub(crate) fn came(
         return session.counters.requests_ignored += 1;
     };
     let resource = Resource::Subscription(&consumer.topic, &consumer.subscription);
-    if session.may(Action::Redeliver, resource).is_err() {
+    if session.authorize(Action::Redeliver, resource).is_err() {
         return session.counters.requests_ignored += 1;
     }
     let positions = command
         .message_ids
         .iter()
         .map(|id| Position::from_wire(id.ledger_id(), id.entry_id()));
-    let letter = TopicLetter::Redeliver {
+    let topic_command = TopicCommand::Redeliver {
         consumer_id,
         positions: positions.collect(),
         epoch: command.consumer_epoch.filter(|epoch| *epoch != u64::MAX),
     };
-    session.write(turn, &consumer.topic, letter);
+    session.send_to_topic(ctx, &consumer.topic, topic_command);
 }

@@ -3,16 +3,16 @@
 //! Who brings a schema waits here: first the topic is opened (or made, or refused), then the registry says which version
 //! the schema is, and only then does the topic hear of the producer or consumer.
 
-use super::{pairs, topic_named};
-use crate::answers;
+use super::{pairs, parse_topic};
+use crate::authorization::{Action, Resource};
 use crate::commands::{producer, subscribe};
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::{Ticket, Waiter};
+use crate::error_responses;
+use crate::pending::{OpId, PendingRequest};
+use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::{
-    AddConsumer, AddProducer, Refusal, RefusalCode, SchemaAsk, SchemaFound, SchemaText,
-    TopicLetter, schema_home,
+    AddConsumer, AddProducer, BrokerError, ErrorCode, SchemaData, SchemaRequest, TopicCommand,
+    VersionedSchema, schema_owner,
 };
 use hulse_model::TopicName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -23,39 +23,41 @@ use hulse_pulsar_wire::proto::{
 
 /// What waits until it is known which version a schema is.
 #[derive(Debug)]
-pub(crate) enum Held {
+pub(crate) enum SchemaCheck {
     /// With its schema; `None`: it must not have one if the topic has.
-    Producer(TopicName, Box<AddProducer>, Option<SchemaText>),
-    Consumer(TopicName, Box<AddConsumer>, SchemaText),
+    Producer(TopicName, Box<AddProducer>, Option<SchemaData>),
+    Consumer(TopicName, Box<AddConsumer>, SchemaData),
     /// GET_OR_CREATE_SCHEMA.
-    Create(TopicName, SchemaText),
+    Create(TopicName, SchemaData),
 }
 
-impl Held {
+impl SchemaCheck {
     fn topic(&self) -> &TopicName {
         match self {
-            Held::Producer(topic, ..) | Held::Consumer(topic, ..) | Held::Create(topic, _) => topic,
+            SchemaCheck::Producer(topic, ..)
+            | SchemaCheck::Consumer(topic, ..)
+            | SchemaCheck::Create(topic, _) => topic,
         }
     }
 
-    fn schema(&self) -> Option<&SchemaText> {
+    fn schema(&self) -> Option<&SchemaData> {
         match self {
-            Held::Producer(_, _, schema) => schema.as_ref(),
-            Held::Consumer(_, _, schema) | Held::Create(_, schema) => Some(schema),
+            SchemaCheck::Producer(_, _, schema) => schema.as_ref(),
+            SchemaCheck::Consumer(_, _, schema) | SchemaCheck::Create(_, schema) => Some(schema),
         }
     }
 
     /// How much of memory it takes, about.
     pub fn bytes(&self) -> u64 {
-        self.schema().map_or(0, SchemaText::bytes)
+        self.schema().map_or(0, SchemaData::bytes)
     }
 }
 
 /// The schema of a PRODUCER or SUBSCRIBE; the protocol's type None says that there is none.
-pub(crate) fn brought(schema: Option<Schema>) -> Option<SchemaText> {
+pub(crate) fn from_wire(schema: Option<Schema>) -> Option<SchemaData> {
     let schema = schema?;
     let kind = schema.r#type.unwrap_or_default();
-    (kind != schema::Type::None as i32).then(|| SchemaText {
+    (kind != schema::Type::None as i32).then(|| SchemaData {
         kind,
         data: schema.schema_data.unwrap_or_default(),
         properties: pairs(schema.properties),
@@ -63,78 +65,84 @@ pub(crate) fn brought(schema: Option<Schema>) -> Option<SchemaText> {
 }
 
 /// Keeps it, and asks its topic to be there.
-pub(crate) fn hold(session: &mut Session, turn: &mut Turn<'_>, ticket: Ticket, held: Held) {
-    let may_create = match &held {
-        Held::Producer(..) => true,
-        Held::Consumer(_, add, _) => add.force_topic_creation,
-        Held::Create(..) => false,
+pub(crate) fn begin_check(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    op_id: OpId,
+    check: SchemaCheck,
+) {
+    let may_create = match &check {
+        SchemaCheck::Producer(..) => true,
+        SchemaCheck::Consumer(_, add, _) => add.force_topic_creation,
+        SchemaCheck::Create(..) => false,
     };
-    let topic = held.topic().clone();
-    session.pressure.publish_bytes.rise(held.bytes());
-    session.held.insert(ticket, held);
-    session.write(
-        turn,
+    let topic = check.topic().clone();
+    session.backpressure.publish_bytes.increase(check.bytes());
+    session.schema_checks.insert(op_id, check);
+    session.send_to_topic(
+        ctx,
         &topic,
-        TopicLetter::Prepare {
-            request_id: ticket,
+        TopicCommand::Prepare {
+            request_id: op_id,
             may_create,
         },
     );
 }
 
 /// The topic is there, or not.
-pub(crate) fn prepared(
+pub(crate) fn on_prepared(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: Ticket,
-    is_blank: Result<bool, Refusal>,
+    ctx: &mut Context<'_>,
+    op_id: OpId,
+    is_unused: Result<bool, BrokerError>,
 ) {
-    let Some(held) = session.held.get(&ticket) else {
-        return session.counters.letters_dropped += 1;
+    let Some(check) = session.schema_checks.get(&op_id) else {
+        return session.counters.events_dropped += 1;
     };
-    let home = schema_home(held.topic());
-    let updates = session.settings.schema_updates_allowed;
-    let ask = is_blank.map(|is_blank| match held.schema() {
-        None => SchemaAsk::Get { version: None },
-        Some(schema) => SchemaAsk::Put {
+    let schema_topic = schema_owner(check.topic());
+    let updates_allowed = session.settings.schema_updates_allowed;
+    let request = is_unused.map(|is_unused| match check.schema() {
+        None => SchemaRequest::Get { version: None },
+        Some(schema) => SchemaRequest::Put {
             schema: schema.clone(),
-            may_register: updates && (is_blank || !matches!(held, Held::Consumer(..))),
+            may_register: updates_allowed
+                && (is_unused || !matches!(check, SchemaCheck::Consumer(..))),
         },
     });
-    match (ask, home) {
-        (Ok(ask), Ok(home)) => session.write(
-            turn,
-            &home,
-            TopicLetter::Schema {
-                request_id: ticket,
-                ask,
+    match (request, schema_topic) {
+        (Ok(request), Ok(schema_topic)) => session.send_to_topic(
+            ctx,
+            &schema_topic,
+            TopicCommand::Schema {
+                request_id: op_id,
+                request,
             },
         ),
-        (Err(refusal), _) => refused(session, turn, ticket, refusal),
+        (Err(rejection), _) => on_rejected(session, ctx, op_id, rejection),
         (_, Err(error)) => {
-            let refusal = Refusal::new(RefusalCode::InvalidTopicName, error.to_string());
-            refused(session, turn, ticket, refusal);
+            let rejection = BrokerError::new(ErrorCode::InvalidTopicName, error.to_string());
+            on_rejected(session, ctx, op_id, rejection);
         }
     }
 }
 
 /// The registry answered.
-pub(crate) fn told(
+pub(crate) fn on_registry_response(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: Ticket,
-    result: Result<Option<SchemaFound>, Refusal>,
+    ctx: &mut Context<'_>,
+    op_id: OpId,
+    result: Result<Option<VersionedSchema>, BrokerError>,
 ) {
-    let Some(held) = session.forget_held(ticket) else {
-        return found(session, turn, ticket, result);
+    let Some(check) = session.take_schema_check(op_id) else {
+        return respond_to_get(session, ctx, op_id, result);
     };
-    let result = match (&held, result) {
-        (Held::Producer(_, _, None), Ok(Some(_))) => Err(incompatible(
+    let result = match (&check, result) {
+        (SchemaCheck::Producer(_, _, None), Ok(Some(_))) => Err(incompatible(
             "Producers cannot connect or send message without a schema to topics with a schema \
              when SchemaValidationEnforced is enabled",
         )),
-        (Held::Producer(..) | Held::Create(..), Err(refusal))
-            if refusal.code == RefusalCode::IncompatibleSchema
+        (SchemaCheck::Producer(..) | SchemaCheck::Create(..), Err(error))
+            if error.code == ErrorCode::IncompatibleSchema
                 && !session.settings.schema_updates_allowed =>
         {
             Err(incompatible(
@@ -145,30 +153,32 @@ pub(crate) fn told(
     };
     let version = match result {
         Ok(found) => found.map(|found| found.version),
-        Err(refusal) => return refused(session, turn, ticket, refusal),
+        Err(error) => return on_rejected(session, ctx, op_id, error),
     };
-    match held {
-        Held::Producer(topic, add, _) => {
+    match check {
+        SchemaCheck::Producer(topic, add, _) => {
             if let Some(producer) = session.producers.get_mut(add.producer_id) {
                 producer.schema_version = version;
             }
-            session.write(turn, &topic, TopicLetter::AddProducer(add));
+            session.send_to_topic(ctx, &topic, TopicCommand::AddProducer(add));
         }
-        Held::Consumer(topic, add, _) => session.write(turn, &topic, TopicLetter::AddConsumer(add)),
-        Held::Create(..) => created(session, turn, ticket, Ok(version)),
+        SchemaCheck::Consumer(topic, add, _) => {
+            session.send_to_topic(ctx, &topic, TopicCommand::AddConsumer(add))
+        }
+        SchemaCheck::Create(..) => respond_to_get_or_create(session, ctx, op_id, Ok(version)),
     }
 }
 
-fn refused(session: &mut Session, turn: &mut Turn<'_>, ticket: Ticket, refusal: Refusal) {
-    match session.waiting.get(ticket) {
-        Some(Waiter::Producer { .. }) => producer::refused(session, turn, ticket, refusal),
-        Some(Waiter::Consumer { .. }) => subscribe::refused(session, turn, ticket, refusal),
-        _ => created(session, turn, ticket, Err(refusal)),
+fn on_rejected(session: &mut Session, ctx: &mut Context<'_>, op_id: OpId, error: BrokerError) {
+    match session.pending.get(op_id) {
+        Some(PendingRequest::Producer { .. }) => producer::on_rejected(session, ctx, op_id, error),
+        Some(PendingRequest::Consumer { .. }) => subscribe::on_rejected(session, ctx, op_id, error),
+        _ => respond_to_get_or_create(session, ctx, op_id, Err(error)),
     }
 }
 
-fn incompatible(text: &str) -> Refusal {
-    Refusal::new(RefusalCode::IncompatibleSchema, text)
+fn incompatible(text: &str) -> BrokerError {
+    BrokerError::new(ErrorCode::IncompatibleSchema, text)
 }
 
 /// A version as the wire has it; nothing where there is none.
@@ -179,41 +189,41 @@ pub(crate) fn version_bytes(version: Option<i64>) -> Bytes {
 }
 
 /// GET_SCHEMA.
-pub(crate) fn get_came(session: &mut Session, turn: &mut Turn<'_>, command: CommandGetSchema) {
-    let asked = topic_named(command.topic()).and_then(|topic| {
-        session.may(Action::ReadSchema, Resource::Topic(&topic))?;
+pub(crate) fn handle_get(session: &mut Session, ctx: &mut Context<'_>, command: CommandGetSchema) {
+    let parsed = parse_topic(command.topic()).and_then(|topic| {
+        session.authorize(Action::ReadSchema, Resource::Topic(&topic))?;
         let version = command
             .schema_version
             .as_ref()
             .map(version_of)
             .transpose()?;
-        let home = schema_home(&topic)
-            .map_err(|error| Refusal::new(RefusalCode::InvalidTopicName, error.to_string()))?;
-        Ok((home, version))
+        let schema_topic = schema_owner(&topic)
+            .map_err(|error| BrokerError::new(ErrorCode::InvalidTopicName, error.to_string()))?;
+        Ok((schema_topic, version))
     });
-    let (home, version) = match asked {
-        Ok(asked) => asked,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::GetSchema(command), refusal);
-            return session.refuse(turn, answer);
+    let (schema_topic, version) = match parsed {
+        Ok(parsed) => parsed,
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::GetSchema(command), error);
+            return session.reject(ctx, response);
         }
     };
-    let ticket = session.await_answer(Waiter::Schema {
+    let op_id = session.add_pending(PendingRequest::Schema {
         request_id: command.request_id(),
         topic: command.topic().to_owned(),
-        home: home.clone(),
+        schema_topic: schema_topic.clone(),
     });
-    session.write(
-        turn,
-        &home,
-        TopicLetter::Schema {
-            request_id: ticket,
-            ask: SchemaAsk::Get { version },
+    session.send_to_topic(
+        ctx,
+        &schema_topic,
+        TopicCommand::Schema {
+            request_id: op_id,
+            request: SchemaRequest::Get { version },
         },
     );
 }
 
-fn version_of(bytes: &Bytes) -> Result<i64, Refusal> {
+fn version_of(bytes: &Bytes) -> Result<i64, BrokerError> {
     if bytes.is_empty() {
         return Err(incompatible("Empty schema version"));
     }
@@ -227,17 +237,17 @@ fn version_of(bytes: &Bytes) -> Result<i64, Refusal> {
 }
 
 /// To GET_SCHEMA.
-fn found(
+fn respond_to_get(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: Ticket,
-    result: Result<Option<SchemaFound>, Refusal>,
+    ctx: &mut Context<'_>,
+    op_id: OpId,
+    result: Result<Option<VersionedSchema>, BrokerError>,
 ) {
-    let Some(Waiter::Schema {
+    let Some(PendingRequest::Schema {
         request_id,
         topic,
-        home,
-    }) = session.answered(ticket)
+        schema_topic,
+    }) = session.take_pending(op_id)
     else {
         return;
     };
@@ -249,26 +259,26 @@ fn found(
     let found = result.and_then(|found| {
         found.ok_or_else(|| {
             let text = format!("Topic not found or no-schema {topic}");
-            Refusal::new(RefusalCode::TopicNotFound, text)
+            BrokerError::new(ErrorCode::TopicNotFound, text)
         })
     });
     match found {
         Ok(found) => {
             response.schema_version = Some(version_bytes(Some(found.version)));
-            response.schema = Some(schema_of(&home, found.schema));
+            response.schema = Some(to_wire(&schema_topic, found.schema));
         }
-        Err(refusal) => {
-            response.error_code = Some(refusal.code as i32);
-            response.error_message = Some(refusal.message);
+        Err(error) => {
+            response.error_code = Some(error.code as i32);
+            response.error_message = Some(error.message);
         }
     }
-    session.send(turn, Cmd::GetSchemaResponse(response));
+    session.send(ctx, Cmd::GetSchemaResponse(response));
 }
 
-fn schema_of(home: &TopicName, schema: SchemaText) -> Schema {
+fn to_wire(schema_topic: &TopicName, schema: SchemaData) -> Schema {
     let pairs = schema.properties.into_iter();
     Schema {
-        name: Some(hulse_schema_registry::registry::schema_id(home)),
+        name: Some(hulse_schema_registry::registry::schema_id(schema_topic)),
         schema_data: Some(schema.data),
         r#type: Some(schema.kind),
         properties: pairs
@@ -281,43 +291,43 @@ fn schema_of(home: &TopicName, schema: SchemaText) -> Schema {
 }
 
 /// GET_OR_CREATE_SCHEMA.
-pub(crate) fn create_came(
+pub(crate) fn handle_get_or_create(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     mut command: CommandGetOrCreateSchema,
 ) {
-    let allowed = topic_named(command.topic()).and_then(|topic| {
-        session.may(Action::WriteSchema, Resource::Topic(&topic))?;
+    let allowed = parse_topic(command.topic()).and_then(|topic| {
+        session.authorize(Action::WriteSchema, Resource::Topic(&topic))?;
         Ok(topic)
     });
     let topic = match allowed {
         Ok(topic) => topic,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::GetOrCreateSchema(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::GetOrCreateSchema(command), error);
+            return session.reject(ctx, response);
         }
     };
     let request_id = command.request_id();
-    let Some(schema) = brought(command.schema.take()) else {
+    let Some(schema) = from_wire(command.schema.take()) else {
         let response = CommandGetOrCreateSchemaResponse {
             request_id: Some(request_id),
             schema_version: Some(Bytes::new()),
             ..Default::default()
         };
-        return session.send(turn, Cmd::GetOrCreateSchemaResponse(response));
+        return session.send(ctx, Cmd::GetOrCreateSchemaResponse(response));
     };
-    let ticket = session.await_answer(Waiter::CreateSchema { request_id });
-    hold(session, turn, ticket, Held::Create(topic, schema));
+    let op_id = session.add_pending(PendingRequest::CreateSchema { request_id });
+    begin_check(session, ctx, op_id, SchemaCheck::Create(topic, schema));
 }
 
 /// To GET_OR_CREATE_SCHEMA.
-fn created(
+fn respond_to_get_or_create(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: Ticket,
-    result: Result<Option<i64>, Refusal>,
+    ctx: &mut Context<'_>,
+    op_id: OpId,
+    result: Result<Option<i64>, BrokerError>,
 ) {
-    let Some(Waiter::CreateSchema { request_id }) = session.answered(ticket) else {
+    let Some(PendingRequest::CreateSchema { request_id }) = session.take_pending(op_id) else {
         return;
     };
     let mut response = CommandGetOrCreateSchemaResponse {
@@ -326,10 +336,10 @@ fn created(
     };
     match result {
         Ok(version) => response.schema_version = Some(version_bytes(version)),
-        Err(refusal) => {
-            response.error_code = Some(refusal.code as i32);
-            response.error_message = Some(refusal.message);
+        Err(error) => {
+            response.error_code = Some(error.code as i32);
+            response.error_message = Some(error.message);
         }
     }
-    session.send(turn, Cmd::GetOrCreateSchemaResponse(response));
+    session.send(ctx, Cmd::GetOrCreateSchemaResponse(response));
 }

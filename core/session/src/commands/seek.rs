@@ -1,16 +1,16 @@
 //! SEEK: a subscription shall go elsewhere. Answer: CLOSE_CONSUMER to whom it disconnects, then SUCCESS; or ERROR.
 
-use super::asked_of;
+use super::authorized_consumer;
 use super::subscribe::ack_set;
-use crate::gate::Action;
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{Refusal, RefusalCode, SeekTarget, TopicLetter};
+use crate::authorization::Action;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, ErrorCode, SeekTarget, TopicCommand};
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::CommandSeek;
 
 /// A SEEK that says both goes by the message id, as in Pulsar.
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandSeek) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandSeek) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
     let by_id = command.message_id.as_ref().map(|id| {
         let position = Position::from_wire(id.ledger_id(), id.entry_id());
@@ -18,25 +18,25 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &Command
     });
     let Some(target) = by_id.or(command.message_publish_time.map(SeekTarget::Time)) else {
         let text = "Message id and message publish time were not present";
-        let refusal = Refusal::new(RefusalCode::MetadataError, text);
-        return session.send_error(turn, request_id, refusal);
+        let error = BrokerError::new(ErrorCode::MetadataError, text);
+        return session.send_error(ctx, request_id, error);
     };
-    let topic = match asked_of(session, Action::Seek, consumer_id) {
+    let topic = match authorized_consumer(session, Action::Seek, consumer_id) {
         Ok(consumer) => consumer.topic.clone(),
-        Err(refusal) => return session.send_error(turn, request_id, refusal),
+        Err(error) => return session.send_error(ctx, request_id, error),
     };
-    let ticket = session.await_answer(Waiter::Seek { request_id });
-    let letter = TopicLetter::Seek {
-        request_id: ticket,
+    let op_id = session.add_pending(PendingRequest::Seek { request_id });
+    let topic_command = TopicCommand::Seek {
+        request_id: op_id,
         consumer_id,
         target,
     };
-    session.write(turn, &topic, letter);
+    session.send_to_topic(ctx, &topic, topic_command);
 }
 
 /// The subscription is where it was to be.
-pub(crate) fn done(session: &mut Session, turn: &mut Turn<'_>, ticket: u64) {
-    if let Some(Waiter::Seek { request_id }) = session.answered(ticket) {
-        session.send_success(turn, request_id);
+pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
+    if let Some(PendingRequest::Seek { request_id }) = session.take_pending(op_id) {
+        session.send_success(ctx, request_id);
     }
 }

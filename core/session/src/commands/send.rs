@@ -1,12 +1,12 @@
 //! SEND: an entry to publish. Answer: SEND_RECEIPT or SEND_ERROR, in the order of a producer's SENDs.
 
 use super::close_producer;
-use crate::face::CloseReason;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::tables::{PendingSend, Producer, Standing};
+use crate::authorization::{Action, Resource};
+use crate::handles::{HandleState, PendingSend, Producer};
+use crate::interface::CloseReason;
+use crate::session::{Context, Session};
 use bytes::Bytes;
-use hulse_events::{Publish, Refusal, RefusalCode, TopicLetter};
+use hulse_events::{BrokerError, ErrorCode, Publish, TopicCommand};
 use hulse_model::{Domain, Position, ProducerId};
 use hulse_pulsar_wire::entry::{EntryHeaders, add_checksum};
 use hulse_pulsar_wire::frame::max_frame_size;
@@ -29,37 +29,44 @@ const ACK_WORD_BYTES_MAX: usize = 11;
 /// What a message in a batch takes at least: the length of its metadata, and that metadata's one required field.
 const BATCHED_MESSAGE_BYTES_MIN: u32 = 6;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandSend, entry: Bytes) {
+pub(crate) fn handle(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    command: CommandSend,
+    entry: Bytes,
+) {
     let id = command.producer_id();
-    match session.producers.get(id).map(|producer| producer.standing) {
-        Some(Standing::Ready) => {}
-        Some(Standing::Leaving(_)) => return session.counters.sends_dropped += 1,
+    match session.producers.get(id).map(|producer| producer.state) {
+        Some(HandleState::Ready) => {}
+        Some(HandleState::Closing(_)) => return session.counters.sends_dropped += 1,
         // On its way before the client knew; it may be on its way back already.
-        None | Some(Standing::Pending(_)) if session.producers.is_forgiven(id, turn.now.moment) => {
+        None | Some(HandleState::Pending(_))
+            if session.producers.is_recently_closed(id, ctx.now.instant) =>
+        {
             return session.counters.sends_dropped += 1;
         }
-        None | Some(Standing::Pending(_)) => {
-            return session.close(turn, CloseReason::SendOfUnknownProducer(id));
+        None | Some(HandleState::Pending(_)) => {
+            return session.close(ctx, CloseReason::UnknownProducer(id));
         }
     }
-    match allow(session, &command).and_then(|()| publish(session, &command, &entry)) {
-        Ok(publish) => forward(session, turn, publish),
-        Err(refusal) => {
+    match validate(session, &command).and_then(|()| publish(session, &command, &entry)) {
+        Ok(publish) => forward(session, ctx, publish),
+        Err(error) => {
             let sequence_id = command.sequence_id().max(command.highest_sequence_id());
-            let is_damaged = refusal.code == RefusalCode::ChecksumError;
-            refuse(session, turn, id, sequence_id, refusal);
-            if is_damaged {
-                close_producer::by_damage(session, turn, id);
+            let is_corrupt = error.code == ErrorCode::ChecksumError;
+            reject(session, ctx, id, sequence_id, error);
+            if is_corrupt {
+                close_producer::on_checksum_error(session, ctx, id);
             }
         }
     }
 }
 
-fn allow(session: &Session, command: &CommandSend) -> Result<(), Refusal> {
+fn validate(session: &Session, command: &CommandSend) -> Result<(), BrokerError> {
     let Some(producer) = session.producers.get(command.producer_id()) else {
         return Ok(());
     };
-    session.may(Action::Send, Resource::Topic(&producer.topic))?;
+    session.authorize(Action::Send, Resource::Topic(&producer.topic))?;
     if command.txnid_least_bits.is_some() || command.txnid_most_bits.is_some() {
         return Err(not_allowed(
             "Transactions are not served by this broker yet",
@@ -75,7 +82,11 @@ fn allow(session: &Session, command: &CommandSend) -> Result<(), Refusal> {
 }
 
 /// The entry as it is stored: with its checksum, verified or added, and metadata that every consumer can read.
-fn publish(session: &Session, command: &CommandSend, entry: &Bytes) -> Result<Publish, Refusal> {
+fn publish(
+    session: &Session,
+    command: &CommandSend,
+    entry: &Bytes,
+) -> Result<Publish, BrokerError> {
     let max = session.settings.max_message_size;
     let limit = max_frame_size(max).saturating_sub(MESSAGE_HEADER_BYTES_MAX) as usize;
     let too_large = |limit: usize| {
@@ -96,8 +107,8 @@ fn publish(session: &Session, command: &CommandSend, entry: &Bytes) -> Result<Pu
         ));
     }
     headers.verify_checksum().map_err(|error| {
-        Refusal::new(
-            RefusalCode::ChecksumError,
+        BrokerError::new(
+            ErrorCode::ChecksumError,
             format!("Message is damaged: {error}"),
         )
     })?;
@@ -133,127 +144,137 @@ fn publish(session: &Session, command: &CommandSend, entry: &Bytes) -> Result<Pu
     })
 }
 
-fn forward(session: &mut Session, turn: &mut Turn<'_>, publish: Publish) {
+fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
     let bytes = publish.entry.len() as u64;
     let id = publish.producer_id;
-    if let Some(answer) = too_many_pass(session, &publish) {
+    if let Some(response) = non_persistent_drop_receipt(session, &publish) {
         if let Some(producer) = session.producers.get_mut(id) {
-            producer.unsaid_drops += u64::from(publish.messages);
+            producer.unreported_drops += u64::from(publish.messages);
         }
-        return decide(session, turn, id, answer);
+        return respond_in_order(session, ctx, id, response);
     }
     let Some(producer) = session.producers.get_mut(id) else {
         return;
     };
-    let dropped = std::mem::take(&mut producer.unsaid_drops);
-    producer.sends.push_back(PendingSend::AtTopic { bytes });
+    let dropped = std::mem::take(&mut producer.unreported_drops);
+    producer.sends.push_back(PendingSend::InFlight { bytes });
     let topic = producer.topic.clone();
-    session.producers.passing += usize::from(topic.domain() == Domain::NonPersistent);
-    session.pressure.publishes.rise(1);
-    session.pressure.publish_bytes.rise(bytes);
+    session.producers.non_persistent_sends += usize::from(topic.domain() == Domain::NonPersistent);
+    session.backpressure.publishes.increase(1);
+    session.backpressure.publish_bytes.increase(bytes);
     if dropped > 0 {
-        let letter = TopicLetter::PublishesDropped {
+        let command = TopicCommand::PublishesDropped {
             producer_id: id,
             messages: dropped,
         };
-        session.write(turn, &topic, letter);
+        session.send_to_topic(ctx, &topic, command);
     }
-    session.write(turn, &topic, TopicLetter::Publish(publish));
+    session.send_to_topic(ctx, &topic, TopicCommand::Publish(publish));
 }
 
 /// The receipt of a message that is dropped because too many of non-persistent topics are under way already; it names
 /// no place (-1:-1), as Pulsar's does, which is how a client can tell.
-fn too_many_pass(session: &Session, publish: &Publish) -> Option<Cmd> {
+fn non_persistent_drop_receipt(session: &Session, publish: &Publish) -> Option<Cmd> {
     let id = publish.producer_id;
     let producer = session.producers.get(id)?;
     let drops = producer.topic.domain() == Domain::NonPersistent
-        && session.producers.passing > session.settings.passing_publishes_max;
+        && session.producers.non_persistent_sends > session.settings.non_persistent_publishes_max;
     drops.then(|| {
         let (sequence_id, highest) = (publish.sequence_id, publish.highest_sequence_id);
         receipt(session, id, sequence_id, highest, Position::EARLIEST)
     })
 }
 
-fn refuse(
+fn reject(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     id: ProducerId,
     sequence_id: u64,
-    refusal: Refusal,
+    error: BrokerError,
 ) {
-    decide(session, turn, id, error(id, sequence_id, refusal));
+    respond_in_order(session, ctx, id, error_response(id, sequence_id, error));
 }
 
 /// Java closes the connection over an answer that overtook another, so one that is given here waits for those before.
-fn decide(session: &mut Session, turn: &mut Turn<'_>, id: ProducerId, answer: Cmd) {
+fn respond_in_order(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId, response: Cmd) {
     let Some(producer) = session.producers.get_mut(id) else {
         return;
     };
-    if producer.is_lost {
+    if producer.is_detached {
         return session.counters.sends_dropped += 1;
     }
     if producer.sends.is_empty() {
-        return session.send(turn, answer);
+        return session.send(ctx, response);
     }
-    let answer = Box::new(answer);
-    producer.sends.push_back(PendingSend::Decided { answer });
-    session.pressure.publishes.rise(1);
+    let response = Box::new(response);
+    producer
+        .sends
+        .push_back(PendingSend::LocalResponse { response });
+    session.backpressure.publishes.increase(1);
 }
 
 /// A topic answered the oldest SEND it had of a producer; the refusals behind it are due.
-pub(crate) fn answered(session: &mut Session, turn: &mut Turn<'_>, id: ProducerId, answer: Cmd) {
+pub(crate) fn on_completed(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    id: ProducerId,
+    response: Cmd,
+) {
     let Some(producer) = take_oldest(session, id) else {
-        return orphan_answered(session, id);
+        return on_orphan_completed(session, id);
     };
-    let mut due = vec![answer];
-    while let Some(PendingSend::Decided { .. }) = producer.sends.front() {
-        if let Some(PendingSend::Decided { answer }) = producer.sends.pop_front() {
-            due.push(*answer);
+    let mut due = vec![response];
+    while let Some(PendingSend::LocalResponse { .. }) = producer.sends.front() {
+        if let Some(PendingSend::LocalResponse { response }) = producer.sends.pop_front() {
+            due.push(*response);
         }
     }
-    session.pressure.publishes.fall(due.len() as u64 - 1);
+    session
+        .backpressure
+        .publishes
+        .decrease(due.len() as u64 - 1);
     for command in due {
-        session.send(turn, command);
+        session.send(ctx, command);
     }
 }
 
 /// A topic will neither store nor refuse a SEND, because its producer is gone from there. Nor is the client told of
 /// refusals any more: they would overtake, and it sends all of it again when it hears that the producer is closed.
-pub(crate) fn dropped(session: &mut Session, id: ProducerId) {
+pub(crate) fn on_dropped(session: &mut Session, id: ProducerId) {
     if session.producers.has_orphans(id) {
-        return orphan_answered(session, id);
+        return on_orphan_completed(session, id);
     }
     let Some(producer) = take_oldest(session, id) else {
-        return orphan_answered(session, id);
+        return on_orphan_completed(session, id);
     };
-    producer.is_lost = true;
+    producer.is_detached = true;
     let before = producer.sends.len();
     producer
         .sends
-        .retain(|send| matches!(send, PendingSend::AtTopic { .. }));
-    let forgotten = before - producer.sends.len();
-    session.pressure.publishes.fall(forgotten as u64);
+        .retain(|send| matches!(send, PendingSend::InFlight { .. }));
+    let discarded = before - producer.sends.len();
+    session.backpressure.publishes.decrease(discarded as u64);
 }
 
 /// Takes the oldest SEND off a producer's list, if its topic had it. No refusal is ever the oldest.
 fn take_oldest(session: &mut Session, id: ProducerId) -> Option<&mut Producer> {
     let producer = session.producers.get_mut(id)?;
-    let Some(&PendingSend::AtTopic { bytes }) = producer.sends.front() else {
+    let Some(&PendingSend::InFlight { bytes }) = producer.sends.front() else {
         return None;
     };
     producer.sends.pop_front();
-    let passes = producer.topic.domain() == Domain::NonPersistent;
-    session.producers.passing -= usize::from(passes);
-    session.pressure.publishes.fall(1);
-    session.pressure.publish_bytes.fall(bytes);
+    let is_non_persistent = producer.topic.domain() == Domain::NonPersistent;
+    session.producers.non_persistent_sends -= usize::from(is_non_persistent);
+    session.backpressure.publishes.decrease(1);
+    session.backpressure.publish_bytes.decrease(bytes);
     session.producers.get_mut(id)
 }
 
-fn orphan_answered(session: &mut Session, id: ProducerId) {
-    session.counters.letters_dropped += 1;
-    if let Some(bytes) = session.producers.orphan_answered(id) {
-        session.pressure.publishes.fall(1);
-        session.pressure.publish_bytes.fall(bytes);
+fn on_orphan_completed(session: &mut Session, id: ProducerId) {
+    session.counters.events_dropped += 1;
+    if let Some(bytes) = session.producers.complete_orphan(id) {
+        session.backpressure.publishes.decrease(1);
+        session.backpressure.publish_bytes.decrease(bytes);
     }
 }
 
@@ -276,12 +297,12 @@ pub(crate) fn receipt(
     })
 }
 
-pub(crate) fn error(producer_id: ProducerId, sequence_id: u64, refusal: Refusal) -> Cmd {
+pub(crate) fn error_response(producer_id: ProducerId, sequence_id: u64, error: BrokerError) -> Cmd {
     Cmd::SendError(CommandSendError {
         producer_id: Some(producer_id),
         sequence_id: Some(sequence_id),
-        error: Some(refusal.code as i32),
-        message: Some(refusal.message),
+        error: Some(error.code as i32),
+        message: Some(error.message),
     })
 }
 
@@ -300,6 +321,6 @@ pub(crate) fn message_id(position: Position, partition: Option<u32>) -> MessageI
     }
 }
 
-fn not_allowed(text: impl Into<String>) -> Refusal {
-    Refusal::new(RefusalCode::NotAllowedError, text)
+fn not_allowed(text: impl Into<String>) -> BrokerError {
+    BrokerError::new(ErrorCode::NotAllowedError, text)
 }

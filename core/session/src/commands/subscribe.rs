@@ -1,17 +1,17 @@
 //! SUBSCRIBE: somebody wants to consume. Answer: SUCCESS, or ERROR.
 
-use super::schema::{self, Held};
-use super::{check_length, pairs, size_of_pairs, topic_named};
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::parting;
-use crate::session::{Phase, Session, Turn};
-use crate::tables::{Consumer, Standing};
-use crate::waiting::Waiter;
+use super::schema::{self, SchemaCheck};
+use super::{check_length, pairs, parse_topic, size_of_pairs};
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::handles::{Consumer, HandleState};
+use crate::pending::PendingRequest;
+use crate::session::{Context, Phase, Session};
+use crate::shutdown;
 use hulse_entry_filter::Filter;
 use hulse_events::{
-    AddConsumer, DEAD_LETTER_TOPIC, InitialPosition, KeySharing, Refusal, RefusalCode,
-    SubscriptionType, TopicLetter,
+    AddConsumer, BrokerError, DEAD_LETTER_TOPIC, ErrorCode, InitialPosition, KeySharedPolicy,
+    SubscriptionType, TopicCommand,
 };
 use hulse_model::name::{ENCODED_NAME_BYTES_MAX, NAME_BYTES_MAX, is_dots, url_encode};
 use hulse_model::{AckSet, Position, TopicName};
@@ -21,20 +21,20 @@ use hulse_pulsar_wire::proto::{
 };
 use hulse_schema_registry::AUTO_CONSUME;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, mut command: CommandSubscribe) {
-    let allowed = allow(session, &command).and_then(|topic| Ok((topic, filter_of(&command)?)));
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandSubscribe) {
+    let allowed = validate(session, &command).and_then(|topic| Ok((topic, filter_of(&command)?)));
     let (topic, filter) = match allowed {
         Ok(allowed) => allowed,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::Subscribe(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::Subscribe(command), error);
+            return session.reject(ctx, response);
         }
     };
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
     if session.consumers.ready(consumer_id).is_some() {
-        return session.send_success(turn, request_id);
+        return session.send_success(ctx, request_id);
     }
-    let ticket = session.await_answer(Waiter::Consumer {
+    let op_id = session.add_pending(PendingRequest::Consumer {
         request_id,
         consumer_id,
     });
@@ -42,34 +42,34 @@ pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, mut command: Comm
         consumer_id,
         topic.clone(),
         command.subscription().to_owned(),
-        said_bytes(&command),
-        ticket,
+        metadata_bytes(&command),
+        op_id,
     );
-    let schema = schema::brought(command.schema.take());
-    let mut letter = Box::new(add_consumer(session, command, filter, ticket));
+    let schema = schema::from_wire(command.schema.take());
+    let mut add = Box::new(add_consumer(session, command, filter, op_id));
     match schema {
-        Some(schema) if schema.kind == AUTO_CONSUME => letter.takes_any_schema = true,
+        Some(schema) if schema.kind == AUTO_CONSUME => add.uses_auto_consume = true,
         Some(schema) => {
-            let held = Held::Consumer(topic, letter, schema);
-            return schema::hold(session, turn, ticket, held);
+            let check = SchemaCheck::Consumer(topic, add, schema);
+            return schema::begin_check(session, ctx, op_id, check);
         }
         None => {}
     }
-    session.write(turn, &topic, TopicLetter::AddConsumer(letter));
+    session.send_to_topic(ctx, &topic, TopicCommand::AddConsumer(add));
 }
 
 /// The rules that do not need the topic. Returns its name.
-fn allow(session: &Session, command: &CommandSubscribe) -> Result<TopicName, Refusal> {
-    let topic = topic_named(command.topic())?;
-    session.may(
+fn validate(session: &Session, command: &CommandSubscribe) -> Result<TopicName, BrokerError> {
+    let topic = parse_topic(command.topic())?;
+    session.authorize(
         Action::Subscribe,
         Resource::Subscription(&topic, command.subscription()),
     )?;
     for pair in &command.subscription_properties {
         if pair.key() == DEAD_LETTER_TOPIC {
             // The broker publishes there in this client's place.
-            let target = topic_named(pair.value())?;
-            session.may(Action::OpenProducer, Resource::Topic(&target))?;
+            let target = parse_topic(pair.value())?;
+            session.authorize(Action::OpenProducer, Resource::Topic(&target))?;
         }
     }
     check_subscription_name(&topic, command.subscription())?;
@@ -84,55 +84,55 @@ fn allow(session: &Session, command: &CommandSubscribe) -> Result<TopicName, Ref
         text_length(&command.metadata),
         metadata_max,
     )?;
-    if session.phase == Phase::Parting {
-        return Err(parting::shutting_down());
+    if session.phase == Phase::ShuttingDown {
+        return Err(shutdown::shutting_down_error());
     }
     let id = command.consumer_id();
     match session.consumers.get(id) {
-        Some(consumer) => may_be_reused(id, consumer, &topic, command.subscription())?,
+        Some(consumer) => check_id_reuse(id, consumer, &topic, command.subscription())?,
         None if session.consumers.len() >= session.settings.handles_max => {
             let text = format!(
                 "This connection has {} consumers already",
                 session.consumers.len()
             );
-            return Err(Refusal::new(RefusalCode::ConsumerBusy, text));
+            return Err(BrokerError::new(ErrorCode::ConsumerBusy, text));
         }
         None => {}
     }
-    let said = session.consumers.said_bytes + said_bytes(command);
-    if said > session.settings.handles_said_bytes_max {
+    let total_bytes = session.consumers.metadata_bytes + metadata_bytes(command);
+    if total_bytes > session.settings.handles_metadata_bytes_max {
         let text = "The metadata of this connection's consumers takes too much memory already";
-        return Err(Refusal::new(RefusalCode::ConsumerBusy, text));
+        return Err(BrokerError::new(ErrorCode::ConsumerBusy, text));
     }
     Ok(topic)
 }
 
 /// As Pulsar counts it for `maxConsumerMetadataSize`: in Java's characters, and nothing for the pairs themselves.
 fn text_length(pairs: &[KeyValue]) -> usize {
-    let of = |text: &str| text.encode_utf16().count();
+    let utf16_len = |text: &str| text.encode_utf16().count();
     pairs
         .iter()
-        .map(|pair| of(pair.key()) + of(pair.value()))
+        .map(|pair| utf16_len(pair.key()) + utf16_len(pair.value()))
         .sum()
 }
 
 /// What the topic will keep of what the consumer says of itself.
-fn said_bytes(command: &CommandSubscribe) -> usize {
+fn metadata_bytes(command: &CommandSubscribe) -> usize {
     let pairs = size_of_pairs(&command.metadata) + size_of_pairs(&command.subscription_properties);
     let ranges = command.key_shared_meta.as_ref();
     pairs + ranges.map_or(0, |meta| size_of_val(meta.hash_ranges.as_slice()))
 }
 
 /// Topic and subscription are parts of one metadata path; what cannot be there is refused before the store does.
-fn check_subscription_name(topic: &TopicName, name: &str) -> Result<(), Refusal> {
+fn check_subscription_name(topic: &TopicName, name: &str) -> Result<(), BrokerError> {
     if name.is_empty() {
         // Pulsar's code for a name that is none.
         let text = "The subscription's name is empty";
-        return Err(Refusal::new(RefusalCode::ProducerBusy, text));
+        return Err(BrokerError::new(ErrorCode::ProducerBusy, text));
     }
     if is_dots(name) {
         let text = format!("The subscription's name is '{name}': '.' and '..' are not allowed");
-        return Err(Refusal::new(RefusalCode::NotAllowedError, text));
+        return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
     check_length("subscription's name", name.len(), NAME_BYTES_MAX)?;
     check_length(
@@ -143,33 +143,33 @@ fn check_subscription_name(topic: &TopicName, name: &str) -> Result<(), Refusal>
 }
 
 /// Whether an id that is in use may be named in SUBSCRIBE once more.
-fn may_be_reused(
+fn check_id_reuse(
     id: u64,
     consumer: &Consumer,
     topic: &TopicName,
     subscription: &str,
-) -> Result<(), Refusal> {
-    let refuse = |code, state: &str| {
+) -> Result<(), BrokerError> {
+    let reject = |code, state: &str| {
         let text = format!(
             "Consumer {id} of {} is {state} on this connection",
             consumer.topic
         );
-        Err(Refusal::new(code, text))
+        Err(BrokerError::new(code, text))
     };
     let same = consumer.topic == *topic;
-    match consumer.standing {
-        Standing::Pending(_) => refuse(RefusalCode::ServiceNotReady, "already being created"),
-        Standing::Ready if !same || consumer.subscription != subscription => {
-            refuse(RefusalCode::NotAllowedError, "already open")
+    match consumer.state {
+        HandleState::Pending(_) => reject(ErrorCode::ServiceNotReady, "already being created"),
+        HandleState::Ready if !same || consumer.subscription != subscription => {
+            reject(ErrorCode::NotAllowedError, "already open")
         }
         // Deliveries of two topics could not be told apart.
-        Standing::Leaving(_) if !same => refuse(RefusalCode::ServiceNotReady, "still closing"),
-        Standing::Ready | Standing::Leaving(_) => Ok(()),
+        HandleState::Closing(_) if !same => reject(ErrorCode::ServiceNotReady, "still closing"),
+        HandleState::Ready | HandleState::Closing(_) => Ok(()),
     }
 }
 
 /// The filter that a consumer names. One in the properties of its subscription is only looked at: the topic keeps it.
-fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, Refusal> {
+fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, BrokerError> {
     let read = |pairs: &[KeyValue]| {
         let mut named = pairs
             .iter()
@@ -181,7 +181,7 @@ fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, Refusal> {
         let filter = text.map(Filter::parse).transpose();
         filter.map_err(|error| {
             let text = format!("{}: {error}", hulse_entry_filter::PROPERTY);
-            Refusal::new(RefusalCode::NotAllowedError, text)
+            BrokerError::new(ErrorCode::NotAllowedError, text)
         })
     };
     read(&command.subscription_properties)?;
@@ -192,7 +192,7 @@ fn add_consumer(
     session: &Session,
     mut command: CommandSubscribe,
     filter: Option<Filter>,
-    ticket: u64,
+    op_id: u64,
 ) -> AddConsumer {
     let subscription_type = match command.sub_type() {
         command_subscribe::SubType::Exclusive => SubscriptionType::Exclusive,
@@ -209,10 +209,10 @@ fn add_consumer(
         SubscriptionType::Exclusive | SubscriptionType::Failover
     );
     AddConsumer {
-        request_id: ticket,
+        request_id: op_id,
         consumer_id: command.consumer_id(),
         subscription_type,
-        keys: key_sharing(subscription_type, command.key_shared_meta.take()),
+        keys: key_shared_policy(subscription_type, command.key_shared_meta.take()),
         priority_level: command.priority_level(),
         durable: command.durable(),
         initial_position,
@@ -227,7 +227,7 @@ fn add_consumer(
             .consumer_epoch
             .filter(|epoch| has_epochs && *epoch != u64::MAX),
         read_compacted: command.read_compacted(),
-        takes_any_schema: false,
+        uses_auto_consume: false,
         subscription: command.subscription.unwrap_or_default(),
         name: command.consumer_name.unwrap_or_default(),
         metadata: pairs(command.metadata),
@@ -239,19 +239,19 @@ fn add_consumer(
 }
 
 /// Who says nothing leaves it to the broker, in order. Ranges that mean nothing are not kept.
-fn key_sharing(kind: SubscriptionType, meta: Option<KeySharedMeta>) -> KeySharing {
+fn key_shared_policy(kind: SubscriptionType, meta: Option<KeySharedMeta>) -> KeySharedPolicy {
     let meta = meta.unwrap_or_default();
     let is_sticky = meta.key_shared_mode() == KeySharedMode::Sticky;
-    let has_slots = match kind {
+    let has_ranges = match kind {
         SubscriptionType::KeyShared => is_sticky,
         SubscriptionType::Exclusive => true,
         SubscriptionType::Shared | SubscriptionType::Failover => false,
     };
-    let slots = meta.hash_ranges.iter().filter(|_| has_slots);
-    KeySharing {
+    let ranges = meta.hash_ranges.iter().filter(|_| has_ranges);
+    KeySharedPolicy {
         is_sticky,
         out_of_order: meta.allow_out_of_order_delivery(),
-        slots: slots.map(|range| (range.start(), range.end())).collect(),
+        hash_ranges: ranges.map(|range| (range.start(), range.end())).collect(),
     }
 }
 
@@ -267,28 +267,33 @@ pub(crate) fn ack_set(id: &MessageIdData) -> Option<AckSet> {
     (!id.ack_set.is_empty()).then(|| AckSet::from_wire(&id.ack_set))
 }
 
-pub(crate) fn let_in(session: &mut Session, turn: &mut Turn<'_>, ticket: u64) {
-    let Some(Waiter::Consumer {
+pub(crate) fn on_added(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
+    let Some(PendingRequest::Consumer {
         request_id,
         consumer_id,
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
     if let Some(consumer) = session.consumers.get_mut(consumer_id) {
-        consumer.standing = Standing::Ready;
+        consumer.state = HandleState::Ready;
     }
-    session.send_success(turn, request_id);
+    session.send_success(ctx, request_id);
 }
 
-pub(crate) fn refused(session: &mut Session, turn: &mut Turn<'_>, ticket: u64, refusal: Refusal) {
-    let Some(Waiter::Consumer {
+pub(crate) fn on_rejected(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    op_id: u64,
+    error: BrokerError,
+) {
+    let Some(PendingRequest::Consumer {
         request_id,
         consumer_id,
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
     session.consumers.remove(consumer_id);
-    session.send_error(turn, request_id, refusal);
+    session.send_error(ctx, request_id, error);
 }

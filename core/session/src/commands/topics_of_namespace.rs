@@ -2,46 +2,46 @@
 //! pattern subscription ask it again and again; whoever knows the list already is told only that nothing changed.
 
 use super::watch_topic_list;
-use crate::answers;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::{Refusal, RefusalCode, TopicsQuestion};
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, ErrorCode, TopicListRequest};
 use hulse_model::NamespaceName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_get_topics_of_namespace::Mode;
 use hulse_pulsar_wire::proto::{CommandGetTopicsOfNamespace, CommandGetTopicsOfNamespaceResponse};
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
-pub(crate) fn came(
+pub(crate) fn handle(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     command: CommandGetTopicsOfNamespace,
 ) {
     let namespace = session
-        .may(Action::ListTopics, Resource::Namespace(command.namespace()))
-        .and_then(|()| named(command.namespace()));
+        .authorize(Action::ListTopics, Resource::Namespace(command.namespace()))
+        .and_then(|()| parse_namespace(command.namespace()));
     let namespace = match namespace {
         Ok(namespace) => namespace,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::GetTopicsOfNamespace(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::GetTopicsOfNamespace(command), error);
+            return session.reject(ctx, response);
         }
     };
     // A longer pattern is left to the client, which is told so by `filtered`; so is one that the directory cannot read.
-    let (evaluates, most) = (
-        session.settings.topics_patterns_evaluated,
+    let (evaluates, max) = (
+        session.settings.pattern_evaluation_enabled,
         session.settings.topics_pattern_length_max,
     );
     let mode = command.mode();
     let pattern = command
         .topics_pattern
-        .filter(|pattern| evaluates && pattern.len() <= most);
-    let request_id = session.await_answer(Waiter::Topics {
+        .filter(|pattern| evaluates && pattern.len() <= max);
+    let request_id = session.add_pending(PendingRequest::Topics {
         request_id: command.request_id,
         known_hash: command.topics_hash,
     });
-    let question = TopicsQuestion {
+    let request = TopicListRequest {
         request_id,
         namespace,
         persistent: mode != Mode::NonPersistent,
@@ -49,47 +49,47 @@ pub(crate) fn came(
         pattern,
         watcher_id: None,
     };
-    turn.effects
-        .push(crate::face::SessionEffect::AskDirectory(question));
+    ctx.effects
+        .push(crate::interface::SessionEffect::ListTopics(request));
 }
 
 /// The directory answered.
-pub(crate) fn listed(
+pub(crate) fn on_listed(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    ticket: u64,
+    ctx: &mut Context<'_>,
+    op_id: u64,
     is_filtered: bool,
-    result: Result<Vec<String>, Refusal>,
+    result: Result<Vec<String>, BrokerError>,
 ) {
-    let (request_id, known_hash) = match session.answered(ticket) {
-        Some(Waiter::Topics {
+    let (request_id, known_hash) = match session.take_pending(op_id) {
+        Some(PendingRequest::Topics {
             request_id,
             known_hash,
         }) => (request_id, known_hash),
-        Some(Waiter::Watch {
+        Some(PendingRequest::Watch {
             request_id,
             watcher_id,
             known_hash,
         }) => {
-            let standing = watch_topic_list::Asked {
-                ticket,
+            let watch = watch_topic_list::PendingWatch {
+                op_id,
                 request_id,
                 watcher_id,
                 known_hash,
             };
-            return watch_topic_list::listed(session, turn, standing, result);
+            return watch_topic_list::on_listed(session, ctx, watch, result);
         }
         _ => return,
     };
     let topics = match result {
         Ok(topics) => topics,
-        Err(refusal) => {
-            let asked = CommandGetTopicsOfNamespace {
+        Err(error) => {
+            let command = CommandGetTopicsOfNamespace {
                 request_id,
                 ..Default::default()
             };
-            let answer = answers::refusing(&Cmd::GetTopicsOfNamespace(asked), refusal);
-            return session.refuse(turn, answer);
+            let response = error_responses::for_command(&Cmd::GetTopicsOfNamespace(command), error);
+            return session.reject(ctx, response);
         }
     };
     let hash = topics_hash(topics.iter().map(String::as_str));
@@ -101,10 +101,10 @@ pub(crate) fn listed(
         topics_hash: Some(hash),
         changed: Some(changed),
     };
-    session.send(turn, Cmd::GetTopicsOfNamespaceResponse(response));
+    session.send(ctx, Cmd::GetTopicsOfNamespaceResponse(response));
 }
 
-pub(super) fn named(text: &str) -> Result<NamespaceName, Refusal> {
+pub(super) fn parse_namespace(text: &str) -> Result<NamespaceName, BrokerError> {
     NamespaceName::parse(text)
-        .map_err(|error| Refusal::new(RefusalCode::InvalidTopicName, error.to_string()))
+        .map_err(|error| BrokerError::new(ErrorCode::InvalidTopicName, error.to_string()))
 }

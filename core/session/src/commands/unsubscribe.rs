@@ -1,38 +1,39 @@
 //! UNSUBSCRIBE: a subscription shall end. Answer: SUCCESS when it is deleted for good, or ERROR; no CLOSE_CONSUMER.
 
-use super::asked_of;
-use crate::gate::Action;
-use crate::session::{Session, Turn};
-use crate::waiting::Waiter;
-use hulse_events::TopicLetter;
+use super::authorized_consumer;
+use crate::authorization::Action;
+use crate::pending::PendingRequest;
+use crate::session::{Context, Session};
+use hulse_events::TopicCommand;
 use hulse_pulsar_wire::proto::CommandUnsubscribe;
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: &CommandUnsubscribe) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandUnsubscribe) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
-    let (topic, incarnation) = match asked_of(session, Action::Unsubscribe, consumer_id) {
+    let (topic, incarnation) = match authorized_consumer(session, Action::Unsubscribe, consumer_id)
+    {
         Ok(consumer) => (consumer.topic.clone(), consumer.incarnation),
-        Err(refusal) => return session.send_error(turn, request_id, refusal),
+        Err(error) => return session.send_error(ctx, request_id, error),
     };
-    let ticket = session.await_answer(Waiter::Unsubscribe {
+    let op_id = session.add_pending(PendingRequest::Unsubscribe {
         request_id,
         consumer_id,
         incarnation,
     });
-    let letter = TopicLetter::Unsubscribe {
-        request_id: ticket,
+    let topic_command = TopicCommand::Unsubscribe {
+        request_id: op_id,
         consumer_id,
         force: command.force(),
     };
-    session.write(turn, &topic, letter);
+    session.send_to_topic(ctx, &topic, topic_command);
 }
 
 /// The subscription is gone, and its consumer with it.
-pub(crate) fn done(session: &mut Session, turn: &mut Turn<'_>, ticket: u64) {
-    let Some(Waiter::Unsubscribe {
+pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
+    let Some(PendingRequest::Unsubscribe {
         request_id,
         consumer_id,
         incarnation,
-    }) = session.answered(ticket)
+    }) = session.take_pending(op_id)
     else {
         return;
     };
@@ -44,5 +45,5 @@ pub(crate) fn done(session: &mut Session, turn: &mut Turn<'_>, ticket: u64) {
     {
         session.consumers.remove(consumer_id);
     }
-    session.send_success(turn, request_id);
+    session.send_success(ctx, request_id);
 }

@@ -1,14 +1,14 @@
 //! WATCH_TOPIC_LIST and its end (PIP-179): tell me whenever the list changes. Answers: WATCH_TOPIC_LIST_SUCCESS or ERROR,
 //! then WATCH_TOPIC_UPDATE for each change. A second one of the same watcher begins the watch anew: so clients catch up.
 
-use super::present;
-use super::topics_of_namespace::named;
-use crate::answers;
-use crate::face::SessionEffect;
-use crate::gate::{Action, Resource};
-use crate::session::{Session, Turn};
-use crate::waiting::{Ticket, Waiter};
-use hulse_events::{Refusal, RefusalCode, TopicsQuestion};
+use super::non_empty;
+use super::topics_of_namespace::parse_namespace;
+use crate::authorization::{Action, Resource};
+use crate::error_responses;
+use crate::interface::SessionEffect;
+use crate::pending::{OpId, PendingRequest};
+use crate::session::{Context, Session};
+use hulse_events::{BrokerError, ErrorCode, TopicListRequest};
 use hulse_model::{NamespaceName, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
@@ -18,8 +18,8 @@ use hulse_pulsar_wire::proto::{
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
 /// A watch that waits for its list.
-pub(crate) struct Asked {
-    pub ticket: Ticket,
+pub(crate) struct PendingWatch {
+    pub op_id: OpId,
     pub request_id: RequestId,
     pub watcher_id: u64,
     pub known_hash: Option<String>,
@@ -32,48 +32,51 @@ pub(crate) struct Update {
     pub hash: String,
 }
 
-pub(crate) fn came(session: &mut Session, turn: &mut Turn<'_>, command: CommandWatchTopicList) {
-    let namespace = match admit(session, &command) {
+pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandWatchTopicList) {
+    let namespace = match validate(session, &command) {
         Ok(namespace) => namespace,
-        Err(refusal) => {
-            let answer = answers::refusing(&Cmd::WatchTopicList(command), refusal);
-            return session.refuse(turn, answer);
+        Err(error) => {
+            let response = error_responses::for_command(&Cmd::WatchTopicList(command), error);
+            return session.reject(ctx, response);
         }
     };
     let watcher_id = command.watcher_id();
-    let request_id = session.await_answer(Waiter::Watch {
+    let request_id = session.add_pending(PendingRequest::Watch {
         request_id: command.request_id(),
         watcher_id,
-        known_hash: present(command.topics_hash),
+        known_hash: non_empty(command.topics_hash),
     });
     session.watches.insert(watcher_id, request_id);
-    turn.effects
-        .push(SessionEffect::AskDirectory(TopicsQuestion {
+    ctx.effects
+        .push(SessionEffect::ListTopics(TopicListRequest {
             request_id,
             namespace,
             persistent: true,
             non_persistent: false,
-            pattern: present(command.topics_pattern),
+            pattern: non_empty(command.topics_pattern),
             watcher_id: Some(watcher_id),
         }));
 }
 
-fn admit(session: &Session, command: &CommandWatchTopicList) -> Result<NamespaceName, Refusal> {
-    session.may(Action::ListTopics, Resource::Namespace(command.namespace()))?;
-    let namespace = named(command.namespace())?;
+fn validate(
+    session: &Session,
+    command: &CommandWatchTopicList,
+) -> Result<NamespaceName, BrokerError> {
+    session.authorize(Action::ListTopics, Resource::Namespace(command.namespace()))?;
+    let namespace = parse_namespace(command.namespace())?;
     let settings = &session.settings;
-    let refused = |why: String| {
-        let text = format!("Unable to create topic list watcher: {why}");
-        Err(Refusal::new(RefusalCode::NotAllowedError, text))
+    let reject = |reason: String| {
+        let text = format!("Unable to create topic list watcher: {reason}");
+        Err(BrokerError::new(ErrorCode::NotAllowedError, text))
     };
-    if !settings.topics_patterns_evaluated {
-        return refused("Evaluating subscription patterns is disabled.".to_owned());
+    if !settings.pattern_evaluation_enabled {
+        return reject("Evaluating subscription patterns is disabled.".to_owned());
     }
     let pattern = command.topics_pattern();
     let pattern = pattern.split_once("://").map_or(pattern, |(_, rest)| rest);
-    let most = settings.topics_pattern_length_max;
-    if pattern.len() > most {
-        return refused(format!("Pattern longer than maximum: {most}"));
+    let max = settings.topics_pattern_length_max;
+    if pattern.len() > max {
+        return reject(format!("Pattern longer than maximum: {max}"));
     }
     let is_new = !session.watches.contains_key(&command.watcher_id());
     if is_new && session.watches.len() >= settings.watches_max {
@@ -81,56 +84,61 @@ fn admit(session: &Session, command: &CommandWatchTopicList) -> Result<Namespace
             "This connection watches {} lists of topics already, which is the most it may",
             settings.watches_max
         );
-        return Err(Refusal::new(RefusalCode::TooManyRequests, text));
+        return Err(BrokerError::new(ErrorCode::TooManyRequests, text));
     }
     Ok(namespace)
 }
 
 /// Closing one that is not there is no mistake.
-pub(crate) fn close_came(
+pub(crate) fn handle_close(
     session: &mut Session,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
     command: &CommandWatchTopicListClose,
 ) {
     let watcher_id = command.watcher_id();
     if session.watches.remove(&watcher_id).is_some() {
-        turn.effects.push(SessionEffect::EndWatch { watcher_id });
+        ctx.effects.push(SessionEffect::EndWatch { watcher_id });
     }
-    session.send_success(turn, command.request_id());
+    session.send_success(ctx, command.request_id());
 }
 
-pub(crate) fn listed(
+pub(crate) fn on_listed(
     session: &mut Session,
-    turn: &mut Turn<'_>,
-    asked: Asked,
-    result: Result<Vec<String>, Refusal>,
+    ctx: &mut Context<'_>,
+    watch: PendingWatch,
+    result: Result<Vec<String>, BrokerError>,
 ) {
     let topics = match result {
         Ok(topics) => topics,
-        Err(refusal) => {
+        Err(error) => {
             // A watch that has begun anew since waits for its own list.
-            if session.watches.get(&asked.watcher_id) == Some(&asked.ticket) {
-                session.watches.remove(&asked.watcher_id);
+            if session.watches.get(&watch.watcher_id) == Some(&watch.op_id) {
+                session.watches.remove(&watch.watcher_id);
             }
-            return session.send_error(turn, asked.request_id, refusal);
+            return session.send_error(ctx, watch.request_id, error);
         }
     };
     let hash = topics_hash(topics.iter().map(String::as_str));
-    let is_known = asked.known_hash.as_ref() == Some(&hash);
+    let is_known = watch.known_hash.as_ref() == Some(&hash);
     let success = CommandWatchTopicListSuccess {
-        request_id: Some(asked.request_id),
-        watcher_id: Some(asked.watcher_id),
+        request_id: Some(watch.request_id),
+        watcher_id: Some(watch.watcher_id),
         topic: if is_known { Vec::new() } else { topics },
         topics_hash: Some(hash),
     };
-    session.send(turn, Cmd::WatchTopicListSuccess(success));
+    session.send(ctx, Cmd::WatchTopicListSuccess(success));
 }
 
 /// A client that does not read what it asked for gets no more of it: it compares the whole list now and then (Java's
 /// reconciliation, or its polling), and the hash shows it that it missed something.
-pub(crate) fn changed(session: &mut Session, turn: &mut Turn<'_>, watcher_id: u64, update: Update) {
-    if !session.watches.contains_key(&watcher_id) || session.pressure.paused() {
-        session.counters.letters_dropped += 1;
+pub(crate) fn on_changed(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    watcher_id: u64,
+    update: Update,
+) {
+    if !session.watches.contains_key(&watcher_id) || session.backpressure.paused() {
+        session.counters.events_dropped += 1;
         return;
     }
     let update = CommandWatchTopicUpdate {
@@ -139,5 +147,5 @@ pub(crate) fn changed(session: &mut Session, turn: &mut Turn<'_>, watcher_id: u6
         deleted_topics: update.deleted,
         topics_hash: Some(update.hash),
     };
-    session.send(turn, Cmd::WatchTopicUpdate(update));
+    session.send(ctx, Cmd::WatchTopicUpdate(update));
 }

@@ -10,10 +10,10 @@ pub fn parse(line: &str, sequence_id: u64) -> Bytes {
     if let Some(hex) = line.strip_prefix("hex ") {
         return from_hex(hex).into();
     }
-    let (payload, notes) = match line.strip_prefix("zeros ") {
+    let (payload, flags) = match line.strip_prefix("zeros ") {
         Some(line) => {
-            let (size, notes) = line.split_once(' ').unwrap_or((line, ""));
-            (vec![0; size.parse().expect("a size")], notes)
+            let (size, flags) = line.split_once(' ').unwrap_or((line, ""));
+            (vec![0; size.parse().expect("a size")], flags)
         }
         None => {
             let quoted = line
@@ -23,27 +23,27 @@ pub fn parse(line: &str, sequence_id: u64) -> Bytes {
             (quoted.0.as_bytes().to_vec(), quoted.1)
         }
     };
-    let notes: Vec<&str> = notes.split_whitespace().collect();
-    let batch = notes
+    let flags: Vec<&str> = flags.split_whitespace().collect();
+    let batch = flags
         .iter()
-        .find_map(|note| note.strip_prefix("batch="))
+        .find_map(|flag| flag.strip_prefix("batch="))
         .map(|size| size.parse().expect("a size"));
     let metadata = MessageMetadata {
         producer_name: Some("p".to_owned()),
         sequence_id: Some(sequence_id),
         publish_time: Some(1),
         num_messages_in_batch: batch,
-        txnid_most_bits: notes.contains(&"txn").then_some(1),
+        txnid_most_bits: flags.contains(&"txn").then_some(1),
         ..Default::default()
     };
     let entry = encode_entry(&metadata, &payload);
     let mut out = BytesMut::new();
-    if notes.contains(&"broker-metadata") {
+    if flags.contains(&"broker-metadata") {
         out.put_slice(&[0x0e, 0x02, 0, 0, 0, 0]);
     }
     match () {
-        () if notes.contains(&"no-checksum") => out.put_slice(&entry[6..]),
-        () if notes.contains(&"bad-checksum") => {
+        () if flags.contains(&"no-checksum") => out.put_slice(&entry[6..]),
+        () if flags.contains(&"bad-checksum") => {
             out.put_slice(&entry[..5]);
             out.put_u8(!entry[5]);
             out.put_slice(&entry[6..]);

@@ -21,27 +21,28 @@
 
 pub mod commands;
 pub mod entries;
-pub mod letters;
+pub mod topic_messages;
 
 use hulse_model::{Now, SessionId};
 use hulse_pulsar_wire::frame::{Frame, FrameError, decode_frame, max_frame_size};
 use hulse_session::{
-    Action, AllowAll, Gate, OutFrame, Principal, Resource, Session, SessionEffect, SessionInput,
+    Action, AllowAll, AuthorizationProvider, OutFrame, Principal, Resource, Session, SessionEffect,
+    SessionInput,
 };
 use hulse_session::{ServiceAddress, SessionSettings, WrittenFrames};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Says no to everything but what it lists.
-pub struct RefuseAllBut(&'static [Action]);
+pub struct AllowOnly(&'static [Action]);
 
-impl RefuseAllBut {
-    fn named(name: &str) -> Option<RefuseAllBut> {
+impl AllowOnly {
+    fn from_name(name: &str) -> Option<AllowOnly> {
         match name {
-            "closed" => Some(RefuseAllBut(&[])),
-            "connect-only" => Some(RefuseAllBut(&[Action::Connect])),
-            "subscribe-only" => Some(RefuseAllBut(&[Action::Connect, Action::Subscribe])),
-            "open-only" => Some(RefuseAllBut(&[
+            "closed" => Some(AllowOnly(&[])),
+            "connect-only" => Some(AllowOnly(&[Action::Connect])),
+            "subscribe-only" => Some(AllowOnly(&[Action::Connect, Action::Subscribe])),
+            "open-only" => Some(AllowOnly(&[
                 Action::Connect,
                 Action::OpenProducer,
                 Action::Subscribe,
@@ -51,48 +52,48 @@ impl RefuseAllBut {
     }
 }
 
-impl Gate for RefuseAllBut {
-    fn may(
+impl AuthorizationProvider for AllowOnly {
+    fn authorize(
         &self,
         _: &Principal,
         action: Action,
         resource: Resource<'_>,
-    ) -> Result<(), ::hulse_events::Refusal> {
+    ) -> Result<(), ::hulse_events::BrokerError> {
         if self.0.contains(&action) {
             return Ok(());
         }
-        let what = match resource {
+        let target = match resource {
             Resource::Broker => "the broker".to_owned(),
             Resource::Namespace(name) => format!("namespace {name}"),
             Resource::Topic(topic) => format!("topic {topic}"),
             Resource::Subscription(topic, name) => format!("subscription {name} of {topic}"),
         };
-        let text = format!("{action:?} not allowed on {what}");
-        Err(::hulse_events::Refusal::new(
-            ::hulse_events::RefusalCode::AuthorizationError,
+        let text = format!("{action:?} not allowed on {target}");
+        Err(::hulse_events::BrokerError::new(
+            ::hulse_events::ErrorCode::AuthorizationError,
             text,
         ))
     }
 }
 
 /// A session with its counterparts, driven line by line.
-pub struct Stage {
+pub struct TranscriptRunner {
     settings: SessionSettings,
-    gate: Arc<dyn Gate>,
+    authorization: Arc<dyn AuthorizationProvider>,
     session: Option<Session>,
     now: Now,
     unwritten: WrittenFrames,
 }
 
-impl Stage {
-    pub fn new() -> Stage {
+impl TranscriptRunner {
+    pub fn new() -> TranscriptRunner {
         let settings = SessionSettings {
             server_version: "Hulse".to_owned(),
-            ..SessionSettings::advertising("pulsar://localhost:6650".to_owned(), None)
+            ..SessionSettings::with_service_urls("pulsar://localhost:6650".to_owned(), None)
         };
-        Stage {
+        TranscriptRunner {
             settings,
-            gate: Arc::new(AllowAll),
+            authorization: Arc::new(AllowAll),
             session: None,
             now: Now::at_millis(0),
             unwritten: WrittenFrames::new(),
@@ -111,28 +112,28 @@ impl Stage {
                 let (version, protocol) = rest.rsplit_once(' ').expect("client \"version\" number");
                 let connect =
                     format!("CONNECT client_version={version} protocol_version={protocol}");
-                self.say(SessionInput::FrameArrived(commands::parse_frame(&connect)));
+                self.handle(SessionInput::Frame(commands::parse_frame(&connect)));
                 return Vec::new();
             }
-            "C:" => SessionInput::FrameArrived(commands::parse_frame(rest)),
+            "C:" => SessionInput::Frame(commands::parse_frame(rest)),
             "C!" => match self.frame_of_bytes(rest) {
-                Ok(frame) => SessionInput::FrameArrived(frame),
-                Err(error) => SessionInput::FrameRefused(error),
+                Ok(frame) => SessionInput::Frame(frame),
+                Err(error) => SessionInput::InvalidFrame(error),
             },
-            "T>" => SessionInput::LetterCame(letters::parse(rest)),
+            "T>" => SessionInput::Event(topic_messages::parse(rest)),
             "at" => {
                 let millis = rest
                     .strip_suffix('s')
                     .and_then(|seconds| seconds.parse::<f64>().ok());
                 self.now = Now::at_millis((millis.expect("a number of seconds") * 1000.0) as u64);
-                SessionInput::TimeCame
+                SessionInput::Timeout
             }
             "written" => SessionInput::FramesWritten(std::mem::take(&mut self.unwritten)),
-            "peer" => SessionInput::PeerGone,
-            "shutdown" => SessionInput::ShutdownBegan,
+            "peer" => SessionInput::Disconnected,
+            "shutdown" => SessionInput::Shutdown,
             _ => panic!("not a line of a conversation: {line}"),
         };
-        self.say(input)
+        self.handle(input)
     }
 
     fn set(&mut self, line: &str) {
@@ -144,7 +145,8 @@ impl Stage {
         {
             match name {
                 "gate" => {
-                    self.gate = Arc::new(RefuseAllBut::named(value).expect("a gate of that name"))
+                    self.authorization =
+                        Arc::new(AllowOnly::from_name(value).expect("a gate of that name"))
                 }
                 "message_permits_enabled" => {
                     self.settings.message_permits_enabled = value == "true"
@@ -152,7 +154,7 @@ impl Stage {
                 "max_message_size" => self.settings.max_message_size = number(value) as u32,
                 "pending_publishes_max" => self.settings.pending_publishes_max = number(value),
                 "passing_publishes_max" => {
-                    self.settings.passing_publishes_max = number(value) as usize
+                    self.settings.non_persistent_publishes_max = number(value) as usize
                 }
                 "liveness_probe_timeout_s" => {
                     self.settings.liveness_probe_timeout = Duration::from_secs(number(value));
@@ -162,19 +164,19 @@ impl Stage {
                     self.settings.pending_large_requests_max = number(value)
                 }
                 "unwritten_answer_bytes_max" => {
-                    self.settings.unwritten_answer_bytes_max = number(value)
+                    self.settings.unwritten_response_bytes_max = number(value)
                 }
                 "handles_max" => self.settings.handles_max = number(value) as usize,
                 "handles_said_bytes_max" => {
-                    self.settings.handles_said_bytes_max = number(value) as usize;
+                    self.settings.handles_metadata_bytes_max = number(value) as usize;
                 }
                 "watches_max" => self.settings.watches_max = number(value) as usize,
-                "topic_watchers_offered" => self.settings.topic_watchers_offered = value == "true",
+                "topic_watchers_offered" => self.settings.topic_watchers_enabled = value == "true",
                 "assigned_addresses_told" => {
-                    self.settings.assigned_addresses_told = value == "true"
+                    self.settings.send_assigned_broker_url = value == "true"
                 }
                 "topics_patterns_evaluated" => {
-                    self.settings.topics_patterns_evaluated = value == "true"
+                    self.settings.pattern_evaluation_enabled = value == "true"
                 }
                 "broker_service_url" => {
                     let tls = Some(
@@ -182,7 +184,7 @@ impl Stage {
                             .replace("pulsar:", "pulsar+ssl:")
                             .replace("6650", "6651"),
                     );
-                    let settings = SessionSettings::advertising(value.to_owned(), tls);
+                    let settings = SessionSettings::with_service_urls(value.to_owned(), tls);
                     self.settings.listeners = settings.listeners;
                 }
                 "listener" => {
@@ -191,11 +193,11 @@ impl Stage {
                         url: Some(url.to_owned()),
                         url_tls: None,
                     };
-                    let named = &mut self.settings.listeners.named;
-                    named.insert(name.to_owned(), Arc::new(address));
+                    let from_name = &mut self.settings.listeners.named;
+                    from_name.insert(name.to_owned(), Arc::new(address));
                 }
                 "listener_of_port" => {
-                    self.settings.listeners.of_port = Some(value.to_owned());
+                    self.settings.listeners.port_listener = Some(value.to_owned());
                 }
                 other => panic!("no setting {other}"),
             }
@@ -208,14 +210,14 @@ impl Stage {
         Ok(frame.expect("a whole frame"))
     }
 
-    fn say(&mut self, input: SessionInput) -> Vec<String> {
+    fn handle(&mut self, input: SessionInput) -> Vec<String> {
         let session = self.session.get_or_insert_with(|| {
             let settings = Arc::new(self.settings.clone());
             let address = "client:1".to_owned();
             Session::new(
                 SessionId(7),
                 settings,
-                self.gate.clone(),
+                self.authorization.clone(),
                 address,
                 Now::at_millis(0),
             )
@@ -246,26 +248,27 @@ fn print(effect: &SessionEffect, unwritten: &mut WrittenFrames) -> Option<String
                 entry.unwrap_or_default()
             )
         }
-        SessionEffect::WriteLetter(letter) => {
-            assert_eq!(letter.session, SessionId(7));
-            format!("T< {} {}", letter.topic, letters::print(&letter.letter))
+        SessionEffect::Command(to_topic) => {
+            assert_eq!(to_topic.session, SessionId(7));
+            format!(
+                "T< {} {}",
+                to_topic.topic,
+                topic_messages::print(&to_topic.command)
+            )
         }
-        SessionEffect::MakePartitioned {
+        SessionEffect::CreatePartitionedTopic {
             request_id,
             topic,
             partitions,
         } => format!("D< make {topic} partitions={partitions} request_id={request_id}"),
-        SessionEffect::AskDirectory(question) => {
-            let pattern = question.pattern.as_ref();
+        SessionEffect::ListTopics(request) => {
+            let pattern = request.pattern.as_ref();
             let pattern = pattern.map_or(String::new(), |pattern| format!(" pattern={pattern:?}"));
-            let watch = question.watcher_id;
+            let watch = request.watcher_id;
             let watch = watch.map_or(String::new(), |watcher| format!(" watcher_id={watcher}"));
             format!(
                 "D< {} persistent={} non_persistent={}{pattern}{watch} request_id={}",
-                question.namespace,
-                question.persistent,
-                question.non_persistent,
-                question.request_id
+                request.namespace, request.persistent, request.non_persistent, request.request_id
             )
         }
         SessionEffect::EndWatch { watcher_id } => format!("D< end of watch {watcher_id}"),

@@ -8,15 +8,15 @@
 //! by then, or all producers have been told to start anew. So there is no state in which nobody knows, which Pulsar answers
 //! with an error.
 
-mod replaying;
+mod recovery;
 mod sequences;
 mod snapshots;
 
 use crate::Topic;
-use crate::newcomers::WaitsFor;
-use crate::turn::Turn;
-use hulse_events::{LogRequest, Publish, RefusalCode, SavedCursor};
-use hulse_model::{Moment, Position};
+use crate::admission_queue::WaitsFor;
+use crate::context::Context;
+use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
+use hulse_model::{Instant, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use sequences::Sequences;
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The cursor that keeps the sequence ids.
-pub(crate) const CURSOR: &str = "pulsar.dedup";
+pub(crate) const CURSOR_NAME: &str = "pulsar.dedup";
 
 /// What failed is tried again after so long, if nobody comes before.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -43,79 +43,81 @@ pub(crate) struct Deduplication {
 enum State {
     /// Nobody wants it.
     #[default]
-    Off,
+    Disabled,
     /// The first snapshot is on its way to the disk.
-    Beginning,
+    Initializing,
     /// Entries after this one are not counted yet.
     Replaying(Position),
     /// Nothing is stored twice.
-    On,
+    Enabled,
     /// The sequence ids could not be stored, or entries after this one not be read. Whoever comes to publish lets it be tried
     /// again.
     Failed(Option<Position>),
 }
 
 /// What a publish is.
-pub(crate) enum Verdict {
+pub(crate) enum DuplicateStatus {
     /// It is stored, and then counts for this name, if for any.
     New(Option<Arc<str>>),
     /// It was taken before.
-    Repeated,
+    Duplicate,
 }
 
 impl Deduplication {
     /// As Pulsar's statistics call its state.
     pub fn status(&self) -> &'static str {
         match self.state {
-            State::Off => "Disabled",
-            State::Beginning | State::Replaying(_) => "Recovering",
-            State::On => "Enabled",
+            State::Disabled => "Disabled",
+            State::Initializing | State::Replaying(_) => "Recovering",
+            State::Enabled => "Enabled",
             State::Failed(_) => "Failed",
         }
     }
 
     /// Whether nobody may come to publish yet.
-    pub fn is_getting_ready(&self) -> bool {
-        matches!(self.state, State::Beginning | State::Replaying(_))
+    pub fn is_recovering(&self) -> bool {
+        matches!(self.state, State::Initializing | State::Replaying(_))
     }
 
     /// The highest sequence id on disk of a producer by that name, as it is told to it; -1: none.
     pub fn last_sequence_id(&self, name: &str) -> i64 {
-        self.sequences.highest_stored(name).unwrap_or(-1)
+        self.sequences.highest_persisted(name).unwrap_or(-1)
     }
 
     /// Judges a publish that is about to be stored.
-    pub fn judge(&mut self, name: &str, publish: &Publish) -> Verdict {
-        if self.state == State::Off {
-            return Verdict::New(None);
+    pub fn check_duplicate(&mut self, name: &str, publish: &Publish) -> DuplicateStatus {
+        if self.state == State::Disabled {
+            return DuplicateStatus::New(None);
         }
         let first = publish.sequence_id as i64;
         match kind_of(&publish.entry) {
-            Kind::Whole => {}
+            EntryKind::Complete => {}
             // The last one has come before, and so have all others: a second half of them would never become a message.
-            Kind::Part if self.sequences.has_taken(name, first) => return Verdict::Repeated,
-            Kind::Part | Kind::Marker => return Verdict::New(None),
+            EntryKind::NonFinalChunk if self.sequences.has_pushed(name, first) => {
+                return DuplicateStatus::Duplicate;
+            }
+            EntryKind::NonFinalChunk | EntryKind::Marker => return DuplicateStatus::New(None),
         }
         let highest = highest(publish.sequence_id, publish.highest_sequence_id);
-        match self.sequences.take(name, first, highest) {
-            Some(name) => Verdict::New(Some(name)),
-            None => Verdict::Repeated,
+        match self.sequences.try_push(name, first, highest) {
+            Some(name) => DuplicateStatus::New(Some(name)),
+            None => DuplicateStatus::Duplicate,
         }
     }
 
     /// A producer came.
-    pub fn came(&mut self, name: &str) {
-        self.sequences.seen(name, None);
+    pub fn on_producer_added(&mut self, name: &str) {
+        self.sequences.set_disconnected_at(name, None);
     }
 
     /// A producer left.
-    pub fn left(&mut self, name: &str, now: Moment) {
-        self.sequences.seen(name, Some(now));
+    pub fn on_producer_removed(&mut self, name: &str, now: Instant) {
+        self.sequences.set_disconnected_at(name, Some(now));
     }
 
     /// Nothing is under way after a failure: what was not stored may come again.
-    pub fn forget_unstored(&mut self) {
-        self.sequences.forget_unstored();
+    pub fn reset_to_persisted(&mut self) {
+        self.sequences.reset_to_persisted();
     }
 }
 
@@ -126,130 +128,131 @@ pub(crate) fn highest(first: u64, highest: Option<u64>) -> i64 {
 }
 
 /// What an entry is to its sequence id.
-enum Kind {
+enum EntryKind {
     /// It has come to it: a message, a batch, the last chunk.
-    Whole,
+    Complete,
     /// An earlier chunk. All chunks of a message have one sequence id.
-    Part,
+    NonFinalChunk,
     /// It has none.
     Marker,
 }
 
-fn kind_of(entry: &[u8]) -> Kind {
+fn kind_of(entry: &[u8]) -> EntryKind {
     let headers = EntryHeaders::parse(entry).ok();
     let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
     let Some(metadata) = metadata.filter(|metadata| metadata.marker_type.is_none()) else {
-        return Kind::Marker;
+        return EntryKind::Marker;
     };
     match (metadata.chunk_id, metadata.num_chunks_from_msg) {
-        (Some(chunk), Some(chunks)) if chunk < chunks.saturating_sub(1) => Kind::Part,
-        _ => Kind::Whole,
+        (Some(chunk), Some(chunks)) if chunk < chunks.saturating_sub(1) => EntryKind::NonFinalChunk,
+        _ => EntryKind::Complete,
     }
 }
 
 impl Topic {
-    fn wants_deduplication(&self) -> bool {
-        self.settings.deduplication.is_active && !self.only_passes()
+    fn is_deduplication_enabled(&self) -> bool {
+        self.settings.deduplication.is_enabled && !self.is_non_persistent()
     }
 
     /// The log was opened, with or without the cursor.
     pub(crate) fn restore_deduplication(
         &mut self,
         saved: Option<&SavedCursor>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         self.deduplication = Deduplication::default();
-        match (self.wants_deduplication(), saved) {
+        match (self.is_deduplication_enabled(), saved) {
             (false, None) => {}
-            (false, Some(_)) => self.end_deduplication(turn),
-            (true, None) => self.begin_deduplication(turn),
-            (true, Some(saved)) => self.begin_replay(saved, turn),
+            (false, Some(_)) => self.disable_deduplication(ctx),
+            (true, None) => self.enable_deduplication(ctx),
+            (true, Some(saved)) => self.recover_deduplication(saved, ctx),
         }
     }
 
     /// The settings say something else, or the last attempt failed.
-    pub(crate) fn check_deduplication(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn check_deduplication(&mut self, ctx: &mut Context<'_>) {
         if !self.is_open() {
             return;
         }
-        match (self.wants_deduplication(), self.deduplication.state) {
-            (true, State::Off | State::Failed(None)) => {
+        match (self.is_deduplication_enabled(), self.deduplication.state) {
+            (true, State::Disabled | State::Failed(None)) => {
                 // It may be there: nobody has heard how its deletion went, or a failed attempt to make it.
-                self.delete_sequences(turn);
-                self.begin_deduplication(turn);
+                self.delete_deduplication_cursor(ctx);
+                self.enable_deduplication(ctx);
             }
-            (true, State::Failed(Some(read_to))) => self.replay_after(read_to, turn),
-            (false, State::Off) | (true, _) => {}
+            (true, State::Failed(Some(read_to))) => self.replay_sequences_after(read_to, ctx),
+            (false, State::Disabled) | (true, _) => {}
             (false, _) => {
-                self.end_deduplication(turn);
+                self.disable_deduplication(ctx);
                 // What was kept to be counted may go.
-                self.trim_where_possible(turn);
-                let waits = [WaitsFor::Sequences, WaitsFor::Former];
-                self.readmit(|newcomer| waits.contains(&newcomer.waits_for), turn);
+                self.update_trim_position(ctx);
+                let waits = [WaitsFor::Deduplication, WaitsFor::PreviousProducer];
+                self.retry_admissions(|pending| waits.contains(&pending.waits_for), ctx);
             }
         }
     }
 
     /// Whether a publish by this name is on its way to the disk, so that nobody can say how far the producer has got.
-    pub(crate) fn has_unanswered(&self, name: &str) -> bool {
-        !self.producers.appending.is_empty() && self.deduplication.sequences.has_unstored(name)
+    pub(crate) fn has_pending_publish(&self, name: &str) -> bool {
+        !self.producers.pending_appends.is_empty()
+            && self.deduplication.sequences.has_unpersisted(name)
     }
 
     /// Counts from here on: what is stored already is not looked at, as in Pulsar.
-    fn begin_deduplication(&mut self, turn: &mut Turn<'_>) {
-        let ticket = turn.ticket();
-        let up_to = self.extent.end();
-        let own = &mut self.deduplication;
-        own.state = State::Beginning;
-        turn.ask(LogRequest::CreateCursor {
-            ticket,
-            name: CURSOR.to_owned(),
-            snapshot: own.snapshots.begin(ticket, up_to, &own.sequences),
+    fn enable_deduplication(&mut self, ctx: &mut Context<'_>) {
+        let op_id = ctx.next_op_id();
+        let up_to = self.entry_ranges.end();
+        let dedup = &mut self.deduplication;
+        dedup.state = State::Initializing;
+        ctx.send_log_request(LogRequest::CreateCursor {
+            op_id,
+            name: CURSOR_NAME.to_owned(),
+            snapshot: dedup.snapshots.begin(op_id, up_to, &dedup.sequences),
         });
     }
 
-    fn end_deduplication(&mut self, turn: &mut Turn<'_>) {
+    fn disable_deduplication(&mut self, ctx: &mut Context<'_>) {
         self.deduplication = Deduplication::default();
-        self.delete_sequences(turn);
+        self.delete_deduplication_cursor(ctx);
     }
 
-    fn delete_sequences(&mut self, turn: &mut Turn<'_>) {
-        let ticket = turn.ticket();
-        let name = CURSOR.to_owned();
-        turn.ask(LogRequest::DeleteCursor { ticket, name });
+    fn delete_deduplication_cursor(&mut self, ctx: &mut Context<'_>) {
+        let op_id = ctx.next_op_id();
+        let name = CURSOR_NAME.to_owned();
+        ctx.send_log_request(LogRequest::DeleteCursor { op_id, name });
     }
 
     /// Whoever waits may publish.
-    fn deduplication_is_ready(&mut self, turn: &mut Turn<'_>) {
-        self.deduplication.state = State::On;
+    fn on_deduplication_ready(&mut self, ctx: &mut Context<'_>) {
+        self.deduplication.state = State::Enabled;
         // So that entries which were read now may go, whether anybody publishes or not.
-        self.save_sequences(turn);
-        self.readmit(|newcomer| newcomer.waits_for == WaitsFor::Sequences, turn);
+        self.save_sequences(ctx);
+        self.retry_admissions(|pending| pending.waits_for == WaitsFor::Deduplication, ctx);
     }
 
     /// Nobody publishes to a topic that would not notice a repetition.
-    fn deduplication_failed(&mut self, why: &str, turn: &mut Turn<'_>) {
+    fn on_deduplication_failed(&mut self, reason: &str, ctx: &mut Context<'_>) {
         // What was read counts, and reading goes on after it.
         self.deduplication.state = State::Failed(match self.deduplication.state {
             State::Replaying(read_to) => Some(read_to),
             _ => None,
         });
-        let again_at = turn.now.moment.after(RETRY_AFTER);
-        self.deduplication.snapshots.try_again(again_at);
-        let text = format!("{}: deduplication: {why}", self.name);
+        let again_at = ctx.now.instant.after(RETRY_AFTER);
+        self.deduplication.snapshots.schedule_retry(again_at);
+        let text = format!("{}: deduplication: {reason}", self.name);
         let waits = self
-            .newcomers
-            .take(|newcomer| newcomer.waits_for == WaitsFor::Sequences);
+            .admission_queue
+            .take(|pending| pending.waits_for == WaitsFor::Deduplication);
         // A topic that is being closed reads no further: that is nobody's trouble, and whoever waits may come again.
-        let (code, is_trouble) = match self.is_open() {
-            true => (RefusalCode::PersistenceError, true),
-            false => (RefusalCode::ServiceNotReady, false),
+        let (code, should_report) = match self.is_open() {
+            true => (ErrorCode::PersistenceError, true),
+            false => (ErrorCode::ServiceNotReady, false),
         };
-        for newcomer in waits {
-            newcomer.refuse(code, &text, turn);
+        for pending in waits {
+            pending.reject(code, &text, ctx);
         }
-        if is_trouble {
-            turn.report(text);
+        if should_report {
+            ctx.report(text);
         }
     }
 }

@@ -6,41 +6,41 @@
 
 use super::Source;
 use crate::Topic;
-use crate::subscription::{Subscription, View};
-use crate::turn::Turn;
+use crate::context::Context;
+use crate::subscription::{Subscription, TopicView};
 use bytes::Bytes;
 use hulse_cursor::Cursor;
-use hulse_entry_filter::{Choice, Filter, PROPERTY, choose};
+use hulse_entry_filter::{Filter, FilterResult, PROPERTY, evaluate};
 use hulse_events::{AddConsumer, StoredEntry};
-use hulse_model::{AckSet, Moment, Position};
+use hulse_model::{AckSet, Instant, Position};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Rejected entries that are remembered for those who ask why they did not come.
-const REMEMBERED_MAX: usize = 1000;
+const REJECTED_HISTORY_MAX: usize = 1000;
 
 /// Of larger batches it is not remembered which messages were rejected.
-const REMEMBERED_BATCH_MAX: u64 = 4096;
+const REJECTED_BATCH_SIZE_MAX: u64 = 4096;
 
 /// After so much work at one moment a subscription lets others go first; a unit is about a nanosecond.
-const WORK_AT_ONCE: usize = 1 << 18;
+const WORK_BUDGET: usize = 1 << 18;
 
 /// What a subscription filters by, and what came of it.
 #[derive(Debug, Default)]
 pub(crate) struct Filtering {
     /// Kept with the subscription.
-    own: Option<Filter>,
+    subscription_filter: Option<Filter>,
     /// Of its consumers.
-    pub of_consumers: Option<Filter>,
+    pub consumer_filter: Option<Filter>,
     /// The entry at hand was judged already, and waits for somebody to take it.
-    judged: Option<Position>,
+    evaluated: Option<Position>,
     /// The newest last.
     rejected: VecDeque<Rejected>,
     pub totals: FilterTotals,
     /// Work done at this moment.
-    work: (Moment, usize),
+    work: (Instant, usize),
     /// Others go first until then.
-    pub rests_until: Option<Moment>,
+    pub yield_until: Option<Instant>,
 }
 
 /// Messages of an entry that were not wanted.
@@ -50,14 +50,14 @@ struct Rejected {
     /// What was to be delivered of it before that; `None`: all.
     before: Option<AckSet>,
     /// What was after it.
-    left: AckSet,
+    remaining: AckSet,
 }
 
 /// Messages since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilterTotals {
     /// Those that were judged.
-    pub judged: u64,
+    pub evaluated: u64,
     /// Those that nobody wanted.
     pub rejected: u64,
     /// Those that could not be judged, and count as wanted.
@@ -66,28 +66,32 @@ pub struct FilterTotals {
 
 /// What becomes of the entry at hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Sifted {
+pub(super) enum FilterOutcome {
     /// Something of it is wanted.
-    Wanted,
+    Accepted,
     /// Nothing is: it is acknowledged.
-    Gone,
+    Rejected,
     /// It is looked at later.
-    Later,
+    Deferred,
 }
 
 impl Subscription {
     /// Whether anybody filters.
-    fn is_filtered(&self, view: &View<'_>) -> bool {
+    fn is_filtered(&self, view: &TopicView<'_>) -> bool {
         let own = self.filtering.as_deref();
-        let own = own.is_some_and(|own| own.own.is_some() || own.of_consumers.is_some());
+        let own = own
+            .is_some_and(|own| own.subscription_filter.is_some() || own.consumer_filter.is_some());
         own || view.settings.entry_filter.is_some()
     }
 
     /// The property that holds the subscription's own filter may have changed. One that cannot be read, which somebody else
     /// wrote, lets everything through.
-    pub(crate) fn read_filter(&mut self) -> Result<(), String> {
+    pub(crate) fn load_filter(&mut self) -> Result<(), String> {
         let text = filter_text(&self.cursor);
-        let known = self.filtering.as_ref().and_then(|found| found.own.as_ref());
+        let known = self
+            .filtering
+            .as_ref()
+            .and_then(|found| found.subscription_filter.as_ref());
         if text == known.map(Filter::text) {
             return Ok(());
         }
@@ -97,185 +101,195 @@ impl Subscription {
             Err(error) => (None, Err(error.to_string())),
         };
         let filtering = self.filtering.get_or_insert_default();
-        filtering.own = own;
-        filtering.judged = None;
+        filtering.subscription_filter = own;
+        filtering.evaluated = None;
         result
     }
 
     /// The first consumer after none says what all of them want.
-    pub(crate) fn begin_filter(&mut self, filter: Option<Filter>) {
+    pub(crate) fn set_consumer_filter(&mut self, filter: Option<Filter>) {
         if filter.is_some() || self.filtering.is_some() {
             let filtering = self.filtering.get_or_insert_default();
-            filtering.of_consumers = filter;
-            filtering.judged = None;
+            filtering.consumer_filter = filter;
+            filtering.evaluated = None;
         }
     }
 
     /// Other settings hold: the entry at hand is judged by them.
-    pub(crate) fn judge_again(&mut self) {
+    pub(crate) fn invalidate_filter_result(&mut self) {
         if let Some(filtering) = &mut self.filtering {
-            filtering.judged = None;
+            filtering.evaluated = None;
         }
     }
 
     /// Judges the entry at the head of a queue. What is not wanted of a batch is acknowledged message by message, so that
     /// its price is made of the rest.
-    pub(super) fn sift(&mut self, source: Source, view: &View<'_>, turn: &mut Turn<'_>) -> Sifted {
+    pub(super) fn filter_head(
+        &mut self,
+        source: Source,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> FilterOutcome {
         if !self.is_filtered(view) {
-            return Sifted::Wanted;
+            return FilterOutcome::Accepted;
         }
         let queue = match source {
-            Source::Replayed => &self.replay.held,
-            Source::New => &self.reader.held,
+            Source::Replayed => &self.replay.buffer,
+            Source::New => &self.reader.buffer,
         };
         let Some(entry) = queue.front().cloned() else {
-            return Sifted::Wanted;
+            return FilterOutcome::Accepted;
         };
         let filtering = self.filtering.get_or_insert_default();
-        if filtering.judged == Some(entry.position) || self.cursor.is_acked(entry.position) {
-            return Sifted::Wanted;
+        if filtering.evaluated == Some(entry.position) || self.cursor.is_acked(entry.position) {
+            return FilterOutcome::Accepted;
         }
-        if filtering.has_to_rest(turn.now.moment) {
-            return Sifted::Later;
+        if filtering.should_yield(ctx.now.instant) {
+            return FilterOutcome::Deferred;
         }
-        filtering.judged = Some(entry.position);
+        filtering.evaluated = Some(entry.position);
         let left = self.cursor.remaining(entry.position).cloned();
-        let choice = self.choice(&entry.body, left.as_ref(), view, turn);
-        if let Some(after) = &choice.left {
-            self.remember_rejected(entry.position, left, after);
+        let choice = self.evaluate_filters(&entry.body, left.as_ref(), view, ctx);
+        if let Some(after) = &choice.remaining {
+            self.record_rejected(entry.position, left, after);
         }
-        self.reject(&entry, choice, view, turn)
+        self.reject(&entry, choice, view, ctx)
     }
 
-    fn choice(
+    fn evaluate_filters(
         &mut self,
         entry: &Bytes,
         wanted: Option<&AckSet>,
-        view: &View<'_>,
-        turn: &Turn<'_>,
-    ) -> Choice {
+        view: &TopicView<'_>,
+        ctx: &Context<'_>,
+    ) -> FilterResult {
         let filtering = self.filtering.get_or_insert_default();
         let filters = [
             view.settings.entry_filter.as_ref(),
-            filtering.own.as_ref(),
-            filtering.of_consumers.as_ref(),
+            filtering.subscription_filter.as_ref(),
+            filtering.consumer_filter.as_ref(),
         ];
-        let choice = choose(filters.into_iter().flatten(), entry, wanted);
-        filtering.totals.judged += u64::from(choice.judged);
+        let choice = evaluate(filters.into_iter().flatten(), entry, wanted);
+        filtering.totals.evaluated += u64::from(choice.evaluated);
         filtering.totals.rejected += u64::from(choice.rejected);
         filtering.totals.failed += u64::from(choice.failed);
         let (at, before) = filtering.work;
-        let before = if at == turn.now.moment { before } else { 0 };
-        filtering.work = (turn.now.moment, before + choice.work);
+        let before = if at == ctx.now.instant { before } else { 0 };
+        filtering.work = (ctx.now.instant, before + choice.work);
         choice
     }
 
     fn reject(
         &mut self,
         entry: &StoredEntry,
-        choice: Choice,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
-    ) -> Sifted {
-        let Some(left) = choice.left else {
-            return Sifted::Wanted;
+        choice: FilterResult,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) -> FilterOutcome {
+        let Some(left) = choice.remaining else {
+            return FilterOutcome::Accepted;
         };
-        if view.settings.dispatch_rate_of_filtered {
+        if view.settings.throttle_filtered_entries {
             // If something of it is left, its bytes count when that is delivered.
             let bytes = if left.is_empty() { entry.body.len() } else { 0 };
             let (messages, bytes) = (u64::from(choice.rejected), bytes as u64);
-            self.throttle.count(messages, bytes, turn.now.moment);
-            turn.errands
-                .dispatch
-                .count(messages, bytes, turn.now.moment);
+            self.throttle.consume(messages, bytes, ctx.now.instant);
+            ctx.shared
+                .dispatch_limiter
+                .consume(messages, bytes, ctx.now.instant);
         }
         if left.is_empty() {
-            self.ack_by_us(entry.position, view, turn);
-            return Sifted::Gone;
+            self.ack_by_broker(entry.position, view, ctx);
+            return FilterOutcome::Rejected;
         }
         let acked = self
             .cursor
-            .ack(view.extent, entry.position, Some(&left), None);
+            .ack(view.entry_ranges, entry.position, Some(&left), None);
         if let Err(error) = acked {
             // A batch larger than any ack set: it comes whole.
-            turn.report(format!(
+            ctx.report(format!(
                 "{}: subscription '{}': {error}",
                 view.topic, self.name
             ));
         }
-        Sifted::Wanted
+        FilterOutcome::Accepted
     }
 
     /// For those who ask why it did not come.
-    fn remember_rejected(&mut self, position: Position, before: Option<AckSet>, left: &AckSet) {
+    fn record_rejected(&mut self, position: Position, before: Option<AckSet>, left: &AckSet) {
         let before_length = before.as_ref().map_or(0, AckSet::length);
-        if before_length.max(left.length()) > REMEMBERED_BATCH_MAX {
+        if before_length.max(left.length()) > REJECTED_BATCH_SIZE_MAX {
             return;
         }
         let filtering = self.filtering.get_or_insert_default();
-        if filtering.rejected.len() >= REMEMBERED_MAX {
+        if filtering.rejected.len() >= REJECTED_HISTORY_MAX {
             filtering.rejected.pop_front();
         }
         filtering.rejected.push_back(Rejected {
             position,
             before,
-            left: left.clone(),
+            remaining: left.clone(),
         });
     }
 
     /// What is wanted of an entry that is kept nowhere; `None`: nothing.
-    pub(crate) fn sift_passing(
+    pub(crate) fn filter_non_persistent(
         &mut self,
         entry: &Bytes,
-        view: &View<'_>,
-        turn: &Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &Context<'_>,
     ) -> Option<Option<AckSet>> {
         if !self.is_filtered(view) {
             return Some(None);
         }
         let filtering = self.filtering.get_or_insert_default();
-        if filtering.has_done_enough(turn.now.moment) {
+        if filtering.is_budget_spent(ctx.now.instant) {
             // It cannot wait, so it goes unjudged.
             filtering.totals.failed += 1;
             return Some(None);
         }
-        let left = self.choice(entry, None, view, turn).left;
+        let left = self.evaluate_filters(entry, None, view, ctx).remaining;
         left.as_ref()
             .is_none_or(|left| !left.is_empty())
             .then_some(left)
     }
 
     /// Whether others go first before it is seen what is wanted.
-    pub(crate) fn sifts_later(&self) -> bool {
+    pub(crate) fn is_filter_deferred(&self) -> bool {
         let filtering = self.filtering.as_ref();
-        filtering.is_some_and(|filtering| filtering.rests_until.is_some())
+        filtering.is_some_and(|filtering| filtering.yield_until.is_some())
     }
 
     /// Whether the last that was left of this entry was not wanted, as far as is remembered.
     pub(crate) fn has_rejected(&self, position: Position) -> bool {
-        self.rejected(position).any(|one| one.left.is_empty())
+        self.rejected(position)
+            .any(|record| record.remaining.is_empty())
     }
 
     /// Whether this message of a batch was not wanted, as far as is remembered.
-    pub(crate) fn has_rejected_one(&self, position: Position, index: u32) -> bool {
-        self.rejected(position).any(|one| {
-            let before = one.before.as_ref();
-            before.is_none_or(|before| before.contains(index)) && !one.left.contains(index)
+    pub(crate) fn has_rejected_batch_index(&self, position: Position, index: u32) -> bool {
+        self.rejected(position).any(|record| {
+            let before = record.before.as_ref();
+            before.is_none_or(|before| before.contains(index)) && !record.remaining.contains(index)
         })
     }
 
     fn rejected(&self, position: Position) -> impl Iterator<Item = &Rejected> {
         let filtering = self.filtering.iter();
         let all = filtering.flat_map(|filtering| &filtering.rejected);
-        all.filter(move |one| one.position == position)
+        all.filter(move |record| record.position == position)
     }
 }
 
 impl Topic {
-    /// As [`Subscription::read_filter`]; says what is wrong to whoever runs the broker.
-    pub(crate) fn read_filter_of(&self, subscription: &mut Subscription, turn: &mut Turn<'_>) {
-        if let Err(error) = subscription.read_filter() {
-            turn.report(format!(
+    /// As [`Subscription::load_filter`]; says what is wrong to whoever runs the broker.
+    pub(crate) fn load_subscription_filter(
+        &self,
+        subscription: &mut Subscription,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Err(error) = subscription.load_filter() {
+            ctx.report(format!(
                 "{}: subscription '{}' gets all messages: its property {PROPERTY} is no filter: {error}",
                 self.name, subscription.name
             ));
@@ -285,25 +299,25 @@ impl Topic {
 
 impl Subscription {
     /// A subscription keeps its own filter. Whoever names another one is told so, rather than given something else.
-    pub(crate) fn refuses_filter(&self, add: &AddConsumer) -> Option<String> {
+    pub(crate) fn subscription_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
         let mut named = add.properties.iter();
         let (_, wanted) = named.find(|(name, text)| name == PROPERTY && !text.is_empty())?;
-        let kept = filter_text(&self.cursor);
-        (kept != Some(wanted)).then(|| {
+        let stored = filter_text(&self.cursor);
+        (stored != Some(wanted)).then(|| {
             format!(
                 "Subscription '{}' is there and has {}; change its property {PROPERTY} over HTTP, or name the filter in \
                  the properties of the consumer",
                 self.name,
-                kept.map_or("no filter".to_owned(), |kept| format!("the filter {kept}"))
+                stored.map_or("no filter".to_owned(), |stored| format!("the filter {stored}"))
             )
         })
     }
 
     /// All consumers of a subscription want the same messages, or it would depend on chance who sees which.
-    pub(crate) fn refuses_other_filter(&self, add: &AddConsumer) -> Option<String> {
+    pub(crate) fn consumer_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
         let filtering = self.filtering.as_ref();
-        let theirs = filtering.and_then(|filtering| filtering.of_consumers.as_ref());
-        (theirs != add.filter.as_ref()).then(|| {
+        let existing = filtering.and_then(|filtering| filtering.consumer_filter.as_ref());
+        (existing != add.filter.as_ref()).then(|| {
             let text = |filter: Option<&Filter>| {
                 filter.map_or("no filter".to_owned(), |filter| {
                     format!("the filter {}", filter.text())
@@ -312,7 +326,7 @@ impl Subscription {
             format!(
                 "Subscription '{}' has consumers with {}; this one comes with {}",
                 self.name,
-                text(theirs),
+                text(existing),
                 text(add.filter.as_ref())
             )
         })
@@ -320,30 +334,30 @@ impl Subscription {
 }
 
 impl Filtering {
-    fn has_to_rest(&mut self, now: Moment) -> bool {
-        if self.rests_until.is_none() && self.has_done_enough(now) {
-            self.rests_until = Some(now);
+    fn should_yield(&mut self, now: Instant) -> bool {
+        if self.yield_until.is_none() && self.is_budget_spent(now) {
+            self.yield_until = Some(now);
         }
-        self.rests_until.is_some()
+        self.yield_until.is_some()
     }
 
-    fn has_done_enough(&self, now: Moment) -> bool {
-        self.work.0 == now && self.work.1 >= WORK_AT_ONCE
+    fn is_budget_spent(&self, now: Instant) -> bool {
+        self.work.0 == now && self.work.1 >= WORK_BUDGET
     }
 
     /// Everything comes again, also what nobody wanted.
-    pub(crate) fn forget_rejected(&mut self) {
+    pub(crate) fn clear_rejected(&mut self) {
         self.rejected.clear();
     }
 
     /// Entries come again that were judged.
     pub(crate) fn rewind(&mut self) {
-        self.judged = None;
+        self.evaluated = None;
     }
 
     /// The others had their turn.
-    pub(crate) fn time_came(&mut self) {
-        self.rests_until = None;
+    pub(crate) fn handle_timeout(&mut self) {
+        self.yield_until = None;
         self.work.1 = 0;
     }
 }

@@ -1,44 +1,44 @@
 //! Delivery: takes entries for whoever has permits, from the replay set first, then from the log.
 //!
 //! Whatever may free a delivery (a grant, a written batch, a stored entry, an ack, a leaving consumer) ends in
-//! [`Subscription::pump`], so that no deliverable entry waits while somebody could take it.
+//! [`Subscription::dispatch`], so that no deliverable entry waits while somebody could take it.
 
 pub(crate) mod chunks;
+mod coverage;
 pub(crate) mod delayed;
 pub(crate) mod filtering;
-pub(crate) mod keys;
+pub(crate) mod index_cursor;
+pub(crate) mod key_shared;
 pub(crate) mod permits;
-pub(crate) mod place;
 pub(crate) mod reader;
 pub(crate) mod replay;
 pub(crate) mod retries;
 pub(crate) mod shared;
 pub(crate) mod single_active;
 pub(crate) mod unacked;
-mod ways;
 
-use crate::consumer::{Consumer, Pending};
-use crate::subscription::{Subscription, View};
-use crate::turn::{Seat, Turn};
-use filtering::Sifted;
-use hulse_events::{Delivery, SessionLetter, StoredEntry, SubscriptionType};
+use crate::consumer::{Consumer, PendingAck};
+use crate::context::{ClientKey, Context};
+use crate::subscription::{Subscription, TopicView};
+use filtering::FilterOutcome;
+use hulse_events::{Delivery, SessionEvent, StoredEntry, SubscriptionType};
 use hulse_model::{Now, Position};
-use permits::{Price, Verdict, settle};
+use permits::{Disposition, PermitCost, compute_cost};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Deliveries of one turn, gathered so that each consumer gets one letter.
 #[derive(Default)]
 pub(crate) struct Outbox {
-    deliveries: BTreeMap<Seat, Vec<Delivery>>,
+    deliveries: BTreeMap<ClientKey, Vec<Delivery>>,
 }
 
 impl Outbox {
-    fn send(self, turn: &mut Turn<'_>) {
+    fn send(self, ctx: &mut Context<'_>) {
         for ((session, consumer_id), deliveries) in self.deliveries {
-            turn.tell(
+            ctx.send_event(
                 session,
-                SessionLetter::Deliver {
+                SessionEvent::Deliver {
                     consumer_id,
                     deliveries,
                 },
@@ -48,13 +48,13 @@ impl Outbox {
 }
 
 /// Where the entry at hand goes.
-enum Whither {
+enum Route {
     /// To the consumer with this index.
-    To(usize),
+    Consumer(usize),
     /// It waits by itself, and those after it do not wait for it.
-    Aside,
+    Defer,
     /// It stays where it is until somebody can take it.
-    Nobody,
+    Blocked,
 }
 
 /// Where the entry at hand waits.
@@ -66,152 +66,154 @@ enum Source {
 
 impl Subscription {
     /// Delivers and reads as far as permits, credit and limits allow.
-    pub fn pump(&mut self, view: &View<'_>, turn: &mut Turn<'_>) {
+    pub fn dispatch(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if !self.is_ready() || self.is_halted() {
             return;
         }
         self.unpark_chunks();
         let mut outbox = Outbox::default();
-        while self.step(view, turn, &mut outbox) {}
+        while self.step(view, ctx, &mut outbox) {}
         if !outbox.deliveries.is_empty() {
-            self.round_robin.end_turn();
+            self.round_robin.end_batch();
         }
-        outbox.send(turn);
-        self.note_delay(view, turn);
+        outbox.send(ctx);
+        self.update_delay_timer(view, ctx);
     }
 
     /// One step; false when there is nothing to do until something changes.
-    fn step(&mut self, view: &View<'_>, turn: &mut Turn<'_>, outbox: &mut Outbox) -> bool {
-        if !self.has_taker() || self.has_to_rest(turn) {
+    fn step(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>, outbox: &mut Outbox) -> bool {
+        if !self.has_available_consumer() || self.check_throttled(ctx) {
             return false;
         }
-        self.pass_over_delayed(view);
-        if !self.replay.held.is_empty() {
-            return self.offer(Source::Replayed, view, turn, outbox);
+        self.skip_indexed_entries(view);
+        if !self.replay.buffer.is_empty() {
+            return self.dispatch_head(Source::Replayed, view, ctx, outbox);
         }
-        if self.keys.is_some() {
-            return self.step_by_key(view, turn, outbox);
+        if self.key_shared.is_some() {
+            return self.step_by_key(view, ctx, outbox);
         }
         if self.replay.has_unread() {
-            self.read_replay(view, turn);
+            self.read_replay(view, ctx);
             return false;
         }
-        if self.unacked_limit_reached || self.has_too_many_aside(view.settings) {
+        if self.unacked_limit_reached || self.has_too_many_deferred(view.settings) {
             return false;
         }
-        if self.replay_due(view, turn) {
+        if self.replay_due(view, ctx) {
             return true;
         }
-        if !self.reader.held.is_empty() {
-            return self.offer(Source::New, view, turn, outbox);
+        if !self.reader.buffer.is_empty() {
+            return self.dispatch_head(Source::New, view, ctx, outbox);
         }
         if !self.delayed.is_full(view.settings) {
-            self.read_new(view, turn);
+            self.read_new(view, ctx);
         }
         false
     }
 
     /// Whether a rate has to be kept to before anything more is delivered.
-    fn has_to_rest(&mut self, turn: &Turn<'_>) -> bool {
-        let now = turn.now.moment;
-        let own = self.throttle.waits_until(now);
-        self.rests_until = own.max(turn.errands.dispatch.waits_until(now));
-        self.rests_until.is_some()
+    fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
+        let now = ctx.now.instant;
+        let own = self.throttle.blocked_until(now);
+        self.throttled_until = own.max(ctx.shared.dispatch_limiter.blocked_until(now));
+        self.throttled_until.is_some()
     }
 
     /// Whether any consumer could take an entry now.
-    pub(crate) fn has_taker(&self) -> bool {
+    pub(crate) fn has_available_consumer(&self) -> bool {
         match self.kind {
             Some(SubscriptionType::Shared | SubscriptionType::KeyShared) => self
                 .consumers
                 .iter()
                 .any(|consumer| consumer.is_available()),
             Some(SubscriptionType::Exclusive | SubscriptionType::Failover) => self
-                .takes_now()
+                .active_consumer()
                 .is_some_and(|consumer| consumer.is_available()),
             None => false,
         }
     }
 
     /// Offers the entry at the head of a queue; false if nobody can take it now.
-    fn offer(
+    fn dispatch_head(
         &mut self,
         source: Source,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
         outbox: &mut Outbox,
     ) -> bool {
-        match self.sift(source, view, turn) {
-            Sifted::Wanted => {}
-            Sifted::Gone => return self.take_head(source).is_some(),
-            Sifted::Later => return false,
+        match self.filter_head(source, view, ctx) {
+            FilterOutcome::Accepted => {}
+            FilterOutcome::Rejected => return self.take_head(source).is_some(),
+            FilterOutcome::Deferred => return false,
         }
         let queue = match source {
-            Source::Replayed => &self.replay.held,
-            Source::New => &self.reader.held,
+            Source::Replayed => &self.replay.buffer,
+            Source::New => &self.reader.buffer,
         };
         let Some(entry) = queue.front() else {
             return false;
         };
         let position = entry.position;
         let index = view
-            .delays
-            .filter(|_| source == Source::New && self.is_individual());
+            .delayed_index
+            .filter(|_| source == Source::New && self.is_individual_ack_mode());
         let is_indexed = index.is_some_and(|index| index.positions().contains(position));
         if self.cursor.is_acked(position) || is_indexed {
             self.take_head(source);
             return true;
         }
-        let left = self.cursor.remaining(position).cloned();
-        let slots = self.slots();
-        match settle(&entry.body, left, slots) {
-            Verdict::Marker | Verdict::NothingLeft => {
+        let remaining = self.cursor.remaining(position).cloned();
+        let hasher = self.key_hasher();
+        match compute_cost(&entry.body, remaining, hasher) {
+            Disposition::Marker | Disposition::FullyAcked => {
                 self.take_head(source);
-                self.ack_by_us(position, view, turn);
+                self.ack_by_broker(position, view, ctx);
             }
-            Verdict::Deliver(price) => {
+            Disposition::Deliver(cost) => {
                 let bytes = entry.body.len();
-                if let Some(early) = self.early(entry, &price, view, turn.now) {
+                if let Some(delayed) = self.as_delayed(entry, &cost, view, ctx.now) {
                     self.take_head(source);
-                    turn.errands.has_many_delays |= self.delayed.add(early, view.settings);
+                    ctx.shared.should_index_delayed |= self.delayed.add(delayed, view.settings);
                     return true;
                 }
-                if let Some(due_ms) = price.due_ms.filter(|_| self.is_individual()) {
-                    turn.errands.delivered_until = turn.errands.delivered_until.max(due_ms);
+                if let Some(due_ms) = cost.due_ms.filter(|_| self.is_individual_ack_mode()) {
+                    ctx.shared.delivered_until = ctx.shared.delivered_until.max(due_ms);
                 }
-                if slots.is_some() && self.is_filtered_out(price.slot) {
+                if hasher.is_some() && self.is_outside_hash_ranges(cost.hash) {
                     self.take_head(source);
                     return true;
                 }
-                if self.holds_back(source, position, &price, view, turn) {
+                if self.apply_retry_policy(source, position, &cost, view, ctx) {
                     return true;
                 }
-                if source == Source::Replayed && self.overtakes_a_chunk(position, &price) {
+                if source == Source::Replayed && self.overtakes_earlier_chunk(position, &cost) {
                     self.take_head(source);
                     let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
                     self.replay.add(position, bytes);
                     return true;
                 }
-                let at = match self.whither(position, &price, bytes, view.settings) {
-                    Whither::To(at) => at,
-                    Whither::Aside => {
+                let at = match self.route(position, &cost, bytes, view.settings) {
+                    Route::Consumer(at) => at,
+                    Route::Defer => {
                         self.take_head(source);
-                        self.set_aside(position, &price, bytes);
+                        self.defer(position, &cost, bytes);
                         return true;
                     }
-                    Whither::Nobody => return false,
+                    Route::Blocked => return false,
                 };
                 if let Some(entry) = self.take_head(source) {
-                    let messages = match view.settings.dispatch_rate_of_entries {
+                    let messages = match view.settings.throttle_by_entries {
                         true => 1,
-                        false => u64::from(price.permits),
+                        false => u64::from(cost.permits),
                     };
-                    self.emit(at, entry, price, (view, turn.now), outbox);
-                    let now = turn.now.moment;
-                    self.throttle.count(messages, bytes as u64, now);
-                    turn.errands.dispatch.count(messages, bytes as u64, now);
-                    if turn.errands.dispatch.is_limited() {
-                        turn.errands.delivered_last = Some(Arc::clone(&self.name));
+                    self.emit(at, entry, cost, (view, ctx.now), outbox);
+                    let now = ctx.now.instant;
+                    self.throttle.consume(messages, bytes as u64, now);
+                    ctx.shared
+                        .dispatch_limiter
+                        .consume(messages, bytes as u64, now);
+                    if ctx.shared.dispatch_limiter.is_limited() {
+                        ctx.shared.last_dispatched = Some(Arc::clone(&self.name));
                     }
                 }
             }
@@ -219,80 +221,83 @@ impl Subscription {
         true
     }
 
-    fn whither(
+    fn route(
         &mut self,
         position: Position,
-        price: &Price,
+        cost: &PermitCost,
         bytes: usize,
         settings: &crate::TopicSettings,
-    ) -> Whither {
-        let Some(owner) = self.owner_of_chunk(price) else {
-            if self.keys.is_some() {
-                return self.whither_by_key(position, price, bytes);
+    ) -> Route {
+        let Some(owner) = self.owner_of_chunk(cost) else {
+            if self.key_shared.is_some() {
+                return self.route_by_key(position, cost, bytes);
             }
-            let chosen = self.choose(bytes, settings);
-            return chosen.map_or(Whither::Nobody, Whither::To);
+            let chosen = self.select_consumer(bytes, settings);
+            return chosen.map_or(Route::Blocked, Route::Consumer);
         };
         // The last chunk is mostly smaller than the others, and would find room before them.
-        let comes_again = self.keys.is_some() && self.replay.has_before(position)
-            || self.waits_before(position, price.slot);
-        let able = |consumer: &Consumer| {
-            let is_next =
-                !comes_again && self.chunks.first_before(consumer.seat, position).is_none();
-            consumer.has_room_for(bytes) && is_next
+        let has_earlier = self.key_shared.is_some() && self.replay.has_before(position)
+            || self.has_waiting_before(position, cost.hash);
+        let has_capacity = |consumer: &Consumer| {
+            let is_next = !has_earlier
+                && self
+                    .chunks
+                    .first_before(consumer.client_key, position)
+                    .is_none();
+            consumer.has_capacity_for(bytes) && is_next
         };
-        match self.consumers.get(owner).is_some_and(able) {
-            true => Whither::To(owner),
-            false => Whither::Aside,
+        match self.consumers.get(owner).is_some_and(has_capacity) {
+            true => Route::Consumer(owner),
+            false => Route::Defer,
         }
     }
 
     /// The index of the consumer that has to get this chunk, where no order of keys sees to that.
-    fn owner_of_chunk(&self, price: &Price) -> Option<usize> {
-        self.index_of(self.chunks.owner(price.chunk.as_ref()?)?)
+    fn owner_of_chunk(&self, cost: &PermitCost) -> Option<usize> {
+        self.index_of(self.chunks.owner(cost.chunk.as_ref()?)?)
     }
 
     /// Whether an earlier entry waits for the consumer of its key: perhaps a chunk of the same message.
-    fn waits_before(&self, position: Position, slot: u16) -> bool {
-        let keys = self.keys.as_ref();
-        let first = keys.and_then(|keys| keys.waiting.first_of(slot));
+    fn has_waiting_before(&self, position: Position, hash: u16) -> bool {
+        let keys = self.key_shared.as_ref();
+        let first = keys.and_then(|keys| keys.waiting.first_of(hash));
         first.is_some_and(|first| first < position)
     }
 
-    fn set_aside(&mut self, position: Position, price: &Price, bytes: usize) {
-        let chunk = price.chunk.as_ref();
-        let chunk = chunk.filter(|_| !self.waits_before(position, price.slot));
+    fn defer(&mut self, position: Position, cost: &PermitCost, bytes: usize) {
+        let chunk = cost.chunk.as_ref();
+        let chunk = chunk.filter(|_| !self.has_waiting_before(position, cost.hash));
         let owner = chunk.and_then(|chunk| self.chunks.owner(chunk));
         match owner {
             Some(owner) => {
                 let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
                 self.chunks.park(position, owner, bytes);
             }
-            None => self.wait_by_key(position, price, bytes),
+            None => self.defer_by_key(position, cost, bytes),
         }
     }
 
     fn take_head(&mut self, source: Source) -> Option<StoredEntry> {
         match source {
-            Source::Replayed => self.replay.held.pop_front(),
-            Source::New => self.reader.held.pop_front(),
+            Source::Replayed => self.replay.buffer.pop_front(),
+            Source::New => self.reader.buffer.pop_front(),
         }
     }
 
     /// The index of the consumer that gets an entry of this size.
-    pub(crate) fn choose(
+    pub(crate) fn select_consumer(
         &mut self,
         bytes: usize,
         settings: &crate::TopicSettings,
     ) -> Option<usize> {
         match self.kind {
-            Some(SubscriptionType::Shared) => self.whose_turn(bytes, settings),
+            Some(SubscriptionType::Shared) => self.next_round_robin(bytes, settings),
             Some(SubscriptionType::Exclusive | SubscriptionType::Failover) => {
-                let seat = self
-                    .takes_now()
-                    .filter(|consumer| consumer.has_room_for(bytes))?
-                    .seat;
-                self.index_of(seat)
+                let client_key = self
+                    .active_consumer()
+                    .filter(|consumer| consumer.has_capacity_for(bytes))?
+                    .client_key;
+                self.index_of(client_key)
             }
             // By key: see `whither_by_key`.
             Some(SubscriptionType::KeyShared) | None => None,
@@ -303,49 +308,53 @@ impl Subscription {
         &mut self,
         at: usize,
         entry: StoredEntry,
-        mut price: Price,
-        (view, now): (&View<'_>, Now),
+        mut cost: PermitCost,
+        (view, now): (&TopicView<'_>, Now),
         outbox: &mut Outbox,
     ) {
-        let is_individual = self.is_individual();
+        let is_individual = self.is_individual_ack_mode();
         let Some(consumer) = self.consumers.get_mut(at) else {
             return;
         };
         let position = entry.position;
-        let redelivery_count = self.replay.count(position);
-        self.totals.messages_out += u64::from(price.batch_size);
+        let redelivery_count = self.replay.redelivery_count(position);
+        self.totals.messages_out += u64::from(cost.batch_size);
         self.totals.bytes_out += entry.body.len() as u64;
         if is_individual {
             let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
-            consumer.hold(
+            consumer.add_pending_ack(
                 position,
-                Pending {
-                    batch_size: price.batch_size,
-                    left: price.permits,
+                PendingAck {
+                    batch_size: cost.batch_size,
+                    remaining: cost.permits,
                     bytes,
-                    slot: price.slot,
+                    hash: cost.hash,
                 },
             );
-            self.unacked += u64::from(price.permits);
-            let (seat, chunk) = (consumer.seat, price.chunk.take());
+            self.unacked += u64::from(cost.permits);
+            let (client_key, chunk) = (consumer.client_key, cost.chunk.take());
             if let Some(chunk) = &chunk {
-                self.parts.delivered(chunk, position);
+                self.chunked_messages.on_delivered(chunk, position);
             }
-            match &mut self.keys {
+            match &mut self.key_shared {
                 Some(keys) if !keys.sharing.out_of_order => {
-                    keys.delivered(price.slot, seat, chunk.as_ref(), &self.consumers);
+                    keys.on_delivered(cost.hash, client_key, chunk.as_ref(), &self.consumers);
                 }
                 _ => chunk
                     .into_iter()
-                    .for_each(|chunk| self.chunks.delivered(chunk, seat)),
+                    .for_each(|chunk| self.chunks.on_delivered(chunk, client_key)),
             }
         }
         let Some(consumer) = self.consumers.get_mut(at) else {
             return;
         };
-        let delivery = consumer.debit(entry, price, redelivery_count, now);
-        let seat = consumer.seat;
-        outbox.deliveries.entry(seat).or_default().push(delivery);
-        self.block_where_due(at, view.settings);
+        let delivery = consumer.debit(entry, cost, redelivery_count, now);
+        let client_key = consumer.client_key;
+        outbox
+            .deliveries
+            .entry(client_key)
+            .or_default()
+            .push(delivery);
+        self.maybe_block(at, view.settings);
     }
 }

@@ -1,7 +1,7 @@
 //! What delivering an entry costs: settled once, here, and then used for everything (PIP-491).
 
 use super::chunks::Chunk;
-use super::keys::assignment::Slots;
+use super::key_shared::selector::KeyHasher;
 use hulse_model::AckSet;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
@@ -10,18 +10,18 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// What an entry turned out to be when its turn came.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Disposition {
     /// To be delivered at this price.
-    Deliver(Price),
+    Deliver(PermitCost),
     /// No message but a marker for servers: acknowledged by us, at no permit.
     Marker,
     /// Every message of it is acknowledged already, bit by bit.
-    NothingLeft,
+    FullyAcked,
 }
 
 /// P of one entry, and what it was made of.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Price {
+pub(crate) struct PermitCost {
     /// P: messages still to be delivered, at least 1.
     pub permits: u32,
     /// Messages of the entry.
@@ -33,46 +33,50 @@ pub(crate) struct Price {
     /// Not to be delivered before, milliseconds since 1970.
     pub due_ms: Option<u64>,
     /// Where its key belongs; 0: nobody asked.
-    pub slot: u16,
+    pub hash: u16,
 }
 
 /// Settles an entry's price. An entry whose metadata cannot be read costs 1: the client decides what to do with it.
 /// `slots`: how keys become slots, where that matters.
-pub(crate) fn settle(entry: &[u8], left: Option<AckSet>, slots: Option<Slots>) -> Verdict {
+pub(crate) fn compute_cost(
+    entry: &[u8],
+    remaining: Option<AckSet>,
+    hasher: Option<KeyHasher>,
+) -> Disposition {
     let headers = EntryHeaders::parse(entry).ok();
     let Some(metadata) = headers.and_then(|headers| peek(headers.metadata).ok()) else {
-        return Verdict::Deliver(Price {
+        return Disposition::Deliver(PermitCost {
             permits: 1,
             batch_size: 1,
-            ack_set: left,
+            ack_set: remaining,
             chunk: None,
             due_ms: None,
-            slot: slots.map_or(0, |slots| slots.of(NONE_KEY)),
+            hash: hasher.map_or(0, |hasher| hasher.hash(NONE_KEY)),
         });
     };
     if metadata.marker_type.is_some() {
-        return Verdict::Marker;
+        return Disposition::Marker;
     }
     let batch_size = metadata.message_count();
     // Who acknowledged a part need not have known how many there are.
-    let left = left.map(|mut left| {
-        left.truncate(batch_size);
-        left
+    let remaining = remaining.map(|mut remaining| {
+        remaining.truncate(batch_size);
+        remaining
     });
-    let permits = left
+    let permits = remaining
         .as_ref()
-        .map_or(batch_size, |left| left.count_within(batch_size));
+        .map_or(batch_size, |remaining| remaining.count_within(batch_size));
     match permits {
-        0 => Verdict::NothingLeft,
-        _ => Verdict::Deliver(Price {
+        0 => Disposition::FullyAcked,
+        _ => Disposition::Deliver(PermitCost {
             permits,
             batch_size,
-            ack_set: left,
+            ack_set: remaining,
             chunk: chunk_of(&metadata),
             due_ms: metadata
                 .deliver_at_time_ms
                 .and_then(|due_ms| u64::try_from(due_ms).ok()),
-            slot: slots.map_or(0, |slots| slots.of(&metadata.sticky_key())),
+            hash: hasher.map_or(0, |hasher| hasher.hash(&metadata.sticky_key())),
         }),
     }
 }

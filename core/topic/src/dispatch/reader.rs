@@ -1,11 +1,11 @@
 //! Reading a subscription's entries from the log: one read under way at a time, at most one batch kept.
 
 use crate::TopicSettings;
-use crate::subscription::{Subscription, View};
-use crate::turn::Turn;
+use crate::context::Context;
+use crate::subscription::{Subscription, TopicView};
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
-use hulse_model::{Moment, Position};
+use hulse_model::{Instant, Position};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -20,57 +20,57 @@ pub(crate) struct Reader {
     /// Entries up to here were read since the last rewind; each is delivered, acknowledged, held or to be replayed.
     pub read_to: Position,
     /// Read, in order, and waiting for somebody with permits. At most one read's worth.
-    pub held: SmallQueue<StoredEntry>,
+    pub buffer: SmallQueue<StoredEntry>,
     /// The read under way.
-    pub under_way: Option<Reading>,
+    pub in_flight: Option<PendingRead>,
     /// No read before this moment: the last one failed.
-    pub retry_at: Option<Moment>,
+    pub retry_at: Option<Instant>,
     failures: u32,
     reported: BTreeSet<Position>,
     /// Times that damaged entries were met.
-    pub damaged_met: u64,
+    pub damaged_seen: u64,
 }
 
 /// A read that was asked for.
 #[derive(Debug)]
-pub(crate) struct Reading {
-    pub ticket: u64,
-    pub purpose: Purpose,
+pub(crate) struct PendingRead {
+    pub op_id: u64,
+    pub read_type: ReadType,
     /// Nobody wants the answer any more; the next read waits for it, so that rewinding in a row costs one read.
     pub stale: bool,
 }
 
 /// Why it was asked for.
 #[derive(Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum ReadType {
     /// What comes next, up to here.
     New { until: Position },
     /// These again. `slots`: where each waits for its consumer, if by key.
     Replay {
         positions: Vec<Position>,
-        slots: Vec<u16>,
+        hashes: Vec<u16>,
     },
 }
 
 impl Reader {
-    pub fn at(mark: Position) -> Reader {
+    pub fn at(mark_delete: Position) -> Reader {
         Reader {
-            read_to: mark,
-            held: SmallQueue::default(),
-            under_way: None,
+            read_to: mark_delete,
+            buffer: SmallQueue::default(),
+            in_flight: None,
             retry_at: None,
             failures: 0,
             reported: BTreeSet::new(),
-            damaged_met: 0,
+            damaged_seen: 0,
         }
     }
 
     /// Starts again after this position.
-    pub fn rewind(&mut self, mark: Position) {
-        self.read_to = mark;
-        self.held.clear();
-        if let Some(reading) = &mut self.under_way {
-            reading.stale = true;
+    pub fn rewind(&mut self, mark_delete: Position) {
+        self.read_to = mark_delete;
+        self.buffer.clear();
+        if let Some(read) = &mut self.in_flight {
+            read.stale = true;
         }
     }
 
@@ -79,7 +79,7 @@ impl Reader {
         self.reported.contains(&position)
     }
 
-    fn failed(&mut self, now: Moment) {
+    fn on_failure(&mut self, now: Instant) {
         let after = RETRY_AFTER_MIN
             .saturating_mul(1 << self.failures.min(10))
             .min(RETRY_AFTER_MAX);
@@ -90,8 +90,8 @@ impl Reader {
 
 impl Subscription {
     /// Asks for what comes next, if there is anything and no read is under way.
-    pub(crate) fn read_new(&mut self, view: &View<'_>, turn: &mut Turn<'_>) {
-        if self.reader.under_way.is_some() || self.reader.retry_at.is_some() {
+    pub(crate) fn read_new(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
             return;
         }
         let Some((from, until)) = self.next_to_read(view) else {
@@ -102,14 +102,14 @@ impl Subscription {
             .unwrap_or(u32::MAX)
             .clamp(1, view.settings.read_entries_max.max(1));
         // One in any case: whoever asks may read ahead.
-        let ahead = u32::try_from(self.ahead_left(view.settings)).unwrap_or(u32::MAX);
+        let ahead = u32::try_from(self.look_ahead_remaining(view.settings)).unwrap_or(u32::MAX);
         let entries_max = entries_max.min(ahead).max(1);
         let bytes_max = usize::try_from(credit)
             .unwrap_or(usize::MAX)
             .min(view.settings.read_bytes_max);
-        let ticket = self.begin_read(Purpose::New { until }, turn);
-        turn.ask(LogRequest::Read {
-            ticket,
+        let op_id = self.begin_read(ReadType::New { until }, ctx);
+        ctx.send_log_request(LogRequest::Read {
+            op_id,
             from,
             until,
             entries_max,
@@ -118,15 +118,17 @@ impl Subscription {
     }
 
     /// The first entry that was not read yet and is wanted, and the last that may be read.
-    pub(crate) fn next_to_read(&self, view: &View<'_>) -> Option<(Position, Position)> {
-        let until = view.extent.last()?.min(view.max_read_position);
-        let from = self.cursor.next_unacked(view.extent, self.reader.read_to)?;
+    pub(crate) fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
+        let until = view.entry_ranges.last()?.min(view.max_read_position);
+        let from = self
+            .cursor
+            .next_unacked(view.entry_ranges, self.reader.read_to)?;
         (from <= until).then_some((from, until))
     }
 
     /// Asks again for what is to be replayed, as much as could be taken now.
-    pub(crate) fn read_replay(&mut self, view: &View<'_>, turn: &mut Turn<'_>) {
-        if self.reader.under_way.is_some() || self.reader.retry_at.is_some() {
+    pub(crate) fn read_replay(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
             return;
         }
         let (permits, credit) = self.capacity(view.settings);
@@ -135,40 +137,49 @@ impl Subscription {
             .min(view.settings.read_entries_max as usize);
         let bytes_max = credit.min(view.settings.read_bytes_max as u64);
         let positions = self.replay.first(entries_max, bytes_max);
-        self.ask_again(positions, Vec::new(), turn);
+        self.read_positions(positions, Vec::new(), ctx);
     }
 
     /// Asks again for entries that waited for their consumers, sorted by position.
-    pub(crate) fn read_again(&mut self, chosen: Vec<(Position, u16)>, turn: &mut Turn<'_>) {
-        let (positions, slots) = chosen.into_iter().unzip();
-        self.ask_again(positions, slots, turn);
+    pub(crate) fn read_waiting(&mut self, chosen: Vec<(Position, u16)>, ctx: &mut Context<'_>) {
+        let (positions, hashes) = chosen.into_iter().unzip();
+        self.read_positions(positions, hashes, ctx);
     }
 
-    fn ask_again(&mut self, positions: Vec<Position>, slots: Vec<u16>, turn: &mut Turn<'_>) {
-        let purpose = Purpose::Replay {
+    fn read_positions(
+        &mut self,
+        positions: Vec<Position>,
+        hashes: Vec<u16>,
+        ctx: &mut Context<'_>,
+    ) {
+        let read_type = ReadType::Replay {
             positions: positions.clone(),
-            slots,
+            hashes,
         };
-        let ticket = self.begin_read(purpose, turn);
-        turn.ask(LogRequest::ReadAt { ticket, positions });
+        let op_id = self.begin_read(read_type, ctx);
+        ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 
-    fn begin_read(&mut self, purpose: Purpose, turn: &mut Turn<'_>) -> u64 {
-        let ticket = turn.ticket();
-        turn.errands.readers.insert(ticket, self.name.clone());
-        self.reader.under_way = Some(Reading {
-            ticket,
-            purpose,
+    fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
+        let op_id = ctx.next_op_id();
+        ctx.shared.reads.insert(op_id, self.name.clone());
+        self.reader.in_flight = Some(PendingRead {
+            op_id,
+            read_type,
             stale: false,
         });
-        ticket
+        op_id
     }
 
     /// Permits and bytes that consumers could take now; not all of them, where some can take as much as one read brings.
     fn capacity(&self, settings: &TopicSettings) -> (u64, u64) {
         let (permits_max, bytes_max) = (settings.read_entries_max, settings.read_bytes_max);
         let mut sum = (0u64, 0u64);
-        for consumer in self.consumers.iter().filter(|one| one.is_available()) {
+        for consumer in self
+            .consumers
+            .iter()
+            .filter(|consumer| consumer.is_available())
+        {
             sum.0 = sum.0.saturating_add(consumer.permits.max(0).unsigned_abs());
             sum.1 = sum.1.saturating_add(consumer.credit_bytes());
             if sum.0 >= u64::from(permits_max) && sum.1 >= bytes_max as u64 {
@@ -179,49 +190,50 @@ impl Subscription {
     }
 
     /// A read was answered.
-    pub fn read_done(
+    pub fn on_read_complete(
         &mut self,
-        ticket: u64,
+        op_id: u64,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: Vec<Position>,
-        view: &View<'_>,
-        turn: &mut Turn<'_>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let Some(reading) = self
-            .reader
-            .under_way
-            .take_if(|reading| reading.ticket == ticket)
-        else {
+        let Some(read) = self.reader.in_flight.take_if(|read| read.op_id == op_id) else {
             return;
         };
-        if reading.stale {
+        if read.stale {
             return;
         }
         match result {
             Ok(entries) => {
                 self.reader.failures = 0;
-                self.reader.damaged_met += damaged.len() as u64;
-                self.take_in(reading.purpose, entries, &damaged);
+                self.reader.damaged_seen += damaged.len() as u64;
+                self.buffer_entries(read.read_type, entries, &damaged);
                 match view.settings.skip_unreadable_entries {
-                    true => self.skip_damaged(damaged, view, turn),
-                    false => self.report_damaged(&damaged, view, turn),
+                    true => self.skip_damaged(damaged, view, ctx),
+                    false => self.report_damaged(&damaged, view, ctx),
                 }
             }
             Err(error) => {
                 if self.reader.failures == 0 {
-                    turn.report(format!(
+                    ctx.report(format!(
                         "{}: subscription '{}' cannot read: {error}; trying again",
                         view.topic, self.name
                     ));
                 }
-                self.reader.failed(turn.now.moment);
+                self.reader.on_failure(ctx.now.instant);
             }
         }
     }
 
-    fn take_in(&mut self, purpose: Purpose, entries: Vec<StoredEntry>, damaged: &[Position]) {
-        match purpose {
-            Purpose::New { until } => {
+    fn buffer_entries(
+        &mut self,
+        read_type: ReadType,
+        entries: Vec<StoredEntry>,
+        damaged: &[Position],
+    ) {
+        match read_type {
+            ReadType::New { until } => {
                 let last = entries
                     .last()
                     .map(|entry| entry.position)
@@ -231,31 +243,36 @@ impl Subscription {
                 let wanted = entries
                     .into_iter()
                     .filter(|entry| entry.position > before && entry.position <= until);
-                self.reader.held.extend(wanted);
+                self.reader.buffer.extend(wanted);
             }
-            Purpose::Replay { positions, slots } => {
+            ReadType::Replay { positions, hashes } => {
                 // What did not come back is damaged or trimmed: no longer to be replayed, but not acknowledged either.
                 for position in &positions {
-                    self.replay.forget_position(*position);
+                    self.replay.remove_unread(*position);
                 }
-                if let Some(keys) = &mut self.keys {
-                    for (position, slot) in positions.iter().zip(slots) {
-                        keys.take_back(slot, *position, &self.consumers);
+                if let Some(keys) = &mut self.key_shared {
+                    for (position, hash) in positions.iter().zip(hashes) {
+                        keys.remove_waiting(hash, *position, &self.consumers);
                     }
                 }
                 let wanted = entries
                     .into_iter()
                     .filter(|entry| positions.binary_search(&entry.position).is_ok());
-                self.replay.held.extend(wanted);
+                self.replay.buffer.extend(wanted);
             }
         }
     }
 
     /// Damaged entries stay unacknowledged: they are passed over until a consumer subscribes again, and counted.
-    fn report_damaged(&mut self, damaged: &[Position], view: &View<'_>, turn: &mut Turn<'_>) {
+    fn report_damaged(
+        &mut self,
+        damaged: &[Position],
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
         for position in damaged {
             if self.reader.reported.len() < REPORTED_MAX && self.reader.reported.insert(*position) {
-                turn.report(format!(
+                ctx.report(format!(
                     "{}: entry {position} is damaged and cannot be delivered to subscription '{}'; it stays \
                      unacknowledged and is tried again when a consumer subscribes. To give up such entries for good, \
                      set autoSkipNonRecoverableData=true",
@@ -267,16 +284,21 @@ impl Subscription {
 
     /// `autoSkipNonRecoverableData`: damaged entries hold nobody up. Only what storage calls damaged or gone comes here;
     /// a read that failed for another reason is tried again.
-    fn skip_damaged(&mut self, mut damaged: Vec<Position>, view: &View<'_>, turn: &mut Turn<'_>) {
+    fn skip_damaged(
+        &mut self,
+        mut damaged: Vec<Position>,
+        view: &TopicView<'_>,
+        ctx: &mut Context<'_>,
+    ) {
         damaged.retain(|position| !self.cursor.is_acked(*position));
         damaged.sort_unstable();
         damaged.dedup();
         for run in damaged.chunk_by(|one, next| one.after() == *next) {
             for position in run {
-                self.ack_by_us(*position, view, turn);
+                self.ack_by_broker(*position, view, ctx);
             }
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
-                turn.report(format!(
+                ctx.report(format!(
                     "{}: entries {first} to {last} are damaged and lost to subscription '{}': they were acknowledged \
                      in its place (autoSkipNonRecoverableData=true)",
                     view.topic, self.name

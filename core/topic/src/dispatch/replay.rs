@@ -3,23 +3,23 @@
 use crate::subscription::Subscription;
 use hulse_collections::SmallQueue;
 use hulse_events::StoredEntry;
-use hulse_model::{Moment, Position};
+use hulse_model::{Instant, Position};
 use std::collections::BTreeMap;
 
 /// Positions to be delivered again. Bounded by what was delivered and not acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct Replay {
+pub(crate) struct ReplayQueue {
     /// Not read again yet, with the size of each entry.
     waiting: BTreeMap<Position, u32>,
     /// Read again and waiting for somebody with permits. At most one read's worth.
-    pub held: SmallQueue<StoredEntry>,
+    pub buffer: SmallQueue<StoredEntry>,
     /// How often each was asked for again; kept in memory until it is acknowledged.
     counts: BTreeMap<Position, u32>,
 }
 
-impl Replay {
+impl ReplayQueue {
     pub fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.held.is_empty()
+        self.waiting.is_empty() && self.buffer.is_empty()
     }
 
     /// Whether some have to be read again first.
@@ -38,13 +38,13 @@ impl Replay {
     }
 
     pub fn len(&self) -> usize {
-        self.waiting.len() + self.held.len()
+        self.waiting.len() + self.buffer.len()
     }
 
     /// Whether one before this will be delivered again.
     pub fn has_before(&self, position: Position) -> bool {
         let mut unread = self.waiting.range(..position);
-        unread.next().is_some() || self.held.iter().any(|entry| entry.position < position)
+        unread.next().is_some() || self.buffer.iter().any(|entry| entry.position < position)
     }
 
     /// Entries that were asked for again and are not acknowledged.
@@ -57,12 +57,12 @@ impl Replay {
     }
 
     /// An explicit request for redelivery counts; a consumer's leaving does not.
-    pub fn count_up(&mut self, position: Position) {
+    pub fn increment_redelivery_count(&mut self, position: Position) {
         let count = self.counts.entry(position).or_default();
         *count = count.saturating_add(1);
     }
 
-    pub fn count(&self, position: Position) -> u32 {
+    pub fn redelivery_count(&self, position: Position) -> u32 {
         self.counts.get(&position).copied().unwrap_or(0)
     }
 
@@ -82,44 +82,44 @@ impl Replay {
     }
 
     /// It was read again.
-    pub fn forget_position(&mut self, position: Position) {
+    pub fn remove_unread(&mut self, position: Position) {
         self.waiting.remove(&position);
     }
 
     /// It was acknowledged.
-    pub fn acked(&mut self, position: Position) {
+    pub fn on_acked(&mut self, position: Position) {
         self.waiting.remove(&position);
         self.counts.remove(&position);
     }
 
     /// Everything up to here was acknowledged.
-    pub fn acked_to(&mut self, mark: Position) {
-        forget_to(&mut self.waiting, mark);
-        forget_to(&mut self.counts, mark);
+    pub fn on_mark_delete(&mut self, mark_delete: Position) {
+        remove_up_to(&mut self.waiting, mark_delete);
+        remove_up_to(&mut self.counts, mark_delete);
     }
 
     /// Nothing is to be delivered again; the counts stay, since the same entries will come in order.
     pub fn clear_positions(&mut self) {
         self.waiting.clear();
-        self.held.clear();
+        self.buffer.clear();
     }
 
     /// How often entries were asked for no longer matters.
-    pub fn forget_counts(&mut self) {
+    pub fn clear_counts(&mut self) {
         self.counts.clear();
     }
 
     /// Whether this entry waits to be delivered again.
     pub fn contains(&self, position: Position) -> bool {
         self.waiting.contains_key(&position)
-            || self.held.iter().any(|entry| entry.position == position)
+            || self.buffer.iter().any(|entry| entry.position == position)
     }
 }
 
 /// Costs as much as goes, not as what stays.
-fn forget_to(entries: &mut BTreeMap<Position, u32>, mark: Position) {
+fn remove_up_to(entries: &mut BTreeMap<Position, u32>, mark_delete: Position) {
     while let Some(first) = entries.first_entry()
-        && *first.key() <= mark
+        && *first.key() <= mark_delete
     {
         first.remove();
     }
@@ -127,36 +127,36 @@ fn forget_to(entries: &mut BTreeMap<Position, u32>, mark: Position) {
 
 impl Subscription {
     /// A Shared or Key_Shared consumer asked for entries again: those it holds, or the named ones of those.
-    pub(crate) fn replay_of(
+    pub(crate) fn redeliver_pending(
         &mut self,
         at: usize,
         positions: &[Position],
         settings: &crate::TopicSettings,
-        now: Moment,
+        now: Instant,
     ) {
         let Some(consumer) = self.consumers.get(at) else {
             return;
         };
-        let asked: Vec<Position> = match positions {
-            [] => consumer.pending.keys().copied().collect(),
+        let requested: Vec<Position> = match positions {
+            [] => consumer.pending_acks.keys().copied().collect(),
             named => {
                 let held = named.iter().copied();
-                let held = held.filter(|position| consumer.pending.contains_key(position));
-                self.parts.with_others(held.collect())
+                let held = held.filter(|position| consumer.pending_acks.contains_key(position));
+                self.chunked_messages.with_siblings(held.collect())
             }
         };
-        let mut given_back = Vec::new();
-        for position in asked {
-            if let Some(pending) = self.let_go(at, position) {
-                self.replay.count_up(position);
-                let times = self.replay.count(position);
-                self.parts.given_back(position, times);
-                given_back.push((position, pending));
+        let mut released = Vec::new();
+        for position in requested {
+            if let Some(pending) = self.release_pending_ack(at, position) {
+                self.replay.increment_redelivery_count(position);
+                let count = self.replay.redelivery_count(position);
+                self.chunked_messages.record_redelivery(position, count);
+                released.push((position, pending));
             }
         }
-        for (position, pending) in given_back {
+        for (position, pending) in released {
             self.retry(position, pending, now);
         }
-        self.unblock_where_due(at, settings);
+        self.maybe_unblock(at, settings);
     }
 }

@@ -1,20 +1,20 @@
 //! Shared: whose turn it is. Better priority levels first; within a level in turns of some entries.
 
 use crate::TopicSettings;
+use crate::context::ClientKey;
 use crate::subscription::Subscription;
-use crate::turn::Seat;
 
 /// Whose turn it is, and how many entries of it were used.
 #[derive(Debug, Default)]
 pub(crate) struct RoundRobin {
-    last: Option<Seat>,
+    last: Option<ClientKey>,
     used: u32,
 }
 
 impl RoundRobin {
     /// A consumer's turn ends with the read that it was served from, as Pulsar's does: messages that come one
     /// at a time go round, too.
-    pub(crate) fn end_turn(&mut self) {
+    pub(crate) fn end_batch(&mut self) {
         self.used = u32::MAX;
     }
 }
@@ -23,11 +23,15 @@ impl Subscription {
     /// The index of the consumer that gets an entry of this size. Consumers are sorted by priority level, stably.
     ///
     /// Pulsar's order: no consumer gets anything while one of a better level (a smaller number) could take it.
-    pub(crate) fn whose_turn(&mut self, bytes: usize, settings: &TopicSettings) -> Option<usize> {
-        let all = self.consumers.len();
-        let able = |at: &usize| {
+    pub(crate) fn next_round_robin(
+        &mut self,
+        bytes: usize,
+        settings: &TopicSettings,
+    ) -> Option<usize> {
+        let count = self.consumers.len();
+        let has_capacity = |at: &usize| {
             let found = self.consumers.get(*at);
-            found.is_some_and(|consumer| consumer.has_room_for(bytes))
+            found.is_some_and(|consumer| consumer.has_capacity_for(bytes))
         };
         let level = |at: usize| {
             self.consumers
@@ -35,33 +39,36 @@ impl Subscription {
                 .map(|consumer| consumer.priority_level)
         };
         // Where all are of one level whoever comes next is near, however many there are.
-        let first = match level(0) == level(all.checked_sub(1)?) {
+        let first = match level(0) == level(count.checked_sub(1)?) {
             true => None,
-            false => Some((0..all).find(able)?),
+            false => Some((0..count).find(has_capacity)?),
         };
         let same_level = |at: &usize| first.is_none_or(|first| level(*at) == level(first));
-        let last = self.round_robin.last.and_then(|seat| self.index_of(seat));
+        let last = self
+            .round_robin
+            .last
+            .and_then(|client_key| self.index_of(client_key));
         let chosen = match last.filter(same_level) {
             Some(last)
                 if self.round_robin.used < settings.round_robin_entries_max.max(1)
-                    && able(&last) =>
+                    && has_capacity(&last) =>
             {
                 last
             }
             Some(last) => {
-                let later = (last + 1..all).filter(same_level).find(able);
-                later.or(first).or_else(|| (0..all).find(able))?
+                let later = (last + 1..count).filter(same_level).find(has_capacity);
+                later.or(first).or_else(|| (0..count).find(has_capacity))?
             }
-            None => first.or_else(|| (0..all).find(able))?,
+            None => first.or_else(|| (0..count).find(has_capacity))?,
         };
-        let seat = self.consumers.get(chosen)?.seat;
-        if self.round_robin.last == Some(seat)
+        let client_key = self.consumers.get(chosen)?.client_key;
+        if self.round_robin.last == Some(client_key)
             && self.round_robin.used < settings.round_robin_entries_max.max(1)
         {
             self.round_robin.used += 1;
         } else {
             self.round_robin = RoundRobin {
-                last: Some(seat),
+                last: Some(client_key),
                 used: 1,
             };
         }

@@ -1,19 +1,19 @@
 //! Who may publish.
 
 use super::Producer;
-use super::exclusive::Access;
+use super::exclusive::AccessDecision;
 use crate::Topic;
-use crate::newcomers::{Newcomer, WaitsFor, Wish};
-use crate::quota::{Backlog, refusal_beyond};
-use crate::turn::{Seat, Turn};
-use hulse_events::{AccessMode, AddProducer, InitialPosition, RefusalCode, SessionLetter};
+use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor};
+use crate::backlog_quota::{QuotaStatus, quota_exceeded_error};
+use crate::context::{ClientKey, Context};
+use hulse_events::{AccessMode, AddProducer, ErrorCode, InitialPosition, SessionEvent};
 use hulse_model::{SessionId, WallTime};
 
 /// What becomes of a newcomer.
-enum Answer {
+enum Admission {
     Admit { name: String },
-    Grant { name: String },
-    Refuse(RefusalCode, String),
+    GrantExclusive { name: String },
+    Reject(ErrorCode, String),
     Wait(WaitsFor),
     CreateSubscription(String),
 }
@@ -24,31 +24,36 @@ impl Topic {
         &mut self,
         session: SessionId,
         add: Box<AddProducer>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, add.producer_id);
-        if self.newcomers.has_producer(seat) || self.producers.exclusive.is_candidate(seat) {
+        let client_key = (session, add.producer_id);
+        if self.admission_queue.has_producer(client_key)
+            || self.producers.exclusive.is_candidate(client_key)
+        {
             let text = format!(
                 "Producer {} is already being created on the connection",
                 add.producer_id
             );
-            refuse(session, add, RefusalCode::ServiceNotReady, &text, turn);
+            reject(session, add, ErrorCode::ServiceNotReady, &text, ctx);
             return;
         }
-        if let Some(refusal) = self.refuses_domain().or_else(|| self.refuses_at_end()) {
-            refuse(session, add, refusal.code, &refusal.message, turn);
+        if let Some(error) = self
+            .domain_disabled_error()
+            .or_else(|| self.deletion_error())
+        {
+            reject(session, add, error.code, &error.message, ctx);
             return;
         }
-        if let Err((code, text)) = servable(&add) {
-            refuse(session, add, code, text, turn);
+        if let Err((code, text)) = validate_request(&add) {
+            reject(session, add, code, text, ctx);
             return;
         }
-        if !self.is_open_to(turn) {
-            self.wait(session, Wish::Producer(add), WaitsFor::Log, turn);
-            self.open_where_wanted(turn);
+        if !self.ensure_ready(ctx) {
+            self.enqueue_admission(session, AdmissionRequest::Producer(add), WaitsFor::Log, ctx);
+            self.open_if_needed(ctx);
             return;
         }
-        self.admit_producer(session, add, None, turn);
+        self.admit_producer(session, add, None, ctx);
     }
 
     /// `alive`: a session known to be alive, whose names are not up for grabs.
@@ -56,155 +61,162 @@ impl Topic {
         &mut self,
         session: SessionId,
         add: Box<AddProducer>,
-        alive: Option<SessionId>,
-        turn: &mut Turn<'_>,
+        live_session: Option<SessionId>,
+        ctx: &mut Context<'_>,
     ) {
-        let seat = (session, add.producer_id);
-        if self.producers.get(seat).is_some() {
-            self.greet_again(seat, add, turn);
+        let client_key = (session, add.producer_id);
+        if self.producers.get(client_key).is_some() {
+            self.handle_repeated_producer(client_key, add, ctx);
             return;
         }
         if self.settings.migrated_to.is_some() {
-            let newcomer = Newcomer {
+            let pending = PendingAdmission {
                 session,
-                wish: Wish::Producer(add),
+                request: AdmissionRequest::Producer(add),
                 waits_for: WaitsFor::Log,
             };
-            return self.send_on(newcomer, turn);
+            return self.redirect(pending, ctx);
         }
-        self.check_deduplication(turn);
-        match self.judge_producer(session, &add, alive, turn.now.wall) {
-            Answer::Refuse(code, text) => refuse(session, add, code, &text, turn),
-            Answer::Wait(WaitsFor::Probe(holder)) => {
-                self.wait_for_probe(session, Wish::Producer(add), holder, turn)
+        self.check_deduplication(ctx);
+        match self.evaluate_producer(session, &add, live_session, ctx.now.wall) {
+            Admission::Reject(code, text) => reject(session, add, code, &text, ctx),
+            Admission::Wait(WaitsFor::Probe(owner)) => {
+                self.wait_for_probe(session, AdmissionRequest::Producer(add), owner, ctx)
             }
-            Answer::Wait(WaitsFor::Oldest) => {
-                self.wait(session, Wish::Producer(add), WaitsFor::Oldest, turn);
-                self.read_oldest(turn);
+            Admission::Wait(WaitsFor::BacklogAge) => {
+                self.enqueue_admission(
+                    session,
+                    AdmissionRequest::Producer(add),
+                    WaitsFor::BacklogAge,
+                    ctx,
+                );
+                self.read_oldest(ctx);
             }
-            Answer::Wait(WaitsFor::Exclusive) => self.wait_for_exclusive(session, add, turn),
-            Answer::Wait(waits_for) => {
-                self.wait(session, Wish::Producer(add), waits_for, turn);
+            Admission::Wait(WaitsFor::Exclusive) => self.wait_for_exclusive(session, add, ctx),
+            Admission::Wait(waits_for) => {
+                self.enqueue_admission(session, AdmissionRequest::Producer(add), waits_for, ctx);
             }
-            Answer::Grant { name } => self.grant_exclusive(session, add, name, turn),
-            Answer::CreateSubscription(name) => {
-                if self.create_subscription(&name, InitialPosition::Earliest, turn) {
-                    self.wait(
+            Admission::GrantExclusive { name } => self.grant_exclusive(session, add, name, ctx),
+            Admission::CreateSubscription(name) => {
+                if self.create_subscription(&name, InitialPosition::Earliest, ctx) {
+                    self.enqueue_admission(
                         session,
-                        Wish::Producer(add),
+                        AdmissionRequest::Producer(add),
                         WaitsFor::Subscription(name),
-                        turn,
+                        ctx,
                     );
                 } else {
                     let text = format!(
                         "Exceed the maximum number of subscriptions of the topic: {}",
                         self.name
                     );
-                    refuse(session, add, RefusalCode::NotAllowedError, &text, turn);
+                    reject(session, add, ErrorCode::NotAllowedError, &text, ctx);
                 }
             }
-            Answer::Admit { name } => {
-                self.tell_ready(seat, add.request_id, &name, turn);
-                self.deduplication.came(&name);
-                if add.brings_dead_letters {
-                    self.takes_dead_letters(turn);
+            Admission::Admit { name } => {
+                self.send_producer_ready(client_key, add.request_id, &name, ctx);
+                self.deduplication.on_producer_added(&name);
+                if add.carries_dead_letters {
+                    self.mark_as_dead_letter_topic(ctx);
                 }
                 self.producers
-                    .insert(Producer::new(seat, name, *add, turn.now.wall));
+                    .insert(Producer::new(client_key, name, *add, ctx.now.wall));
             }
         }
     }
 
-    fn judge_producer(
+    fn evaluate_producer(
         &self,
         session: SessionId,
         add: &AddProducer,
-        alive: Option<SessionId>,
+        live_session: Option<SessionId>,
         now: WallTime,
-    ) -> Answer {
-        if let Some(refusal) = self.refuses_after_end() {
-            return Answer::Refuse(refusal.code, refusal.message);
+    ) -> Admission {
+        if let Some(error) = self.termination_error() {
+            return Admission::Reject(error.code, error.message);
         }
-        if let Some(refusal) = self.refuses_for_disk() {
-            return Answer::Refuse(refusal.code, refusal.message);
+        if let Some(error) = self.disk_full_error() {
+            return Admission::Reject(error.code, error.message);
         }
         if self.producers.fenced {
-            return Answer::Wait(WaitsFor::Unfencing);
+            return Admission::Wait(WaitsFor::Unfencing);
         }
-        match self.judge_backlog(now) {
-            Backlog::Within => {}
-            Backlog::Beyond(policy) => {
-                let (code, text) = refusal_beyond(policy);
-                return Answer::Refuse(code, text);
+        match self.quota_status(now) {
+            QuotaStatus::Within => {}
+            QuotaStatus::Exceeded(policy) => {
+                let (code, text) = quota_exceeded_error(policy);
+                return Admission::Reject(code, text);
             }
-            Backlog::Unknown => return Answer::Wait(WaitsFor::Oldest),
+            QuotaStatus::Unknown => return Admission::Wait(WaitsFor::BacklogAge),
         }
-        if self.deduplication.is_getting_ready() {
-            return Answer::Wait(WaitsFor::Sequences);
+        if self.deduplication.is_recovering() {
+            return Admission::Wait(WaitsFor::Deduplication);
         }
-        let most = self.settings.producers_max;
+        let max = self.settings.producers_max;
         // Who wants the topic for itself fences the others out, or waits until they are gone.
-        let is_beside = add.access_mode == AccessMode::Shared;
-        if is_beside && most > 0 && self.producers.len() >= most {
-            return Answer::Refuse(
-                RefusalCode::ProducerBusy,
+        let is_shared = add.access_mode == AccessMode::Shared;
+        if is_shared && max > 0 && self.producers.len() >= max {
+            return Admission::Reject(
+                ErrorCode::ProducerBusy,
                 format!("Topic '{}' reached max producers limit", self.name),
             );
         }
         if let Some(name) = add
             .initial_subscription
             .as_deref()
-            .filter(|name| !name.is_empty() && !self.only_passes())
+            .filter(|name| !name.is_empty() && !self.is_non_persistent())
         {
             match self.subscriptions.get(name) {
                 Some(subscription) if subscription.is_ready() => {}
-                Some(_) => return Answer::Wait(WaitsFor::Subscription(name.to_owned())),
+                Some(_) => return Admission::Wait(WaitsFor::Subscription(name.to_owned())),
                 None if self.settings.auto_create_subscriptions => {
-                    return Answer::CreateSubscription(name.to_owned());
+                    return Admission::CreateSubscription(name.to_owned());
                 }
                 None => {
                     let text = "Could not create the initial subscription due to the \
                                 auto subscription creation is not allowed."
                         .to_owned();
-                    return Answer::Refuse(RefusalCode::NotAllowedError, text);
+                    return Admission::Reject(ErrorCode::NotAllowedError, text);
                 }
             }
         }
-        match self.judge_access(session, add, alive) {
-            Access::Refuse(code, text) => return Answer::Refuse(code, text),
-            Access::Wait(waits_for) => return Answer::Wait(waits_for),
-            Access::Grant => {
-                return Answer::Grant {
-                    name: self.name_of(add),
+        match self.evaluate_access(session, add, live_session) {
+            AccessDecision::Reject(code, text) => return Admission::Reject(code, text),
+            AccessDecision::Wait(waits_for) => return Admission::Wait(waits_for),
+            AccessDecision::Grant => {
+                return Admission::GrantExclusive {
+                    name: self.producer_name_for(add),
                 };
             }
-            Access::Shared => {}
+            AccessDecision::Shared => {}
         }
         let Some(name) = add.name.as_deref().filter(|name| !name.is_empty()) else {
-            return Answer::Admit {
+            return Admission::Admit {
                 name: self.generated_name(),
             };
         };
-        match self.producers.holder(name) {
-            None if self.has_unanswered(name) => Answer::Wait(WaitsFor::Former),
-            None => Answer::Admit {
+        match self.producers.key_by_name(name) {
+            None if self.has_pending_publish(name) => Admission::Wait(WaitsFor::PreviousProducer),
+            None => Admission::Admit {
                 name: name.to_owned(),
             },
-            Some((holder, _)) if holder == session || Some(holder) == alive => Answer::Refuse(
-                RefusalCode::ProducerBusy,
-                format!(
-                    "Producer with name '{name}' is already connected to topic '{}'",
-                    self.name
-                ),
-            ),
-            Some((holder, _)) => Answer::Wait(WaitsFor::Probe(holder)),
+            Some((owner, _)) if owner == session || Some(owner) == live_session => {
+                Admission::Reject(
+                    ErrorCode::ProducerBusy,
+                    format!(
+                        "Producer with name '{name}' is already connected to topic '{}'",
+                        self.name
+                    ),
+                )
+            }
+            Some((owner, _)) => Admission::Wait(WaitsFor::Probe(owner)),
         }
     }
 
     /// The name it asked for, or a new one.
-    fn name_of(&self, add: &AddProducer) -> String {
-        let asked = add.name.clone().filter(|name| !name.is_empty());
-        asked.unwrap_or_else(|| self.generated_name())
+    fn producer_name_for(&self, add: &AddProducer) -> String {
+        let requested = add.name.clone().filter(|name| !name.is_empty());
+        requested.unwrap_or_else(|| self.generated_name())
     }
 
     /// It is told so, and keeps its turn.
@@ -212,13 +224,18 @@ impl Topic {
         &mut self,
         session: SessionId,
         mut add: Box<AddProducer>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        let name = self.name_of(&add);
+        let name = self.producer_name_for(&add);
         add.name = Some(name.clone());
         let (request_id, producer_id) = (add.request_id, add.producer_id);
-        if self.wait(session, Wish::Producer(add), WaitsFor::Exclusive, turn) {
-            let letter = SessionLetter::ProducerReady {
+        if self.enqueue_admission(
+            session,
+            AdmissionRequest::Producer(add),
+            WaitsFor::Exclusive,
+            ctx,
+        ) {
+            let event = SessionEvent::ProducerReady {
                 request_id,
                 producer_id,
                 name,
@@ -226,7 +243,7 @@ impl Topic {
                 topic_epoch: None,
                 ready: false,
             };
-            turn.tell(session, letter);
+            ctx.send_event(session, event);
         }
     }
 
@@ -234,7 +251,7 @@ impl Topic {
     fn generated_name(&self) -> String {
         loop {
             let name = self.names.next_name();
-            if self.producers.holder(&name).is_none() {
+            if self.producers.key_by_name(&name).is_none() {
                 return name;
             }
         }
@@ -242,33 +259,38 @@ impl Topic {
 
     /// The same producer again: a client that did not hear the first answer, or one that reconnects on the same
     /// connection, which counts its epoch up.
-    fn greet_again(&mut self, seat: Seat, add: Box<AddProducer>, turn: &mut Turn<'_>) {
-        let Some(producer) = self.producers.get_mut(seat) else {
+    fn handle_repeated_producer(
+        &mut self,
+        client_key: ClientKey,
+        add: Box<AddProducer>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(producer) = self.producers.get_mut(client_key) else {
             return;
         };
-        if producer.leaving.is_some() {
+        if producer.close_request.is_some() {
             let text = format!(
                 "Producer {} is being closed on the connection",
                 add.producer_id
             );
-            refuse(seat.0, add, RefusalCode::ServiceNotReady, &text, turn);
+            reject(client_key.0, add, ErrorCode::ServiceNotReady, &text, ctx);
             return;
         }
         producer.epoch = producer.epoch.max(add.epoch);
         let name = producer.name.clone();
-        self.tell_ready(seat, add.request_id, &name, turn);
+        self.send_producer_ready(client_key, add.request_id, &name, ctx);
     }
 
-    pub(crate) fn tell_ready(
+    pub(crate) fn send_producer_ready(
         &self,
-        (session, producer_id): Seat,
+        (session, producer_id): ClientKey,
         request_id: u64,
         name: &str,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        turn.tell(
+        ctx.send_event(
             session,
-            SessionLetter::ProducerReady {
+            SessionEvent::ProducerReady {
                 request_id,
                 producer_id,
                 name: name.to_owned(),
@@ -281,29 +303,29 @@ impl Topic {
 }
 
 /// What cannot be served whatever the topic's state.
-fn servable(add: &AddProducer) -> Result<(), (RefusalCode, &'static str)> {
+fn validate_request(add: &AddProducer) -> Result<(), (ErrorCode, &'static str)> {
     if let Some(name) = add.initial_subscription.as_deref()
         && crate::consumers::is_reserved(name)
     {
         return Err((
-            RefusalCode::ProducerBusy,
+            ErrorCode::ProducerBusy,
             "Subscription with reserved subscription name attempted",
         ));
     }
     Ok(())
 }
 
-fn refuse(
+fn reject(
     session: SessionId,
     add: Box<AddProducer>,
-    code: RefusalCode,
+    code: ErrorCode,
     text: &str,
-    turn: &mut Turn<'_>,
+    ctx: &mut Context<'_>,
 ) {
-    Newcomer {
+    PendingAdmission {
         session,
-        wish: Wish::Producer(add),
+        request: AdmissionRequest::Producer(add),
         waits_for: WaitsFor::Log,
     }
-    .refuse(code, text, turn);
+    .reject(code, text, ctx);
 }

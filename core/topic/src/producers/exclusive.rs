@@ -6,9 +6,9 @@
 
 use super::Producer;
 use crate::Topic;
-use crate::newcomers::{Newcomer, WaitsFor, Wish};
-use crate::turn::{Seat, Turn};
-use hulse_events::{AccessMode, AddProducer, LogError, LogRequest, RefusalCode};
+use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor};
+use crate::context::{ClientKey, Context};
+use hulse_events::{AccessMode, AddProducer, ErrorCode, LogError, LogRequest};
 use hulse_model::SessionId;
 
 /// The property of the topic's log that holds the epoch, by Pulsar's name for it.
@@ -16,7 +16,7 @@ pub(crate) const EPOCH_PROPERTY: &str = "pulsar.topic.epoch";
 
 /// What is known of exclusive access.
 #[derive(Debug, Default)]
-pub(crate) struct Exclusive {
+pub(crate) struct ExclusiveAccess {
     /// The epoch of the last holder, if there ever was one.
     pub epoch: Option<u64>,
     state: State,
@@ -29,7 +29,7 @@ enum State {
     Free,
     /// It was promised; the epoch is on its way to the disk. The candidate is gone if it left meanwhile.
     Granting {
-        ticket: u64,
+        op_id: u64,
         epoch: u64,
         name: String,
         candidate: Option<(SessionId, Box<AddProducer>)>,
@@ -37,17 +37,17 @@ enum State {
         stored: bool,
     },
     /// This producer has it.
-    Held { seat: Seat, name: String },
+    Held { client_key: ClientKey, name: String },
 }
 
-impl Exclusive {
+impl ExclusiveAccess {
     /// Nothing is known: the log was closed.
-    pub fn forget(&mut self) {
-        *self = Exclusive::default();
+    pub fn reset(&mut self) {
+        *self = ExclusiveAccess::default();
     }
 
     /// The name of who has it, or will in a moment.
-    pub fn holder(&self) -> Option<&str> {
+    pub fn owner(&self) -> Option<&str> {
         match &self.state {
             State::Free => None,
             State::Granting { name, .. } | State::Held { name, .. } => Some(name),
@@ -55,9 +55,9 @@ impl Exclusive {
     }
 
     /// Who has it.
-    pub fn seat(&self) -> Option<Seat> {
+    pub fn client_key(&self) -> Option<ClientKey> {
         match &self.state {
-            State::Held { seat, .. } => Some(*seat),
+            State::Held { client_key, .. } => Some(*client_key),
             _ => None,
         }
     }
@@ -65,7 +65,7 @@ impl Exclusive {
     /// The connection of who has it, or was promised it.
     fn session(&self) -> Option<SessionId> {
         match &self.state {
-            State::Held { seat, .. } => Some(seat.0),
+            State::Held { client_key, .. } => Some(client_key.0),
             State::Granting { candidate, .. } => Some(candidate.as_ref()?.0),
             State::Free => None,
         }
@@ -75,7 +75,7 @@ impl Exclusive {
         matches!(self.state, State::Granting { .. })
     }
 
-    pub fn is_candidate(&self, seat: Seat) -> bool {
+    pub fn is_candidate(&self, client_key: ClientKey) -> bool {
         let State::Granting {
             candidate: Some((session, add)),
             ..
@@ -83,29 +83,32 @@ impl Exclusive {
         else {
             return false;
         };
-        (*session, add.producer_id) == seat
+        (*session, add.producer_id) == client_key
     }
 
     /// Takes out who was promised it, if they match; the promise stays until the log has answered.
-    pub fn take_candidate(&mut self, matches: impl Fn(Seat) -> bool) -> Option<Newcomer> {
+    pub fn take_candidate(
+        &mut self,
+        matches: impl Fn(ClientKey) -> bool,
+    ) -> Option<PendingAdmission> {
         let State::Granting { candidate, .. } = &mut self.state else {
             return None;
         };
-        let (session, wish) = candidate
+        let (session, request) = candidate
             .take_if(|(session, add)| matches((*session, add.producer_id)))
-            .map(|(session, add)| (session, Wish::Producer(add)))?;
+            .map(|(session, add)| (session, AdmissionRequest::Producer(add)))?;
         let waits_for = WaitsFor::Exclusive;
-        Some(Newcomer {
+        Some(PendingAdmission {
             session,
-            wish,
+            request,
             waits_for,
         })
     }
 
     /// What one is told who says that it had the topic, if somebody else had it since then.
-    fn has_moved_on(&self, add: &AddProducer) -> Option<String> {
+    fn stale_epoch_error(&self, add: &AddProducer) -> Option<String> {
         // Who was promised it counts, though the new epoch is not stored yet.
-        let promised = match &self.state {
+        let pending_epoch = match &self.state {
             State::Granting {
                 epoch,
                 candidate: Some(_),
@@ -113,9 +116,9 @@ impl Exclusive {
             } => Some(*epoch),
             _ => None,
         };
-        let (had, now) = (add.topic_epoch?, promised.max(self.epoch)?);
-        (had < now).then(|| {
-            format!("Topic epoch has already moved. Current epoch: {now}, Producer epoch: {had}")
+        let (producer_epoch, current) = (add.topic_epoch?, pending_epoch.max(self.epoch)?);
+        (producer_epoch < current).then(|| {
+            format!("Topic epoch has already moved. Current epoch: {current}, Producer epoch: {producer_epoch}")
         })
     }
 
@@ -133,61 +136,61 @@ impl Exclusive {
 }
 
 /// Whether a producer may come in beside those that are there.
-pub(crate) enum Access {
+pub(crate) enum AccessDecision {
     /// Like everybody.
     Shared,
     /// It gets the topic for itself.
     Grant,
-    Refuse(RefusalCode, String),
+    Reject(ErrorCode, String),
     Wait(WaitsFor),
 }
 
 impl Topic {
     /// `alive`: a session known to be alive.
-    pub(crate) fn judge_access(
+    pub(crate) fn evaluate_access(
         &self,
         session: SessionId,
         add: &AddProducer,
-        alive: Option<SessionId>,
-    ) -> Access {
+        live_session: Option<SessionId>,
+    ) -> AccessDecision {
         let exclusive = &self.producers.exclusive;
-        let waited_for = exclusive.holder().is_some() || self.newcomers.wait_for_exclusive();
+        let is_claimed = exclusive.owner().is_some() || self.admission_queue.has_exclusive_waiter();
         let existing = || {
-            let name = exclusive.holder().unwrap_or("null");
+            let name = exclusive.owner().unwrap_or("null");
             format!("Topic has an existing exclusive producer: {name}")
         };
         if add.access_mode == AccessMode::Shared {
-            return match waited_for {
-                true => Access::Refuse(RefusalCode::ProducerBusy, existing()),
-                false => Access::Shared,
+            return match is_claimed {
+                true => AccessDecision::Reject(ErrorCode::ProducerBusy, existing()),
+                false => AccessDecision::Shared,
             };
         }
-        if let Some(text) = exclusive.has_moved_on(add) {
+        if let Some(text) = exclusive.stale_epoch_error(add) {
             // Told before it can throw out who has the topic now.
-            return Access::Refuse(RefusalCode::ProducerFenced, text);
+            return AccessDecision::Reject(ErrorCode::ProducerFenced, text);
         }
         match add.access_mode {
-            AccessMode::Shared | AccessMode::ExclusiveWithFencing => Access::Grant,
-            AccessMode::WaitForExclusive if waited_for || !self.producers.is_empty() => {
-                Access::Wait(WaitsFor::Exclusive)
+            AccessMode::Shared | AccessMode::ExclusiveWithFencing => AccessDecision::Grant,
+            AccessMode::WaitForExclusive if is_claimed || !self.producers.is_empty() => {
+                AccessDecision::Wait(WaitsFor::Exclusive)
             }
-            AccessMode::Exclusive if waited_for => {
+            AccessMode::Exclusive if is_claimed => {
                 // The holder itself, back before its old connection was found to be dead: that one is asked.
-                let same = exclusive.session().filter(|holder| {
-                    add.name.as_deref() == exclusive.holder()
-                        && *holder != session
-                        && Some(*holder) != alive
+                let same = exclusive.session().filter(|owner| {
+                    add.name.as_deref() == exclusive.owner()
+                        && *owner != session
+                        && Some(*owner) != live_session
                 });
                 match same {
-                    Some(holder) => Access::Wait(WaitsFor::Probe(holder)),
-                    None => Access::Refuse(RefusalCode::ProducerFenced, existing()),
+                    Some(owner) => AccessDecision::Wait(WaitsFor::Probe(owner)),
+                    None => AccessDecision::Reject(ErrorCode::ProducerFenced, existing()),
                 }
             }
             AccessMode::Exclusive if !self.producers.is_empty() => {
                 let text = "Topic has existing shared producers".to_owned();
-                Access::Refuse(RefusalCode::ProducerFenced, text)
+                AccessDecision::Reject(ErrorCode::ProducerFenced, text)
             }
-            AccessMode::WaitForExclusive | AccessMode::Exclusive => Access::Grant,
+            AccessMode::WaitForExclusive | AccessMode::Exclusive => AccessDecision::Grant,
         }
     }
 
@@ -197,10 +200,10 @@ impl Topic {
         session: SessionId,
         mut add: Box<AddProducer>,
         name: String,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         if add.access_mode == AccessMode::ExclusiveWithFencing {
-            self.fence_out(turn);
+            self.fence_producers(ctx);
         }
         let before = match self.producers.exclusive.state {
             // It was never told to anybody, but may be on disk.
@@ -209,49 +212,49 @@ impl Topic {
         };
         let epoch = add
             .topic_epoch
-            .filter(|had| before.is_none_or(|before| *had >= before))
+            .filter(|producer_epoch| before.is_none_or(|before| *producer_epoch >= before))
             .unwrap_or_else(|| before.map_or(0, |before| before.saturating_add(1)));
-        let ticket = turn.ticket();
-        if !self.only_passes() {
-            turn.ask(LogRequest::SetProperties {
-                ticket,
+        let op_id = ctx.next_op_id();
+        if !self.is_non_persistent() {
+            ctx.send_log_request(LogRequest::SetProperties {
+                op_id,
                 changes: vec![(EPOCH_PROPERTY.to_owned(), Some(epoch.to_string()))],
             });
         }
         add.name = Some(name.clone());
         self.producers.exclusive.state = State::Granting {
-            ticket,
+            op_id,
             epoch,
             name,
             candidate: Some((session, add)),
             stored: false,
         };
-        if self.only_passes() {
-            self.epoch_set(ticket, Ok(()), turn);
+        if self.is_non_persistent() {
+            self.on_epoch_stored(op_id, Ok(()), ctx);
         }
     }
 
-    fn fence_out(&mut self, turn: &mut Turn<'_>) {
+    fn fence_producers(&mut self, ctx: &mut Context<'_>) {
         let candidate = self.producers.exclusive.take_candidate(|_| true);
         let waiting = self
-            .newcomers
-            .take(|newcomer| newcomer.waits_for == WaitsFor::Exclusive);
-        for newcomer in candidate.into_iter().chain(waiting) {
-            newcomer.refuse(RefusalCode::ProducerFenced, "Fenced out", turn);
+            .admission_queue
+            .take(|pending| pending.waits_for == WaitsFor::Exclusive);
+        for pending in candidate.into_iter().chain(waiting) {
+            pending.reject(ErrorCode::ProducerFenced, "Fenced out", ctx);
         }
-        self.throw_out_producers(turn);
+        self.disconnect_producers(ctx);
     }
 
     /// The epoch is on disk, or not.
-    pub(crate) fn epoch_set(
+    pub(crate) fn on_epoch_stored(
         &mut self,
-        answered: u64,
+        reply_op_id: u64,
         result: Result<(), LogError>,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
         let exclusive = &mut self.producers.exclusive;
         let State::Granting {
-            ticket,
+            op_id,
             epoch,
             candidate,
             stored,
@@ -261,35 +264,35 @@ impl Topic {
             return;
         };
         // An older answer is of a promise that somebody was fenced out of.
-        if *ticket != answered {
+        if *op_id != reply_op_id {
             return;
         }
         match result {
             Ok(()) => {
                 *stored = true;
                 exclusive.epoch = Some(*epoch);
-                self.admit_candidate(turn);
+                self.admit_candidate(ctx);
             }
             Err(error) => {
                 let candidate = candidate.take();
                 exclusive.state = State::Free;
                 let text = format!("{}: the topic's epoch cannot be stored: {error}", self.name);
                 if let Some((session, add)) = candidate {
-                    let newcomer = Newcomer {
+                    let pending = PendingAdmission {
                         session,
-                        wish: Wish::Producer(add),
+                        request: AdmissionRequest::Producer(add),
                         waits_for: WaitsFor::Exclusive,
                     };
-                    newcomer.refuse(RefusalCode::PersistenceError, &text, turn);
+                    pending.reject(ErrorCode::PersistenceError, &text, ctx);
                 }
-                turn.report(text);
-                self.promote_next(turn);
+                ctx.report(text);
+                self.promote_next(ctx);
             }
         }
     }
 
     /// Who was promised exclusive access gets it, when the epoch is stored and nobody's append is in the way.
-    pub(crate) fn admit_candidate(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn admit_candidate(&mut self, ctx: &mut Context<'_>) {
         let exclusive = &self.producers.exclusive;
         let State::Granting {
             name,
@@ -300,8 +303,8 @@ impl Topic {
         else {
             return;
         };
-        let waits = candidate.is_some() && self.has_unanswered(name);
-        if self.producers.fenced || waits || self.refuses_for_disk().is_some() {
+        let waits = candidate.is_some() && self.has_pending_publish(name);
+        if self.producers.fenced || waits || self.disk_full_error().is_some() {
             return;
         }
         let exclusive = &mut self.producers.exclusive;
@@ -313,73 +316,73 @@ impl Topic {
             return;
         };
         let Some((session, add)) = candidate else {
-            return self.promote_next(turn);
+            return self.promote_next(ctx);
         };
-        let seat = (session, add.producer_id);
+        let client_key = (session, add.producer_id);
         exclusive.state = State::Held {
-            seat,
+            client_key,
             name: name.clone(),
         };
-        self.tell_ready(seat, add.request_id, &name, turn);
-        self.deduplication.came(&name);
+        self.send_producer_ready(client_key, add.request_id, &name, ctx);
+        self.deduplication.on_producer_added(&name);
         self.producers
-            .insert(Producer::new(seat, name, *add, turn.now.wall));
+            .insert(Producer::new(client_key, name, *add, ctx.now.wall));
     }
 
     /// A producer is gone: if it had exclusive access, nobody has it now.
-    pub(crate) fn release_exclusive(&mut self, seat: Seat) {
-        if self.producers.exclusive.seat() == Some(seat) {
+    pub(crate) fn release_exclusive(&mut self, client_key: ClientKey) {
+        if self.producers.exclusive.client_key() == Some(client_key) {
             self.producers.exclusive.state = State::Free;
         }
     }
 
     /// Who waits longest gets exclusive access, if nobody else publishes. While the disk is nearly full they go on waiting.
-    pub(crate) fn promote_next(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn promote_next(&mut self, ctx: &mut Context<'_>) {
         let producers = &self.producers;
-        let is_taken = producers.exclusive.holder().is_some() || !producers.is_empty();
-        if is_taken || producers.fenced || self.refuses_for_disk().is_some() {
+        let is_taken = producers.exclusive.owner().is_some() || !producers.is_empty();
+        if is_taken || producers.fenced || self.disk_full_error().is_some() {
             return;
         }
-        while let Some(newcomer) = self.newcomers.take_first_for_exclusive() {
-            let Wish::Producer(add) = &newcomer.wish else {
+        while let Some(pending) = self.admission_queue.take_first_for_exclusive() {
+            let AdmissionRequest::Producer(add) = &pending.request else {
                 return;
             };
-            let Some(text) = self.producers.exclusive.has_moved_on(add) else {
+            let Some(text) = self.producers.exclusive.stale_epoch_error(add) else {
                 // Its name was settled when it began to wait.
                 let name = add.name.clone().unwrap_or_default();
-                return self.grant_exclusive(newcomer.session, add.clone(), name, turn);
+                return self.grant_exclusive(pending.session, add.clone(), name, ctx);
             };
             // Somebody who waited before it had the topic meanwhile.
-            newcomer.refuse(RefusalCode::ProducerFenced, &text, turn);
+            pending.reject(ErrorCode::ProducerFenced, &text, ctx);
         }
     }
 
     /// Nobody is promised anything any more.
-    pub(crate) fn refuse_candidate(
+    pub(crate) fn reject_candidate(
         &mut self,
-        code: RefusalCode,
+        code: ErrorCode,
         message: &str,
-        turn: &mut Turn<'_>,
+        ctx: &mut Context<'_>,
     ) {
-        if let Some(newcomer) = self.producers.exclusive.take_candidate(|_| true) {
-            newcomer.refuse(code, message, turn);
+        if let Some(pending) = self.producers.exclusive.take_candidate(|_| true) {
+            pending.reject(code, message, ctx);
         }
     }
 
     /// Whoever was promised exclusive access and matches has left.
     pub(crate) fn drop_candidate(
         &mut self,
-        matches: impl Fn(Seat) -> bool,
-        turn: &mut Turn<'_>,
-    ) -> Option<Newcomer> {
+        matches: impl Fn(ClientKey) -> bool,
+        ctx: &mut Context<'_>,
+    ) -> Option<PendingAdmission> {
         let dropped = self.producers.exclusive.take_candidate(matches);
-        self.admit_candidate(turn);
+        self.admit_candidate(ctx);
         dropped
     }
 
     /// Nobody has exclusive access any more, as every producer was thrown out.
-    pub(crate) fn forget_holder(&mut self) {
-        if self.producers.exclusive.seat().is_some() {
+    pub(crate) fn clear_exclusive_owner(&mut self) {
+        if self.producers.exclusive.client_key().is_some() {
             self.producers.exclusive.state = State::Free;
         }
     }

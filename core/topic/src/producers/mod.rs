@@ -1,24 +1,24 @@
 //! The producers of a topic.
 
 pub(crate) mod admission;
+pub(crate) mod append;
 pub(crate) mod exclusive;
-pub(crate) mod held_back;
-pub(crate) mod publish;
+pub(crate) mod throttling;
 
-use crate::rate::Throttle;
-use crate::turn::Seat;
-use exclusive::Exclusive;
-use held_back::HeldBack;
+use crate::context::ClientKey;
+use crate::rate_limiter::RateLimiter;
+use append::PendingAppend;
+use exclusive::ExclusiveAccess;
 use hulse_collections::{SmallMap, SmallQueue};
 use hulse_events::{AccessMode, AddProducer, Rate};
 use hulse_model::{RequestId, WallTime};
-use publish::Appending;
 use std::collections::VecDeque;
+use throttling::ThrottledPublish;
 
 /// A producer that was admitted.
 #[derive(Debug)]
 pub(crate) struct Producer {
-    pub seat: Seat,
+    pub client_key: ClientKey,
     pub name: String,
     pub user_provided_name: bool,
     /// Counts the client's (re)connects.
@@ -27,9 +27,9 @@ pub(crate) struct Producer {
     /// Publishes not answered yet.
     pub pending: u64,
     /// CLOSE_PRODUCER came, and waits for them.
-    pub leaving: Option<RequestId>,
+    pub close_request: Option<RequestId>,
     /// It was told to go, and does when they are answered.
-    pub is_dismissed: bool,
+    pub is_disconnecting: bool,
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
@@ -43,16 +43,21 @@ pub(crate) struct Producer {
 }
 
 impl Producer {
-    fn new(seat: Seat, name: String, add: AddProducer, connected_since: WallTime) -> Producer {
+    fn new(
+        client_key: ClientKey,
+        name: String,
+        add: AddProducer,
+        connected_since: WallTime,
+    ) -> Producer {
         Producer {
-            seat,
+            client_key,
             name,
             user_provided_name: add.user_provided_name,
             epoch: add.epoch,
             access_mode: add.access_mode,
             pending: 0,
-            leaving: None,
-            is_dismissed: false,
+            close_request: None,
+            is_disconnecting: false,
             messages_in: 0,
             entries_in: 0,
             bytes_in: 0,
@@ -70,136 +75,140 @@ impl Producer {
 #[derive(Debug)]
 pub(crate) struct Producers {
     /// Boxed: a tree makes room for eleven at once.
-    by_seat: SmallMap<Seat, Box<Producer>>,
-    by_name: SmallMap<String, Seat>,
+    by_key: SmallMap<ClientKey, Box<Producer>>,
+    by_name: SmallMap<String, ClientKey>,
     /// Appends the log has not answered, in order. Bounded by what each session may have pending.
-    pub appending: SmallQueue<Appending>,
+    pub pending_appends: SmallQueue<PendingAppend>,
     /// Bytes of `appending`.
-    pub appending_bytes: u64,
+    pub pending_bytes: u64,
     /// An append failed: nobody publishes until the log has answered everything.
     pub fenced: bool,
     /// The disk has no room to spare: nobody comes to publish.
     pub disk_is_full: bool,
     /// Who has the topic for itself.
-    pub exclusive: Exclusive,
+    pub exclusive: ExclusiveAccess,
     /// What all of them together may publish.
-    pub throttle: Throttle,
+    pub throttle: RateLimiter,
     /// What came faster, in order. Bounded like `appending`.
-    pub held_back: VecDeque<HeldBack>,
+    pub throttled: VecDeque<ThrottledPublish>,
 }
 
 impl Producers {
     pub fn new(rate: Rate) -> Producers {
         Producers {
-            by_seat: SmallMap::default(),
+            by_key: SmallMap::default(),
             by_name: SmallMap::default(),
-            appending: SmallQueue::default(),
-            appending_bytes: 0,
+            pending_appends: SmallQueue::default(),
+            pending_bytes: 0,
             fenced: false,
             disk_is_full: false,
-            exclusive: Exclusive::default(),
-            throttle: Throttle::new(rate),
-            held_back: VecDeque::new(),
+            exclusive: ExclusiveAccess::default(),
+            throttle: RateLimiter::new(rate),
+            throttled: VecDeque::new(),
         }
     }
 
-    pub fn get(&self, seat: Seat) -> Option<&Producer> {
-        self.by_seat.get(&seat).map(Box::as_ref)
+    pub fn get(&self, client_key: ClientKey) -> Option<&Producer> {
+        self.by_key.get(&client_key).map(Box::as_ref)
     }
 
-    pub fn get_mut(&mut self, seat: Seat) -> Option<&mut Producer> {
-        self.by_seat.get_mut(&seat).map(Box::as_mut)
+    pub fn get_mut(&mut self, client_key: ClientKey) -> Option<&mut Producer> {
+        self.by_key.get_mut(&client_key).map(Box::as_mut)
     }
 
     /// Who has this name.
-    pub fn holder(&self, name: &str) -> Option<Seat> {
+    pub fn key_by_name(&self, name: &str) -> Option<ClientKey> {
         self.by_name.get(name).copied()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.by_seat.is_empty()
+        self.by_key.is_empty()
     }
 
     pub fn len(&self) -> usize {
-        self.by_seat.len()
+        self.by_key.len()
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Producer> {
-        self.by_seat.values().map(Box::as_ref)
+        self.by_key.values().map(Box::as_ref)
     }
 
-    pub fn seats_of(&self, session: hulse_model::SessionId) -> Vec<Seat> {
-        self.by_seat
+    pub fn keys_of(&self, session: hulse_model::SessionId) -> Vec<ClientKey> {
+        self.by_key
             .range((session, 0)..=(session, u64::MAX))
-            .map(|(seat, _)| *seat)
+            .map(|(client_key, _)| *client_key)
             .collect()
     }
 
     fn insert(&mut self, producer: Producer) {
-        let seat = producer.seat;
-        let taken = self.by_name.insert(producer.name.clone(), seat);
+        let client_key = producer.client_key;
+        let taken = self.by_name.insert(producer.name.clone(), client_key);
         // Invariant: a name has one holder; admission asked before.
         assert!(
             taken.is_none(),
             "producer name '{}' was given twice",
             producer.name
         );
-        let before = self.by_seat.insert(seat, Box::new(producer));
+        let before = self.by_key.insert(client_key, Box::new(producer));
         // Invariant: a seat has one producer; admission asked before.
-        assert!(before.is_none(), "producer {seat:?} was admitted twice");
+        assert!(
+            before.is_none(),
+            "producer {client_key:?} was admitted twice"
+        );
     }
 
-    pub fn remove(&mut self, seat: Seat) -> Option<Producer> {
-        let producer = self.by_seat.remove(&seat)?;
+    pub fn remove(&mut self, client_key: ClientKey) -> Option<Producer> {
+        let producer = self.by_key.remove(&client_key)?;
         self.by_name.remove(&producer.name);
-        for appending in self
-            .appending
+        for append in self
+            .pending_appends
             .iter_mut()
-            .filter(|appending| appending.seat == Some(seat))
+            .filter(|append| append.client_key == Some(client_key))
         {
-            appending.seat = None;
+            append.client_key = None;
         }
-        self.held_back.retain(|held_back| held_back.seat != seat);
+        self.throttled
+            .retain(|throttled| throttled.client_key != client_key);
         Some(*producer)
     }
 
     /// Nobody is here and nothing on its way.
-    pub fn let_go_of_room(&mut self) {
-        self.appending = SmallQueue::default();
-        self.held_back = VecDeque::new();
+    pub fn release_memory(&mut self) {
+        self.pending_appends = SmallQueue::default();
+        self.throttled = VecDeque::new();
     }
 
     pub fn check(&self) {
         // Invariant: both maps speak of the same producers.
         assert!(
-            self.by_name.len() == self.by_seat.len(),
+            self.by_name.len() == self.by_key.len(),
             "producers by name and by seat differ"
         );
-        for (name, seat) in self.by_name.iter() {
+        for (name, client_key) in self.by_name.iter() {
             assert!(
-                self.by_seat
-                    .get(seat)
+                self.by_key
+                    .get(client_key)
                     .is_some_and(|producer| producer.name == *name),
                 "'{name}' has no producer"
             );
         }
-        let bytes: u64 = self.appending.iter().map(|appending| appending.bytes).sum();
+        let bytes: u64 = self.pending_appends.iter().map(|append| append.bytes).sum();
         // Invariant: pending bytes are those of what is pending.
         assert!(
-            bytes == self.appending_bytes,
+            bytes == self.pending_bytes,
             "{} pending bytes counted, {bytes} there",
-            self.appending_bytes
+            self.pending_bytes
         );
-        for producer in self.by_seat.values() {
-            let seat = Some(producer.seat);
+        for producer in self.by_key.values() {
+            let client_key = Some(producer.client_key);
             let pending = self
-                .appending
+                .pending_appends
                 .iter()
-                .filter(|appending| appending.seat == seat)
+                .filter(|append| append.client_key == client_key)
                 .count();
-            let held_back = self.held_back.iter();
-            let held_back = held_back.filter(|held_back| Some(held_back.seat) == seat);
-            let pending = (pending + held_back.count()) as u64;
+            let throttled = self.throttled.iter();
+            let throttled = throttled.filter(|throttled| Some(throttled.client_key) == client_key);
+            let pending = (pending + throttled.count()) as u64;
             // Invariant: each publish is answered once.
             assert!(
                 pending == producer.pending,
@@ -209,29 +218,29 @@ impl Producers {
             );
             // Invariant: whoever leaves waits for something.
             assert!(
-                (producer.leaving.is_none() && !producer.is_dismissed) || pending > 0,
+                (producer.close_request.is_none() && !producer.is_disconnecting) || pending > 0,
                 "producer '{}' leaves and does not go",
                 producer.name
             );
         }
         // Invariant: what is held back is somebody's.
         assert!(
-            self.held_back
+            self.throttled
                 .iter()
-                .all(|held_back| self.by_seat.contains_key(&held_back.seat)),
+                .all(|throttled| self.by_key.contains_key(&throttled.client_key)),
             "a publish is held back whose producer is gone"
         );
-        if let Some(seat) = self.exclusive.seat() {
+        if let Some(client_key) = self.exclusive.client_key() {
             // Invariant: who has exclusive access is there, and nobody else.
             assert!(
-                self.by_seat.len() == 1 && self.by_seat.contains_key(&seat),
-                "{seat:?} has exclusive access, and {} producers are there",
-                self.by_seat.len()
+                self.by_key.len() == 1 && self.by_key.contains_key(&client_key),
+                "{client_key:?} has exclusive access, and {} producers are there",
+                self.by_key.len()
             );
         }
         // Invariant: a fenced topic has no producers, and something to wait for.
         assert!(
-            !self.fenced || (self.by_seat.is_empty() && !self.appending.is_empty()),
+            !self.fenced || (self.by_key.is_empty() && !self.pending_appends.is_empty()),
             "fenced for nothing"
         );
     }

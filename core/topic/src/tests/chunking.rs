@@ -1,6 +1,6 @@
 //! Large messages whose consumer takes no more: how many of their chunks may wait, and what becomes of them in the end.
 
-use super::world::{World, at, chunk_entry};
+use super::fixture::{Fixture, at, chunk_entry};
 use crate::TopicSettings;
 use hulse_events::SubscriptionType::{KeyShared, Shared};
 use hulse_model::Position;
@@ -10,109 +10,109 @@ const NOTHING: [i64; 0] = [];
 
 /// Consumer 1 took the first chunk and wants nothing more; consumer 2 has permits; the other chunks come, then an
 /// ordinary message.
-fn one_is_stuck(chunks: i32, change: impl FnOnce(&mut TopicSettings)) -> World {
-    let mut world = World::with(change);
-    world.publish_many(0);
-    world.consumer(1, 1, Shared);
-    world.flow(1, 1, 1);
-    world.publish_entry(900, 1, 0, chunk_entry("m", 0, chunks));
-    world.consumer(2, 1, Shared);
-    world.flow(2, 1, 1000);
+fn with_stuck_consumer(chunks: i32, change: impl FnOnce(&mut TopicSettings)) -> Fixture {
+    let mut fixture = Fixture::with(change);
+    fixture.publish_many(0);
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 1);
+    fixture.publish_entry(900, 1, 0, chunk_entry("m", 0, chunks));
+    fixture.consumer(2, 1, Shared);
+    fixture.flow(2, 1, 1000);
     for chunk in 1..chunks {
-        world.publish_entry(900, 1, 0, chunk_entry("m", chunk, chunks));
+        fixture.publish_entry(900, 1, 0, chunk_entry("m", chunk, chunks));
     }
-    world.publish(900, 1, 1);
-    assert_eq!(world.got_entries(1), [0]);
-    world
+    fixture.publish(900, 1, 1);
+    assert_eq!(fixture.take_entry_ids(1), [0]);
+    fixture
 }
 
-fn why(world: &World, position: Position) -> (String, String) {
-    let now = world.topic.why("sub", Some(position), world.now());
+fn why(fixture: &Fixture, position: Position) -> (String, String) {
+    let now = fixture.topic.why("sub", Some(position), fixture.now());
     now.map(|why| (why.reason, why.text)).unwrap()
 }
 
 #[test]
-fn thousands_of_chunks_that_wait_for_one_consumer_hold_up_no_other() {
-    let mut world = one_is_stuck(5_000, |_| {});
-    assert_eq!(world.got_entries(2), [5_000]);
-    assert_eq!(world.topic.stats().subscriptions[0].replay_entries, 4_999);
-    world.flow(1, 1, 10_000);
-    assert_eq!(world.got_entries(1), Vec::from_iter(1..5_000));
+fn chunks_waiting_for_one_consumer_do_not_block_others() {
+    let mut fixture = with_stuck_consumer(5_000, |_| {});
+    assert_eq!(fixture.take_entry_ids(2), [5_000]);
+    assert_eq!(fixture.topic.stats().subscriptions[0].replay_entries, 4_999);
+    fixture.flow(1, 1, 10_000);
+    assert_eq!(fixture.take_entry_ids(1), Vec::from_iter(1..5_000));
 }
 
 #[test]
-fn there_is_an_end_to_it_which_is_told_and_passes() {
-    let mut world = one_is_stuck(20, |settings| settings.resting_max = 10);
-    assert_eq!(world.got_entries(2), NOTHING);
-    let (reason, text) = why(&world, at(20));
+fn waiting_chunk_limit_is_reported_and_clears() {
+    let mut fixture = with_stuck_consumer(20, |settings| settings.deferred_max = 10);
+    assert_eq!(fixture.take_entry_ids(2), NOTHING);
+    let (reason, text) = why(&fixture, at(20));
     assert_eq!(reason, "too-many-wait", "{text}");
     assert!(text.contains("other chunks"), "{text}");
-    assert_eq!(world.topic.find_stalled(), None);
+    assert_eq!(fixture.topic.find_stalled(), None);
     // One who leaves leaves all chunks to the others, from the first on.
-    world.leave(1, 1);
-    assert_eq!(world.got_entries(2), Vec::from_iter(0..21));
+    fixture.close_consumer(1, 1);
+    assert_eq!(fixture.take_entry_ids(2), Vec::from_iter(0..21));
 }
 
 #[test]
-fn chunks_that_were_being_read_for_one_who_left_do_not_come_before_the_first() {
-    let mut world = one_is_stuck(3, |_| {});
-    assert_eq!(world.got_entries(2), [3]);
-    world.prompt_log = false;
-    world.flow(1, 1, 10);
-    world.leave(1, 1);
-    while !world.asked().is_empty() {
-        world.answer_all();
+fn chunks_read_for_closed_consumer_do_not_overtake_first_chunk() {
+    let mut fixture = with_stuck_consumer(3, |_| {});
+    assert_eq!(fixture.take_entry_ids(2), [3]);
+    fixture.auto_complete_log = false;
+    fixture.flow(1, 1, 10);
+    fixture.close_consumer(1, 1);
+    while !fixture.pending_requests().is_empty() {
+        fixture.complete_all();
     }
-    assert_eq!(world.got_entries(2), [0, 1, 2]);
+    assert_eq!(fixture.take_entry_ids(2), [0, 1, 2]);
 }
 
 /// Nobody was sent these yet, so only their places tell that they belong together.
 #[test]
 fn a_chunk_that_is_being_read_does_not_overtake_one_that_has_to_be_read_again() {
-    let mut world = one_is_stuck(5, |settings| settings.read_entries_max = 1);
-    assert_eq!(world.got_entries(2), [5]);
-    world.prompt_log = false;
+    let mut fixture = with_stuck_consumer(5, |settings| settings.read_entries_max = 1);
+    assert_eq!(fixture.take_entry_ids(2), [5]);
+    fixture.auto_complete_log = false;
     // For one permit each of them is fetched, as nothing has come yet.
-    world.flow(1, 1, 1);
-    world.flow(2, 1, 1);
-    world.flow(2, 1, 1);
-    world.answer(0);
-    assert_eq!(world.got_entries(1), [1]);
+    fixture.flow(1, 1, 1);
+    fixture.flow(2, 1, 1);
+    fixture.flow(2, 1, 1);
+    fixture.complete(0);
+    assert_eq!(fixture.take_entry_ids(1), [1]);
     // The second finds no permit left; the third is on its way when there is one again.
-    world.answer(0);
-    world.flow(1, 1, 1);
-    while !world.asked().is_empty() {
-        world.answer(0);
+    fixture.complete(0);
+    fixture.flow(1, 1, 1);
+    while !fixture.pending_requests().is_empty() {
+        fixture.complete(0);
     }
-    assert_eq!(world.got_entries(1), [2]);
-    world.prompt_log = true;
-    world.flow(1, 1, 10);
-    assert_eq!(world.got_entries(1), [3, 4]);
+    assert_eq!(fixture.take_entry_ids(1), [2]);
+    fixture.auto_complete_log = true;
+    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.take_entry_ids(1), [3, 4]);
 }
 
 #[test]
-fn chunks_that_expire_while_they_wait_leave_nothing_behind() {
+fn expired_waiting_chunks_leave_no_state() {
     for kind in [Shared, KeyShared] {
-        let mut world = World::with(|settings| settings.message_ttl = Duration::from_secs(60));
-        world.publish_many(0);
-        world.consumer(1, 1, kind);
-        world.flow(1, 1, 1);
+        let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(60));
+        fixture.publish_many(0);
+        fixture.consumer(1, 1, kind);
+        fixture.flow(1, 1, 1);
         for chunk in 0..3 {
-            world.publish_entry(900, 1, 0, chunk_entry("m", chunk, 4));
+            fixture.publish_entry(900, 1, 0, chunk_entry("m", chunk, 4));
         }
-        assert_eq!(world.got_entries(1), [0]);
-        world.advance(600_000);
-        let stats = &world.topic.stats().subscriptions[0];
+        assert_eq!(fixture.take_entry_ids(1), [0]);
+        fixture.advance(600_000);
+        let stats = &fixture.topic.stats().subscriptions[0];
         let left = (stats.backlog_entries, stats.unacked_messages);
         assert_eq!((left, stats.replay_entries), ((0, 0), 0), "{kind:?}");
         // Its last chunk comes too late, and is as any other message.
-        world.publish_entry(900, 1, 0, chunk_entry("m", 3, 4));
-        world.publish(900, 1, 1);
-        world.flow(1, 1, 10);
-        assert_eq!(world.got_entries(1), [3, 4], "{kind:?}");
-        world.consumer(2, 1, kind);
-        world.flow(2, 1, 10);
-        world.leave(1, 1);
-        assert_eq!(world.got_entries(2), [3, 4], "{kind:?}");
+        fixture.publish_entry(900, 1, 0, chunk_entry("m", 3, 4));
+        fixture.publish(900, 1, 1);
+        fixture.flow(1, 1, 10);
+        assert_eq!(fixture.take_entry_ids(1), [3, 4], "{kind:?}");
+        fixture.consumer(2, 1, kind);
+        fixture.flow(2, 1, 10);
+        fixture.close_consumer(1, 1);
+        assert_eq!(fixture.take_entry_ids(2), [3, 4], "{kind:?}");
     }
 }

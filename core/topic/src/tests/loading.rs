@@ -1,223 +1,245 @@
 //! The log is opened when somebody comes, and closed when nobody is left.
 
-use super::world::{World, at, code, subscribe};
+use super::fixture::{Fixture, at, code, subscribe};
 use hulse_events::{
-    LogError, LogReply, LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter,
+    ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
 };
 
 #[test]
-fn newcomers_wait_for_the_log_and_are_admitted_in_order() {
-    let mut world = World::new();
-    world.prompt_log = false;
-    world.producer(1, 1, None);
-    world.producer(2, 1, None);
+fn pending_clients_wait_for_load_and_are_admitted_in_order() {
+    let mut fixture = Fixture::new();
+    fixture.auto_complete_log = false;
+    fixture.producer(1, 1, None);
+    fixture.producer(2, 1, None);
     assert!(
-        matches!(world.asked()[..], [LogRequest::Open { create: true }]),
+        matches!(
+            fixture.pending_requests()[..],
+            [LogRequest::Open { create: true }]
+        ),
         "opened once"
     );
-    world.answer_all();
-    let heard: Vec<u64> = world.heard().iter().map(|(session, _)| *session).collect();
-    assert_eq!(heard, [1, 2]);
+    fixture.complete_all();
+    let events: Vec<u64> = fixture
+        .take_events()
+        .iter()
+        .map(|(session, _)| *session)
+        .collect();
+    assert_eq!(events, [1, 2]);
 }
 
 #[test]
-fn a_topic_that_cannot_be_opened_refuses_everybody_and_sleeps() {
+fn open_failure_rejects_all_clients_and_unloads() {
     let no_namespace = LogError::NoSuchNamespace("public/default".to_owned());
     for (error, expected) in [
-        (no_namespace, RefusalCode::TopicNotFound),
-        (
-            LogError::Fenced("t".to_owned()),
-            RefusalCode::ServiceNotReady,
-        ),
+        (no_namespace, ErrorCode::TopicNotFound),
+        (LogError::Fenced("t".to_owned()), ErrorCode::ServiceNotReady),
         (
             LogError::Timeout("t".to_owned()),
-            RefusalCode::ServiceNotReady,
+            ErrorCode::ServiceNotReady,
         ),
-        (LogError::Io("t".to_owned()), RefusalCode::PersistenceError),
+        (LogError::Io("t".to_owned()), ErrorCode::PersistenceError),
     ] {
-        let mut world = World::new();
-        world.log.open_error = Some(error);
-        world.producer(1, 1, None);
-        world.consumer(2, 1, SubscriptionType::Shared);
-        let heard = world.heard();
-        assert_eq!(heard.len(), 2);
+        let mut fixture = Fixture::new();
+        fixture.log.open_error = Some(error);
+        fixture.producer(1, 1, None);
+        fixture.consumer(2, 1, SubscriptionType::Shared);
+        let events = fixture.take_events();
+        assert_eq!(events.len(), 2);
         assert!(
-            heard
+            events
                 .iter()
-                .all(|(_, letter)| code(letter) == Some(expected)),
-            "{heard:?}"
+                .all(|(_, event)| code(event) == Some(expected)),
+            "{events:?}"
         );
-        assert!(world.asleep > 0);
+        assert!(fixture.unload_count > 0);
     }
 }
 
 #[test]
 fn a_consumer_that_does_not_force_creation_creates_nothing() {
-    let mut world = World::new();
+    let mut fixture = Fixture::new();
     let mut add = subscribe(1, SubscriptionType::Shared);
     add.force_topic_creation = false;
-    world.prompt_log = false;
-    world.subscribe(1, add);
+    fixture.auto_complete_log = false;
+    fixture.subscribe(1, add);
     assert!(matches!(
-        world.asked()[..],
+        fixture.pending_requests()[..],
         [LogRequest::Open { create: false }]
     ));
-    world.producer(2, 1, None);
-    world.answer(0);
+    fixture.producer(2, 1, None);
+    fixture.complete(0);
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::TopicNotFound)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::TopicNotFound)
     );
     assert!(
-        matches!(world.asked()[..], [LogRequest::Open { create: true }]),
+        matches!(
+            fixture.pending_requests()[..],
+            [LogRequest::Open { create: true }]
+        ),
         "a producer came meanwhile"
     );
-    world.answer_all();
+    fixture.complete_all();
     assert!(matches!(
-        world.heard_by(2)[..],
-        [SessionLetter::ProducerReady { .. }]
+        fixture.take_events_for(2)[..],
+        [SessionEvent::ProducerReady { .. }]
     ));
-    let mut world = World::with(|settings| settings.auto_create_topics = false);
-    world.producer(1, 1, None);
+    let mut fixture = Fixture::with(|settings| settings.auto_create_topics = false);
+    fixture.producer(1, 1, None);
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::TopicNotFound)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::TopicNotFound)
     );
 }
 
 /// Each closing ends a ledger, and a list of them is written whole. So who publishes now and then has no more of them than one
 /// who stays.
 #[test]
-fn a_ledger_that_would_stay_is_kept_open_where_few_topics_are_awake() {
+fn retained_ledger_stays_open_while_few_topics_are_loaded() {
     const HOUR_MS: u64 = 3_600_000;
-    let idle_with = |is_retained, change: fn(&mut World)| {
-        let mut world = World::with(|settings| {
-            settings.is_retained = is_retained;
-            settings.idle_before_sleep_after_writing = std::time::Duration::from_secs(4 * 3600);
+    let idle_with = |is_retained, change: fn(&mut Fixture)| {
+        let mut fixture = Fixture::with(|settings| {
+            settings.has_retention = is_retained;
+            settings.idle_timeout_after_write = std::time::Duration::from_secs(4 * 3600);
         });
-        world.topic.look_about(1000);
-        world.consumer(1, 1, SubscriptionType::Shared);
-        world.flow(1, 1, 10);
-        world.publish_many(2);
-        change(&mut world);
-        world.tell(1, TopicLetter::SessionGone);
-        world.tell(900, TopicLetter::SessionGone);
-        world.advance(3 * HOUR_MS);
-        let after_three_hours = world.asleep;
-        world.advance(2 * HOUR_MS);
-        (after_three_hours, world.asleep)
+        fixture.topic.set_loaded_topic_count(1000);
+        fixture.consumer(1, 1, SubscriptionType::Shared);
+        fixture.flow(1, 1, 10);
+        fixture.publish_many(2);
+        change(&mut fixture);
+        fixture.send(1, TopicCommand::SessionClosed);
+        fixture.send(900, TopicCommand::SessionClosed);
+        fixture.advance(3 * HOUR_MS);
+        let after_three_hours = fixture.unload_count;
+        fixture.advance(2 * HOUR_MS);
+        (after_three_hours, fixture.unload_count)
     };
     let idle = |change| idle_with(false, change);
     assert_eq!(idle(|_| {}), (0, 1));
-    let acked = |world: &mut World| world.ack(1, 1, &[at(0), at(1)]);
+    let acked = |fixture: &mut Fixture| fixture.ack(1, 1, &[at(0), at(1)]);
     assert_eq!(idle(acked), (1, 1), "nothing is left of it");
     assert_eq!(idle_with(true, acked), (0, 1), "it is retained");
-    assert_eq!(idle(|world| world.topic.look_about(1001)), (1, 1));
+    assert_eq!(
+        idle(|fixture| fixture.topic.set_loaded_topic_count(1001)),
+        (1, 1)
+    );
 }
 
 #[test]
-fn a_topic_that_nobody_uses_saves_its_cursors_closes_its_log_and_sleeps() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.flow(1, 1, 10);
-    world.prompt_log = false;
-    world.ack(1, 1, &[at(0)]);
-    world.tell(1, TopicLetter::SessionGone);
-    world.tell(900, TopicLetter::SessionGone);
-    world.advance(499);
-    assert!(world.asked().is_empty());
-    world.advance(1);
+fn idle_topic_saves_cursors_closes_log_and_unloads() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.flow(1, 1, 10);
+    fixture.auto_complete_log = false;
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.send(1, TopicCommand::SessionClosed);
+    fixture.send(900, TopicCommand::SessionClosed);
+    fixture.advance(499);
+    assert!(fixture.pending_requests().is_empty());
+    fixture.advance(1);
     assert!(
-        matches!(world.asked()[..], [LogRequest::SaveCursor { .. }]),
+        matches!(
+            fixture.pending_requests()[..],
+            [LogRequest::SaveCursor { .. }]
+        ),
         "within the second"
     );
-    world.advance(59_499);
-    world.answer_all();
-    assert!(world.log.is_open);
-    world.advance(1);
-    assert!(matches!(world.asked()[..], [LogRequest::Close]));
-    assert_eq!(world.asleep, 0);
-    world.answer_all();
-    assert_eq!(world.asleep, 1);
+    fixture.advance(59_499);
+    fixture.complete_all();
+    assert!(fixture.log.is_open);
+    fixture.advance(1);
+    assert!(matches!(
+        fixture.pending_requests()[..],
+        [LogRequest::Close]
+    ));
+    assert_eq!(fixture.unload_count, 0);
+    fixture.complete_all();
+    assert_eq!(fixture.unload_count, 1);
 }
 
 #[test]
-fn what_is_unsaved_is_saved_before_the_log_is_closed() {
-    let mut world =
-        World::with(|settings| settings.ack_save_delay = std::time::Duration::from_secs(1000));
-    world.publish_many(1);
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.flow(1, 1, 10);
-    world.ack(1, 1, &[at(0)]);
-    world.tell(1, TopicLetter::SessionGone);
-    world.tell(900, TopicLetter::SessionGone);
-    world.prompt_log = false;
-    world.advance(60_000);
-    assert!(matches!(world.asked()[..], [LogRequest::SaveCursor { .. }]));
-    world.answer_all();
-    assert_eq!(world.asleep, 1);
-    world.crash();
-    world.prompt_log = true;
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.flow(1, 1, 10);
-    assert_eq!(world.got_entries(1), [] as [i64; 0]);
+fn dirty_cursors_are_saved_before_close() {
+    let mut fixture =
+        Fixture::with(|settings| settings.ack_save_delay = std::time::Duration::from_secs(1000));
+    fixture.publish_many(1);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.flow(1, 1, 10);
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.send(1, TopicCommand::SessionClosed);
+    fixture.send(900, TopicCommand::SessionClosed);
+    fixture.auto_complete_log = false;
+    fixture.advance(60_000);
+    assert!(matches!(
+        fixture.pending_requests()[..],
+        [LogRequest::SaveCursor { .. }]
+    ));
+    fixture.complete_all();
+    assert_eq!(fixture.unload_count, 1);
+    fixture.crash();
+    fixture.auto_complete_log = true;
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.take_entry_ids(1), [] as [i64; 0]);
 }
 
 #[test]
 fn a_log_that_cannot_save_is_closed_after_one_more_try() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.flow(1, 1, 10);
-    world.ack(1, 1, &[at(0)]);
-    world.log.saves_to_fail = u32::MAX;
-    world.shut_down();
-    world.advance(20_000);
-    assert!(world.asleep > 0);
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.flow(1, 1, 10);
+    fixture.ack(1, 1, &[at(0)]);
+    fixture.log.saves_to_fail = u32::MAX;
+    fixture.shut_down();
+    fixture.advance(20_000);
+    assert!(fixture.unload_count > 0);
 }
 
 #[test]
-fn who_comes_while_the_log_is_closing_gets_it_opened_again() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.tell(900, TopicLetter::SessionGone);
-    world.prompt_log = false;
-    world.advance(60_000);
-    assert!(matches!(world.asked()[..], [LogRequest::Close]));
-    world.producer(1, 1, None);
-    assert_eq!(world.heard(), []);
-    world.answer_all();
+fn client_arriving_during_close_reopens_log() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.send(900, TopicCommand::SessionClosed);
+    fixture.auto_complete_log = false;
+    fixture.advance(60_000);
     assert!(matches!(
-        world.heard()[..],
-        [(1, SessionLetter::ProducerReady { .. })]
+        fixture.pending_requests()[..],
+        [LogRequest::Close]
     ));
-    assert_eq!(world.asleep, 0);
+    fixture.producer(1, 1, None);
+    assert_eq!(fixture.take_events(), []);
+    fixture.complete_all();
+    assert!(matches!(
+        fixture.take_events()[..],
+        [(1, SessionEvent::ProducerReady { .. })]
+    ));
+    assert_eq!(fixture.unload_count, 0);
 }
 
 #[test]
-fn who_comes_in_time_keeps_the_topic_awake() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.tell(900, TopicLetter::SessionGone);
-    world.advance(59_000);
-    world.producer(1, 1, None);
-    world.advance(600_000);
-    assert!(world.log.is_open);
-    assert_eq!(world.asleep, 0);
+fn new_client_cancels_idle_unload() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.send(900, TopicCommand::SessionClosed);
+    fixture.advance(59_000);
+    fixture.producer(1, 1, None);
+    fixture.advance(600_000);
+    assert!(fixture.log.is_open);
+    assert_eq!(fixture.unload_count, 0);
 }
 
 #[test]
-fn a_lost_log_sends_everybody_away() {
-    let mut world = World::new();
-    world.producer(1, 1, None);
-    world.consumer(2, 1, SubscriptionType::Shared);
-    world.flow(2, 1, 10);
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    world.answer(0);
-    world.answer(0);
-    world.ack_with(
+fn lost_log_closes_all_clients() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, None);
+    fixture.consumer(2, 1, SubscriptionType::Shared);
+    fixture.flow(2, 1, 10);
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    fixture.complete(0);
+    fixture.complete(0);
+    fixture.ack_with(
         2,
         1,
         Some(8),
@@ -225,172 +247,175 @@ fn a_lost_log_sends_everybody_away() {
         at(0),
         None,
     );
-    world.publish(1, 1, 1);
-    world.heard();
-    let late: Vec<LogRequest> = world.log.requests.drain(..).collect();
-    world.reply(LogReply::Lost {
+    fixture.publish(1, 1, 1);
+    fixture.take_events();
+    let late: Vec<LogRequest> = fixture.log.requests.drain(..).collect();
+    fixture.reply(LogReply::Lost {
         error: LogError::Fenced("t".to_owned()),
     });
     assert_eq!(
-        world.heard_by(1),
+        fixture.take_events_for(1),
         [
-            SessionLetter::Dropped { producer_id: 1 },
-            SessionLetter::CloseProducer { producer_id: 1 }
+            SessionEvent::Dropped { producer_id: 1 },
+            SessionEvent::CloseProducer { producer_id: 1 }
         ]
     );
-    let heard = world.heard_by(2);
-    assert_eq!(heard[0], SessionLetter::CloseConsumer { consumer_id: 1 });
+    let events = fixture.take_events_for(2);
+    assert_eq!(events[0], SessionEvent::CloseConsumer { consumer_id: 1 });
     assert_eq!(
-        code(&heard[1]),
-        Some(RefusalCode::ServiceNotReady),
+        code(&events[1]),
+        Some(ErrorCode::ServiceNotReady),
         "the ack has no receipt"
     );
-    assert_eq!(world.asleep, 1);
+    assert_eq!(fixture.unload_count, 1);
     // A late answer is nobody's.
     for request in late {
-        if let LogRequest::Append { ticket, .. } = request {
-            world.reply(LogReply::Stored {
-                ticket,
+        if let LogRequest::Append { op_id, .. } = request {
+            fixture.reply(LogReply::Stored {
+                op_id,
                 position: at(1),
             });
         }
     }
-    world.log.is_open = false;
-    world.log.cursors.clear();
-    world.consumer(2, 1, SubscriptionType::Shared);
-    world.answer(0);
-    world.heard();
+    fixture.log.is_open = false;
+    fixture.log.cursors.clear();
+    fixture.consumer(2, 1, SubscriptionType::Shared);
+    fixture.complete(0);
+    fixture.take_events();
     let error = Err(LogError::Io("late".to_owned()));
-    world.reply(LogReply::CursorSaved {
-        ticket: 1,
+    fixture.reply(LogReply::CursorSaved {
+        op_id: 1,
         name: "sub".to_owned(),
         result: error,
     });
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [],
         "nor does it harm a new subscription of that name"
     );
-    world.prompt_log = true;
-    world.producer(1, 2, None);
+    fixture.auto_complete_log = true;
+    fixture.producer(1, 2, None);
     assert!(
-        matches!(world.heard_by(1)[..], [SessionLetter::ProducerReady { .. }]),
+        matches!(
+            fixture.take_events_for(1)[..],
+            [SessionEvent::ProducerReady { .. }]
+        ),
         "it can be opened again"
     );
 }
 
 #[test]
-fn at_shutdown_clients_are_told_receipts_given_and_cursors_saved() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.producer(1, 1, None);
-    world.producer(2, 1, None);
-    world.consumer(3, 1, SubscriptionType::Shared);
-    world.flow(3, 1, 10);
-    world.ack(3, 1, &[at(0)]);
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    world.heard();
-    world.shut_down();
+fn shutdown_closes_clients_sends_receipts_and_saves_cursors() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.producer(1, 1, None);
+    fixture.producer(2, 1, None);
+    fixture.consumer(3, 1, SubscriptionType::Shared);
+    fixture.flow(3, 1, 10);
+    fixture.ack(3, 1, &[at(0)]);
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    fixture.take_events();
+    fixture.shut_down();
     assert_eq!(
-        world.heard_by(2),
-        [SessionLetter::CloseProducer { producer_id: 1 }]
+        fixture.take_events_for(2),
+        [SessionEvent::CloseProducer { producer_id: 1 }]
     );
     assert_eq!(
-        world.heard_by(3),
-        [SessionLetter::CloseConsumer { consumer_id: 1 }]
+        fixture.take_events_for(3),
+        [SessionEvent::CloseConsumer { consumer_id: 1 }]
     );
-    assert_eq!(world.heard_by(1), [], "its publish is under way");
-    world.publish(1, 1, 1);
+    assert_eq!(fixture.take_events_for(1), [], "its publish is under way");
+    fixture.publish(1, 1, 1);
     assert_eq!(
-        world.heard_by(1),
-        [SessionLetter::Dropped { producer_id: 1 }]
+        fixture.take_events_for(1),
+        [SessionEvent::Dropped { producer_id: 1 }]
     );
     assert!(
-        !world
-            .asked()
+        !fixture
+            .pending_requests()
             .iter()
             .any(|request| matches!(request, LogRequest::Close))
     );
-    world.answer_all();
+    fixture.complete_all();
     assert!(matches!(
-        world.heard_by(1)[..],
+        fixture.take_events_for(1)[..],
         [
-            SessionLetter::Stored { sequence_id: 0, .. },
-            SessionLetter::CloseProducer { producer_id: 1 }
+            SessionEvent::Stored { sequence_id: 0, .. },
+            SessionEvent::CloseProducer { producer_id: 1 }
         ]
     ));
-    assert!(!world.log.is_open);
-    assert_eq!(world.asleep, 1);
-    world.producer(4, 1, None);
+    assert!(!fixture.log.is_open);
+    assert_eq!(fixture.unload_count, 1);
+    fixture.producer(4, 1, None);
     assert_eq!(
-        code(&world.heard_by(4)[0]),
-        Some(RefusalCode::ServiceNotReady)
+        code(&fixture.take_events_for(4)[0]),
+        Some(ErrorCode::ServiceNotReady)
     );
 }
 
 #[test]
-fn shutdown_of_a_topic_that_is_opening_refuses_who_waits_and_closes() {
-    let mut world = World::new();
-    world.prompt_log = false;
-    world.producer(1, 1, None);
-    world.shut_down();
+fn shutdown_during_open_rejects_pending_clients() {
+    let mut fixture = Fixture::new();
+    fixture.auto_complete_log = false;
+    fixture.producer(1, 1, None);
+    fixture.shut_down();
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::ServiceNotReady)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::ServiceNotReady)
     );
-    world.answer_all();
-    assert_eq!(world.asleep, 1);
-    assert!(!world.log.is_open);
+    fixture.complete_all();
+    assert_eq!(fixture.unload_count, 1);
+    assert!(!fixture.log.is_open);
 }
 
 #[test]
-fn a_damaged_cursor_begins_again_and_is_saved_whole() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.consumer(1, 1, SubscriptionType::Shared);
-    let cursor = world.log.cursors.get_mut("sub").unwrap();
+fn corrupt_cursor_restarts_at_first_entry_and_is_snapshotted() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    let cursor = fixture.log.cursors.get_mut("sub").unwrap();
     let whole = cursor.snapshot.clone();
     cursor.snapshot = whole.slice(..whole.len() - 1);
-    world.crash();
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.flow(1, 1, 10);
-    assert_eq!(world.got_entries(1), [0, 1]);
+    fixture.crash();
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     assert!(
-        world.reports[0].contains("begins again at the first entry"),
+        fixture.reports[0].contains("begins again at the first entry"),
         "{:?}",
-        world.reports
+        fixture.reports
     );
-    world.advance(1000);
-    assert!(world.log.cursors["sub"].snapshot.len() >= whole.len());
+    fixture.advance(1000);
+    assert!(fixture.log.cursors["sub"].snapshot.len() >= whole.len());
 }
 
 #[test]
-fn a_cursor_whose_newest_records_are_lost_begins_at_what_is_left_and_is_saved_whole() {
+fn cursor_with_lost_records_uses_the_rest_and_is_snapshotted() {
     for remembered in [true, false] {
-        let mut world = World::new();
-        world.publish_many(2);
-        world.consumer(1, 1, SubscriptionType::Shared);
-        let cursor = world.log.cursors.get_mut("sub").unwrap();
+        let mut fixture = Fixture::new();
+        fixture.publish_many(2);
+        fixture.consumer(1, 1, SubscriptionType::Shared);
+        let cursor = fixture.log.cursors.get_mut("sub").unwrap();
         cursor.lost = Some("the disk ate it".to_owned());
         cursor.deltas.clear();
         if !remembered {
             cursor.snapshot.clear();
         }
-        world.crash();
-        world.consumer(1, 1, SubscriptionType::Shared);
-        world.flow(1, 1, 10);
-        assert_eq!(world.got_entries(1), [0, 1]);
-        let report = &world.reports[0];
+        fixture.crash();
+        fixture.consumer(1, 1, SubscriptionType::Shared);
+        fixture.flow(1, 1, 10);
+        assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+        let report = &fixture.reports[0];
         assert!(
             report.contains("lost") && report.contains("the disk ate it"),
             "{report}"
         );
         assert!(report.contains("'sub'"), "{report}");
-        world.log.cursors.get_mut("sub").unwrap().snapshot.clear();
-        world.advance(1000);
+        fixture.log.cursors.get_mut("sub").unwrap().snapshot.clear();
+        fixture.advance(1000);
         assert!(
-            !world.log.cursors["sub"].snapshot.is_empty(),
+            !fixture.log.cursors["sub"].snapshot.is_empty(),
             "a snapshot is saved"
         );
     }
@@ -398,70 +423,72 @@ fn a_cursor_whose_newest_records_are_lost_begins_at_what_is_left_and_is_saved_wh
 
 #[test]
 fn a_cursor_of_a_newer_version_is_left_alone() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.consumer(1, 1, SubscriptionType::Shared);
-    world.log.cursors.get_mut("sub").unwrap().snapshot = bytes::Bytes::from_static(&[250, 0, 0]);
-    world.crash();
-    world.consumer(1, 1, SubscriptionType::Shared);
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.log.cursors.get_mut("sub").unwrap().snapshot = bytes::Bytes::from_static(&[250, 0, 0]);
+    fixture.crash();
+    fixture.consumer(1, 1, SubscriptionType::Shared);
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::PersistenceError)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::PersistenceError)
     );
-    assert_eq!(world.log.cursors["sub"].snapshot[0], 250);
-    assert!(world.asleep > 0 && !world.log.is_open);
+    assert_eq!(fixture.log.cursors["sub"].snapshot[0], 250);
+    assert!(fixture.unload_count > 0 && !fixture.log.is_open);
 }
 
 #[test]
-fn a_late_answer_to_an_earlier_topic_of_that_name_is_nobodys() {
-    let mut world = World::new();
-    world.producer(1, 1, None);
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    let [LogRequest::Append { ticket, .. }] = world.asked()[..] else {
+fn late_reply_for_previous_topic_instance_is_ignored() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, None);
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    let [LogRequest::Append { op_id, .. }] = fixture.pending_requests()[..] else {
         panic!("no append")
     };
-    let ticket = *ticket;
-    world.crash();
-    world.prompt_log = true;
-    world.producer(1, 1, None);
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    world.heard();
-    world.reply(LogReply::Stored {
-        ticket,
+    let op_id = *op_id;
+    fixture.crash();
+    fixture.auto_complete_log = true;
+    fixture.producer(1, 1, None);
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    fixture.take_events();
+    fixture.reply(LogReply::Stored {
+        op_id,
         position: at(0),
     });
-    assert_eq!(world.heard(), []);
-    world.answer_all();
+    assert_eq!(fixture.take_events(), []);
+    fixture.complete_all();
     assert!(matches!(
-        world.heard()[..],
-        [(1, SessionLetter::Stored { .. })]
+        fixture.take_events()[..],
+        [(1, SessionEvent::Stored { .. })]
     ));
 }
 
 /// A topic that was woken to let go of something, and could not open its log: once is not for ever.
 #[test]
-fn a_log_that_could_not_be_opened_is_looked_after_again() {
-    let mut world = World::new();
-    let mut said = Vec::new();
-    let now = world.now();
-    world.topic.look_after_log(now, &mut said);
+fn maintenance_is_rescheduled_after_open_failure() {
+    let mut fixture = Fixture::new();
+    let mut effects = Vec::new();
+    let now = fixture.now();
+    fixture.topic.open_for_maintenance(now, &mut effects);
     assert!(matches!(
-        said[..],
+        effects[..],
         [crate::TopicEffect::Log(LogRequest::Open { create: false })]
     ));
-    said.clear();
+    effects.clear();
     let failed = |error| crate::TopicInput::Log(LogReply::OpenFailed { error });
     let busy = LogError::Timeout("the disk is busy".to_owned());
-    world.topic.handle(now, failed(busy), &mut said);
-    let last = said.last();
-    assert!(matches!(last, Some(crate::TopicEffect::Asleep { due: Some(at) }) if *at > now.moment));
+    fixture.topic.handle(now, failed(busy), &mut effects);
+    let last = effects.last();
+    assert!(
+        matches!(last, Some(crate::TopicEffect::Unloaded { due: Some(at) }) if *at > now.instant)
+    );
 
-    said.clear();
-    world.topic.look_after_log(now, &mut said);
-    said.clear();
+    effects.clear();
+    fixture.topic.open_for_maintenance(now, &mut effects);
+    effects.clear();
     let gone = LogError::NoSuchTopic("t".to_owned());
-    world.topic.handle(now, failed(gone), &mut said);
-    assert_eq!(said, [crate::TopicEffect::Asleep { due: None }]);
+    fixture.topic.handle(now, failed(gone), &mut effects);
+    assert_eq!(effects, [crate::TopicEffect::Unloaded { due: None }]);
 }

@@ -1,7 +1,7 @@
 //! A topic's log in memory, which answers when told to and fails when told to.
 
 use bytes::Bytes;
-use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicFacts};
+use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicExistence};
 use hulse_events::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug)]
 pub struct MemoryLog {
     pub requests: VecDeque<LogRequest>,
-    pub facts: TopicFacts,
+    pub existence: TopicExistence,
     pub is_open: bool,
     pub entries: BTreeMap<Position, Bytes>,
     /// Messages of each ledger; not of those that were open when the machine died.
@@ -48,7 +48,7 @@ impl MemoryLog {
     pub fn new() -> MemoryLog {
         MemoryLog {
             requests: VecDeque::new(),
-            facts: TopicFacts {
+            existence: TopicExistence {
                 exists: false,
                 namespace_exists: true,
                 partitions: None,
@@ -92,21 +92,21 @@ impl MemoryLog {
     }
 
     /// Answers one request, by its index among those that wait.
-    pub fn answer(&mut self, index: usize) -> Option<LogReply> {
+    pub fn complete(&mut self, index: usize) -> Option<LogReply> {
         let request = self.requests.remove(index)?;
         Some(match request {
-            LogRequest::Find { ticket } => {
-                let result = self.find_error.clone().map_or(Ok(self.facts), Err);
-                LogReply::Found { ticket, result }
+            LogRequest::Find { op_id } => {
+                let result = self.find_error.clone().map_or(Ok(self.existence), Err);
+                LogReply::Found { op_id, result }
             }
             LogRequest::Open { create } => self.open(create),
             LogRequest::Append {
-                ticket,
+                op_id,
                 body,
                 messages,
                 deliver_at_ms,
             } => {
-                let reply = self.append(ticket, messages, body);
+                let reply = self.append(op_id, messages, body);
                 if let (LogReply::Stored { position, .. }, Some(due_ms)) = (&reply, deliver_at_ms) {
                     let until = self.delayed.entry(position.ledger).or_default();
                     *until = due_ms.max(*until);
@@ -114,20 +114,21 @@ impl MemoryLog {
                 reply
             }
             LogRequest::Read {
-                ticket,
+                op_id,
                 from,
                 until,
                 entries_max,
                 bytes_max,
-            } => self.read(ticket, from, until, entries_max, bytes_max),
-            LogRequest::ReadAt { ticket, positions } => self.read_at(ticket, &positions),
+            } => self.read(op_id, from, until, entries_max, bytes_max),
+            LogRequest::ReadAt { op_id, positions } => self.read_at(op_id, &positions),
             LogRequest::CreateCursor {
-                ticket,
+                op_id,
                 name,
                 snapshot,
             } => {
                 // As the real log: whoever comes second is told that it is there.
-                let fails = take(&mut self.saves_to_fail) || self.cursors.contains_key(&name);
+                let fails =
+                    take_failure(&mut self.saves_to_fail) || self.cursors.contains_key(&name);
                 if !fails {
                     let cursor = SavedCursor {
                         name: name.clone(),
@@ -138,32 +139,32 @@ impl MemoryLog {
                     self.cursors.insert(name.clone(), cursor);
                 }
                 LogReply::CursorSaved {
-                    ticket,
+                    op_id,
                     name,
                     result: outcome(fails),
                 }
             }
             LogRequest::SaveCursor {
-                ticket,
+                op_id,
                 name,
                 record,
-            } => self.save(ticket, name, record),
-            LogRequest::DeleteCursor { ticket, name } => {
-                let fails = take(&mut self.deletes_to_fail);
+            } => self.save(op_id, name, record),
+            LogRequest::DeleteCursor { op_id, name } => {
+                let fails = take_failure(&mut self.deletes_to_fail);
                 if !fails {
                     self.cursors.remove(&name);
                 }
                 LogReply::CursorDeleted {
-                    ticket,
+                    op_id,
                     name,
                     result: outcome(fails),
                 }
             }
-            LogRequest::SetProperties { ticket, changes } => {
+            LogRequest::SetProperties { op_id, changes } => {
                 // As the real one does with its own.
                 let own = ["hulse.deleting", "hulse.buckets", "hulse.dropped"];
                 let is_own = changes.iter().any(|(key, _)| own.contains(&key.as_str()));
-                let fails = take(&mut self.saves_to_fail) || is_own;
+                let fails = take_failure(&mut self.saves_to_fail) || is_own;
                 for (key, value) in changes.into_iter().filter(|_| !fails) {
                     match value {
                         Some(value) => self.properties.insert(key, value),
@@ -171,33 +172,34 @@ impl MemoryLog {
                     };
                 }
                 LogReply::PropertiesSet {
-                    ticket,
+                    op_id,
                     result: outcome(fails),
                 }
             }
-            LogRequest::WriteBucket { ticket, blocks } => {
+            LogRequest::WriteBucket { op_id, blocks } => {
                 self.last_bucket += 1;
-                let fails = take(&mut self.buckets_to_fail);
+                let fails = take_failure(&mut self.buckets_to_fail);
                 if !fails {
                     self.buckets.insert(self.last_bucket, blocks);
                 }
                 let result = outcome(fails).map(|()| self.last_bucket);
-                LogReply::BucketWritten { ticket, result }
+                LogReply::BucketWritten { op_id, result }
             }
             LogRequest::ReadBlock {
-                ticket,
+                op_id,
                 bucket,
                 block,
             } => {
                 self.blocks_read += 1;
-                let fails = take(&mut self.blocks_to_fail) || take(&mut self.reads_to_fail);
+                let fails =
+                    take_failure(&mut self.blocks_to_fail) || take_failure(&mut self.reads_to_fail);
                 let blocks = self.buckets.get(&bucket);
                 let found = blocks.and_then(|blocks| blocks.get(block as usize).cloned());
                 let missing = || LogError::Damaged("no such block".to_owned());
                 let result = outcome(fails).and_then(|()| found.ok_or_else(missing));
-                LogReply::BlockRead { ticket, result }
+                LogReply::BlockRead { op_id, result }
             }
-            LogRequest::ForgetBuckets { buckets } => {
+            LogRequest::DeleteBuckets { buckets } => {
                 self.buckets.retain(|bucket, _| !buckets.contains(bucket));
                 return None;
             }
@@ -209,29 +211,29 @@ impl MemoryLog {
                 self.trims.push(up_to);
                 return None;
             }
-            LogRequest::TrimNow { ticket, up_to, .. } => {
+            LogRequest::TrimNow { op_id, up_to, .. } => {
                 self.trims.push(up_to);
-                let result = outcome(take(&mut self.saves_to_fail));
-                LogReply::TrimDone { ticket, result }
+                let result = outcome(take_failure(&mut self.saves_to_fail));
+                LogReply::TrimDone { op_id, result }
             }
             LogRequest::Terminate => {
                 let last = self.entries.last_key_value().map(|(last, _)| *last);
                 let last = last.unwrap_or(Position::EARLIEST);
                 self.terminated.get_or_insert(last);
-                let result = outcome(take(&mut self.saves_to_fail)).map(|()| last);
+                let result = outcome(take_failure(&mut self.saves_to_fail)).map(|()| last);
                 LogReply::Terminated { result }
             }
-            LogRequest::Raze => {
+            LogRequest::DeleteUnopened => {
                 assert!(!self.is_open, "razed while open");
-                self.facts.exists = false;
+                self.existence.exists = false;
                 LogReply::Deleted { result: Ok(()) }
             }
             LogRequest::Delete => {
                 assert!(self.is_open, "deleted while not open");
                 self.is_open = false;
-                let fails = take(&mut self.deletes_to_fail);
+                let fails = take_failure(&mut self.deletes_to_fail);
                 if !fails {
-                    self.facts.exists = false;
+                    self.existence.exists = false;
                     self.entries.clear();
                     self.cursors.clear();
                     self.buckets.clear();
@@ -254,24 +256,24 @@ impl MemoryLog {
         if let Some(error) = self.open_error.clone() {
             return LogReply::OpenFailed { error };
         }
-        if !self.facts.exists && !create {
+        if !self.existence.exists && !create {
             return LogReply::OpenFailed {
                 error: LogError::NoSuchTopic("t".to_owned()),
             };
         }
-        self.facts.exists = true;
+        self.existence.exists = true;
         self.is_open = true;
-        let mut extent: Vec<(i64, i64)> = Vec::new();
+        let mut ranges: Vec<(i64, i64)> = Vec::new();
         let mut bytes: Vec<(i64, u64)> = Vec::new();
         for (position, body) in &self.entries {
             let size = body.len() as u64;
-            match (extent.last_mut(), bytes.last_mut()) {
+            match (ranges.last_mut(), bytes.last_mut()) {
                 (Some(last), Some(sum)) if last.0 == position.ledger => {
                     last.1 = position.entry;
                     sum.1 += size;
                 }
                 _ => {
-                    extent.push((position.ledger, position.entry));
+                    ranges.push((position.ledger, position.entry));
                     bytes.push((position.ledger, size));
                 }
             }
@@ -279,7 +281,7 @@ impl MemoryLog {
         // A new owner writes to a new ledger.
         self.last = Position::new(self.last.ledger + 1, -1);
         LogReply::Opened {
-            extent,
+            entry_ranges: ranges,
             bytes,
             messages: self.messages.clone().into_iter().collect(),
             delayed: self.delayed.clone().into_iter().collect(),
@@ -301,15 +303,15 @@ impl MemoryLog {
         all.collect()
     }
 
-    fn append(&mut self, ticket: u64, messages: u32, body: Bytes) -> LogReply {
+    fn append(&mut self, op_id: u64, messages: u32, body: Bytes) -> LogReply {
         assert!(self.is_open, "append to a log that is not open");
         if self.terminated.is_some() {
             let error = LogError::Terminated("t".to_owned());
-            return LogReply::NotStored { ticket, error };
+            return LogReply::NotStored { op_id, error };
         }
-        if take(&mut self.appends_to_fail) {
+        if take_failure(&mut self.appends_to_fail) {
             return LogReply::NotStored {
-                ticket,
+                op_id,
                 error: LogError::Io("the disk is gone".to_owned()),
             };
         }
@@ -320,23 +322,23 @@ impl MemoryLog {
         self.entries.insert(self.last, body);
         *self.messages.entry(self.last.ledger).or_default() += u64::from(messages);
         LogReply::Stored {
-            ticket,
+            op_id,
             position: self.last,
         }
     }
 
     fn read(
         &mut self,
-        ticket: u64,
+        op_id: u64,
         from: Position,
         until: Position,
         entries_max: u32,
         bytes_max: usize,
     ) -> LogReply {
         assert!(self.is_open, "read of a log that is not open");
-        if take(&mut self.reads_to_fail) {
+        if take_failure(&mut self.reads_to_fail) {
             return LogReply::Read {
-                ticket,
+                op_id,
                 result: outcome(true).map(|()| Vec::new()),
                 damaged: Vec::new(),
             };
@@ -360,17 +362,17 @@ impl MemoryLog {
             });
         }
         LogReply::Read {
-            ticket,
+            op_id,
             result: Ok(found),
             damaged,
         }
     }
 
-    fn read_at(&mut self, ticket: u64, positions: &[Position]) -> LogReply {
+    fn read_at(&mut self, op_id: u64, positions: &[Position]) -> LogReply {
         assert!(self.is_open, "read of a log that is not open");
-        if take(&mut self.reads_to_fail) {
+        if take_failure(&mut self.reads_to_fail) {
             return LogReply::Read {
-                ticket,
+                op_id,
                 result: outcome(true).map(|()| Vec::new()),
                 damaged: Vec::new(),
             };
@@ -385,23 +387,23 @@ impl MemoryLog {
             })
         };
         LogReply::Read {
-            ticket,
+            op_id,
             result: Ok(good.iter().filter_map(entry).collect()),
             damaged: bad,
         }
     }
 
-    fn save(&mut self, ticket: u64, name: String, record: CursorRecord) -> LogReply {
+    fn save(&mut self, op_id: u64, name: String, record: CursorRecord) -> LogReply {
         assert!(self.is_open, "save to a log that is not open");
         self.saves += 1;
-        let fails = take(&mut self.saves_to_fail);
+        let fails = take_failure(&mut self.saves_to_fail);
         if !fails {
             let cursor = self
                 .cursors
                 .get_mut(&name)
                 .expect("a cursor that was created");
             match record {
-                CursorRecord::Snapshot(bytes) | CursorRecord::Anew(bytes) => {
+                CursorRecord::Snapshot(bytes) | CursorRecord::Reset(bytes) => {
                     cursor.snapshot = bytes;
                     cursor.deltas.clear();
                 }
@@ -409,14 +411,14 @@ impl MemoryLog {
             }
         }
         LogReply::CursorSaved {
-            ticket,
+            op_id,
             name,
             result: outcome(fails),
         }
     }
 }
 
-fn take(left: &mut u32) -> bool {
+fn take_failure(left: &mut u32) -> bool {
     let any = *left > 0;
     *left = left.saturating_sub(1);
     any

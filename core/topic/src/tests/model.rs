@@ -1,13 +1,13 @@
 //! A naive model of a topic with one producer and a few consumers of one subscription, beside a real one.
 
 mod checks;
+mod cursor_resets;
 mod keys;
-mod moves;
 mod retries;
 
-use super::world::{World, chunk_entry, entry, later_entry, marker, subscribe};
+use super::fixture::{Fixture, chunk_entry, delayed_entry, entry, marker, subscribe};
 use hulse_events::{
-    AckId, AckKind, Delivery, LogRequest, SessionLetter, SubscriptionType, TopicLetter,
+    AckId, AckKind, Delivery, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
 };
 use hulse_model::{AckSet, Position};
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -19,30 +19,30 @@ const CONSUMERS: u64 = 3;
 const BATCH_MAX: u8 = 4;
 const CHUNKS: i32 = 3;
 /// Entries that may wait by key before nothing new is read.
-const AHEAD_MAX: usize = 15;
+const LOOK_AHEAD_MAX: usize = 15;
 
 /// What the model knows of one consumer.
 #[derive(Default)]
-struct Seat {
+struct ConsumerModel {
     granted: i64,
     emitted: i64,
     /// Delivered and not acknowledged: what was delivered of each entry.
     held: BTreeMap<Position, AckSet>,
     unwritten: u64,
     /// What was delivered since the last reset (Exclusive and Failover).
-    given: BTreeSet<Position>,
+    delivered_since_reset: BTreeSet<Position>,
 }
 
 pub struct Model {
-    world: World,
+    fixture: Fixture,
     kind: SubscriptionType,
-    seats: BTreeMap<u64, Seat>,
+    consumers: BTreeMap<u64, ConsumerModel>,
     next_sequence_id: u64,
     /// Batch size of each entry that was confirmed to the producer.
     stored: BTreeMap<Position, u32>,
     /// What nobody ever acknowledged of an entry, for entries somebody acknowledged anything of: the least that must
     /// come. After a crash more may come.
-    left: BTreeMap<Position, AckSet>,
+    unacked: BTreeMap<Position, AckSet>,
     /// As `left`, but only what is confirmed to be on disk.
     confirmed: BTreeMap<Position, AckSet>,
     /// Acks whose receipt is waited for.
@@ -52,7 +52,7 @@ pub struct Model {
     /// Who was told last that it is the active consumer, or is alone.
     active: Option<u64>,
     /// A read may have failed and wait for its next attempt.
-    reads_troubled: bool,
+    reads_may_fail: bool,
     /// Where a seek under way goes.
     seeking: Option<Position>,
     sizes: BTreeMap<u64, u32>,
@@ -68,106 +68,111 @@ impl Model {
     /// Messages that are given back rest, and are given up in the end.
     pub fn with_retries(kind: SubscriptionType) -> Model {
         let retries = Retries {
-            is_on: true,
+            is_enabled: true,
             ..Retries::default()
         };
         Model::with(kind, retries)
     }
 
     fn with(kind: SubscriptionType, retries: Retries) -> Model {
-        let mut world = World::with(|settings| {
+        let mut fixture = Fixture::with(|settings| {
             settings.unacked_per_consumer_max = 12;
             settings.unacked_per_subscription_max = 20;
             settings.round_robin_entries_max = 2;
             settings.read_entries_max = 5;
-            settings.keys.ahead_per_subscription_max = AHEAD_MAX;
+            settings.key_shared.look_ahead_per_subscription_max = LOOK_AHEAD_MAX;
         });
-        world.log.entries_per_ledger = 7;
-        world.prompt_writers = false;
+        fixture.log.entries_per_ledger = 7;
+        fixture.auto_complete_writes = false;
         let mut model = Model {
-            world,
+            fixture,
             kind,
-            seats: BTreeMap::new(),
+            consumers: BTreeMap::new(),
             next_sequence_id: 0,
             stored: BTreeMap::new(),
-            left: BTreeMap::new(),
+            unacked: BTreeMap::new(),
             confirmed: BTreeMap::new(),
             receipts: BTreeMap::new(),
             next_request_id: 0,
             delivered: BTreeSet::new(),
             active: None,
-            reads_troubled: false,
+            reads_may_fail: false,
             seeking: None,
             sizes: BTreeMap::new(),
             chunks_sent: BTreeMap::new(),
             retries,
         };
-        model.begin();
+        model.connect();
         model
     }
 
     /// A producer and a consumer are there, so that the subscription keeps everything.
-    fn begin(&mut self) {
-        self.world.prompt_log = true;
-        self.world.producer(900, 1, Some("p"));
+    fn connect(&mut self) {
+        self.fixture.auto_complete_log = true;
+        self.fixture.producer(900, 1, Some("p"));
         self.join(1);
-        self.world.prompt_log = false;
-        self.listen();
+        self.fixture.auto_complete_log = false;
+        self.process_events();
     }
 
-    pub fn step(&mut self, (what, which, how): (u8, u8, u8)) {
-        let session = u64::from(which) % CONSUMERS + 1;
-        match what % 16 {
-            _ if self.retries.is_on && what >= 160 => self.step_of_retries(session, what, how),
-            0..=2 => self.publish(which, how),
-            3..=5 => self.answer(which),
-            6 if how >= 220 => self.seek(session, which),
-            6 if how < 20 => self.unsubscribe(session),
-            6 => self.quiet_down(),
+    pub fn step(&mut self, (action, pick, variant): (u8, u8, u8)) {
+        let session = u64::from(pick) % CONSUMERS + 1;
+        match action % 16 {
+            _ if self.retries.is_enabled && action >= 160 => {
+                self.retry_step(session, action, variant)
+            }
+            0..=2 => self.publish(pick, variant),
+            3..=5 => self.complete_request(pick),
+            6 if variant >= 220 => self.seek(session, pick),
+            6 if variant < 20 => self.unsubscribe(session),
+            6 => self.run_until_idle(),
             7 => self.join(session),
-            8 => self.leave(session, how),
-            9 if how >= 192 => self.flow(session, 50),
-            9 => self.flow(session, u32::from(how % 6) + 1),
-            10 | 11 => self.ack(session, how, what >= 128),
-            12 => self.redeliver(session, how),
+            8 => self.leave(session, variant),
+            9 if variant >= 192 => self.flow(session, 50),
+            9 => self.flow(session, u32::from(variant % 6) + 1),
+            10 | 11 => self.ack(session, variant, action >= 128),
+            12 => self.redeliver(session, variant),
             13 => self.written(session),
-            14 => self.world.advance(u64::from(how) * 10),
-            _ => self.trouble(which, how),
+            14 => self.fixture.advance(u64::from(variant) * 10),
+            _ => self.inject_fault(pick, variant),
         }
-        self.listen();
+        self.process_events();
         self.check();
     }
 
     /// A message, a batch, a chunk, a marker, or a message for later.
-    fn publish(&mut self, which: u8, how: u8) {
+    fn publish(&mut self, pick: u8, variant: u8) {
         let sequence_id = self.next_sequence_id;
         self.next_sequence_id += 1;
         // All chunks of a message have its key.
-        let key = if (200..240).contains(&how) {
-            which % 3 * 3
+        let key = if (200..240).contains(&variant) {
+            pick % 3 * 3
         } else {
-            which
+            pick
         };
-        let body = match how {
+        let body = match variant {
             240.. => marker(),
             200.. => {
-                let sent = self.chunks_sent.entry(which % 3).or_default();
+                let sent = self.chunks_sent.entry(pick % 3).or_default();
                 *sent += 1;
-                let message = format!("{}-{}", which % 3, (*sent - 1) / CHUNKS);
+                let message = format!("{}-{}", pick % 3, (*sent - 1) / CHUNKS);
                 chunk_entry(&message, (*sent - 1) % CHUNKS, CHUNKS)
             }
-            170.. => later_entry(sequence_id, self.world.now().wall.0 + u64::from(which) * 20),
-            _ => entry(sequence_id, i32::from(how % BATCH_MAX) + 1),
+            170.. => delayed_entry(
+                sequence_id,
+                self.fixture.now().wall.0 + u64::from(pick) * 20,
+            ),
+            _ => entry(sequence_id, i32::from(variant % BATCH_MAX) + 1),
         };
         let body = self.with_key(body, key);
         self.sizes.insert(sequence_id, size_of(&body));
-        self.world.publish_entry(900, 1, sequence_id, body);
+        self.fixture.publish_entry(900, 1, sequence_id, body);
     }
 
     /// The log answers something: appends in order, all else in any.
-    fn answer(&mut self, which: u8) {
+    fn complete_request(&mut self, pick: u8) {
         let mut appends = 0;
-        let answerable: Vec<usize> = (self.world.log.requests.iter().enumerate())
+        let completable: Vec<usize> = (self.fixture.log.requests.iter().enumerate())
             .filter(|(_, request)| {
                 let append = matches!(request, LogRequest::Append { .. });
                 appends += u32::from(append);
@@ -175,60 +180,60 @@ impl Model {
             })
             .map(|(index, _)| index)
             .collect();
-        if !answerable.is_empty() {
-            self.world
-                .answer(answerable[usize::from(which) % answerable.len()]);
+        if !completable.is_empty() {
+            self.fixture
+                .complete(completable[usize::from(pick) % completable.len()]);
         }
     }
 
     /// The log and the connections catch up, so that whatever still waits waits for nothing.
-    fn quiet_down(&mut self) {
+    fn run_until_idle(&mut self) {
         loop {
-            self.listen();
+            self.process_events();
             for session in 1..=CONSUMERS {
                 self.written(session);
             }
-            self.listen();
-            if self.world.log.requests.is_empty() {
+            self.process_events();
+            if self.fixture.log.requests.is_empty() {
                 return;
             }
-            self.answer(0);
+            self.complete_request(0);
         }
     }
 
     fn join(&mut self, session: u64) {
-        if !self.seats.contains_key(&session) {
+        if !self.consumers.contains_key(&session) {
             let mut add = subscribe(1, self.kind);
             add.properties = self.retries.properties();
             if self.kind == SubscriptionType::KeyShared {
                 add.name = format!("c{session}");
             }
-            self.world.subscribe(session, add);
+            self.fixture.subscribe(session, add);
         }
     }
 
-    fn leave(&mut self, session: u64, how: u8) {
-        if how.is_multiple_of(2) {
-            self.world.leave(session, 1);
+    fn leave(&mut self, session: u64, variant: u8) {
+        if variant.is_multiple_of(2) {
+            self.fixture.close_consumer(session, 1);
         } else {
-            self.world.tell(session, TopicLetter::SessionGone);
+            self.fixture.send(session, TopicCommand::SessionClosed);
         }
-        self.seats.remove(&session);
+        self.consumers.remove(&session);
     }
 
     fn flow(&mut self, session: u64, permits: u32) {
-        if let Some(seat) = self.seats.get_mut(&session) {
-            seat.granted += i64::from(permits);
-            self.world.flow(session, 1, permits);
+        if let Some(consumer) = self.consumers.get_mut(&session) {
+            consumer.granted += i64::from(permits);
+            self.fixture.flow(session, 1, permits);
         }
     }
 
     fn written(&mut self, session: u64) {
-        if let Some(seat) = self.seats.get_mut(&session) {
-            let bytes = std::mem::take(&mut seat.unwritten);
-            self.world.tell(
+        if let Some(consumer) = self.consumers.get_mut(&session) {
+            let bytes = std::mem::take(&mut consumer.unwritten);
+            self.fixture.send(
                 session,
-                TopicLetter::Written {
+                TopicCommand::Written {
                     consumer_id: 1,
                     bytes,
                 },
@@ -236,12 +241,16 @@ impl Model {
         }
     }
 
-    fn ack(&mut self, session: u64, how: u8, with_receipt: bool) {
-        if !self.seats.contains_key(&session) {
+    fn ack(&mut self, session: u64, variant: u8, with_receipt: bool) {
+        if !self.consumers.contains_key(&session) {
             return;
         }
-        let held = |at: &Position| self.seats.values().any(|seat| seat.held.contains_key(at));
-        let open = |at: &Position| self.is_wanted(*at) || held(at) || !self.is_individual();
+        let held = |at: &Position| {
+            self.consumers
+                .values()
+                .any(|consumer| consumer.held.contains_key(at))
+        };
+        let open = |at: &Position| self.is_unacked(*at) || held(at) || !self.is_individual();
         let known: Vec<Position> = self
             .delivered
             .iter()
@@ -253,13 +262,13 @@ impl Model {
         if known.is_empty() {
             return;
         }
-        let position = known[usize::from(how) % known.len()];
+        let position = known[usize::from(variant) % known.len()];
         let size = self.stored.get(&position).copied().unwrap_or(1);
-        let cumulative = !self.is_individual() && how >= 128;
+        let cumulative = !self.is_individual() && variant >= 128;
         let mut remaining = AckSet::default();
-        if how.is_multiple_of(3) {
+        if variant.is_multiple_of(3) {
             remaining = AckSet::full(size);
-            remaining.clear(u32::from(how) % size);
+            remaining.clear(u32::from(variant) % size);
         }
         let mut acked = BTreeMap::from([(position, remaining.clone())]);
         if cumulative {
@@ -270,20 +279,20 @@ impl Model {
             );
         }
         for (position, remaining) in &acked {
-            narrow(
-                &mut self.left,
+            intersect_ack_set(
+                &mut self.unacked,
                 *position,
                 remaining,
                 self.stored.get(position).copied(),
             );
         }
-        for seat in self.seats.values_mut() {
+        for consumer in self.consumers.values_mut() {
             for (position, remaining) in &acked {
-                if let Some(held) = seat.held.get_mut(position) {
+                if let Some(held) = consumer.held.get_mut(position) {
                     held.intersect(remaining);
                 }
             }
-            seat.held.retain(|_, held| !held.is_empty());
+            consumer.held.retain(|_, held| !held.is_empty());
         }
         let request_id = with_receipt.then_some(self.next_request_id);
         if with_receipt {
@@ -300,9 +309,9 @@ impl Model {
             position,
             remaining,
         }];
-        self.world.tell(
+        self.fixture.send(
             session,
-            TopicLetter::Ack {
+            TopicCommand::Ack {
                 consumer_id: 1,
                 request_id,
                 kind,
@@ -311,92 +320,92 @@ impl Model {
         );
     }
 
-    fn redeliver(&mut self, session: u64, how: u8) {
+    fn redeliver(&mut self, session: u64, variant: u8) {
         let is_individual = self.is_individual();
-        let Some(seat) = self.seats.get_mut(&session) else {
+        let Some(consumer) = self.consumers.get_mut(&session) else {
             return;
         };
-        let named: Vec<Position> = match how % 2 {
+        let named: Vec<Position> = match variant % 2 {
             0 => Vec::new(),
             _ => self
                 .delivered
                 .iter()
                 .copied()
-                .skip(usize::from(how) % 5)
+                .skip(usize::from(variant) % 5)
                 .step_by(3)
                 .collect(),
         };
         if is_individual {
-            let entries = &self.world.log.entries;
+            let entries = &self.fixture.log.entries;
             let message = |position: &Position| uuid_of(&entries[position]);
             let held = named
                 .iter()
-                .filter(|position| seat.held.contains_key(position));
+                .filter(|position| consumer.held.contains_key(position));
             // Who gives back one chunk gives back all that he has of the message.
             let messages: BTreeSet<String> = held.filter_map(message).collect();
             let stays = |position: &Position| {
                 let is_chunk = message(position).is_some_and(|uuid| messages.contains(&uuid));
                 !named.is_empty() && !named.contains(position) && !is_chunk
             };
-            seat.held.retain(|position, _| stays(position));
+            consumer.held.retain(|position, _| stays(position));
         }
-        seat.given.clear();
-        self.world.redeliver(session, 1, &named, None);
+        consumer.delivered_since_reset.clear();
+        self.fixture.redeliver(session, 1, &named, None);
     }
 
-    fn trouble(&mut self, which: u8, how: u8) {
-        match which % 4 {
-            0 => self.world.log.saves_to_fail = u32::from(how % 2),
+    fn inject_fault(&mut self, pick: u8, variant: u8) {
+        match pick % 4 {
+            0 => self.fixture.log.saves_to_fail = u32::from(variant % 2),
             1 => {
-                self.world.log.reads_to_fail = u32::from(how % 3);
-                self.reads_troubled = true;
+                self.fixture.log.reads_to_fail = u32::from(variant % 3);
+                self.reads_may_fail = true;
             }
-            2 if how < 40 => self.crash(),
+            2 if variant < 40 => self.crash(),
             2 => self.fail_appends(),
             _ => {
-                self.world.log.reads_to_fail = 0;
-                self.world.advance(12_000);
-                self.reads_troubled = false;
+                self.fixture.log.reads_to_fail = 0;
+                self.fixture.advance(12_000);
+                self.reads_may_fail = false;
             }
         }
     }
 
     fn crash(&mut self) {
-        self.world.crash();
-        self.retries_begin_anew();
-        self.seats.clear();
+        self.fixture.crash();
+        self.reset_retries();
+        self.consumers.clear();
         self.receipts.clear();
         self.active = None;
         // What was stored and not confirmed is there as well.
-        let there: Vec<(Position, u32)> = (self.world.log.entries.iter())
+        let entries: Vec<(Position, u32)> = (self.fixture.log.entries.iter())
             .map(|(at, body)| (*at, size_of(body)))
             .collect();
-        for (position, size) in there {
-            self.know(position, size);
+        for (position, size) in entries {
+            self.record_stored(position, size);
         }
-        self.world.log.saves_to_fail = 0;
-        self.world.log.reads_to_fail = 0;
-        self.reads_troubled = false;
-        self.begin();
+        self.fixture.log.saves_to_fail = 0;
+        self.fixture.log.reads_to_fail = 0;
+        self.reads_may_fail = false;
+        self.connect();
     }
 
     fn fail_appends(&mut self) {
         let waiting = |request: &&LogRequest| matches!(request, LogRequest::Append { .. });
-        self.world.log.appends_to_fail =
-            self.world.log.requests.iter().filter(waiting).count() as u32;
-        self.listen();
-        while self.world.log.appends_to_fail > 0 {
-            self.answer(0);
+        self.fixture.log.appends_to_fail =
+            self.fixture.log.requests.iter().filter(waiting).count() as u32;
+        self.process_events();
+        while self.fixture.log.appends_to_fail > 0 {
+            self.complete_request(0);
         }
-        self.world.producer(900, 1, Some("p"));
+        self.fixture.producer(900, 1, Some("p"));
     }
 
     /// An entry is there.
-    fn know(&mut self, position: Position, size: u32) {
+    fn record_stored(&mut self, position: Position, size: u32) {
         self.stored.insert(position, size);
         if size == 0 {
             // A marker: nobody has to see it.
-            self.left.insert(position, AckSet::default());
+            self.unacked.insert(position, AckSet::default());
         }
     }
 
@@ -408,44 +417,44 @@ impl Model {
         )
     }
 
-    fn is_wanted(&self, position: Position) -> bool {
-        self.left.get(&position).is_none_or(|left| !left.is_empty())
+    fn is_unacked(&self, position: Position) -> bool {
+        self.unacked
+            .get(&position)
+            .is_none_or(|left| !left.is_empty())
     }
 
     /// What the topic said.
-    fn listen(&mut self) {
-        self.look_at_forwards();
-        for (session, letter) in self.world.heard() {
-            match letter {
-                SessionLetter::Stored {
+    fn process_events(&mut self) {
+        self.record_dead_letters();
+        for (session, event) in self.fixture.take_events() {
+            match event {
+                SessionEvent::Stored {
                     sequence_id,
                     position,
                     ..
                 } => {
-                    self.know(position, self.sizes[&sequence_id]);
+                    self.record_stored(position, self.sizes[&sequence_id]);
                 }
-                SessionLetter::Subscribed { .. } => {
-                    self.seats.entry(session).or_default();
+                SessionEvent::Subscribed { .. } => {
+                    self.consumers.entry(session).or_default();
                     if self.kind == SubscriptionType::Exclusive {
                         self.became_active(session);
                     }
                 }
-                SessionLetter::Deliver { deliveries, .. } => {
+                SessionEvent::Deliver { deliveries, .. } => {
                     for delivery in deliveries {
                         self.delivered(session, &delivery);
                     }
                 }
-                SessionLetter::AckDone {
-                    request_id,
-                    refusal,
-                    ..
+                SessionEvent::AckDone {
+                    request_id, error, ..
                 } => {
                     let acked = self
                         .receipts
                         .remove(&request_id)
                         .expect("a receipt that was asked for");
-                    for (position, remaining) in acked.iter().filter(|_| refusal.is_none()) {
-                        narrow(
+                    for (position, remaining) in acked.iter().filter(|_| error.is_none()) {
+                        intersect_ack_set(
                             &mut self.confirmed,
                             *position,
                             remaining,
@@ -453,19 +462,23 @@ impl Model {
                         );
                     }
                 }
-                SessionLetter::CloseConsumer { .. } => {
-                    self.seats.remove(&session);
+                SessionEvent::CloseConsumer { .. } => {
+                    self.consumers.remove(&session);
                 }
-                SessionLetter::SeekDone { .. } => self.moved(),
-                SessionLetter::Unsubscribed { .. } => {
-                    self.seats.clear();
-                    self.begin_anew(Position::EARLIEST);
+                SessionEvent::SeekDone { .. } => self.on_seek_done(),
+                SessionEvent::Unsubscribed { .. } => {
+                    self.consumers.clear();
+                    self.reset_to(Position::EARLIEST);
                 }
-                SessionLetter::ActiveConsumerChanged { is_active, .. } => {
+                SessionEvent::ActiveConsumerChanged { is_active, .. } => {
                     if is_active {
                         self.became_active(session);
                     } else {
-                        self.seats.entry(session).or_default().given.clear();
+                        self.consumers
+                            .entry(session)
+                            .or_default()
+                            .delivered_since_reset
+                            .clear();
                     }
                 }
                 _ => {}
@@ -474,7 +487,11 @@ impl Model {
     }
 
     fn became_active(&mut self, session: u64) {
-        self.seats.entry(session).or_default().given.clear();
+        self.consumers
+            .entry(session)
+            .or_default()
+            .delivered_since_reset
+            .clear();
         self.active = Some(session);
     }
 
@@ -483,8 +500,8 @@ impl Model {
         let is_individual = self.is_individual();
         self.check_key(session, delivery);
         self.check_retried(delivery);
-        let seat = self
-            .seats
+        let consumer = self
+            .consumers
             .get_mut(&session)
             .expect("a delivery to somebody who is there");
         let size = size_of(&delivery.entry);
@@ -514,20 +531,20 @@ impl Model {
                 Some(session),
                 "only the active consumer gets anything"
             );
-            let last = seat.given.last();
+            let last = consumer.delivered_since_reset.last();
             assert!(last < Some(&position), "{position} came after {last:?}");
-            seat.given.insert(position);
+            consumer.delivered_since_reset.insert(position);
         } else {
             let tick_ms = 1000;
             let due_ms = due_ms(&delivery.entry);
             assert!(
-                due_ms <= self.world.now().wall.0 + tick_ms,
+                due_ms <= self.fixture.now().wall.0 + tick_ms,
                 "{position} came too early"
             );
-            seat.held.insert(position, set);
+            consumer.held.insert(position, set);
         }
-        seat.emitted += i64::from(delivery.permits);
-        seat.unwritten += delivery.entry.len() as u64;
+        consumer.emitted += i64::from(delivery.permits);
+        consumer.unwritten += delivery.entry.len() as u64;
         self.delivered.insert(position);
     }
 }
@@ -562,7 +579,7 @@ fn uuid_of(body: &[u8]) -> Option<String> {
 }
 
 /// Keeps of a set only what remains; a set that is not there yet is the whole batch.
-fn narrow(
+fn intersect_ack_set(
     sets: &mut BTreeMap<Position, AckSet>,
     position: Position,
     remaining: &AckSet,

@@ -1,10 +1,10 @@
 //! Producers come, publish, and go.
 
-use super::world::{World, add_producer, at, code, entry, text};
-use hulse_events::{LogRequest, RefusalCode, SessionLetter, SubscriptionType, TopicLetter};
+use super::fixture::{Fixture, add_producer, at, code, entry, text};
+use hulse_events::{ErrorCode, LogRequest, SessionEvent, SubscriptionType, TopicCommand};
 
-fn ready(producer_id: u64, name: &str) -> SessionLetter {
-    SessionLetter::ProducerReady {
+fn ready(producer_id: u64, name: &str) -> SessionEvent {
+    SessionEvent::ProducerReady {
         request_id: 1000 + producer_id,
         producer_id,
         name: name.to_owned(),
@@ -14,8 +14,8 @@ fn ready(producer_id: u64, name: &str) -> SessionLetter {
     }
 }
 
-fn stored(producer_id: u64, sequence_id: u64, entry: i64) -> SessionLetter {
-    SessionLetter::Stored {
+fn stored(producer_id: u64, sequence_id: u64, entry: i64) -> SessionEvent {
+    SessionEvent::Stored {
         producer_id,
         sequence_id,
         highest_sequence_id: None,
@@ -23,26 +23,26 @@ fn stored(producer_id: u64, sequence_id: u64, entry: i64) -> SessionLetter {
     }
 }
 
-fn close(world: &mut World, session: u64, producer_id: u64, request_id: u64) {
-    world.tell(
+fn close(fixture: &mut Fixture, session: u64, producer_id: u64, request_id: u64) {
+    fixture.send(
         session,
-        TopicLetter::CloseProducer {
+        TopicCommand::CloseProducer {
             request_id,
             producer_id,
         },
     );
 }
 
-const DROPPED: SessionLetter = SessionLetter::Dropped { producer_id: 1 };
-const CLOSED: SessionLetter = SessionLetter::CloseProducer { producer_id: 1 };
+const DROPPED: SessionEvent = SessionEvent::Dropped { producer_id: 1 };
+const CLOSED: SessionEvent = SessionEvent::CloseProducer { producer_id: 1 };
 
 #[test]
-fn producers_without_a_name_get_names_of_their_own() {
-    let mut world = World::new();
-    world.producer(1, 1, None);
-    world.producer(2, 1, Some(""));
+fn unnamed_producers_get_unique_names() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, None);
+    fixture.producer(2, 1, Some(""));
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [
             (1, ready(1, "standalone-7-0")),
             (2, ready(1, "standalone-7-1"))
@@ -51,83 +51,86 @@ fn producers_without_a_name_get_names_of_their_own() {
 }
 
 #[test]
-fn a_generated_name_steps_aside_for_one_that_a_user_chose() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("standalone-7-0"));
-    world.producer(1, 2, None);
-    assert_eq!(world.heard()[1], (1, ready(2, "standalone-7-1")));
+fn generated_name_avoids_user_provided_name() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("standalone-7-0"));
+    fixture.producer(1, 2, None);
+    assert_eq!(fixture.take_events()[1], (1, ready(2, "standalone-7-1")));
 }
 
 #[test]
-fn receipts_come_in_order_and_only_after_the_log_has_answered() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.heard();
-    world.prompt_log = false;
-    world.publish(1, 1, 10);
-    world.publish(1, 1, 11);
-    assert_eq!(world.heard(), []);
+fn receipts_are_ordered_and_follow_appends() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.take_events();
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 10);
+    fixture.publish(1, 1, 11);
+    assert_eq!(fixture.take_events(), []);
     assert_eq!(
-        world.topic.stats().pending_bytes,
+        fixture.topic.stats().pending_bytes,
         2 * entry(0, 1).len() as u64
     );
-    world.answer(0);
-    assert_eq!(world.heard(), [(1, stored(1, 10, 0))]);
-    world.answer(0);
-    assert_eq!(world.heard(), [(1, stored(1, 11, 1))]);
-    assert_eq!(world.topic.stats().pending_bytes, 0);
-    assert_eq!(world.topic.stats().producers[0].messages_in, 2);
+    fixture.complete(0);
+    assert_eq!(fixture.take_events(), [(1, stored(1, 10, 0))]);
+    fixture.complete(0);
+    assert_eq!(fixture.take_events(), [(1, stored(1, 11, 1))]);
+    assert_eq!(fixture.topic.stats().pending_bytes, 0);
+    assert_eq!(fixture.topic.stats().producers[0].messages_in, 2);
 }
 
 #[test]
-fn what_an_unknown_producer_sends_is_dropped() {
-    let mut world = World::new();
-    world.publish(1, 1, 0);
-    assert_eq!(world.heard(), [(1, DROPPED)]);
-    assert!(world.log.entries.is_empty());
+fn publish_from_unknown_producer_is_dropped() {
+    let mut fixture = Fixture::new();
+    fixture.publish(1, 1, 0);
+    assert_eq!(fixture.take_events(), [(1, DROPPED)]);
+    assert!(fixture.log.entries.is_empty());
 }
 
 #[test]
-fn the_same_producer_again_is_greeted_again() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.producer(1, 1, Some("a"));
-    assert_eq!(world.heard(), [(1, ready(1, "a")), (1, ready(1, "a"))]);
-    assert_eq!(world.topic.stats().producers.len(), 1);
+fn repeated_producer_request_succeeds() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.producer(1, 1, Some("a"));
+    assert_eq!(
+        fixture.take_events(),
+        [(1, ready(1, "a")), (1, ready(1, "a"))]
+    );
+    assert_eq!(fixture.topic.stats().producers.len(), 1);
 }
 
 #[test]
 fn a_higher_epoch_of_the_same_producer_is_kept() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
     let mut add = add_producer(1);
     add.name = Some("a".to_owned());
     add.epoch = 4;
-    world.tell(1, TopicLetter::AddProducer(Box::new(add)));
-    assert_eq!(world.heard()[1], (1, ready(1, "a")));
-    assert_eq!(world.topic.stats().producers[0].epoch, 4);
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add)));
+    assert_eq!(fixture.take_events()[1], (1, ready(1, "a")));
+    assert_eq!(fixture.topic.stats().producers[0].epoch, 4);
 }
 
 #[test]
-fn a_second_request_while_the_first_waits_is_told_to_wait() {
-    let mut world = World::new();
-    world.prompt_log = false;
-    world.producer(1, 1, Some("a"));
-    world.producer(1, 1, Some("a"));
-    let heard = world.heard();
-    assert_eq!(heard.len(), 1);
-    assert_eq!(code(&heard[0].1), Some(RefusalCode::ServiceNotReady));
-    world.answer_all();
-    assert_eq!(world.heard(), [(1, ready(1, "a"))]);
+fn duplicate_pending_request_gets_service_not_ready() {
+    let mut fixture = Fixture::new();
+    fixture.auto_complete_log = false;
+    fixture.producer(1, 1, Some("a"));
+    fixture.producer(1, 1, Some("a"));
+    let events = fixture.take_events();
+    assert_eq!(events.len(), 1);
+    assert_eq!(code(&events[0].1), Some(ErrorCode::ServiceNotReady));
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), [(1, ready(1, "a"))]);
 }
 
-fn clash(world: &mut World) -> u64 {
-    world.producer(1, 1, Some("a"));
-    world.heard();
-    world.producer(2, 1, Some("a"));
-    match &world.heard()[..] {
-        [(1, SessionLetter::AreYouThere { topic, token })] => {
-            assert_eq!(topic, world.topic.name());
+fn provoke_name_conflict(fixture: &mut Fixture) -> u64 {
+    fixture.producer(1, 1, Some("a"));
+    fixture.take_events();
+    fixture.producer(2, 1, Some("a"));
+    match &fixture.take_events()[..] {
+        [(1, SessionEvent::CheckLiveness { topic, token })] => {
+            assert_eq!(topic, fixture.topic.name());
             *token
         }
         other => panic!("expected a probe, got {other:?}"),
@@ -135,47 +138,51 @@ fn clash(world: &mut World) -> u64 {
 }
 
 #[test]
-fn a_name_that_is_taken_by_somebody_alive_is_refused() {
-    let mut world = World::new();
-    let token = clash(&mut world);
-    world.tell(3, TopicLetter::StillHere { token });
-    assert_eq!(world.heard(), [], "only the one who was asked can answer");
-    world.tell(1, TopicLetter::StillHere { token });
-    let heard = world.heard();
-    assert_eq!(heard.len(), 1);
-    assert_eq!(code(&heard[0].1), Some(RefusalCode::ProducerBusy));
+fn name_held_by_live_connection_is_rejected() {
+    let mut fixture = Fixture::new();
+    let token = provoke_name_conflict(&mut fixture);
+    fixture.send(3, TopicCommand::ConnectionAlive { token });
     assert_eq!(
-        text(&heard[0].1),
+        fixture.take_events(),
+        [],
+        "only the one who was asked can answer"
+    );
+    fixture.send(1, TopicCommand::ConnectionAlive { token });
+    let events = fixture.take_events();
+    assert_eq!(events.len(), 1);
+    assert_eq!(code(&events[0].1), Some(ErrorCode::ProducerBusy));
+    assert_eq!(
+        text(&events[0].1),
         "Producer with name 'a' is already connected to topic 'persistent://public/default/t'"
     );
 }
 
 #[test]
-fn a_name_that_is_taken_by_somebody_dead_is_given_away() {
-    let mut world = World::new();
-    clash(&mut world);
-    world.producer(3, 1, Some("a"));
-    assert_eq!(world.heard(), [], "one probe is enough");
-    world.tell(1, TopicLetter::SessionGone);
-    let heard = world.heard();
-    assert_eq!(heard[0], (2, ready(1, "a")), "who came first has it");
+fn name_held_by_dead_connection_is_reassigned() {
+    let mut fixture = Fixture::new();
+    provoke_name_conflict(&mut fixture);
+    fixture.producer(3, 1, Some("a"));
+    assert_eq!(fixture.take_events(), [], "one probe is enough");
+    fixture.send(1, TopicCommand::SessionClosed);
+    let events = fixture.take_events();
+    assert_eq!(events[0], (2, ready(1, "a")), "who came first has it");
     assert!(
-        matches!(heard[1], (2, SessionLetter::AreYouThere { .. })),
+        matches!(events[1], (2, SessionEvent::CheckLiveness { .. })),
         "and is asked for the next"
     );
 }
 
 #[test]
-fn a_name_that_is_given_up_meanwhile_is_free() {
-    let mut world = World::new();
-    let token = clash(&mut world);
-    close(&mut world, 1, 1, 9);
+fn name_released_during_probe_is_available() {
+    let mut fixture = Fixture::new();
+    let token = provoke_name_conflict(&mut fixture);
+    close(&mut fixture, 1, 1, 9);
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [
             (
                 1,
-                SessionLetter::ProducerLeft {
+                SessionEvent::ProducerClosed {
                     request_id: 9,
                     producer_id: 1
                 }
@@ -183,53 +190,56 @@ fn a_name_that_is_given_up_meanwhile_is_free() {
             (2, ready(1, "a"))
         ]
     );
-    world.tell(1, TopicLetter::StillHere { token });
-    assert_eq!(world.heard(), []);
+    fixture.send(1, TopicCommand::ConnectionAlive { token });
+    assert_eq!(fixture.take_events(), []);
 }
 
 #[test]
 fn a_name_taken_on_the_same_connection_needs_no_probe() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.producer(1, 2, Some("a"));
-    assert_eq!(code(&world.heard()[1].1), Some(RefusalCode::ProducerBusy));
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.producer(1, 2, Some("a"));
+    assert_eq!(
+        code(&fixture.take_events()[1].1),
+        Some(ErrorCode::ProducerBusy)
+    );
 }
 
 #[test]
-fn a_producer_leaves_after_its_last_publish_is_answered() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.heard();
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    close(&mut world, 1, 1, 9);
-    assert_eq!(world.heard(), []);
-    world.publish(1, 1, 1);
+fn producer_close_waits_for_pending_publishes() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.take_events();
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    close(&mut fixture, 1, 1, 9);
+    assert_eq!(fixture.take_events(), []);
+    fixture.publish(1, 1, 1);
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [(1, DROPPED)],
         "it said that it had finished"
     );
-    world.answer_all();
+    fixture.complete_all();
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [
             (1, stored(1, 0, 0)),
             (
                 1,
-                SessionLetter::ProducerLeft {
+                SessionEvent::ProducerClosed {
                     request_id: 9,
                     producer_id: 1
                 }
             )
         ]
     );
-    close(&mut world, 1, 1, 10);
+    close(&mut fixture, 1, 1, 10);
     assert_eq!(
-        world.heard(),
+        fixture.take_events(),
         [(
             1,
-            SessionLetter::ProducerLeft {
+            SessionEvent::ProducerClosed {
                 request_id: 10,
                 producer_id: 1
             }
@@ -239,133 +249,139 @@ fn a_producer_leaves_after_its_last_publish_is_answered() {
 
 #[test]
 fn a_producer_closed_while_it_waits_is_not_created() {
-    let mut world = World::new();
-    world.prompt_log = false;
-    world.producer(1, 1, Some("a"));
-    close(&mut world, 1, 1, 9);
-    let heard = world.heard();
-    assert_eq!(code(&heard[0].1), Some(RefusalCode::ServiceNotReady));
+    let mut fixture = Fixture::new();
+    fixture.auto_complete_log = false;
+    fixture.producer(1, 1, Some("a"));
+    close(&mut fixture, 1, 1, 9);
+    let events = fixture.take_events();
+    assert_eq!(code(&events[0].1), Some(ErrorCode::ServiceNotReady));
     assert_eq!(
-        heard[1],
+        events[1],
         (
             1,
-            SessionLetter::ProducerLeft {
+            SessionEvent::ProducerClosed {
                 request_id: 9,
                 producer_id: 1
             }
         )
     );
-    world.answer_all();
-    assert_eq!(world.heard(), []);
-    assert!(world.topic.stats().producers.is_empty());
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), []);
+    assert!(fixture.topic.stats().producers.is_empty());
 }
 
 #[test]
-fn a_failed_append_sends_all_producers_away_until_the_log_has_answered_everything() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.producer(2, 1, Some("b"));
-    world.heard();
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    world.publish(2, 1, 0);
-    world.publish(1, 1, 1);
-    world.log.appends_to_fail = 3;
-    world.answer(0);
-    assert_eq!(world.heard_by(1), [DROPPED, DROPPED, CLOSED]);
-    assert_eq!(world.heard_by(2), [DROPPED, CLOSED]);
-    world.publish(1, 1, 2);
-    assert_eq!(world.heard_by(1), [DROPPED]);
-    world.producer(1, 2, Some("a"));
-    assert_eq!(world.heard(), [], "it waits");
-    world.answer(0);
-    assert_eq!(world.heard(), []);
-    world.answer(0);
-    assert_eq!(world.heard(), [(1, ready(2, "a"))]);
-    world.publish(1, 2, 0);
-    world.answer_all();
-    assert_eq!(world.heard(), [(1, stored(2, 0, 0))]);
-    assert_eq!(world.topic.stats().publish_failures, 3);
-    assert_eq!(world.reports.len(), 1, "once, not per entry");
+fn failed_append_closes_producers_until_pending_appends_complete() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.producer(2, 1, Some("b"));
+    fixture.take_events();
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    fixture.publish(2, 1, 0);
+    fixture.publish(1, 1, 1);
+    fixture.log.appends_to_fail = 3;
+    fixture.complete(0);
+    assert_eq!(fixture.take_events_for(1), [DROPPED, DROPPED, CLOSED]);
+    assert_eq!(fixture.take_events_for(2), [DROPPED, CLOSED]);
+    fixture.publish(1, 1, 2);
+    assert_eq!(fixture.take_events_for(1), [DROPPED]);
+    fixture.producer(1, 2, Some("a"));
+    assert_eq!(fixture.take_events(), [], "it waits");
+    fixture.complete(0);
+    assert_eq!(fixture.take_events(), []);
+    fixture.complete(0);
+    assert_eq!(fixture.take_events(), [(1, ready(2, "a"))]);
+    fixture.publish(1, 2, 0);
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), [(1, stored(2, 0, 0))]);
+    assert_eq!(fixture.topic.stats().publish_failures, 3);
+    assert_eq!(fixture.reports.len(), 1, "once, not per entry");
 }
 
 #[test]
-fn what_a_lost_connection_published_is_stored_and_told_to_nobody() {
-    let mut world = World::new();
-    world.producer(1, 1, Some("a"));
-    world.heard();
-    world.prompt_log = false;
-    world.publish(1, 1, 0);
-    world.tell(1, TopicLetter::SessionGone);
-    world.answer_all();
-    assert_eq!(world.heard(), []);
-    assert_eq!(world.log.entries.len(), 1);
+fn publish_from_lost_connection_is_stored_without_receipt() {
+    let mut fixture = Fixture::new();
+    fixture.producer(1, 1, Some("a"));
+    fixture.take_events();
+    fixture.auto_complete_log = false;
+    fixture.publish(1, 1, 0);
+    fixture.send(1, TopicCommand::SessionClosed);
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), []);
+    assert_eq!(fixture.log.entries.len(), 1);
 }
 
 #[test]
-fn the_initial_subscription_is_there_before_the_producer() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.prompt_log = false;
+fn initial_subscription_is_created_before_producer_is_ready() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.auto_complete_log = false;
     let mut add = add_producer(1);
     add.initial_subscription = Some("sub".to_owned());
-    world.tell(1, TopicLetter::AddProducer(Box::new(add.clone())));
-    assert_eq!(world.heard(), []);
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add.clone())));
+    assert_eq!(fixture.take_events(), []);
     assert!(matches!(
-        world.asked()[..],
+        fixture.pending_requests()[..],
         [LogRequest::CreateCursor { .. }]
     ));
-    world.answer_all();
+    fixture.complete_all();
     assert!(matches!(
-        world.heard()[..],
-        [(1, SessionLetter::ProducerReady { .. })]
+        fixture.take_events()[..],
+        [(1, SessionEvent::ProducerReady { .. })]
     ));
-    world.prompt_log = true;
-    world.consumer(2, 1, SubscriptionType::Shared);
-    world.flow(2, 1, 10);
-    assert_eq!(world.got_entries(2), [0, 1], "from the first entry");
+    fixture.auto_complete_log = true;
+    fixture.consumer(2, 1, SubscriptionType::Shared);
+    fixture.flow(2, 1, 10);
+    assert_eq!(fixture.take_entry_ids(2), [0, 1], "from the first entry");
     add.initial_subscription = Some("pulsar.dedup".to_owned());
     add.producer_id = 2;
-    world.tell(1, TopicLetter::AddProducer(Box::new(add)));
-    assert_eq!(code(&world.heard_by(1)[0]), Some(RefusalCode::ProducerBusy));
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add)));
+    assert_eq!(
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::ProducerBusy)
+    );
 }
 
 #[test]
-fn producers_and_newcomers_are_bounded() {
-    let mut world = World::with(|settings| settings.producers_max = 1);
-    world.producer(1, 1, None);
-    world.producer(1, 2, None);
-    assert_eq!(code(&world.heard()[1].1), Some(RefusalCode::ProducerBusy));
-    let mut world = World::with(|settings| settings.newcomers_max = 1);
-    world.prompt_log = false;
-    world.producer(1, 1, None);
-    world.producer(1, 2, None);
+fn producers_and_pending_clients_are_bounded() {
+    let mut fixture = Fixture::with(|settings| settings.producers_max = 1);
+    fixture.producer(1, 1, None);
+    fixture.producer(1, 2, None);
     assert_eq!(
-        code(&world.heard()[0].1),
-        Some(RefusalCode::ServiceNotReady)
+        code(&fixture.take_events()[1].1),
+        Some(ErrorCode::ProducerBusy)
+    );
+    let mut fixture = Fixture::with(|settings| settings.pending_admissions_max = 1);
+    fixture.auto_complete_log = false;
+    fixture.producer(1, 1, None);
+    fixture.producer(1, 2, None);
+    assert_eq!(
+        code(&fixture.take_events()[0].1),
+        Some(ErrorCode::ServiceNotReady)
     );
 }
 
 #[test]
 fn an_initial_subscription_is_not_created_where_that_is_switched_off() {
-    let mut world = World::with(|settings| settings.auto_create_subscriptions = false);
+    let mut fixture = Fixture::with(|settings| settings.auto_create_subscriptions = false);
     let mut add = add_producer(1);
     add.initial_subscription = Some("sub".to_owned());
-    world.tell(1, TopicLetter::AddProducer(Box::new(add)));
+    fixture.send(1, TopicCommand::AddProducer(Box::new(add)));
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::NotAllowedError)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::NotAllowedError)
     );
-    assert!(world.log.cursors.is_empty());
+    assert!(fixture.log.cursors.is_empty());
 }
 
 #[test]
-fn who_waits_for_the_name_of_a_producer_that_was_thrown_out_is_not_forgotten() {
-    let mut world = World::new();
-    clash(&mut world);
-    world.log.appends_to_fail = 1;
-    world.publish(1, 1, 0);
-    world.heard();
-    world.tell(1, TopicLetter::SessionGone);
-    assert_eq!(world.heard(), [(2, ready(1, "a"))]);
+fn producer_waiting_for_name_is_admitted_after_owner_is_closed() {
+    let mut fixture = Fixture::new();
+    provoke_name_conflict(&mut fixture);
+    fixture.log.appends_to_fail = 1;
+    fixture.publish(1, 1, 0);
+    fixture.take_events();
+    fixture.send(1, TopicCommand::SessionClosed);
+    assert_eq!(fixture.take_events(), [(2, ready(1, "a"))]);
 }

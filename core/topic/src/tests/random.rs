@@ -29,28 +29,28 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn shared_keeps_its_sums_under_any_order(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
+    fn shared_matches_model(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
         run(SubscriptionType::Shared, steps);
     }
 
     #[test]
-    fn key_shared_keeps_the_order_of_keys_under_any_order(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
+    fn key_shared_matches_model(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
         run(SubscriptionType::KeyShared, steps);
     }
 
     #[test]
-    fn whatever_is_given_up_arrives_or_stays(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
+    fn dead_lettering_loses_no_message(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
         play(Model::with_retries(SubscriptionType::Shared), steps.clone());
         play(Model::with_retries(SubscriptionType::KeyShared), steps);
     }
 
     #[test]
-    fn exclusive_keeps_its_order_under_any_order(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
+    fn exclusive_matches_model(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
         run(SubscriptionType::Exclusive, steps);
     }
 
     #[test]
-    fn failover_keeps_its_order_under_any_order(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
+    fn failover_matches_model(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..250)) {
         run(SubscriptionType::Failover, steps);
     }
 }

@@ -1,34 +1,34 @@
 //! One key whose messages take a hundred times as long as those of the others, in simulated time: nobody else notices.
 
-use super::world::{World, at, keyed_entry, subscribe};
+use super::fixture::{Fixture, at, keyed_entry, subscribe};
 use hulse_events::SubscriptionType::KeyShared;
-use hulse_model::Moment;
+use hulse_model::Instant;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const CONSUMERS: u64 = 10;
 const KEYS: u64 = 200;
 const MESSAGES: usize = 2_500;
 /// One is published so often. All consumers together could do twice as much.
-const PAUSE_MS: u64 = 2;
+const PUBLISH_INTERVAL_MS: u64 = 2;
 const WORK_MS: u64 = 10;
 const SLOW_KEY: u64 = 7;
 /// A consumer's receiver queue.
-const QUEUE: u32 = 20;
+const RECEIVER_QUEUE_SIZE: u32 = 20;
 
 /// How an application uses its consumer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Application {
     /// One message after the other: what comes behind a slow one waits for it.
-    InTurn,
+    Sequential,
     /// It takes what comes at once, and does each key by itself.
-    EachKeyByItself,
+    ParallelPerKey,
 }
 
 /// Messages that are done in turn; the first one is being done.
 type Lane = VecDeque<usize>;
 
 struct Run {
-    world: World,
+    fixture: Fixture,
     application: Application,
     slow_work_ms: u64,
     keys: Vec<u64>,
@@ -42,16 +42,16 @@ struct Run {
 
 impl Run {
     fn new(application: Application, slow_work_ms: u64) -> Run {
-        let mut world = World::new();
-        world.producer(900, 1, None);
+        let mut fixture = Fixture::new();
+        fixture.producer(900, 1, None);
         for number in 1..=CONSUMERS {
             let mut add = subscribe(1, KeyShared);
             add.name = format!("c{number}");
-            world.subscribe(number, add);
-            world.flow(number, 1, QUEUE);
+            fixture.subscribe(number, add);
+            fixture.flow(number, 1, RECEIVER_QUEUE_SIZE);
         }
         Run {
-            world,
+            fixture,
             application,
             slow_work_ms,
             keys: keys(),
@@ -64,13 +64,13 @@ impl Run {
     /// Publishes everything, and goes on until it is done.
     fn play(mut self) -> Vec<(u64, u64)> {
         for message in 0..MESSAGES {
-            let now_ms = message as u64 * PAUSE_MS;
+            let now_ms = message as u64 * PUBLISH_INTERVAL_MS;
             self.work_until(now_ms);
-            self.pass_to(now_ms);
+            self.set_time(now_ms);
             let key = self.keys[message].to_string();
             let entry = keyed_entry(message as u64, 1, &key);
-            self.world.publish_entry(900, 1, message as u64, entry);
-            self.take(now_ms);
+            self.fixture.publish_entry(900, 1, message as u64, entry);
+            self.receive(now_ms);
         }
         self.work_until(u64::MAX);
         self.done
@@ -79,8 +79,8 @@ impl Run {
             .collect()
     }
 
-    fn pass_to(&mut self, now_ms: u64) {
-        self.world.now = Moment(1 + now_ms * 1_000_000);
+    fn set_time(&mut self, now_ms: u64) {
+        self.fixture.now = Instant(1 + now_ms * 1_000_000);
     }
 
     fn work_until(&mut self, end_ms: u64) {
@@ -88,16 +88,16 @@ impl Run {
             && now_ms <= end_ms
         {
             self.ends.pop_first();
-            self.pass_to(now_ms);
+            self.set_time(now_ms);
             let consumer = lane.0;
             let waiting = self.lanes.get_mut(&lane).expect("its lane");
             let message = waiting.pop_front().expect("it was being done");
-            self.done[message] = Some((consumer, now_ms - message as u64 * PAUSE_MS));
+            self.done[message] = Some((consumer, now_ms - message as u64 * PUBLISH_INTERVAL_MS));
             if let Some(next) = waiting.front().copied() {
                 self.begin(lane, next, now_ms);
             }
-            self.world.ack(consumer, 1, &[at(message as i64)]);
-            self.take(now_ms);
+            self.fixture.ack(consumer, 1, &[at(message as i64)]);
+            self.receive(now_ms);
         }
     }
 
@@ -107,19 +107,19 @@ impl Run {
             false => WORK_MS,
         };
         self.ends.insert((now_ms + work_ms, lane));
-        if self.application == Application::InTurn {
-            self.world.flow(lane.0, 1, 1);
+        if self.application == Application::Sequential {
+            self.fixture.flow(lane.0, 1, 1);
         }
     }
 
     /// Consumers get what was sent to them.
-    fn take(&mut self, now_ms: u64) {
+    fn receive(&mut self, now_ms: u64) {
         loop {
             let mut is_quiet = true;
             for consumer in 1..=CONSUMERS {
-                for entry in self.world.got_entries(consumer) {
+                for entry in self.fixture.take_entry_ids(consumer) {
                     is_quiet = false;
-                    self.came(consumer, entry as usize, now_ms);
+                    self.on_message(consumer, entry as usize, now_ms);
                 }
             }
             if is_quiet {
@@ -128,11 +128,11 @@ impl Run {
         }
     }
 
-    fn came(&mut self, consumer: u64, message: usize, now_ms: u64) {
+    fn on_message(&mut self, consumer: u64, message: usize, now_ms: u64) {
         let lane = match self.application {
-            Application::InTurn => (consumer, 0),
-            Application::EachKeyByItself => {
-                self.world.flow(consumer, 1, 1);
+            Application::Sequential => (consumer, 0),
+            Application::ParallelPerKey => {
+                self.fixture.flow(consumer, 1, 1);
                 (consumer, self.keys[message])
             }
         };
@@ -147,13 +147,13 @@ impl Run {
 /// Of each message, as by dice, and the same in each run.
 fn keys() -> Vec<u64> {
     let mut state = 1u64;
-    let mut roll = || {
+    let mut next_key = || {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         (state >> 33) % KEYS
     };
-    (0..MESSAGES).map(|_| roll()).collect()
+    (0..MESSAGES).map(|_| next_key()).collect()
 }
 
 /// The 99th percentile in milliseconds.
@@ -183,20 +183,20 @@ fn assert_unchanged((with, without): (u64, u64)) {
 
 /// Its consumer falls behind for ever; the others have nothing to do with it.
 #[test]
-fn a_slow_key_slows_nobody_but_the_consumer_that_has_it() {
+fn slow_key_affects_only_its_consumer() {
     let keys = keys();
-    let whose = Run::new(Application::InTurn, WORK_MS).play();
+    let baseline = Run::new(Application::Sequential, WORK_MS).play();
     let slow = keys.iter().position(|key| *key == SLOW_KEY).unwrap();
-    let its_consumer = whose[slow].0;
-    assert_unchanged(compare(Application::InTurn, |_, consumer| {
+    let its_consumer = baseline[slow].0;
+    assert_unchanged(compare(Application::Sequential, |_, consumer| {
         consumer != its_consumer
     }));
 }
 
 #[test]
-fn a_slow_key_slows_no_other_key_where_each_is_done_by_itself() {
+fn slow_key_affects_no_other_key_with_parallel_processing() {
     let keys = keys();
-    assert_unchanged(compare(Application::EachKeyByItself, |message, _| {
+    assert_unchanged(compare(Application::ParallelPerKey, |message, _| {
         keys[message] != SLOW_KEY
     }));
 }

@@ -1,183 +1,192 @@
 //! Consumers come and go; subscriptions are made.
 
-use super::world::{World, at, code, subscribe, text};
+use super::fixture::{Fixture, at, code, subscribe, text};
 use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
 use hulse_events::{
-    AddConsumer, AddProducer, InitialPosition, LogRequest, RefusalCode, SessionLetter, TopicLetter,
+    AddConsumer, AddProducer, ErrorCode, InitialPosition, LogRequest, SessionEvent, TopicCommand,
 };
 
-fn subscribed(consumer_id: u64) -> SessionLetter {
-    SessionLetter::Subscribed {
+fn subscribed(consumer_id: u64) -> SessionEvent {
+    SessionEvent::Subscribed {
         request_id: 2000 + consumer_id,
         consumer_id,
     }
 }
 
-fn refused(
-    world: &mut World,
+fn subscribe_error(
+    fixture: &mut Fixture,
     change: impl FnOnce(&mut AddConsumer),
-) -> (Option<RefusalCode>, String) {
+) -> (Option<ErrorCode>, String) {
     let mut add = subscribe(1, Shared);
     change(&mut add);
-    world.subscribe(1, add);
-    let heard = world.heard_by(1);
-    (code(&heard[0]), text(&heard[0]).to_owned())
+    fixture.subscribe(1, add);
+    let events = fixture.take_events_for(1);
+    (code(&events[0]), text(&events[0]).to_owned())
 }
 
 #[test]
-fn a_new_subscription_is_on_disk_before_its_consumer_is_told() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.prompt_log = false;
-    world.consumer(1, 1, Shared);
-    world.consumer(2, 1, Shared);
+fn new_subscription_is_persisted_before_response() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.auto_complete_log = false;
+    fixture.consumer(1, 1, Shared);
+    fixture.consumer(2, 1, Shared);
     assert!(
-        matches!(world.asked()[..], [LogRequest::CreateCursor { .. }]),
+        matches!(
+            fixture.pending_requests()[..],
+            [LogRequest::CreateCursor { .. }]
+        ),
         "asked once, though two came"
     );
-    assert_eq!(world.heard(), []);
-    world.answer_all();
-    assert_eq!(world.heard(), [(1, subscribed(1)), (2, subscribed(1))]);
+    assert_eq!(fixture.take_events(), []);
+    fixture.complete_all();
+    assert_eq!(
+        fixture.take_events(),
+        [(1, subscribed(1)), (2, subscribed(1))]
+    );
 }
 
 #[test]
-fn a_subscription_that_cannot_be_stored_is_refused_and_may_be_tried_again() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.log.saves_to_fail = 1;
-    world.consumer(1, 1, Shared);
+fn failed_subscription_creation_can_be_retried() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.log.saves_to_fail = 1;
+    fixture.consumer(1, 1, Shared);
     assert_eq!(
-        code(&world.heard_by(1)[0]),
-        Some(RefusalCode::PersistenceError)
+        code(&fixture.take_events_for(1)[0]),
+        Some(ErrorCode::PersistenceError)
     );
-    world.consumer(1, 1, Shared);
-    assert_eq!(world.heard_by(1), [subscribed(1)]);
+    fixture.consumer(1, 1, Shared);
+    assert_eq!(fixture.take_events_for(1), [subscribed(1)]);
 }
 
 #[test]
 fn earliest_begins_at_the_first_entry_and_latest_after_the_last() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.consumer(1, 1, Shared);
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.consumer(1, 1, Shared);
     let mut latest = subscribe(1, Shared);
     latest.subscription = "late".to_owned();
     latest.initial_position = InitialPosition::Latest;
-    world.subscribe(2, latest);
-    world.flow(1, 1, 10);
-    world.flow(2, 1, 10);
-    world.publish(900, 1, 2);
-    assert_eq!(world.got_entries(1), [0, 1, 2]);
-    assert_eq!(world.got_entries(2), [2]);
+    fixture.subscribe(2, latest);
+    fixture.flow(1, 1, 10);
+    fixture.flow(2, 1, 10);
+    fixture.publish(900, 1, 2);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
+    assert_eq!(fixture.take_entry_ids(2), [2]);
 }
 
 #[test]
-fn an_existing_subscription_stays_where_it_is() {
-    let mut world = World::new();
-    world.publish_many(2);
-    world.consumer(1, 1, Shared);
-    world.leave(1, 1);
+fn existing_subscription_ignores_initial_position() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
+    fixture.consumer(1, 1, Shared);
+    fixture.close_consumer(1, 1);
     let mut latest = subscribe(1, Shared);
     latest.initial_position = InitialPosition::Latest;
-    world.subscribe(1, latest);
-    world.flow(1, 1, 10);
-    assert_eq!(world.got_entries(1), [0, 1]);
+    fixture.subscribe(1, latest);
+    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
 }
 
 #[test]
-fn the_same_consumer_again_is_greeted_again_or_told_to_wait() {
-    let mut world = World::new();
-    world.prompt_log = false;
-    world.consumer(1, 1, Shared);
-    world.consumer(1, 1, Shared);
+fn repeated_subscribe_succeeds_or_gets_service_not_ready() {
+    let mut fixture = Fixture::new();
+    fixture.auto_complete_log = false;
+    fixture.consumer(1, 1, Shared);
+    fixture.consumer(1, 1, Shared);
     assert_eq!(
-        code(&world.heard()[0].1),
-        Some(RefusalCode::ServiceNotReady)
+        code(&fixture.take_events()[0].1),
+        Some(ErrorCode::ServiceNotReady)
     );
-    world.answer_all();
-    world.consumer(1, 1, Shared);
-    assert_eq!(world.heard(), [(1, subscribed(1)), (1, subscribed(1))]);
+    fixture.complete_all();
+    fixture.consumer(1, 1, Shared);
+    assert_eq!(
+        fixture.take_events(),
+        [(1, subscribed(1)), (1, subscribed(1))]
+    );
 }
 
 #[test]
-fn another_type_is_refused_while_somebody_is_connected_and_taken_on_when_nobody_is() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.consumer(1, 1, Shared);
-    world.flow(1, 1, 10);
-    world.heard();
-    world.consumer(2, 1, Failover);
-    let heard = world.heard_by(2);
-    assert_eq!(code(&heard[0]), Some(RefusalCode::ConsumerBusy));
+fn subscription_type_changes_only_without_consumers() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.consumer(1, 1, Shared);
+    fixture.flow(1, 1, 10);
+    fixture.take_events();
+    fixture.consumer(2, 1, Failover);
+    let events = fixture.take_events_for(2);
+    assert_eq!(code(&events[0]), Some(ErrorCode::ConsumerBusy));
     assert_eq!(
-        text(&heard[0]),
+        text(&events[0]),
         "Subscription is of different type. Active subscription type of 'Shared' is different than the connecting \
          consumer's type 'Failover'."
     );
-    world.leave(1, 1);
-    world.consumer(2, 1, Failover);
-    world.flow(2, 1, 10);
-    assert_eq!(world.got_entries(2), [0]);
+    fixture.close_consumer(1, 1);
+    fixture.consumer(2, 1, Failover);
+    fixture.flow(2, 1, 10);
+    assert_eq!(fixture.take_entry_ids(2), [0]);
 }
 
 #[test]
-fn an_exclusive_place_is_given_away_only_if_its_holder_is_dead() {
-    let mut world = World::new();
-    world.consumer(1, 1, Exclusive);
-    world.heard();
-    world.consumer(2, 1, Exclusive);
-    let [(1, SessionLetter::AreYouThere { token, .. })] = world.heard()[..] else {
+fn exclusive_consumer_is_replaced_only_if_its_connection_is_dead() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Exclusive);
+    fixture.take_events();
+    fixture.consumer(2, 1, Exclusive);
+    let [(1, SessionEvent::CheckLiveness { token, .. })] = fixture.take_events()[..] else {
         panic!("no probe")
     };
-    world.tell(1, TopicLetter::StillHere { token });
-    let heard = world.heard_by(2);
-    assert_eq!(code(&heard[0]), Some(RefusalCode::ConsumerBusy));
-    assert_eq!(text(&heard[0]), "Exclusive consumer is already connected");
-    world.consumer(2, 1, Exclusive);
-    world.tell(1, TopicLetter::SessionGone);
-    assert_eq!(world.heard_by(2)[0], subscribed(1));
+    fixture.send(1, TopicCommand::ConnectionAlive { token });
+    let events = fixture.take_events_for(2);
+    assert_eq!(code(&events[0]), Some(ErrorCode::ConsumerBusy));
+    assert_eq!(text(&events[0]), "Exclusive consumer is already connected");
+    fixture.consumer(2, 1, Exclusive);
+    fixture.send(1, TopicCommand::SessionClosed);
+    assert_eq!(fixture.take_events_for(2)[0], subscribed(1));
 }
 
 #[test]
-fn an_exclusive_place_that_is_given_up_meanwhile_is_free() {
-    let mut world = World::new();
-    world.consumer(1, 1, Exclusive);
-    world.consumer(2, 1, Exclusive);
-    world.leave(1, 1);
-    assert_eq!(world.heard_by(2)[0], subscribed(1));
-    world.consumer(2, 2, Exclusive);
+fn exclusive_subscription_released_during_probe_is_available() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Exclusive);
+    fixture.consumer(2, 1, Exclusive);
+    fixture.close_consumer(1, 1);
+    assert_eq!(fixture.take_events_for(2)[0], subscribed(1));
+    fixture.consumer(2, 2, Exclusive);
     assert_eq!(
-        code(&world.heard_by(2)[0]),
-        Some(RefusalCode::ConsumerBusy),
+        code(&fixture.take_events_for(2)[0]),
+        Some(ErrorCode::ConsumerBusy),
         "on one connection no probe is needed"
     );
 }
 
 #[test]
-fn whoever_wants_the_compacted_view_gets_all_there_is_but_not_shared() {
-    let mut world = World::new();
-    world.publish_many(2);
+fn read_compacted_delivers_all_entries_and_is_rejected_for_shared() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(2);
     let mut add = subscribe(1, hulse_events::SubscriptionType::Exclusive);
     add.read_compacted = true;
-    world.subscribe(1, add);
-    world.flow(1, 1, 10);
-    assert_eq!(world.got_entries(1), [0, 1]);
-    let mut world = World::new();
-    let (code, text) = refused(&mut world, |add| {
+    fixture.subscribe(1, add);
+    fixture.flow(1, 1, 10);
+    assert_eq!(fixture.take_entry_ids(1), [0, 1]);
+    let mut fixture = Fixture::new();
+    let (code, text) = subscribe_error(&mut fixture, |add| {
         add.read_compacted = true;
         add.subscription_type = hulse_events::SubscriptionType::Shared;
     });
     assert_eq!(
         (code, text.as_str()),
         (
-            Some(RefusalCode::NotAllowedError),
+            Some(ErrorCode::NotAllowedError),
             "readCompacted only allowed on failover or exclusive subscriptions"
         )
     );
 }
 
 #[test]
-fn reserved_and_empty_names_are_refused() {
-    let mut world = World::new();
+fn reserved_and_empty_names_are_rejected() {
+    let mut fixture = Fixture::new();
     for name in [
         "",
         "__compaction",
@@ -186,70 +195,70 @@ fn reserved_and_empty_names_are_refused() {
         "__pending_ack_state",
         "transaction.subscription",
     ] {
-        let (code, _) = refused(&mut world, |add| add.subscription = name.to_owned());
-        assert_eq!(code, Some(RefusalCode::ProducerBusy), "{name}");
+        let (code, _) = subscribe_error(&mut fixture, |add| add.subscription = name.to_owned());
+        assert_eq!(code, Some(ErrorCode::ProducerBusy), "{name}");
     }
-    assert!(world.log.cursors.is_empty());
+    assert!(fixture.log.cursors.is_empty());
 }
 
 #[test]
-fn limits_are_kept() {
-    let mut world = World::with(|settings| settings.consumers_max = 1);
-    world.consumer(2, 1, Shared);
+fn limits_are_enforced() {
+    let mut fixture = Fixture::with(|settings| settings.consumers_max = 1);
+    fixture.consumer(2, 1, Shared);
     assert_eq!(
-        refused(&mut world, |_| {}).0,
-        Some(RefusalCode::ConsumerBusy)
+        subscribe_error(&mut fixture, |_| {}).0,
+        Some(ErrorCode::ConsumerBusy)
     );
-    let mut world = World::with(|settings| settings.consumers_per_subscription_max = 1);
-    world.consumer(2, 1, Shared);
+    let mut fixture = Fixture::with(|settings| settings.consumers_per_subscription_max = 1);
+    fixture.consumer(2, 1, Shared);
     assert_eq!(
-        refused(&mut world, |_| {}).0,
-        Some(RefusalCode::ConsumerBusy)
+        subscribe_error(&mut fixture, |_| {}).0,
+        Some(ErrorCode::ConsumerBusy)
     );
-    let mut world = World::with(|settings| settings.subscriptions_max = 1);
-    world.consumer(2, 1, Shared);
-    let (code, _) = refused(&mut world, |add| add.subscription = "other".to_owned());
-    assert_eq!(code, Some(RefusalCode::NotAllowedError));
-    let mut world = World::with(|settings| settings.auto_create_subscriptions = false);
+    let mut fixture = Fixture::with(|settings| settings.subscriptions_max = 1);
+    fixture.consumer(2, 1, Shared);
+    let (code, _) = subscribe_error(&mut fixture, |add| add.subscription = "other".to_owned());
+    assert_eq!(code, Some(ErrorCode::NotAllowedError));
+    let mut fixture = Fixture::with(|settings| settings.auto_create_subscriptions = false);
     assert_eq!(
-        refused(&mut world, |_| {}).0,
-        Some(RefusalCode::SubscriptionNotFound)
+        subscribe_error(&mut fixture, |_| {}).0,
+        Some(ErrorCode::SubscriptionNotFound)
     );
 }
 
 #[test]
-fn closing_is_answered_for_unknown_and_waiting_consumers_too() {
-    let mut world = World::new();
-    let left = SessionLetter::ConsumerLeft {
+fn close_succeeds_for_unknown_and_pending_consumers() {
+    let mut fixture = Fixture::new();
+    let left = SessionEvent::ConsumerClosed {
         request_id: 77,
         consumer_id: 1,
     };
-    world.leave(1, 1);
-    assert_eq!(world.heard(), [(1, left.clone())]);
-    world.prompt_log = false;
-    world.consumer(1, 1, Shared);
-    world.leave(1, 1);
-    let heard = world.heard();
-    assert_eq!(code(&heard[0].1), Some(RefusalCode::ServiceNotReady));
-    assert_eq!(heard[1], (1, left));
-    world.answer_all();
-    assert_eq!(world.heard(), []);
+    fixture.close_consumer(1, 1);
+    assert_eq!(fixture.take_events(), [(1, left.clone())]);
+    fixture.auto_complete_log = false;
+    fixture.consumer(1, 1, Shared);
+    fixture.close_consumer(1, 1);
+    let events = fixture.take_events();
+    assert_eq!(code(&events[0].1), Some(ErrorCode::ServiceNotReady));
+    assert_eq!(events[1], (1, left));
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), []);
 }
 
 #[test]
-fn a_connection_takes_its_consumers_and_newcomers_with_it() {
-    let mut world = World::new();
-    world.consumer(1, 1, Shared);
-    world.consumer(1, 2, Shared);
-    world.prompt_log = false;
+fn disconnect_removes_connected_and_pending_consumers() {
+    let mut fixture = Fixture::new();
+    fixture.consumer(1, 1, Shared);
+    fixture.consumer(1, 2, Shared);
+    fixture.auto_complete_log = false;
     let mut add = subscribe(3, Shared);
     add.subscription = "other".to_owned();
-    world.subscribe(1, add);
-    world.heard();
-    world.tell(1, TopicLetter::SessionGone);
-    world.answer_all();
-    assert_eq!(world.heard(), []);
-    let stats = world.topic.stats();
+    fixture.subscribe(1, add);
+    fixture.take_events();
+    fixture.send(1, TopicCommand::SessionClosed);
+    fixture.complete_all();
+    assert_eq!(fixture.take_events(), []);
+    let stats = fixture.topic.stats();
     assert!(
         stats
             .subscriptions
@@ -260,18 +269,18 @@ fn a_connection_takes_its_consumers_and_newcomers_with_it() {
 }
 
 #[test]
-fn a_producer_waits_for_a_subscription_that_a_consumer_is_making() {
-    let mut world = World::new();
-    world.publish_many(1);
-    world.prompt_log = false;
-    world.consumer(1, 1, Shared);
+fn producer_waits_for_initial_subscription_being_created() {
+    let mut fixture = Fixture::new();
+    fixture.publish_many(1);
+    fixture.auto_complete_log = false;
+    fixture.consumer(1, 1, Shared);
     let add = AddProducer {
         initial_subscription: Some("sub".to_owned()),
-        ..super::world::add_producer(1)
+        ..super::fixture::add_producer(1)
     };
-    world.tell(2, TopicLetter::AddProducer(Box::new(add)));
-    assert_eq!(world.asked().len(), 1);
-    world.answer_all();
-    assert_eq!(world.heard().len(), 2);
-    assert_eq!(world.topic.stats().subscriptions[0].mark, at(-1));
+    fixture.send(2, TopicCommand::AddProducer(Box::new(add)));
+    assert_eq!(fixture.pending_requests().len(), 1);
+    fixture.complete_all();
+    assert_eq!(fixture.take_events().len(), 2);
+    assert_eq!(fixture.topic.stats().subscriptions[0].mark_delete, at(-1));
 }

@@ -1,87 +1,95 @@
 //! Why a topic is not open. Whoever asks about it, or about a subscription of it, does not have to wait until it is.
 
-use super::reason::Span;
+use super::reason::HumanDuration;
 use crate::Topic;
+use crate::context::Context;
 use crate::phase::Phase;
-use crate::turn::Turn;
-use hulse_events::{Refusal, RefusalCode, SessionLetter, TaskResult, Why};
-use hulse_model::Moment;
+use hulse_events::{AdminResult, BrokerError, ErrorCode, Explanation, SessionEvent};
+use hulse_model::Instant;
 use std::time::Duration;
 
 /// Mostly a topic opens within milliseconds, and then there is more to say. So long that is waited for.
-const PATIENCE: Duration = Duration::from_secs(1);
+const OPEN_WAIT: Duration = Duration::from_secs(1);
 
 impl Topic {
     /// When somebody is to be answered who asked why.
-    pub(crate) fn why_due(&self) -> Option<Moment> {
+    pub(crate) fn explain_deadline(&self) -> Option<Instant> {
         if self.phase == Phase::Ready {
             // Whoever waits now waits for something else, and there may be many.
             return None;
         }
-        let askers = self.newcomers.iter().filter_map(|one| one.asks_why());
-        askers.map(|(since, _)| since.after(PATIENCE)).min()
+        let callers = self
+            .admission_queue
+            .iter()
+            .filter_map(|pending| pending.explain_request());
+        callers.map(|(since, _)| since.after(OPEN_WAIT)).min()
     }
 
     /// Answers those who have asked why and would wait too long for the topic to open.
-    pub(crate) fn say_why_not_open(&mut self, turn: &mut Turn<'_>) {
-        let now = turn.now;
-        if self.why_due().is_none_or(|at| at > now.moment) {
+    pub(crate) fn explain_if_still_not_open(&mut self, ctx: &mut Context<'_>) {
+        let now = ctx.now;
+        if self.explain_deadline().is_none_or(|at| at > now.instant) {
             return;
         }
-        let why = self.why_not_open(turn);
-        let is_due = |since: Moment| since.after(PATIENCE) <= now.moment;
-        let askers = self
-            .newcomers
-            .take(|one| one.asks_why().is_some_and(|(since, _)| is_due(since)));
-        for asker in askers {
-            if let Some((_, request_id)) = asker.asks_why() {
-                let result = Ok(TaskResult::Why(vec![why.clone()]));
-                turn.tell(
-                    asker.session,
-                    SessionLetter::TaskDone { request_id, result },
+        let explanation = self.why_not_open(ctx);
+        let is_due = |since: Instant| since.after(OPEN_WAIT) <= now.instant;
+        let callers = self.admission_queue.take(|pending| {
+            pending
+                .explain_request()
+                .is_some_and(|(since, _)| is_due(since))
+        });
+        for caller in callers {
+            if let Some((_, request_id)) = caller.explain_request() {
+                let result = Ok(AdminResult::Explanations(vec![explanation.clone()]));
+                ctx.send_event(
+                    caller.session,
+                    SessionEvent::AdminDone { request_id, result },
                 );
             }
         }
     }
 
-    fn why_not_open(&self, turn: &Turn<'_>) -> Why {
-        let now = turn.now.moment;
+    fn why_not_open(&self, ctx: &Context<'_>) -> Explanation {
+        let now = ctx.now.instant;
         let Phase::Opening { since, .. } = self.phase else {
-            let waits = match turn.errands.receipts_due(now) {
+            let waits = match ctx.shared.dead_letter_deadline(now) {
                 Some(_) => format!(
                     "{} of its messages are on their way to a dead-letter topic",
-                    turn.errands.forwards.len()
+                    ctx.shared.dead_letters.len()
                 ),
                 None => "storage has not answered yet".to_owned(),
             };
             let text = format!("it is being closed, and opened again after that; {waits}");
-            return of_topic("closing", text);
+            return topic_explanation("closing", text);
         };
-        let span = Span(now.since(since));
-        let what = match self.looking_around {
+        let elapsed = HumanDuration(now.since(since));
+        let what = match self.existence_check {
             Some(_) => "its namespace and its partitions",
             None => "its ledgers and cursors",
         };
         let text =
-            format!("it is being opened; storage has not answered for {span}, asked for {what}");
-        of_topic("opening", text)
+            format!("it is being opened; storage has not answered for {elapsed}, asked for {what}");
+        topic_explanation("opening", text)
     }
 }
 
 /// To somebody who asked why, when the topic did not open: that is the reason. Only of a topic that does not exist nothing
 /// can be said.
-pub(crate) fn answer_for(refusal: Refusal) -> Result<TaskResult, Refusal> {
-    match refusal.code {
-        RefusalCode::TopicNotFound => Err(refusal),
+pub(crate) fn explain_open_error(error: BrokerError) -> Result<AdminResult, BrokerError> {
+    match error.code {
+        ErrorCode::TopicNotFound => Err(error),
         _ => {
-            let text = format!("it cannot be opened: {}", refusal.message);
-            Ok(TaskResult::Why(vec![of_topic("cannot-open", text)]))
+            let text = format!("it cannot be opened: {}", error.message);
+            Ok(AdminResult::Explanations(vec![topic_explanation(
+                "cannot-open",
+                text,
+            )]))
         }
     }
 }
 
-fn of_topic(reason: &str, text: String) -> Why {
-    Why {
+fn topic_explanation(reason: &str, text: String) -> Explanation {
+    Explanation {
         about: "topic".to_owned(),
         position: None,
         reason: reason.to_owned(),

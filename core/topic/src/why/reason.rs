@@ -16,13 +16,13 @@ pub(crate) enum Reason {
     /// An entry filter did not choose it.
     Filtered,
     /// Others were let go first.
-    Sifting,
+    FilterPending,
     /// Somebody has it.
     Delivered { to: String, left: u32 },
     /// What storage gave was damaged.
     Damaged,
     /// The subscription is being made, moved or deleted.
-    Busy { with: &'static str },
+    Busy { operation: &'static str },
     /// Nobody is connected.
     NoConsumer,
     /// An open transaction is before it.
@@ -30,74 +30,74 @@ pub(crate) enum Reason {
     /// It names a later time; where not `is_exact`, an even later one.
     Delayed { by: Duration, is_exact: bool },
     /// It was given back, and its subscription lets such messages rest.
-    Rests { left: Duration },
+    Backoff { left: Duration },
     /// It was delivered often enough and is on its way to the dead-letter topic.
-    Moving { to: String },
+    DeadLettering { to: String },
     /// It should be there, and cannot be brought there.
-    Unmovable { why: String, left: Duration },
+    DeadLetterFailed { cause: String, left: Duration },
     /// The new active consumer waits for acknowledgements of the one before.
-    Handover { to: String, left: Duration },
+    FailoverDelay { to: String, left: Duration },
     /// The only one who may get it cannot take it.
-    Taker {
-        of: &'static str,
+    ConsumerUnavailable {
+        basis: &'static str,
         name: String,
-        cannot: Cannot,
+        unavailability: Unavailability,
     },
     /// None of all those who may get it can take it.
-    Takers { all: Vec<(String, Cannot)> },
+    AllConsumersUnavailable { all: Vec<(String, Unavailability)> },
     /// Its key was given to another consumer, who waits for these acknowledgements.
-    Draining { holder: String, messages: u64 },
+    Draining { owner: String, messages: u64 },
     /// Nobody has its key: sticky consumers left a gap.
-    NobodysKey,
+    UnassignedKey,
     /// The only consumer gets some keys only. Nobody remembers which messages were passed over for that.
-    HasOrPassedOver { name: String },
+    DeliveredOrSkipped { name: String },
     /// A rate has to be kept to.
-    Rate { left: Duration },
+    RateLimited { left: Duration },
     /// Too many messages of the subscription are unacknowledged.
-    Unacked { messages: u64, limit: u64 },
+    SubscriptionUnackedLimit { messages: u64, limit: u64 },
     /// Too many messages of the broker are unacknowledged, and this subscription has a good part of them.
-    UnackedByAll { messages: u64, share: u64 },
+    BrokerUnackedLimit { messages: u64, share: u64 },
     /// Too many entries wait for something else to read more.
-    TooManyWait { entries: usize, what: &'static str },
+    TooManyWaiting { entries: usize, what: &'static str },
     /// It is on its way from the disk.
     Reading,
     /// Reading fails, and is tried again.
     Unreadable { left: Duration },
     /// Others come first.
-    Behind { first: Position, entries: u64 },
+    Queued { first: Position, entries: u64 },
     /// None that we know: a fault of ours.
     Unknown,
 }
 
 /// Why somebody takes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cannot {
+pub(crate) enum Unavailability {
     /// It did not ask for more.
     NoPermits {
         permits: i64,
-        got: u64,
+        received: u64,
         /// For how long it has none.
         since: Duration,
     },
     /// It holds too many unacknowledged messages.
     Blocked { unacked: u64 },
     /// Its connection does not take what was sent.
-    Slow { bytes: u64 },
+    SlowConnection { bytes: u64 },
 }
 
 impl Reason {
     /// Whether it says nothing about the messages behind this one.
-    pub fn is_its_own(&self) -> bool {
+    pub fn is_entry_specific(&self) -> bool {
         matches!(
             self,
             Reason::Delivered { .. }
                 | Reason::Delayed { .. }
-                | Reason::Rests { .. }
-                | Reason::Moving { .. }
-                | Reason::Unmovable { .. }
+                | Reason::Backoff { .. }
+                | Reason::DeadLettering { .. }
+                | Reason::DeadLetterFailed { .. }
                 | Reason::Damaged
-                | Reason::NobodysKey
-                | Reason::HasOrPassedOver { .. }
+                | Reason::UnassignedKey
+                | Reason::DeliveredOrSkipped { .. }
         )
     }
 
@@ -108,62 +108,62 @@ impl Reason {
             Reason::Trimmed { .. } => "trimmed",
             Reason::Acknowledged => "acknowledged",
             Reason::Filtered => "filtered",
-            Reason::Sifting => "filtering",
+            Reason::FilterPending => "filtering",
             Reason::Delivered { .. } => "delivered",
             Reason::Damaged => "damaged",
             Reason::Busy { .. } => "subscription-busy",
             Reason::NoConsumer => "no-consumer",
             Reason::Transaction { .. } => "transaction",
             Reason::Delayed { .. } => "delayed",
-            Reason::Rests { .. } => "resting",
-            Reason::Moving { .. } => "dead-letter",
-            Reason::Unmovable { .. } => "dead-letter-refused",
-            Reason::Handover { .. } => "handover",
-            Reason::Taker { cannot, .. } => cannot.code(),
-            Reason::Takers { all } => all
+            Reason::Backoff { .. } => "resting",
+            Reason::DeadLettering { .. } => "dead-letter",
+            Reason::DeadLetterFailed { .. } => "dead-letter-refused",
+            Reason::FailoverDelay { .. } => "handover",
+            Reason::ConsumerUnavailable { unavailability, .. } => unavailability.code(),
+            Reason::AllConsumersUnavailable { all } => all
                 .first()
-                .map_or("no-permits", |(_, cannot)| cannot.code()),
+                .map_or("no-permits", |(_, unavailability)| unavailability.code()),
             Reason::Draining { .. } => "key-draining",
-            Reason::NobodysKey | Reason::HasOrPassedOver { .. } => "nobodys-key",
-            Reason::Rate { .. } => "rate-limited",
-            Reason::Unacked { .. } => "too-many-unacked",
-            Reason::UnackedByAll { .. } => "too-many-unacked-by-all",
-            Reason::TooManyWait { .. } => "too-many-wait",
+            Reason::UnassignedKey | Reason::DeliveredOrSkipped { .. } => "nobodys-key",
+            Reason::RateLimited { .. } => "rate-limited",
+            Reason::SubscriptionUnackedLimit { .. } => "too-many-unacked",
+            Reason::BrokerUnackedLimit { .. } => "too-many-unacked-by-all",
+            Reason::TooManyWaiting { .. } => "too-many-wait",
             Reason::Reading => "reading",
             Reason::Unreadable { .. } => "unreadable",
-            Reason::Behind { .. } => "behind",
+            Reason::Queued { .. } => "behind",
             Reason::Unknown => "unknown",
         }
     }
 }
 
-impl Cannot {
+impl Unavailability {
     fn code(&self) -> &'static str {
         match self {
-            Cannot::NoPermits { .. } => "no-permits",
-            Cannot::Blocked { .. } => "consumer-blocked",
-            Cannot::Slow { .. } => "slow-connection",
+            Unavailability::NoPermits { .. } => "no-permits",
+            Unavailability::Blocked { .. } => "consumer-blocked",
+            Unavailability::SlowConnection { .. } => "slow-connection",
         }
     }
 }
 
-impl Display for Cannot {
+impl Display for Unavailability {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            Cannot::NoPermits {
+            Unavailability::NoPermits {
                 permits,
-                got,
+                received,
                 since,
             } => write!(
                 out,
-                "has {permits} permits after {got} messages, for {} now",
-                Span(*since)
+                "has {permits} permits after {received} messages, for {} now",
+                HumanDuration(*since)
             ),
-            Cannot::Blocked { unacked } => write!(
+            Unavailability::Blocked { unacked } => write!(
                 out,
                 "has not acknowledged {unacked} messages (maxUnackedMessagesPerConsumer)"
             ),
-            Cannot::Slow { bytes } => {
+            Unavailability::SlowConnection { bytes } => {
                 write!(out, "has {bytes} bytes on its way that it does not read")
             }
         }
@@ -186,7 +186,7 @@ impl Display for Reason {
                 out,
                 "an entry filter did not choose it, so it counts as acknowledged"
             ),
-            Reason::Sifting => write!(out, "it is about to be held against the entry filter"),
+            Reason::FilterPending => write!(out, "it is about to be held against the entry filter"),
             Reason::Delivered { to, left: 1 } => {
                 write!(out, "consumer '{to}' has it and has not acknowledged it")
             }
@@ -198,80 +198,90 @@ impl Display for Reason {
                 out,
                 "it is damaged on disk; it is tried again when a consumer subscribes"
             ),
-            Reason::Busy { with } => write!(out, "the subscription is being {with}"),
+            Reason::Busy { operation } => write!(out, "the subscription is being {operation}"),
             Reason::NoConsumer => write!(out, "no consumer is connected"),
             Reason::Transaction { after } => {
                 write!(out, "a transaction is open; delivery stops after {after}")
             }
             Reason::Delayed { by, is_exact } => {
                 let or_later = if *is_exact { "" } else { " or later" };
-                write!(out, "it is to be delivered in {}{or_later}", Span(*by))
+                write!(
+                    out,
+                    "it is to be delivered in {}{or_later}",
+                    HumanDuration(*by)
+                )
             }
-            Reason::Rests { left } => write!(
+            Reason::Backoff { left } => write!(
                 out,
                 "it was given back, or one of its key before it, and is delivered again in {} \
                  (hulse.redelivery.backoff-ms)",
-                Span(*left)
+                HumanDuration(*left)
             ),
-            Reason::Moving { to } => write!(
+            Reason::DeadLettering { to } => write!(
                 out,
                 "it was delivered as often as its subscription allows and is being moved to {to}"
             ),
-            Reason::Unmovable { why, left } => write!(
+            Reason::DeadLetterFailed { cause, left } => write!(
                 out,
                 "it was delivered as often as its subscription allows and cannot be moved to the dead-letter topic: \
-                 {why}; it is tried again in {}",
-                Span(*left)
+                 {cause}; it is tried again in {}",
+                HumanDuration(*left)
             ),
-            Reason::Handover { to, left } => write!(
+            Reason::FailoverDelay { to, left } => write!(
                 out,
                 "consumer '{to}' became the active one and waits {} for acknowledgements of the one before",
-                Span(*left)
+                HumanDuration(*left)
             ),
-            Reason::Taker { of, name, cannot } => {
+            Reason::ConsumerUnavailable {
+                basis,
+                name,
+                unavailability,
+            } => {
                 write!(
                     out,
-                    "only consumer '{name}' may get it ({of}), which {cannot}"
+                    "only consumer '{name}' may get it ({basis}), which {unavailability}"
                 )
             }
-            Reason::Takers { all } => {
+            Reason::AllConsumersUnavailable { all } => {
                 write!(out, "no consumer can take it:")?;
-                let more = all.len().saturating_sub(TAKERS_MAX);
-                for (at, (name, cannot)) in all.iter().take(TAKERS_MAX).enumerate() {
+                let more = all.len().saturating_sub(LISTED_CONSUMERS_MAX);
+                for (at, (name, unavailability)) in
+                    all.iter().take(LISTED_CONSUMERS_MAX).enumerate()
+                {
                     let comma = if at > 0 { "," } else { "" };
-                    write!(out, "{comma} '{name}' {cannot}")?;
+                    write!(out, "{comma} '{name}' {unavailability}")?;
                 }
                 match more {
                     0 => Ok(()),
                     more => write!(out, ", and {more} more"),
                 }
             }
-            Reason::Draining { holder, messages } => write!(
+            Reason::Draining { owner, messages } => write!(
                 out,
-                "its key moved to another consumer; '{holder}' has not acknowledged {messages} messages of keys like it"
+                "its key moved to another consumer; '{owner}' has not acknowledged {messages} messages of keys like it"
             ),
-            Reason::NobodysKey => write!(out, "no consumer wants its key"),
-            Reason::HasOrPassedOver { name } => write!(
+            Reason::UnassignedKey => write!(out, "no consumer wants its key"),
+            Reason::DeliveredOrSkipped { name } => write!(
                 out,
                 "consumer '{name}' has it, or did not ask for its key and no consumer wants it"
             ),
-            Reason::Rate { left } => write!(
+            Reason::RateLimited { left } => write!(
                 out,
                 "the dispatch rate is used up; it goes on in {}",
-                Span(*left)
+                HumanDuration(*left)
             ),
-            Reason::Unacked { messages, limit } => write!(
+            Reason::SubscriptionUnackedLimit { messages, limit } => write!(
                 out,
                 "{messages} messages of the subscription are not acknowledged \
                  (maxUnackedMessagesPerSubscription={limit})"
             ),
-            Reason::UnackedByAll { messages, share } => write!(
+            Reason::BrokerUnackedLimit { messages, share } => write!(
                 out,
                 "all consumers of the broker together have too many messages that are not acknowledged \
                  (maxUnackedMessagesPerBroker), and {messages} of them are of this subscription: it gets more when it \
                  has less than half of {share}, or they have less than half"
             ),
-            Reason::TooManyWait { entries, what } => {
+            Reason::TooManyWaiting { entries, what } => {
                 write!(
                     out,
                     "nothing new is read while {entries} entries wait {what}"
@@ -281,9 +291,9 @@ impl Display for Reason {
             Reason::Unreadable { left } => write!(
                 out,
                 "storage could not be read; it is tried again in {}",
-                Span(*left)
+                HumanDuration(*left)
             ),
-            Reason::Behind { first, entries } => {
+            Reason::Queued { first, entries } => {
                 write!(out, "{entries} entries come first, from {first} on")
             }
             Reason::Unknown => write!(
@@ -295,12 +305,12 @@ impl Display for Reason {
 }
 
 /// So many consumers are named in a sentence.
-const TAKERS_MAX: usize = 5;
+const LISTED_CONSUMERS_MAX: usize = 5;
 
 /// For people.
-pub(super) struct Span(pub Duration);
+pub(super) struct HumanDuration(pub Duration);
 
-impl Display for Span {
+impl Display for HumanDuration {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         let seconds = self.0.as_secs();
         match seconds {

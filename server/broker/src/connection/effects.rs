@@ -1,51 +1,54 @@
 //! What a session wants done.
 
 use super::Connection;
-use hulse_events::{SessionLetter, ToSession};
+use hulse_events::{SessionEvent, ToSession};
 use hulse_session::SessionEffect;
 use std::sync::Arc;
 
 impl Connection {
     /// Does what the session said.
-    pub(super) fn obey(&mut self) {
+    pub(super) fn apply_effects(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
                 SessionEffect::SendFrame(frame) => self.outbox.push(frame),
-                SessionEffect::WriteLetter(letter) => self.parcels.add(&self.house, letter),
-                SessionEffect::AskDirectory(question) => {
+                SessionEffect::Command(message) => self.commands.add(&self.broker, message),
+                SessionEffect::ListTopics(list_request) => {
                     // Its answer comes as a letter, like all others.
-                    let (house, id) = (Arc::clone(&self.house), self.id);
-                    let request = house.clerk.receive(id, question);
+                    let (broker, id) = (Arc::clone(&self.broker), self.id);
+                    let request = broker.resources.prepare_topic_list(id, list_request);
                     tokio::spawn(async move {
-                        house.clerk.answer(&house, id, request).await;
+                        broker.resources.send_topic_list(&broker, id, request).await;
                     });
                 }
-                SessionEffect::MakePartitioned {
+                SessionEffect::CreatePartitionedTopic {
                     request_id,
                     topic,
                     partitions,
                 } => {
-                    let (house, session) = (Arc::clone(&self.house), self.id);
+                    let (broker, session) = (Arc::clone(&self.broker), self.id);
                     tokio::spawn(async move {
-                        let made = house.make_partitioned(topic, partitions).await;
-                        let letter = match made {
-                            Ok(partitions) => SessionLetter::TopicFound {
+                        let created = broker.auto_create_partitioned(topic, partitions).await;
+                        let message = match created {
+                            Ok(partitions) => SessionEvent::TopicFound {
                                 request_id,
                                 partitions,
                             },
-                            Err(refusal) => SessionLetter::TopicRefused {
-                                request_id,
-                                refusal,
-                            },
+                            Err(error) => SessionEvent::TopicRejected { request_id, error },
                         };
-                        let letter = ToSession { session, letter };
-                        house.registry.hand_out(std::iter::once(letter));
+                        let message = ToSession {
+                            session,
+                            event: message,
+                        };
+                        broker.registry.dispatch(std::iter::once(message));
                     });
                 }
                 SessionEffect::EndWatch { watcher_id } => {
-                    self.house.clerk.watchers.end(self.id, watcher_id);
+                    self.broker
+                        .resources
+                        .watchers
+                        .close_watcher(self.id, watcher_id);
                 }
-                SessionEffect::WakeAt(moment) => self.wake_at = Some(moment),
+                SessionEffect::WakeAt(instant) => self.wake_at = Some(instant),
                 SessionEffect::PauseReading => self.reading_paused = true,
                 SessionEffect::ResumeReading => self.reading_paused = false,
                 SessionEffect::Close { reason } => self.closing = Some(reason),

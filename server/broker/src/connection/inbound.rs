@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 use hulse_pulsar_wire::frame::{
-    Frame, FrameError, decode_frame, expect_small_command, missing_bytes,
+    Frame, FrameError, check_command_size, decode_frame, missing_bytes,
 };
 use std::io;
 use tokio::net::TcpStream;
@@ -19,20 +19,20 @@ const LARGE_FRAME_BYTES: usize = 64 * 1024;
 
 /// The largest frame of a client that has not been let in yet, bytes: CONNECT with credentials of some length. A
 /// command can take 45 times its size in memory once decoded; nobody gets that much who has not introduced himself.
-const STRANGER_FRAME_BYTES_MAX: u32 = 64 * 1024;
+const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 * 1024;
 
 /// The largest command of a client, bytes; entries do not count. Clients send acks in lists of a thousand, of at most
 /// 200 bytes each; the largest commands are schemas. Once decoded, a hostile command is 45 times as large.
 const COMMAND_BYTES_MAX: u32 = 1024 * 1024;
 
 /// A message larger than this needs a share of the memory that all connections have for such ...
-const LARGE_BYTES: usize = 256 * 1024;
+const LARGE_MESSAGE_BYTES: usize = 256 * 1024;
 
 /// ... before more than so much of it is read.
-const BEGINNING_BYTES: usize = 16 * 1024;
+const PREFIX_BYTES: usize = 16 * 1024;
 
 /// The same where memory for messages is scarce: thousands of clients may come back at once, each with a full batch.
-const LARGE_BYTES_WHEN_SCARCE: usize = 32 * 1024;
+const LARGE_MESSAGE_BYTES_LOW_MEMORY: usize = 32 * 1024;
 
 /// The read side of a connection. Frames are slices of its buffer.
 pub struct Inbound {
@@ -40,19 +40,19 @@ pub struct Inbound {
     connected_frame_bytes_max: u32,
     frame_bytes_max: u32,
     read_bytes: usize,
-    /// See [`Inbound::has_come_on`].
-    came_on: bool,
+    /// See [`Inbound::take_partial_progress`].
+    made_progress: bool,
 }
 
 /// What a read found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum ReadOutcome {
     /// So many bytes.
-    Some(usize),
+    Bytes(usize),
     /// Nothing at the moment.
-    None,
+    WouldBlock,
     /// The peer has closed its side.
-    End,
+    Eof,
 }
 
 impl Inbound {
@@ -61,50 +61,50 @@ impl Inbound {
         Inbound {
             buffer: BytesMut::new(),
             connected_frame_bytes_max,
-            frame_bytes_max: connected_frame_bytes_max.min(STRANGER_FRAME_BYTES_MAX),
+            frame_bytes_max: connected_frame_bytes_max.min(HANDSHAKE_FRAME_BYTES_MAX),
             read_bytes: READ_BYTES_MIN,
-            came_on: false,
+            made_progress: false,
         }
     }
 
     /// Bytes of the message under way, if it is a large one of which a good part has come.
-    pub fn large_message(&self, is_scarce: bool) -> Option<u32> {
-        let large_bytes = match is_scarce {
-            true => LARGE_BYTES_WHEN_SCARCE,
-            false => LARGE_BYTES,
+    pub fn large_message(&self, is_memory_low: bool) -> Option<u32> {
+        let large_bytes = match is_memory_low {
+            true => LARGE_MESSAGE_BYTES_LOW_MEMORY,
+            false => LARGE_MESSAGE_BYTES,
         };
         let missing = missing_bytes(&self.buffer, self.frame_bytes_max)?;
-        let all = self.buffer.len() + missing;
-        let is_large = missing > 0 && all > large_bytes && self.buffer.len() >= BEGINNING_BYTES;
-        is_large.then(|| u32::try_from(all).unwrap_or(u32::MAX))
+        let total = self.buffer.len() + missing;
+        let is_large = missing > 0 && total > large_bytes && self.buffer.len() >= PREFIX_BYTES;
+        is_large.then(|| u32::try_from(total).unwrap_or(u32::MAX))
     }
 
     /// Whether some of a frame has come since this was last asked, and the rest has not. A large one may take minutes on a slow line.
-    pub fn has_come_on(&mut self) -> bool {
-        std::mem::take(&mut self.came_on) && !self.buffer.is_empty()
+    pub fn take_partial_progress(&mut self) -> bool {
+        std::mem::take(&mut self.made_progress) && !self.buffer.is_empty()
     }
 
     /// Reads once. `has_share`: there is memory for the whole message. `is_scarce`: without one only a little is read.
     pub fn read(
         &mut self,
         socket: &TcpStream,
-        has_share: bool,
-        is_scarce: bool,
-    ) -> io::Result<Read> {
-        if is_scarce {
-            self.read_bytes = self.read_bytes.min(BEGINNING_BYTES);
+        has_permit: bool,
+        is_memory_low: bool,
+    ) -> io::Result<ReadOutcome> {
+        if is_memory_low {
+            self.read_bytes = self.read_bytes.min(PREFIX_BYTES);
         }
-        self.make_room(has_share);
+        self.reserve(has_permit);
         match socket.try_read_buf(&mut self.buffer) {
-            Ok(0) => Ok(Read::End),
+            Ok(0) => Ok(ReadOutcome::Eof),
             Ok(count) => {
-                self.came_on = true;
-                self.adapt(count);
-                Ok(Read::Some(count))
+                self.made_progress = true;
+                self.adapt_read_size(count);
+                Ok(ReadOutcome::Bytes(count))
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.give_back();
-                Ok(Read::None)
+                self.release_empty_buffer();
+                Ok(ReadOutcome::WouldBlock)
             }
             Err(error) => Err(error),
         }
@@ -115,10 +115,10 @@ impl Inbound {
         if connected {
             self.frame_bytes_max = self.connected_frame_bytes_max;
         }
-        expect_small_command(&self.buffer, COMMAND_BYTES_MAX)?;
+        check_command_size(&self.buffer, COMMAND_BYTES_MAX)?;
         let before = self.buffer.len();
         let frame = decode_frame(&mut self.buffer, self.frame_bytes_max)?;
-        if before - self.buffer.len() > LARGE_BYTES {
+        if before - self.buffer.len() > LARGE_MESSAGE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
             // The next is as large, perhaps, and while it waits for its share it shall cost little.
             self.read_bytes = READ_BYTES_MIN;
@@ -127,15 +127,15 @@ impl Inbound {
     }
 
     /// Room for the next read. `BytesMut` would double a buffer that is too small.
-    fn make_room(&mut self, has_share: bool) {
+    fn reserve(&mut self, has_permit: bool) {
         // A large message gets a buffer of its own size: the next one must not begin in it, or each would keep the other.
         let missing = missing_bytes(&self.buffer, self.frame_bytes_max);
-        let room = missing.filter(|missing| has_share && *missing > 0);
-        let room = room.unwrap_or_else(|| self.room_wanted());
-        let here = self.buffer.len();
+        let additional = missing.filter(|missing| has_permit && *missing > 0);
+        let additional = additional.unwrap_or_else(|| self.next_read_size());
+        let buffered = self.buffer.len();
         // Nobody may hold anything of the buffer any more: then it is used again.
-        if !self.buffer.try_reclaim(room) {
-            let mut larger = BytesMut::with_capacity(here + room);
+        if !self.buffer.try_reclaim(additional) {
+            let mut larger = BytesMut::with_capacity(buffered + additional);
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
         }
@@ -143,18 +143,18 @@ impl Inbound {
 
     /// What the frame under way still needs, but no more than twice what has come of it: who claims a large frame must
     /// send it before it costs memory.
-    fn room_wanted(&self) -> usize {
-        let here = self.buffer.len();
+    fn next_read_size(&self) -> usize {
+        let buffered = self.buffer.len();
         let missing = missing_bytes(&self.buffer, self.frame_bytes_max).unwrap_or(0);
-        let most = here.saturating_mul(2).max(self.read_bytes);
-        if missing > 0 && here + missing >= LARGE_FRAME_BYTES {
-            return missing.min(most);
+        let max = buffered.saturating_mul(2).max(self.read_bytes);
+        if missing > 0 && buffered + missing >= LARGE_FRAME_BYTES {
+            return missing.min(max);
         }
         self.read_bytes
     }
 
     /// A connection that fills its buffer gets a larger one.
-    fn adapt(&mut self, count: usize) {
+    fn adapt_read_size(&mut self, count: usize) {
         if count >= self.read_bytes {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
         } else if count < self.read_bytes / 4 {
@@ -163,7 +163,7 @@ impl Inbound {
     }
 
     /// A connection on which nothing comes keeps no buffer.
-    fn give_back(&mut self) {
+    fn release_empty_buffer(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
         }
@@ -175,13 +175,13 @@ mod tests {
     use super::{Inbound, READ_BYTES_MAX};
 
     /// A reader in the middle of a frame of so many bytes, of which so many are here.
-    fn reader(frame: u32, here: usize) -> Inbound {
+    fn reader(frame: u32, buffered: usize) -> Inbound {
         let mut inbound = Inbound::new(5 * 1024 * 1024);
         inbound.frame_bytes_max = inbound.connected_frame_bytes_max;
         inbound.read_bytes = READ_BYTES_MAX;
         inbound.buffer.extend_from_slice(&(frame - 4).to_be_bytes());
-        inbound.buffer.resize(here, 7);
-        inbound.make_room(false);
+        inbound.buffer.resize(buffered, 7);
+        inbound.reserve(false);
         inbound
     }
 
@@ -194,13 +194,13 @@ mod tests {
     }
 
     #[test]
-    fn a_small_frame_gets_room_for_others_behind_it() {
+    fn small_frame_buffer_has_capacity_for_more_frames() {
         let inbound = reader(1000, 600);
         assert!(inbound.buffer.capacity() >= 600 + READ_BYTES_MAX);
     }
 
     #[test]
-    fn who_claims_much_gets_little_at_first() {
+    fn declared_frame_size_is_not_preallocated() {
         let inbound = reader(5_000_000, 100);
         assert!(inbound.buffer.capacity() <= 100 + READ_BYTES_MAX);
     }

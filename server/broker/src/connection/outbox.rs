@@ -27,41 +27,41 @@ const HEADER_BYTES: usize = 16 * 1024;
 pub struct Outbox {
     gathered: BytesMut,
     /// An empty one stands for the next entry that was put away.
-    pieces: VecDeque<Bytes>,
-    away: VecDeque<Away>,
-    away_bytes: u64,
+    chunks: VecDeque<Bytes>,
+    evicted: VecDeque<EvictedEntry>,
+    evicted_bytes: u64,
     /// Frames up to here hold nothing that could be put away.
-    seen_bytes: u64,
-    tokens: VecDeque<Token>,
+    scanned_bytes: u64,
+    tokens: VecDeque<PendingFrame>,
     queued_bytes: u64,
     written_bytes: u64,
 }
 
 /// What a frame settles when it is written.
-struct Token {
+struct PendingFrame {
     /// Where the frame ends, in bytes since the beginning.
     end: u64,
     /// Its entry is a piece of its own.
-    is_own_piece: bool,
+    has_own_chunk: bool,
     token: WriteToken,
 }
 
 /// An entry that was put away.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Away {
+pub struct EvictedEntry {
     /// Whose.
     pub topic: TopicName,
     /// Where it lies.
     pub position: Position,
     /// Bytes at its end that the socket has not taken.
-    pub left: usize,
+    pub remaining: usize,
 }
 
 impl Outbox {
     /// Adds a frame behind the others.
     pub fn push(&mut self, frame: OutFrame) {
         let before = self.gathered.len();
-        let mut is_own_piece = false;
+        let mut has_own_chunk = false;
         match frame.payload {
             None => {
                 encode_command(&frame.command, &mut self.gathered);
@@ -73,18 +73,18 @@ impl Outbox {
                 if payload.len() <= COPIED_BYTES_MAX {
                     self.gathered.extend_from_slice(&payload);
                 } else {
-                    self.cut();
-                    self.pieces.push_back(payload);
-                    is_own_piece = true;
+                    self.finish_chunk();
+                    self.chunks.push_back(payload);
+                    has_own_chunk = true;
                 }
             }
         }
         if self.gathered.len() >= HEADER_BYTES {
-            self.cut();
+            self.finish_chunk();
         }
-        self.tokens.push_back(Token {
+        self.tokens.push_back(PendingFrame {
             end: self.queued_bytes,
-            is_own_piece,
+            has_own_chunk,
             token: frame.token,
         });
     }
@@ -100,118 +100,119 @@ impl Outbox {
     }
 
     /// Bytes that wait here, in memory.
-    pub fn held_bytes(&self) -> u64 {
-        self.queued_bytes - self.written_bytes - self.away_bytes
+    pub fn buffered_bytes(&self) -> u64 {
+        self.queued_bytes - self.written_bytes - self.evicted_bytes
     }
 
     /// Whether there may be entries that could be put away.
-    pub fn may_put_away(&self) -> bool {
-        self.queued_bytes > self.seen_bytes
+    pub fn may_evict(&self) -> bool {
+        self.queued_bytes > self.scanned_bytes
     }
 
     /// Lets go of the bytes of all entries that can be read again.
-    pub fn put_away(&mut self, kept_at: impl Fn(&WriteToken) -> Option<(TopicName, Position)>) {
-        self.cut();
-        self.seen_bytes = self.queued_bytes;
-        let mut before = std::mem::take(&mut self.away).into_iter();
+    pub fn evict(&mut self, locate: impl Fn(&WriteToken) -> Option<(TopicName, Position)>) {
+        self.finish_chunk();
+        self.scanned_bytes = self.queued_bytes;
+        let mut before = std::mem::take(&mut self.evicted).into_iter();
         let mut tokens = self.tokens.iter().peekable();
         let mut end = self.written_bytes;
-        for piece in &mut self.pieces {
-            if piece.is_empty() {
-                if let Some(away) = before.next() {
-                    end += away.left as u64;
-                    self.away.push_back(away);
+        for chunk in &mut self.chunks {
+            if chunk.is_empty() {
+                if let Some(evicted) = before.next() {
+                    end += evicted.remaining as u64;
+                    self.evicted.push_back(evicted);
                 }
                 continue;
             }
-            end += piece.len() as u64;
+            end += chunk.len() as u64;
             while tokens.next_if(|token| token.end < end).is_some() {}
             let entry = tokens
                 .peek()
-                .filter(|token| token.end == end && token.is_own_piece);
-            if let Some((topic, position)) = entry.and_then(|entry| kept_at(&entry.token)) {
-                let left = piece.len();
-                self.away_bytes += left as u64;
-                self.away.push_back(Away {
+                .filter(|token| token.end == end && token.has_own_chunk);
+            if let Some((topic, position)) = entry.and_then(|entry| locate(&entry.token)) {
+                let remaining = chunk.len();
+                self.evicted_bytes += remaining as u64;
+                self.evicted.push_back(EvictedEntry {
                     topic,
                     position,
-                    left,
+                    remaining,
                 });
-                *piece = Bytes::new();
+                *chunk = Bytes::new();
             }
         }
     }
 
     /// The entry that has to be brought back before anything more can be written.
-    pub fn wanted(&self) -> Option<&Away> {
-        let is_away = self.pieces.front().is_some_and(Bytes::is_empty);
-        self.away.front().filter(|_| is_away)
+    pub fn next_to_reload(&self) -> Option<&EvictedEntry> {
+        let is_evicted = self.chunks.front().is_some_and(Bytes::is_empty);
+        self.evicted.front().filter(|_| is_evicted)
     }
 
     /// That entry is here again. False if it cannot be the same.
-    pub fn bring_back(&mut self, entry: &Bytes) -> bool {
-        let (Some(away), Some(piece)) = (self.away.pop_front(), self.pieces.front_mut()) else {
+    pub fn restore(&mut self, entry: &Bytes) -> bool {
+        let (Some(evicted), Some(chunk)) = (self.evicted.pop_front(), self.chunks.front_mut())
+        else {
             return false;
         };
-        let Some(from) = entry.len().checked_sub(away.left) else {
+        let Some(from) = entry.len().checked_sub(evicted.remaining) else {
             return false;
         };
-        *piece = entry.slice(from..);
-        self.away_bytes -= away.left as u64;
-        self.seen_bytes = 0;
+        *chunk = entry.slice(from..);
+        self.evicted_bytes -= evicted.remaining as u64;
+        self.scanned_bytes = 0;
         true
     }
 
     /// Writes until the socket has no more room or nothing is left; tokens of frames written whole are added to `written`.
     pub fn write(&mut self, socket: &TcpStream, written: &mut WrittenFrames) -> io::Result<()> {
-        self.cut();
-        while self.pieces.front().is_some_and(|piece| !piece.is_empty()) {
-            let taken = {
+        self.finish_chunk();
+        while self.chunks.front().is_some_and(|chunk| !chunk.is_empty()) {
+            let sent = {
                 let mut slices = [IoSlice::new(&[]); SLICES_MAX];
                 let mut count = 0;
-                let here = self.pieces.iter().take_while(|piece| !piece.is_empty());
-                for (slice, piece) in slices.iter_mut().zip(here) {
-                    *slice = IoSlice::new(piece);
+                let resident = self.chunks.iter().take_while(|chunk| !chunk.is_empty());
+                for (slice, chunk) in slices.iter_mut().zip(resident) {
+                    *slice = IoSlice::new(chunk);
                     count += 1;
                 }
                 let filled = slices.get(..count).unwrap_or_default();
                 match socket.try_write_vectored(filled) {
                     Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                    Ok(taken) => taken,
+                    Ok(sent) => sent,
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                     Err(error) => return Err(error),
                 }
             };
-            self.advance(taken);
+            self.advance(sent);
         }
-        self.settle(written);
+        self.collect_written(written);
         Ok(())
     }
 
-    fn cut(&mut self) {
+    fn finish_chunk(&mut self) {
         if !self.gathered.is_empty() {
-            self.pieces.push_back(self.gathered.split().freeze());
+            self.chunks.push_back(self.gathered.split().freeze());
         }
     }
 
-    fn advance(&mut self, taken: usize) {
-        self.written_bytes += taken as u64;
-        let mut left = taken;
-        while left > 0 {
-            let Some(first) = self.pieces.front_mut() else {
+    fn advance(&mut self, sent: usize) {
+        self.written_bytes += sent as u64;
+        let mut remaining = sent;
+        while remaining > 0 {
+            let Some(first) = self.chunks.front_mut() else {
                 break;
             };
-            if first.len() > left {
-                first.advance(left);
+            if first.len() > remaining {
+                first.advance(remaining);
                 break;
             }
-            left -= first.len();
-            self.pieces.pop_front();
+            remaining -= first.len();
+            self.chunks.pop_front();
         }
     }
 
-    fn settle(&mut self, written: &mut WrittenFrames) {
-        let is_written = |token: &mut Token| token.end <= self.written_bytes;
+    fn collect_written(&mut self, written: &mut WrittenFrames) {
+        let is_written = |token: &mut PendingFrame| token.end <= self.written_bytes;
         while let Some(frame) = self.tokens.pop_front_if(is_written) {
             written.add(frame.token);
         }

@@ -1,7 +1,7 @@
-use super::inbound::{Inbound, Read};
+use super::inbound::{Inbound, ReadOutcome};
 use super::outbox::Outbox;
 use bytes::{Bytes, BytesMut};
-use hulse_events::RefusalCode;
+use hulse_events::ErrorCode;
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::frame::{FrameError, decode_frame, encode_payload_header, max_frame_size};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -28,20 +28,20 @@ fn send_command() -> BaseCommand {
 }
 
 fn with_payload(bytes: usize) -> OutFrame {
-    let mut frame = handshake_error(RefusalCode::UnknownError, "x");
+    let mut frame = handshake_error(ErrorCode::UnknownError, "x");
     frame.command = send_command();
     frame.payload = Some(Bytes::from(vec![7; bytes]));
     frame
 }
 
 #[tokio::test]
-async fn frames_arrive_whole_and_in_order_through_a_socket_that_takes_little_at_a_time() {
+async fn partial_writes_preserve_frames_and_order() {
     let (ours, mut theirs) = pair().await;
     let sizes = [1, 512, 513, 300_000, 3, 4_000_000, 100];
     let mut outbox = Outbox::default();
     for size in sizes {
         outbox.push(with_payload(size));
-        outbox.push(handshake_error(RefusalCode::UnknownError, "between"));
+        outbox.push(handshake_error(ErrorCode::UnknownError, "between"));
     }
     let reading = tokio::spawn(async move {
         let mut buffer = BytesMut::new();
@@ -81,15 +81,15 @@ async fn a_frame_counts_as_written_only_when_its_last_byte_is() {
 }
 
 #[tokio::test]
-async fn frames_are_read_whatever_pieces_they_come_in() {
+async fn fragmented_frames_are_reassembled() {
     let (ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 200_000, &mut bytes);
     bytes.extend_from_slice(&vec![9; 200_000]);
     let both = [bytes.clone(), bytes].concat();
     let writing = tokio::spawn(async move {
-        for piece in both.chunks(70_001) {
-            theirs.write_all(piece).await.unwrap();
+        for chunk in both.chunks(70_001) {
+            theirs.write_all(chunk).await.unwrap();
         }
         theirs
     });
@@ -97,7 +97,7 @@ async fn frames_are_read_whatever_pieces_they_come_in() {
     let mut found = 0;
     while found < 2 {
         ours.readable().await.unwrap();
-        assert_ne!(inbound.read(&ours, false, false).unwrap(), Read::End);
+        assert_ne!(inbound.read(&ours, false, false).unwrap(), ReadOutcome::Eof);
         while let Some(frame) = inbound.next_frame(true).unwrap() {
             assert_eq!(frame.payload.unwrap().len(), 200_000);
             found += 1;
@@ -105,11 +105,11 @@ async fn frames_are_read_whatever_pieces_they_come_in() {
     }
     drop(writing.await.unwrap());
     ours.readable().await.unwrap();
-    assert_eq!(inbound.read(&ours, false, false).unwrap(), Read::End);
+    assert_eq!(inbound.read(&ours, false, false).unwrap(), ReadOutcome::Eof);
 }
 
 #[tokio::test]
-async fn who_was_not_let_in_gets_no_room_for_large_frames() {
+async fn large_frames_are_rejected_before_the_handshake() {
     let (ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 100_000, &mut bytes);
@@ -118,18 +118,18 @@ async fn who_was_not_let_in_gets_no_room_for_large_frames() {
     ours.readable().await.unwrap();
     assert_eq!(
         inbound.read(&ours, false, false).unwrap(),
-        Read::Some(bytes.len())
+        ReadOutcome::Bytes(bytes.len())
     );
-    let refused = inbound.next_frame(false);
+    let rejected = inbound.next_frame(false);
     assert!(
-        matches!(refused, Err(FrameError::TooLarge { limit: 65_536, .. })),
-        "{refused:?}"
+        matches!(rejected, Err(FrameError::TooLarge { limit: 65_536, .. })),
+        "{rejected:?}"
     );
     assert_eq!(inbound.next_frame(true), Ok(None));
 }
 
 #[tokio::test]
-async fn entries_that_were_put_away_come_in_their_places_when_they_are_brought_back() {
+async fn evicted_entries_are_restored_in_order() {
     let (ours, mut theirs) = pair().await;
     let topic = TopicName::parse("persistent://public/default/t").unwrap();
     // More than the system keeps for a peer that does not read.
@@ -143,14 +143,14 @@ async fn entries_that_were_put_away_come_in_their_places_when_they_are_brought_b
     }
     let mut written = WrittenFrames::new();
     outbox.write(&ours, &mut written).unwrap();
-    let waits = outbox.held_bytes();
-    assert!(waits > 2_700_000 && outbox.may_put_away());
+    let buffered = outbox.buffered_bytes();
+    assert!(buffered > 2_700_000 && outbox.may_evict());
     let at = Position::new(7, 1);
-    outbox.put_away(|_| Some((topic.clone(), at)));
+    outbox.evict(|_| Some((topic.clone(), at)));
     // What is left are headers and the two entries that are copied behind them.
-    assert!(outbox.held_bytes() < 1000 && !outbox.may_put_away());
+    assert!(outbox.buffered_bytes() < 1000 && !outbox.may_evict());
     // Twice is as good as once.
-    outbox.put_away(|_| None);
+    outbox.evict(|_| None);
     let reading = tokio::spawn(async move {
         let mut buffer = BytesMut::new();
         let mut found = Vec::new();
@@ -164,9 +164,9 @@ async fn entries_that_were_put_away_come_in_their_places_when_they_are_brought_b
     });
     let mut large = [0, 2, 3, 5].into_iter();
     while !outbox.is_empty() {
-        if let Some(away) = outbox.wanted() {
-            assert_eq!((&away.topic, away.position), (&topic, at));
-            assert!(outbox.bring_back(&entry(large.next().unwrap())));
+        if let Some(evicted) = outbox.next_to_reload() {
+            assert_eq!((&evicted.topic, evicted.position), (&topic, at));
+            assert!(outbox.restore(&entry(large.next().unwrap())));
         }
         outbox.write(&ours, &mut written).unwrap();
         if !outbox.is_empty() {
@@ -174,28 +174,28 @@ async fn entries_that_were_put_away_come_in_their_places_when_they_are_brought_b
         }
     }
     assert_eq!(large.next(), None);
-    assert_eq!(outbox.held_bytes(), 0);
+    assert_eq!(outbox.buffered_bytes(), 0);
     for (number, found) in reading.await.unwrap().into_iter().enumerate() {
         assert!(found == entry(number), "entry {number}");
     }
 }
 
 #[tokio::test]
-async fn an_entry_that_has_become_shorter_is_not_taken_for_the_one_put_away() {
+async fn restore_rejects_a_shorter_entry() {
     let mut outbox = Outbox::default();
     outbox.push(with_payload(1000));
     let topic = TopicName::parse("persistent://public/default/t").unwrap();
-    outbox.put_away(|_| Some((topic.clone(), Position::new(7, 1))));
+    outbox.evict(|_| Some((topic.clone(), Position::new(7, 1))));
     // Its header goes first.
-    assert_eq!(outbox.wanted(), None);
+    assert_eq!(outbox.next_to_reload(), None);
     let (ours, _theirs) = pair().await;
     outbox.write(&ours, &mut WrittenFrames::new()).unwrap();
-    assert!(outbox.wanted().is_some());
-    assert!(!outbox.bring_back(&Bytes::from_static(b"short")));
+    assert!(outbox.next_to_reload().is_some());
+    assert!(!outbox.restore(&Bytes::from_static(b"short")));
 }
 
 #[tokio::test]
-async fn a_large_message_is_one_that_is_claimed_and_has_begun_to_come() {
+async fn large_message_is_detected_once_its_prefix_arrives() {
     let (ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 1_000_000, &mut bytes);
@@ -222,7 +222,7 @@ async fn a_large_message_is_one_that_is_claimed_and_has_begun_to_come() {
 }
 
 #[tokio::test]
-async fn where_memory_is_scarce_a_full_batch_is_a_large_message() {
+async fn full_batch_counts_as_large_when_memory_is_low() {
     let (ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 128 * 1024, &mut bytes);
@@ -233,7 +233,7 @@ async fn where_memory_is_scarce_a_full_batch_is_a_large_message() {
     let mut held = 0;
     while inbound.large_message(true).is_none() {
         ours.readable().await.unwrap();
-        if let Read::Some(count) = inbound.read(&ours, false, true).unwrap() {
+        if let ReadOutcome::Bytes(count) = inbound.read(&ours, false, true).unwrap() {
             held += count;
         }
     }

@@ -1,63 +1,74 @@
 //! The admin surface over the directory: clusters, tenants, topics by name; what the others of these files serve is handed on.
 
-use super::Pages;
-use super::answer::Answer;
+use super::HttpApi;
+use super::response::HttpResponse;
 use super::topics::TopicPath;
 use super::topics::properties;
 use axum::http::Method;
-use hulse_events::TopicTask;
+use hulse_events::AdminOp;
 use hulse_model::name::url_decode;
 use hulse_model::{Domain, NamespaceName, TopicName};
-use hulse_resources::{No, Question, Why};
-use hulse_topic::{expect_properties, is_told_by_broker};
+use hulse_resources::{ResourceError, ResourceErrorKind, ResourceRequest};
+use hulse_topic::{is_broker_property, validate_topic_properties};
 use serde_json::{Value, json};
 
 /// A request that may change something.
-pub(crate) struct Call<'a> {
+pub(crate) struct AdminCall<'a> {
     pub method: &'a Method,
     pub query: &'a str,
     pub body: &'a [u8],
 }
 
-impl Pages {
+impl HttpApi {
     /// The answer to a path of the admin surface; `None`: it is none of these, or the method is not its own.
-    pub(super) async fn admin(&self, segments: &[&str], call: &Call<'_>) -> Option<Answer> {
+    pub(super) async fn route_admin(
+        &self,
+        segments: &[&str],
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let method = call.method.as_str();
         let method = if method == "HEAD" { "GET" } else { method };
         Some(match (method, segments) {
-            ("GET", ["clusters"]) => self.told(Question::Clusters).await,
+            ("GET", ["clusters"]) => self.query_resource(ResourceRequest::Clusters).await,
             ("GET", ["clusters", cluster]) => {
                 let cluster = (*cluster).to_owned();
-                self.told(Question::Cluster { cluster }).await
+                self.query_resource(ResourceRequest::Cluster { cluster })
+                    .await
             }
             ("PUT" | "POST", ["clusters", cluster]) => self.put_cluster(cluster, call).await,
             (_, ["clusters", cluster, "migrate"]) => {
-                return self.migration_page(method, cluster, call).await;
+                return self.route_migration(method, cluster, call).await;
             }
-            ("GET", ["clusters", cluster, what]) => return self.cluster_page(cluster, what).await,
+            ("GET", ["clusters", cluster, resource]) => {
+                return self.route_cluster(cluster, resource).await;
+            }
             ("DELETE", ["clusters", cluster]) => {
                 let cluster = (*cluster).to_owned();
-                self.done(Question::DeleteCluster { cluster }).await
+                self.update_resource(ResourceRequest::DeleteCluster { cluster })
+                    .await
             }
-            ("GET", ["tenants"]) => self.told(Question::Tenants).await,
+            ("GET", ["tenants"]) => self.query_resource(ResourceRequest::Tenants).await,
             ("GET", ["tenants", tenant]) => {
                 let tenant = (*tenant).to_owned();
-                self.told(Question::Tenant { tenant }).await
+                self.query_resource(ResourceRequest::Tenant { tenant })
+                    .await
             }
             ("PUT" | "POST", ["tenants", tenant]) => self.put_tenant(tenant, call).await,
             ("DELETE", ["tenants", _]) if is_forced(call) => {
-                Answer::refused(405, "Broker doesn't allow forced deletion of tenants")
+                HttpResponse::error(405, "Broker doesn't allow forced deletion of tenants")
             }
             ("DELETE", ["tenants", tenant]) => {
                 let tenant = (*tenant).to_owned();
-                self.done(Question::DeleteTenant { tenant }).await
+                self.update_resource(ResourceRequest::DeleteTenant { tenant })
+                    .await
             }
             ("GET", ["namespaces", tenant]) => {
                 let tenant = (*tenant).to_owned();
-                self.told(Question::Namespaces { tenant }).await
+                self.query_resource(ResourceRequest::Namespaces { tenant })
+                    .await
             }
-            ("GET", ["broker-stats", "topics" | "destinations"]) => self.stats_of_all().await,
-            (_, ["brokers", rest @ ..]) => return self.broker_page(method, rest).await,
+            ("GET", ["broker-stats", "topics" | "destinations"]) => self.all_topic_stats().await,
+            (_, ["brokers", rest @ ..]) => return self.route_brokers(method, rest).await,
             (_, ["schemas", tenant, namespace, topic, rest @ ..]) => {
                 let domain = "persistent";
                 let path = TopicPath {
@@ -66,10 +77,12 @@ impl Pages {
                     namespace,
                     topic,
                 };
-                return self.schema_page(method, &path, rest, call).await;
+                return self.route_schemas(method, &path, rest, call).await;
             }
             (_, ["namespaces", tenant, namespace, rest @ ..]) => {
-                return self.namespace(method, tenant, namespace, rest, call).await;
+                return self
+                    .route_namespace(method, tenant, namespace, rest, call)
+                    .await;
             }
             (
                 "GET",
@@ -79,8 +92,8 @@ impl Pages {
                     namespace,
                 ],
             ) => {
-                let listed = self.topics_in(domain, tenant, namespace, call.query);
-                listed.await.unwrap_or_else(|answer| answer)
+                let listed = self.list_topics(domain, tenant, namespace, call.query);
+                listed.await.unwrap_or_else(|response| response)
             }
             (
                 "GET",
@@ -90,16 +103,16 @@ impl Pages {
                     namespace,
                     "partitioned",
                 ],
-            ) => match name_of(tenant, namespace) {
+            ) => match parse_namespace(tenant, namespace) {
                 Ok(namespace) => {
                     let persistent = *domain == "persistent";
-                    self.told(Question::PartitionedTopics {
+                    self.query_resource(ResourceRequest::PartitionedTopics {
                         namespace,
                         persistent,
                     })
                     .await
                 }
-                Err(answer) => answer,
+                Err(response) => response,
             },
             (
                 _,
@@ -117,80 +130,84 @@ impl Pages {
                     namespace,
                     topic,
                 };
-                return self.topic(method, &path, rest, call).await;
+                return self.route_topic(method, &path, rest, call).await;
             }
             _ => return None,
         })
     }
 
-    async fn put_cluster(&self, cluster: &str, call: &Call<'_>) -> Answer {
-        let data = match json_of(call.body) {
+    async fn put_cluster(&self, cluster: &str, call: &AdminCall<'_>) -> HttpResponse {
+        let data = match parse_json(call.body) {
             Ok(data) => data,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
         if data.is_null() {
-            return Answer::refused(400, "cluster data is required");
+            return HttpResponse::error(400, "cluster data is required");
         }
-        let put = Question::PutCluster {
+        let put = ResourceRequest::PutCluster {
             cluster: cluster.to_owned(),
             data,
             must_be_new: call.method == Method::PUT,
         };
-        match self.house.clerk.ask(put).await {
+        match self.broker.resources.request(put).await {
             // Pulsar says 200 here, and 204 everywhere else.
-            Ok(_) => Answer::nothing(200),
-            Err(no) => refused(&no),
+            Ok(_) => HttpResponse::empty(200),
+            Err(error) => resource_error(&error),
         }
     }
 
     /// What Pulsar keeps of a cluster beside its urls; nothing of it is made here, so there is none.
-    async fn cluster_page(&self, cluster: &str, what: &str) -> Option<Answer> {
-        let question = Question::Cluster {
+    async fn route_cluster(&self, cluster: &str, resource: &str) -> Option<HttpResponse> {
+        let request = ResourceRequest::Cluster {
             cluster: cluster.to_owned(),
         };
-        Some(match (what, self.house.clerk.ask(question).await) {
-            ("failureDomains", _) => Answer::json(&json!({})),
-            ("peers", Ok(data)) => match data.get("peerClusterNames") {
-                Some(peers) if !peers.is_null() => Answer::json(peers),
-                _ => Answer::nothing(200),
+        Some(
+            match (resource, self.broker.resources.request(request).await) {
+                ("failureDomains", _) => HttpResponse::json(&json!({})),
+                ("peers", Ok(data)) => match data.get("peerClusterNames") {
+                    Some(peers) if !peers.is_null() => HttpResponse::json(peers),
+                    _ => HttpResponse::empty(200),
+                },
+                ("namespaceIsolationPolicies", Ok(_)) => {
+                    let text =
+                        format!("NamespaceIsolationPolicies for cluster {cluster} does not exist");
+                    HttpResponse::error(404, &text)
+                }
+                ("namespaceIsolationPolicies", Err(error))
+                    if error.kind == ResourceErrorKind::NotFound =>
+                {
+                    HttpResponse::error(404, &format!("Cluster {cluster} does not exist."))
+                }
+                ("peers" | "namespaceIsolationPolicies", Err(error)) => resource_error(&error),
+                _ => return None,
             },
-            ("namespaceIsolationPolicies", Ok(_)) => {
-                let text =
-                    format!("NamespaceIsolationPolicies for cluster {cluster} does not exist");
-                Answer::refused(404, &text)
-            }
-            ("namespaceIsolationPolicies", Err(no)) if no.why == Why::NotFound => {
-                Answer::refused(404, &format!("Cluster {cluster} does not exist."))
-            }
-            ("peers" | "namespaceIsolationPolicies", Err(no)) => refused(&no),
-            _ => return None,
-        })
+        )
     }
 
-    async fn put_tenant(&self, tenant: &str, call: &Call<'_>) -> Answer {
-        match json_of(call.body) {
+    async fn put_tenant(&self, tenant: &str, call: &AdminCall<'_>) -> HttpResponse {
+        match parse_json(call.body) {
             Ok(info) => {
-                self.done(Question::PutTenant {
+                self.update_resource(ResourceRequest::PutTenant {
                     tenant: tenant.to_owned(),
                     info,
                     must_be_new: call.method == Method::PUT,
                 })
                 .await
             }
-            Err(answer) => answer,
+            Err(response) => response,
         }
     }
 
-    async fn topic(
+    async fn route_topic(
         &self,
         method: &str,
         path: &TopicPath<'_>,
         rest: &[&str],
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let topic = match path.name() {
             Ok(topic) => topic,
-            Err(answer) => return Some(answer),
+            Err(response) => return Some(response),
         };
         if let ["permissions", rest @ ..] = rest {
             let namespace = topic.namespace().clone();
@@ -202,89 +219,98 @@ impl Pages {
             ("DELETE", [] | ["partitions"]) => {
                 return Some(self.delete_topic(topic, !rest.is_empty(), call).await);
             }
-            _ => return self.topic_page(method, &topic, rest, call).await,
+            _ => return self.route_topic_operation(method, &topic, rest, call).await,
         }
-        let question = match (method, rest) {
+        let request = match (method, rest) {
             ("PUT", []) => return Some(self.create_topic(topic, call).await),
             _ => {
-                let (partitions, properties) = match partitions_of(call.body) {
+                let (partitions, properties) = match parse_partitions(call.body) {
                     Ok(partitions) => partitions,
-                    Err(answer) => return Some(answer),
+                    Err(response) => return Some(response),
                 };
-                let most = self.house.settings.partitions_per_topic_max;
+                let max = self.broker.settings.partitions_per_topic_max;
                 match method {
-                    "PUT" => Question::CreatePartitioned {
+                    "PUT" => ResourceRequest::CreatePartitioned {
                         topic,
                         partitions,
-                        most,
+                        limit: max,
                         properties,
                     },
-                    _ => return Some(self.grow(topic, partitions).await),
+                    _ => return Some(self.expand_partitions(topic, partitions).await),
                 }
             }
         };
-        Some(self.done(question).await)
+        Some(self.update_resource(request).await)
     }
 
     /// Makes a topic without partitions, with these properties.
-    async fn create_topic(&self, topic: TopicName, call: &Call<'_>) -> Answer {
-        let mut changes = match json_of(call.body).and_then(|body| properties::pairs(&body)) {
+    async fn create_topic(&self, topic: TopicName, call: &AdminCall<'_>) -> HttpResponse {
+        let mut changes = match parse_json(call.body).and_then(|body| properties::pairs(&body)) {
             Ok(changes) => changes,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
-        changes.retain(|(key, _)| !is_told_by_broker(key));
-        if let Err(text) = expect_properties(&changes) {
-            return Answer::refused(412, &text);
+        changes.retain(|(key, _)| !is_broker_property(key));
+        if let Err(text) = validate_topic_properties(&changes) {
+            return HttpResponse::error(412, &text);
         }
-        let question = Question::CreateTopic {
+        let request = ResourceRequest::CreateTopic {
             topic: topic.clone(),
         };
-        let made = self.done(question).await;
-        if topic.domain() == Domain::NonPersistent && made.is_done() {
+        let created = self.update_resource(request).await;
+        if topic.domain() == Domain::NonPersistent && created.is_success() {
             // Nothing is stored of it: it is there as long as its desk remembers it.
-            let made_there = self.finder.task(&topic, TopicTask::Make).await;
-            return made_there.map_or_else(|no| Answer::of_topic(&topic, &no), |_| made);
+            let created_in_shard = self
+                .topic_admin
+                .execute(&topic, AdminOp::CreateNonPersistent)
+                .await;
+            return created_in_shard.map_or_else(
+                |error| HttpResponse::from_topic_error(&topic, &error),
+                |_| created,
+            );
         }
-        if changes.is_empty() || !made.is_done() {
-            return made;
+        if changes.is_empty() || !created.is_success() {
+            return created;
         }
-        let changed = self.change_properties_of_topic(&topic, changes).await;
-        changed.unwrap_or_else(|answer| answer)
+        let changed = self.update_topic_properties(&topic, changes).await;
+        changed.unwrap_or_else(|response| response)
     }
 
     /// The answer as JSON. Nothing to say is said with an empty body, as Pulsar does.
-    pub(super) async fn told(&self, question: Question) -> Answer {
-        match self.house.clerk.ask(question).await {
-            Ok(Value::Null) => Answer::nothing(200),
-            Ok(value) => Answer::json(&value),
-            Err(no) => refused(&no),
+    pub(super) async fn query_resource(&self, request: ResourceRequest) -> HttpResponse {
+        match self.broker.resources.request(request).await {
+            Ok(Value::Null) => HttpResponse::empty(200),
+            Ok(value) => HttpResponse::json(&value),
+            Err(error) => resource_error(&error),
         }
     }
 
     /// 204 when it is done.
-    pub(super) async fn done(&self, question: Question) -> Answer {
-        match self.house.clerk.ask(question).await {
-            Ok(_) => Answer::nothing(204),
-            Err(no) => refused(&no),
+    pub(super) async fn update_resource(&self, request: ResourceRequest) -> HttpResponse {
+        match self.broker.resources.request(request).await {
+            Ok(_) => HttpResponse::empty(204),
+            Err(error) => resource_error(&error),
         }
     }
 }
 
-pub(super) fn name_of(tenant: &str, namespace: &str) -> Result<NamespaceName, Answer> {
+pub(super) fn parse_namespace(
+    tenant: &str,
+    namespace: &str,
+) -> Result<NamespaceName, HttpResponse> {
     NamespaceName::new(tenant, namespace)
-        .map_err(|_| Answer::refused(412, "Namespace name is not valid"))
+        .map_err(|_| HttpResponse::error(412, "Namespace name is not valid"))
 }
 
 /// A body as JSON; none is null.
-pub(super) fn json_of(body: &[u8]) -> Result<Value, Answer> {
+pub(super) fn parse_json(body: &[u8]) -> Result<Value, HttpResponse> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
     }
     serde_json::from_slice(body)
-        .map_err(|error| Answer::refused(400, &format!("the body is not JSON: {error}")))
+        .map_err(|error| HttpResponse::error(400, &format!("the body is not JSON: {error}")))
 }
 
-pub(super) fn is_forced(call: &Call<'_>) -> bool {
+pub(super) fn is_forced(call: &AdminCall<'_>) -> bool {
     is_true(call.query, "force")
 }
 
@@ -301,8 +327,8 @@ pub(super) fn query_value(query: &str, key: &str) -> Option<String> {
 }
 
 /// A number, or `{"partitions": number, "properties": {}}`.
-fn partitions_of(body: &[u8]) -> Result<(u32, Value), Answer> {
-    let body = json_of(body)?;
+fn parse_partitions(body: &[u8]) -> Result<(u32, Value), HttpResponse> {
+    let body = parse_json(body)?;
     let (number, properties) = match &body {
         Value::Object(fields) => (
             fields.get("partitions").cloned().unwrap_or_default(),
@@ -313,22 +339,22 @@ fn partitions_of(body: &[u8]) -> Result<(u32, Value), Answer> {
     match number.as_i64() {
         Some(number) if number <= 0 => Ok((0, properties)),
         Some(number) => Ok((u32::try_from(number).unwrap_or(u32::MAX), properties)),
-        None => Err(Answer::refused(
+        None => Err(HttpResponse::error(
             400,
             &format!("the body is no number of partitions: {body}"),
         )),
     }
 }
 
-pub(super) fn refused(no: &No) -> Answer {
-    let status = match no.why {
-        Why::Forbidden => 403,
-        Why::NotFound => 404,
-        Why::NotAcceptable => 406,
-        Why::Conflict => 409,
-        Why::Precondition => 412,
-        Why::Unprocessable => 422,
-        Why::Storage => 500,
+pub(super) fn resource_error(error: &ResourceError) -> HttpResponse {
+    let status = match error.kind {
+        ResourceErrorKind::Forbidden => 403,
+        ResourceErrorKind::NotFound => 404,
+        ResourceErrorKind::NotAcceptable => 406,
+        ResourceErrorKind::Conflict => 409,
+        ResourceErrorKind::Precondition => 412,
+        ResourceErrorKind::Unprocessable => 422,
+        ResourceErrorKind::Storage => 500,
     };
-    Answer::refused(status, &no.text)
+    HttpResponse::error(status, &error.message)
 }

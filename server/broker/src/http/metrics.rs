@@ -1,80 +1,80 @@
 //! The metrics page: Pulsar's names where Pulsar has them, `hulse_` for our own.
 
-pub(crate) mod lines;
-#[cfg(test)]
-mod page_tests;
 mod rates;
-mod small_numbers;
+pub(crate) mod samples;
+#[cfg(test)]
+mod scrape_tests;
 pub(crate) mod text;
 mod topics;
+mod varint_vec;
 
-use super::Pages;
-use super::answer::Answer;
-use super::places::{Place, Places};
+use super::HttpApi;
+use super::limiter::{RequestLimiter, RequestPermit};
+use super::response::HttpResponse;
 use crate::counters::get;
-use lines::{Kind, Lines};
+use samples::{MetricType, Samples};
 use tokio::sync::Mutex;
-use topics::Seen;
+use topics::ShardRates;
 
 /// Pages about all topics that are made or read at a time. With a hundred thousand topics each takes some twelve megabytes until
 /// it is read.
-const READERS_MAX: usize = 2;
+const CONCURRENT_SCRAPES_MAX: usize = 2;
 
 /// Who reads the page, and what the last one saw.
-pub struct MetricsRoom {
-    readers: Places,
+pub struct MetricsManager {
+    limiter: RequestLimiter,
     /// Of each desk.
-    seen: Mutex<Vec<Seen>>,
+    shard_rates: Mutex<Vec<ShardRates>>,
 }
 
-impl Default for MetricsRoom {
-    fn default() -> MetricsRoom {
-        MetricsRoom {
-            readers: Places::new(READERS_MAX, "reading about all topics"),
-            seen: Mutex::default(),
+impl Default for MetricsManager {
+    fn default() -> MetricsManager {
+        MetricsManager {
+            limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading about all topics"),
+            shard_rates: Mutex::default(),
         }
     }
 }
 
-impl MetricsRoom {
+impl MetricsManager {
     /// A place for somebody who reads about all topics, to be kept until that is done.
-    pub(super) async fn enter(&self) -> Result<Place, Answer> {
-        self.readers.enter().await
+    pub(super) async fn acquire(&self) -> Result<RequestPermit, HttpResponse> {
+        self.limiter.acquire().await
     }
 }
 
-impl Pages {
-    pub(super) async fn metrics_page(&self) -> Answer {
-        let room = match self.metrics.enter().await {
-            Ok(room) => room,
-            Err(answer) => return answer,
+impl HttpApi {
+    pub(super) async fn get_metrics(&self) -> HttpResponse {
+        let permit = match self.metrics.acquire().await {
+            Ok(permit) => permit,
+            Err(response) => return response,
         };
-        let mut lines = Lines::new(&self.house.settings.cluster);
-        self.doors(&mut lines);
-        self.topics(&mut lines).await;
-        let labels = lines.common_labels();
+        let mut samples = Samples::new(&self.broker.settings.cluster);
+        self.add_server_metrics(&mut samples);
+        self.add_topic_metrics(&mut samples).await;
+        let labels = samples.common_labels();
         let mut histograms = String::new();
-        let counters = &self.house.counters;
+        let counters = &self.broker.counters;
         for (name, histogram) in [
-            ("hulse_desk_turn_seconds", &counters.desk_turn),
+            ("hulse_desk_turn_seconds", &counters.shard_iteration),
             ("hulse_journal_commit_seconds", &counters.journal_commit),
             ("hulse_metadata_commit_seconds", &counters.metadata_commit),
         ] {
             histograms.push_str(&format!("# TYPE {name} histogram\n"));
             histogram.render(name, &labels, &mut histograms);
         }
-        Answer::metrics(lines.finish(histograms).with_room(room))
+        HttpResponse::metrics(samples.finish(histograms).with_permit(permit))
     }
 
-    fn doors(&self, lines: &mut Lines) {
-        let counters = &self.house.counters;
-        let connections = self.house.registry.connections();
-        lines.add("pulsar_active_connections", Kind::Gauge, connections);
+    fn add_server_metrics(&self, samples: &mut Samples) {
+        let counters = &self.broker.counters;
+        let connections = self.broker.registry.connections();
+        samples.add("pulsar_active_connections", MetricType::Gauge, connections);
         // Dashboards find the clusters that there are by this one.
         let version = Some(("version", env!("CARGO_PKG_VERSION")));
-        lines.add_part("pulsar_version_info", version, Kind::Gauge, 1_u64);
+        samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
         let free = get(&counters.disk_free_bytes);
-        lines.add("hulse_disk_free_bytes", Kind::Gauge, free);
+        samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
         for (name, counter) in [
             (
                 "pulsar_connection_created_total_count",
@@ -86,7 +86,7 @@ impl Pages {
             ),
             (
                 "pulsar_connection_create_fail_count",
-                &counters.connections_refused,
+                &counters.connections_rejected,
             ),
             (
                 "pulsar_connection_closed_total_count",
@@ -94,7 +94,7 @@ impl Pages {
             ),
             ("hulse_read_bytes_total", &counters.bytes_read),
             ("hulse_written_bytes_total", &counters.bytes_written),
-            ("hulse_desk_inputs_total", &counters.desk_inputs),
+            ("hulse_desk_inputs_total", &counters.shard_inputs),
             ("hulse_requests_ignored_total", &counters.requests_ignored),
             ("hulse_sends_dropped_total", &counters.sends_dropped),
             (
@@ -102,7 +102,7 @@ impl Pages {
                 &counters.acks_of_unreadable_entries,
             ),
         ] {
-            lines.add(name, Kind::Counter, get(counter));
+            samples.add(name, MetricType::Counter, get(counter));
         }
     }
 }

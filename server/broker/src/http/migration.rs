@@ -1,39 +1,42 @@
 //! Whether topics are in another cluster: all of a cluster, or those of a namespace.
 
-use super::Pages;
-use super::admin::{Call, is_true, json_of, refused};
-use super::answer::Answer;
+use super::HttpApi;
+use super::admin::{AdminCall, is_true, parse_json, resource_error};
+use super::response::HttpResponse;
 use hulse_model::NamespaceName;
-use hulse_resources::Question;
+use hulse_resources::ResourceRequest;
 use serde_json::{Map, Value, json};
 
 /// Of Pulsar's `ClusterUrl`; the last two are where clients are sent.
-const URLS: [&str; 4] = [
+const URL_FIELDS: [&str; 4] = [
     "serviceUrl",
     "serviceUrlTls",
     "brokerServiceUrl",
     "brokerServiceUrlTls",
 ];
 
-impl Pages {
-    pub(super) async fn migration_page(
+impl HttpApi {
+    pub(super) async fn route_migration(
         &self,
         method: &str,
         cluster: &str,
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let cluster = cluster.to_owned();
         Some(match method {
-            "GET" => self.told(Question::Migration { cluster }).await,
-            "POST" => match policies_of(call) {
+            "GET" => {
+                self.query_resource(ResourceRequest::Migration { cluster })
+                    .await
+            }
+            "POST" => match parse_cluster_policies(call) {
                 Ok(policies) => {
-                    let question = Question::SetMigration { cluster, policies };
-                    match self.house.clerk.ask(question).await {
-                        Ok(_) => Answer::nothing(200),
-                        Err(no) => refused(&no),
+                    let request = ResourceRequest::SetMigration { cluster, policies };
+                    match self.broker.resources.request(request).await {
+                        Ok(_) => HttpResponse::empty(200),
+                        Err(error) => resource_error(&error),
                     }
                 }
-                Err(answer) => answer,
+                Err(response) => response,
             },
             _ => return None,
         })
@@ -43,45 +46,48 @@ impl Pages {
     pub(super) async fn migrate_namespace(
         &self,
         namespace: NamespaceName,
-        call: &Call<'_>,
-    ) -> Answer {
-        match json_of(call.body) {
+        call: &AdminCall<'_>,
+    ) -> HttpResponse {
+        match parse_json(call.body) {
             Ok(value @ Value::Bool(_)) => {
                 let field = "migrated";
-                let question = Question::SetPolicy {
+                let request = ResourceRequest::SetPolicy {
                     namespace,
                     field,
                     value,
                 };
-                self.done(question).await
+                self.update_resource(request).await
             }
-            Ok(_) => Answer::refused(400, "the body must be true or false"),
-            Err(answer) => answer,
+            Ok(_) => HttpResponse::error(400, "the body must be true or false"),
+            Err(response) => response,
         }
     }
 }
 
 /// As Pulsar's `ClusterPolicies`. Pulsar takes a migration to nowhere, after which clients have nowhere to go.
-fn policies_of(call: &Call<'_>) -> Result<Value, Answer> {
+fn parse_cluster_policies(call: &AdminCall<'_>) -> Result<Value, HttpResponse> {
     let is_migrated = is_true(call.query, "migrated");
-    let given = json_of(call.body)?;
+    let given = parse_json(call.body)?;
     let mut urls = Map::new();
-    for name in URLS {
+    for name in URL_FIELDS {
         match given.get(name) {
             Some(Value::String(url)) => drop(urls.insert(name.to_owned(), json!(url))),
             None | Some(Value::Null) => {}
             Some(other) => {
-                return Err(Answer::refused(400, &format!("{name} is no URL: {other}")));
+                return Err(HttpResponse::error(
+                    400,
+                    &format!("{name} is no URL: {other}"),
+                ));
             }
         }
     }
-    let leads_somewhere = |name: &str| urls.get(name).is_some_and(|url| url != "");
+    let is_set = |name: &str| urls.get(name).is_some_and(|url| url != "");
     if is_migrated
         && !["brokerServiceUrl", "brokerServiceUrlTls"]
             .into_iter()
-            .any(leads_somewhere)
+            .any(is_set)
     {
-        return Err(Answer::refused(400, "Cluster url must not be empty"));
+        return Err(HttpResponse::error(400, "Cluster url must not be empty"));
     }
     Ok(json!({"migrated": is_migrated, "migratedClusterUrl": urls}))
 }

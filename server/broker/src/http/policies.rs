@@ -2,50 +2,56 @@
 //! answer says so.
 
 mod auto_topic_creation;
-mod checks;
-mod of_new;
-mod of_topics;
+mod new_namespace;
 mod table;
+mod topic_policies;
+mod validation;
 
-use super::Pages;
-use super::admin::{Call, json_of, query_value, refused};
-use super::answer::Answer;
-use checks::check;
+use super::HttpApi;
+use super::admin::{AdminCall, parse_json, query_value, resource_error};
+use super::response::HttpResponse;
 use hulse_model::NamespaceName;
 use hulse_model::name::url_decode;
-use hulse_resources::Question;
-use hulse_resources::acting::acts;
+use hulse_resources::ResourceRequest;
+use hulse_resources::enforced::is_enforced;
 use serde_json::{Map, Value, json};
 use std::fmt::Display;
 use table::Policy;
+use validation::check;
 
 /// Policies that only the whole body shows, or that their path only lets one read.
 const READ_ONLY: [&str; 2] = ["backlogQuotaMap", "bundles"];
 
 /// An older name of a policy, read by older brokers.
-pub(super) const OLDER_NAME: (&str, &str) = ("topicDispatchRate", "clusterDispatchRate");
+pub(super) const LEGACY_ALIAS: (&str, &str) = ("topicDispatchRate", "clusterDispatchRate");
 
-impl Pages {
+impl HttpApi {
     /// The answer to a path below a namespace that is about a policy; `None`: it is none of these.
-    pub(super) async fn policy_page(
+    pub(super) async fn route_namespace_policy(
         &self,
         method: &str,
         namespace: NamespaceName,
         rest: &[&str],
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         Some(match (method, rest) {
             ("POST" | "DELETE", ["backlogQuota"]) => self.set_backlog_quota(namespace, call).await,
             ("DELETE", ["removeOffloadPolicies"]) => {
                 let field = "offload_policies";
                 self.set_policy(namespace, field, Value::Null).await
             }
-            (_, ["properties"]) => return self.properties_of(method, namespace, call).await,
+            (_, ["properties"]) => {
+                return self
+                    .route_namespace_properties(method, namespace, call)
+                    .await;
+            }
             (_, ["property", key, rest @ ..]) => {
-                return self.property_of(method, namespace, key, rest).await;
+                return self
+                    .route_namespace_property(method, namespace, key, rest)
+                    .await;
             }
             (_, [path]) => {
-                let policy = Policy::of_namespace(path)?;
+                let policy = Policy::by_namespace_path(path)?;
                 return match policy.is_by_cluster {
                     true => {
                         self.policy_by_cluster(method, namespace, policy, call)
@@ -67,32 +73,35 @@ impl Pages {
         namespace: NamespaceName,
         path: &str,
         policy: &Policy,
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let field = policy.field;
         if method != "GET" && READ_ONLY.contains(&path) {
             return None;
         }
         Some(match method {
-            "GET" => self.told(Question::Policy { namespace, field }).await,
+            "GET" => {
+                self.query_resource(ResourceRequest::Policy { namespace, field })
+                    .await
+            }
             "POST" | "PUT" => {
-                let value = json_of(call.body).and_then(|value| fitting(path, policy, value));
+                let value = parse_json(call.body).and_then(|value| normalize(path, policy, value));
                 let value = value.and_then(|value| match path {
                     "autoTopicCreation" => {
-                        let most = self.house.settings.partitions_per_topic_max;
-                        auto_topic_creation::fitting(value, most)
+                        let max = self.broker.settings.partitions_per_topic_max;
+                        auto_topic_creation::normalize(value, max)
                     }
                     _ => Ok(value),
                 });
                 let value = match value {
                     Ok(names) if path == "replication" => {
-                        self.expect_clusters(&names).await.map(|()| names)
+                        self.ensure_clusters_exist(&names).await.map(|()| names)
                     }
                     value => value,
                 };
                 match value {
                     Ok(value) => self.set_policy(namespace, field, value).await,
-                    Err(answer) => answer,
+                    Err(response) => response,
                 }
             }
             "DELETE" => self.set_policy(namespace, field, Value::Null).await,
@@ -105,146 +114,161 @@ impl Pages {
         method: &str,
         namespace: NamespaceName,
         policy: &Policy,
-        call: &Call<'_>,
-    ) -> Option<Answer> {
-        let cluster = self.house.settings.cluster.clone();
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
+        let cluster = self.broker.settings.cluster.clone();
         let field = policy.field;
         let value = match method {
             "GET" => {
-                let question = Question::Policy { namespace, field };
-                return Some(match self.house.clerk.ask(question).await {
-                    Ok(all) => shown(all.get(&cluster)),
-                    Err(no) => refused(&no),
+                let request = ResourceRequest::Policy { namespace, field };
+                return Some(match self.broker.resources.request(request).await {
+                    Ok(all) => json_or_empty(all.get(&cluster)),
+                    Err(error) => resource_error(&error),
                 });
             }
-            "POST" => match json_of(call.body).and_then(|value| fitting("", policy, value)) {
+            "POST" => match parse_json(call.body).and_then(|value| normalize("", policy, value)) {
                 Ok(value) => value,
-                Err(answer) => return Some(answer),
+                Err(response) => return Some(response),
             },
             "DELETE" => Value::Null,
             _ => return None,
         };
-        let fields = match field == OLDER_NAME.0 {
-            true => vec![field, OLDER_NAME.1],
+        let fields = match field == LEGACY_ALIAS.0 {
+            true => vec![field, LEGACY_ALIAS.1],
             false => vec![field],
         };
-        Some(self.set_entry(namespace, &fields, cluster, value).await)
+        Some(
+            self.set_policy_entry(namespace, &fields, cluster, value)
+                .await,
+        )
     }
 
     /// One entry of policies that are maps; null removes it.
-    async fn set_entry(
+    async fn set_policy_entry(
         &self,
         namespace: NamespaceName,
         fields: &[&'static str],
         key: String,
         value: Value,
-    ) -> Answer {
-        let idle = fields.iter().copied();
-        let idle = idle.filter(|field| !acts(field) || self.is_in_vain(field, &value));
-        let idle: Vec<&str> = idle.collect();
-        let notice = match value.is_null() {
+    ) -> HttpResponse {
+        let unenforced = fields.iter().copied();
+        let unenforced =
+            unenforced.filter(|field| !is_enforced(field) || self.has_no_effect(field, &value));
+        let unenforced: Vec<&str> = unenforced.collect();
+        let warning = match value.is_null() {
             true => None,
-            false => notice(&namespace, &idle),
+            false => warn_unenforced(&namespace, &unenforced),
         };
-        let question = Question::SetPolicyEntries {
+        let request = ResourceRequest::SetPolicyEntries {
             namespace,
             fields: fields.to_vec(),
             entries: Map::from_iter([(key, value)]),
         };
-        self.done(question).await.with_notice(notice)
+        self.update_resource(request).await.with_warning(warning)
     }
 
     /// `backlogQuotaType`: what is limited, the bytes of a backlog or the age of its first message.
-    async fn set_backlog_quota(&self, namespace: NamespaceName, call: &Call<'_>) -> Answer {
+    async fn set_backlog_quota(
+        &self,
+        namespace: NamespaceName,
+        call: &AdminCall<'_>,
+    ) -> HttpResponse {
         let kind = query_value(call.query, "backlogQuotaType");
         let kind = kind.unwrap_or_else(|| "destination_storage".to_owned());
         if !matches!(kind.as_str(), "destination_storage" | "message_age") {
             let text = format!("{kind} is no backlogQuotaType: destination_storage or message_age");
-            return Answer::refused(412, &text);
+            return HttpResponse::error(412, &text);
         }
         let value = match call.method.as_str() {
             "DELETE" => Ok(Value::Null),
-            _ => json_of(call.body).and_then(|value| quota(&namespace, value)),
+            _ => parse_json(call.body).and_then(|value| normalize_quota(&namespace, value)),
         };
         match value {
             Ok(value) => {
-                self.set_entry(namespace, &["backlog_quota_map"], kind, value)
+                self.set_policy_entry(namespace, &["backlog_quota_map"], kind, value)
                     .await
             }
-            Err(answer) => answer,
+            Err(response) => response,
         }
     }
 
-    async fn properties_of(
+    async fn route_namespace_properties(
         &self,
         method: &str,
         namespace: NamespaceName,
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let field = "properties";
-        let question = match method {
-            "GET" => return Some(self.told(Question::Policy { namespace, field }).await),
-            "DELETE" => Question::SetPolicy {
+        let request = match method {
+            "GET" => {
+                return Some(
+                    self.query_resource(ResourceRequest::Policy { namespace, field })
+                        .await,
+                );
+            }
+            "DELETE" => ResourceRequest::SetPolicy {
                 namespace,
                 field,
                 value: Value::Null,
             },
             // Those that are not named stay, as in Pulsar.
-            "PUT" | "POST" => match json_of(call.body).and_then(texts) {
-                Ok(entries) => Question::SetPolicyEntries {
+            "PUT" | "POST" => match parse_json(call.body).and_then(parse_string_map) {
+                Ok(entries) => ResourceRequest::SetPolicyEntries {
                     namespace,
                     fields: vec![field],
                     entries,
                 },
-                Err(answer) => return Some(answer),
+                Err(response) => return Some(response),
             },
             _ => return None,
         };
-        Some(self.done(question).await)
+        Some(self.update_resource(request).await)
     }
 
-    async fn property_of(
+    async fn route_namespace_property(
         &self,
         method: &str,
         namespace: NamespaceName,
         key: &str,
         rest: &[&str],
-    ) -> Option<Answer> {
+    ) -> Option<HttpResponse> {
         let field = "properties";
-        let key = match decoded(key) {
+        let key = match decode_segment(key) {
             Ok(key) => key,
-            Err(answer) => return Some(answer),
+            Err(response) => return Some(response),
         };
         let value = match (method, rest) {
             ("GET" | "DELETE", []) => {
-                let question = Question::Policy {
+                let request = ResourceRequest::Policy {
                     namespace: namespace.clone(),
                     field,
                 };
-                let before = match self.house.clerk.ask(question).await {
+                let before = match self.broker.resources.request(request).await {
                     Ok(all) => match all.get(&key).and_then(Value::as_str) {
-                        Some(value) => Answer::text(value.to_owned()),
-                        None => return Some(Answer::nothing(200)),
+                        Some(value) => HttpResponse::text(value.to_owned()),
+                        None => return Some(HttpResponse::empty(200)),
                     },
-                    Err(no) => return Some(refused(&no)),
+                    Err(error) => return Some(resource_error(&error)),
                 };
                 if method == "GET" {
                     return Some(before);
                 }
                 // A deletion answers what there was.
-                let gone = self.set_entry(namespace, &[field], key, Value::Null).await;
-                return Some(match gone.is_done() {
+                let deleted = self
+                    .set_policy_entry(namespace, &[field], key, Value::Null)
+                    .await;
+                return Some(match deleted.is_success() {
                     true => before,
-                    false => gone,
+                    false => deleted,
                 });
             }
-            ("PUT", [value]) => match decoded(value) {
+            ("PUT", [value]) => match decode_segment(value) {
                 Ok(value) => Value::from(value),
-                Err(answer) => return Some(answer),
+                Err(response) => return Some(response),
             },
             _ => return None,
         };
-        Some(self.set_entry(namespace, &[field], key, value).await)
+        Some(self.set_policy_entry(namespace, &[field], key, value).await)
     }
 
     /// A policy that nothing acts on is kept and shown like the others; the answer says so, and so does the log.
@@ -253,17 +277,20 @@ impl Pages {
         namespace: NamespaceName,
         field: &'static str,
         value: Value,
-    ) -> Answer {
-        let is_idle = !value.is_null() && (!acts(field) || self.is_in_vain(field, &value));
-        let notice = is_idle.then(|| notice(&namespace, &[field])).flatten();
-        let answer = self
-            .done(Question::SetPolicy {
+    ) -> HttpResponse {
+        let is_unenforced =
+            !value.is_null() && (!is_enforced(field) || self.has_no_effect(field, &value));
+        let warning = is_unenforced
+            .then(|| warn_unenforced(&namespace, &[field]))
+            .flatten();
+        let response = self
+            .update_resource(ResourceRequest::SetPolicy {
                 namespace,
                 field,
                 value,
             })
             .await;
-        answer.with_notice(notice)
+        response.with_warning(warning)
     }
 
     /// Who may do what: kept and shown. Nobody is asked who they are, so it keeps nobody from anything.
@@ -273,44 +300,52 @@ impl Pages {
         namespace: NamespaceName,
         topic: Option<String>,
         rest: &[&str],
-        call: &Call<'_>,
-    ) -> Option<Answer> {
-        let role = rest.first().map(|role| decoded(role)).transpose();
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
+        let role = rest.first().map(|role| decode_segment(role)).transpose();
         let role = match role {
             Ok(role) => role.unwrap_or_default(),
-            Err(answer) => return Some(answer),
+            Err(response) => return Some(response),
         };
         Some(match (method, rest) {
-            ("GET", []) => self.told(Question::Permissions { namespace, topic }).await,
+            ("GET", []) => {
+                self.query_resource(ResourceRequest::Permissions { namespace, topic })
+                    .await
+            }
             ("GET", ["subscription"]) if topic.is_none() => {
-                match self.house.clerk.ask(Question::Policies { namespace }).await {
+                match self
+                    .broker
+                    .resources
+                    .request(ResourceRequest::Policies { namespace })
+                    .await
+                {
                     Ok(policies) => {
-                        Answer::json(&policies["auth_policies"]["subscription_auth_roles"])
+                        HttpResponse::json(&policies["auth_policies"]["subscription_auth_roles"])
                     }
-                    Err(no) => refused(&no),
+                    Err(error) => resource_error(&error),
                 }
             }
-            ("POST", [_]) => match json_of(call.body) {
+            ("POST", [_]) => match parse_json(call.body) {
                 Ok(actions) => {
-                    let notice = notice(&namespace, &["auth_policies"]);
-                    let question = Question::SetPermission {
+                    let warning = warn_unenforced(&namespace, &["auth_policies"]);
+                    let request = ResourceRequest::SetPermission {
                         namespace,
                         topic,
                         role,
                         actions,
                     };
-                    self.done(question).await.with_notice(notice)
+                    self.update_resource(request).await.with_warning(warning)
                 }
-                Err(answer) => answer,
+                Err(response) => response,
             },
             ("DELETE", [_]) => {
-                let question = Question::SetPermission {
+                let request = ResourceRequest::SetPermission {
                     namespace,
                     topic,
                     role,
                     actions: Value::Null,
                 };
-                self.done(question).await
+                self.update_resource(request).await
             }
             _ => return None,
         })
@@ -318,55 +353,59 @@ impl Pages {
 }
 
 /// Nothing to say is said with an empty body, as Pulsar does.
-pub(super) fn shown(value: Option<&Value>) -> Answer {
+pub(super) fn json_or_empty(value: Option<&Value>) -> HttpResponse {
     match value {
-        None | Some(Value::Null) => Answer::nothing(200),
-        Some(value) => Answer::json(value),
+        None | Some(Value::Null) => HttpResponse::empty(200),
+        Some(value) => HttpResponse::json(value),
     }
 }
 
 /// Names with texts; numbers and switches become texts, as Pulsar reads them.
-pub(super) fn texts(value: Value) -> Result<Map<String, Value>, Answer> {
-    let wrong = |value: &Value| Answer::refused(400, &format!("{value} is no text with a name"));
+pub(super) fn parse_string_map(value: Value) -> Result<Map<String, Value>, HttpResponse> {
+    let invalid =
+        |value: &Value| HttpResponse::error(400, &format!("{value} is no text with a name"));
     let Value::Object(mut fields) = value else {
-        return Err(wrong(&value));
+        return Err(invalid(&value));
     };
     for value in fields.values_mut() {
         match value {
             Value::String(_) | Value::Null => {}
             Value::Number(_) | Value::Bool(_) => *value = Value::String(value.to_string()),
-            _ => return Err(wrong(value)),
+            _ => return Err(invalid(value)),
         }
     }
     Ok(fields)
 }
 
 /// A piece of a path, in which a plus is a plus.
-fn decoded(piece: &str) -> Result<String, Answer> {
-    url_decode(&piece.replace('+', "%2B")).ok_or_else(|| {
-        let text = format!("'{piece}' is not URL-encoded");
-        Answer::refused(400, &text)
+fn decode_segment(segment: &str) -> Result<String, HttpResponse> {
+    url_decode(&segment.replace('+', "%2B")).ok_or_else(|| {
+        let text = format!("'{segment}' is not URL-encoded");
+        HttpResponse::error(400, &text)
     })
 }
 
 /// A value that Pulsar would take too, or what is wrong with it in Pulsar's words.
-fn fitting(path: &str, policy: &Policy, value: Value) -> Result<Value, Answer> {
+fn normalize(path: &str, policy: &Policy, value: Value) -> Result<Value, HttpResponse> {
     if value.is_null() {
         // A TTL cannot be taken away with an empty body.
         return match path {
-            "messageTTL" => Err(Answer::refused(400, "the body names no number of seconds")),
+            "messageTTL" => Err(HttpResponse::error(
+                400,
+                "the body names no number of seconds",
+            )),
             _ => Ok(value),
         };
     }
     let value = policy
-        .fit(value)
-        .map_err(|why| Answer::refused(400, &why))?;
-    match policy.below_zero(&value, false) {
+        .coerce(value)
+        .map_err(|reason| HttpResponse::error(400, &reason))?;
+    match policy.negative_error(&value, false) {
         Some(_) if path == "messageTTL" => {
             let text = "Invalid value for message TTL, message TTL must >= 0";
-            Err(Answer::refused(412, text))
+            Err(HttpResponse::error(412, text))
         }
-        Some(text) => Err(Answer::refused(412, &text)),
+        Some(text) => Err(HttpResponse::error(412, &text)),
         None => check(policy.field, &value).map(|()| value),
     }
 }
@@ -379,9 +418,12 @@ const QUOTA_POLICIES: [&str; 3] = [
 ];
 
 /// A backlog quota as Pulsar shows it: its older name for the limit beside the newer one.
-pub(super) fn quota(namespace: &NamespaceName, value: Value) -> Result<Value, Answer> {
+pub(super) fn normalize_quota(
+    namespace: &NamespaceName,
+    value: Value,
+) -> Result<Value, HttpResponse> {
     let Value::Object(mut fields) = value else {
-        return Err(Answer::refused(400, "a backlog quota is an object"));
+        return Err(HttpResponse::error(400, "a backlog quota is an object"));
     };
     let policy = fields.get("policy").and_then(Value::as_str);
     if !policy.is_some_and(|policy| QUOTA_POLICIES.contains(&policy)) {
@@ -389,7 +431,7 @@ pub(super) fn quota(namespace: &NamespaceName, value: Value) -> Result<Value, An
             "Set namespace[{namespace}] backlog quota failed because the data validation failed. the attribute policy \
              cannot be null"
         );
-        return Err(Answer::refused(400, &text));
+        return Err(HttpResponse::error(400, &text));
     }
     let size = fields.get("limitSize").or_else(|| fields.get("limit"));
     let size = limit(size, "bytes")?;
@@ -401,23 +443,23 @@ pub(super) fn quota(namespace: &NamespaceName, value: Value) -> Result<Value, An
 }
 
 /// What is not said is 0.
-fn limit(said: Option<&Value>, of: &str) -> Result<i64, Answer> {
-    match said {
+fn limit(value: Option<&Value>, unit: &str) -> Result<i64, HttpResponse> {
+    match value {
         None | Some(Value::Null) => Ok(0),
         // Expectation: the tests of the Go client write the number as a text.
         Some(Value::String(text)) if text.parse::<i64>().is_ok() => Ok(text.parse().unwrap_or(0)),
         Some(limit) => limit.as_i64().ok_or_else(|| {
-            let text = format!("the limit of a backlog quota is a number of {of}, not {limit}");
-            Answer::refused(400, &text)
+            let text = format!("the limit of a backlog quota is a number of {unit}, not {limit}");
+            HttpResponse::error(400, &text)
         }),
     }
 }
 
-pub(super) fn notice(whose: impl Display, idle: &[&str]) -> Option<String> {
-    if idle.is_empty() {
+pub(super) fn warn_unenforced(owner: impl Display, unenforced: &[&str]) -> Option<String> {
+    if unenforced.is_empty() {
         return None;
     }
-    let fields = idle.join(", ");
-    tracing::warn!("policies of {whose} that do not act in this version were stored: {fields}");
+    let fields = unenforced.join(", ");
+    tracing::warn!("policies of {owner} that do not act in this version were stored: {fields}");
     Some(format!("stored, not acting in this version: {fields}"))
 }

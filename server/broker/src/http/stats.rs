@@ -1,60 +1,65 @@
 //! Pages with the figures of a topic: `stats` and `partitioned-stats`.
 
-pub(crate) mod figures;
+pub(crate) mod broker_stats;
 pub(crate) mod internal;
 pub(crate) mod lag;
-pub(crate) mod of_all;
 mod partitioned;
+pub(crate) mod topic_stats;
 
-use super::Pages;
+use super::HttpApi;
 use super::admin::{is_true, query_value};
-use super::answer::Answer;
+use super::response::HttpResponse;
 use hulse_model::{Domain, TopicName};
-use hulse_shard::CloseFigures;
+use hulse_shard::DetailedTopicStats;
 use hulse_topic::SubscriptionStats;
-use partitioned::Sum;
+use partitioned::AggregatedStats;
 use serde_json::{Map, Value, json};
 
-impl Pages {
-    pub(super) async fn stats(&self, topic: &TopicName, query: &str) -> Result<Answer, Answer> {
-        Ok(Answer::json(&self.stats_of(topic, query).await?))
+impl HttpApi {
+    pub(super) async fn stats(
+        &self,
+        topic: &TopicName,
+        query: &str,
+    ) -> Result<HttpResponse, HttpResponse> {
+        Ok(HttpResponse::json(&self.stats_of(topic, query).await?))
     }
 
     pub(super) async fn partitioned_stats(
         &self,
         topic: &TopicName,
         query: &str,
-    ) -> Result<Answer, Answer> {
-        let parts = self.expect_parts(topic).await?;
-        let mut sum = Sum::default();
-        let mut each = Map::new();
+    ) -> Result<HttpResponse, HttpResponse> {
+        let parts = self.require_partitions(topic).await?;
+        let mut sum = AggregatedStats::default();
+        let mut per_partition = Map::new();
         let count = parts.len();
-        let are_shown =
+        let include_partitions =
             query_value(query, "perPartition").is_none() || is_true(query, "perPartition");
         for part in parts {
             let stats = match self.stats_of(&part, query).await {
                 Ok(stats) => stats,
                 // Somebody has deleted this partition alone.
-                Err(answer) if answer.is_not_found() => continue,
-                Err(answer) => return Err(answer),
+                Err(response) if response.is_not_found() => continue,
+                Err(response) => return Err(response),
             };
             sum.add(&stats);
-            if are_shown {
-                each.insert(part.to_string(), stats);
+            if include_partitions {
+                per_partition.insert(part.to_string(), stats);
             }
         }
         let metadata = self.partitioned_metadata(topic, count).await;
-        Ok(Answer::json(&sum.into_json(metadata, each)))
+        Ok(HttpResponse::json(&sum.into_json(metadata, per_partition)))
     }
 
-    async fn stats_of(&self, topic: &TopicName, query: &str) -> Result<Value, Answer> {
-        let figures = self.close_figures(topic).await?;
-        let now = self.house.now().wall;
-        let mut json = figures::topic_json(&figures, now, &self.broker_id());
+    async fn stats_of(&self, topic: &TopicName, query: &str) -> Result<Value, HttpResponse> {
+        let snapshot = self.detailed_stats(topic).await?;
+        let now = self.broker.now().wall;
+        let mut json = topic_stats::topic_json(&snapshot, now, &self.broker_id());
         match topic.domain() {
-            Domain::NonPersistent => figures::add_drops(&mut json, &figures.stats, now),
+            Domain::NonPersistent => topic_stats::add_drop_rates(&mut json, &snapshot.stats, now),
             Domain::Persistent if is_true(query, "getEarliestTimeInBacklog") => {
-                self.add_earliest(topic, &figures, &mut json).await?;
+                self.add_earliest_publish_times(topic, &snapshot, &mut json)
+                    .await?;
             }
             Domain::Persistent => {}
         }
@@ -69,15 +74,15 @@ impl Pages {
     }
 
     /// When the first message was published that a subscription has not acknowledged; -1: it has acknowledged all.
-    async fn add_earliest(
+    async fn add_earliest_publish_times(
         &self,
         topic: &TopicName,
-        figures: &CloseFigures,
+        snapshot: &DetailedTopicStats,
         json: &mut Value,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), HttpResponse> {
         let mut first = None;
-        for subscription in &figures.stats.subscriptions {
-            let time = self.earliest(topic, subscription).await?;
+        for subscription in &snapshot.stats.subscriptions {
+            let time = self.earliest_publish_time(topic, subscription).await?;
             let field = "earliestMsgPublishTimeInBacklog";
             json["subscriptions"][&subscription.name][field] = json!(time);
             let times = [first, Some(time).filter(|time| *time > 0)];
@@ -87,11 +92,11 @@ impl Pages {
         Ok(())
     }
 
-    async fn earliest(
+    async fn earliest_publish_time(
         &self,
         topic: &TopicName,
         subscription: &SubscriptionStats,
-    ) -> Result<i64, Answer> {
+    ) -> Result<i64, HttpResponse> {
         let time = match subscription.lag.oldest {
             None => return Ok(-1),
             Some((_, Some(time))) => Some(time),

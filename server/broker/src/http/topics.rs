@@ -1,22 +1,22 @@
 //! Pages about one topic: what it holds, its subscriptions and schemas, its end. Here: where it is, and how many partitions it has.
 
 mod deletions;
-mod endings;
+mod endpoints;
 mod key_value;
+mod maintenance;
 mod messages;
-mod pages;
 mod partitions;
 pub(super) mod properties;
+mod recovery;
 mod schemas;
 mod subscriptions;
-mod unfinished;
 mod why;
 
-use super::Pages;
+use super::HttpApi;
 use super::admin::{is_true, query_value};
-use super::answer::Answer;
+use super::response::HttpResponse;
 use axum::http::HeaderMap;
-use hulse_events::RefusalCode;
+use hulse_events::ErrorCode;
 use hulse_model::name::url_decode;
 use hulse_model::{Domain, TopicName};
 use serde_json::json;
@@ -32,7 +32,7 @@ pub(crate) struct TopicPath<'a> {
 
 impl TopicPath<'_> {
     /// The topic's name, or the answer to a name that is none.
-    pub fn name(&self) -> Result<TopicName, Answer> {
+    pub fn name(&self) -> Result<TopicName, HttpResponse> {
         let domain = match self.domain {
             "persistent" => Domain::Persistent,
             "non-persistent" => Domain::NonPersistent,
@@ -40,22 +40,22 @@ impl TopicPath<'_> {
                 let text = format!(
                     "Invalid topic domain '{other}': expected persistent or non-persistent"
                 );
-                return Err(Answer::refused(412, &text));
+                return Err(HttpResponse::error(412, &text));
             }
         };
         let local = url_decode(self.topic).ok_or_else(|| {
-            Answer::refused(
+            HttpResponse::error(
                 412,
                 &format!("'{}' is not a URL-encoded topic name", self.topic),
             )
         })?;
         TopicName::from_parts(domain, self.tenant, self.namespace, &local)
-            .map_err(|error| Answer::refused(412, &error.to_string()))
+            .map_err(|error| HttpResponse::error(412, &error.to_string()))
     }
 }
 
 /// The listener whose address a lookup wants; empty: that for who asks for none. The query goes before the header.
-pub(super) fn listener_asked_for(query: &str, headers: &HeaderMap) -> String {
+pub(super) fn requested_listener(query: &str, headers: &HeaderMap) -> String {
     let header = headers.get("X-Pulsar-ListenerName");
     let header = header.and_then(|name| name.to_str().ok());
     query_value(query, "listenerName")
@@ -64,21 +64,21 @@ pub(super) fn listener_asked_for(query: &str, headers: &HeaderMap) -> String {
         .unwrap_or_default()
 }
 
-impl Pages {
+impl HttpApi {
     /// Where a topic is served: here.
-    pub(super) async fn lookup(&self, path: &TopicPath<'_>, listener: &str) -> Answer {
+    pub(super) async fn lookup(&self, path: &TopicPath<'_>, listener: &str) -> HttpResponse {
         let topic = match path.name() {
             Ok(topic) => topic,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
-        let address = match self.house.session_settings.listeners.address(listener) {
+        let address = match self.broker.session_settings.listeners.address(listener) {
             Ok(address) => address,
-            Err(no) => return Answer::refused(500, &no.message),
+            Err(error) => return HttpResponse::error(500, &error.message),
         };
         let text = |url: &Option<String>| url.clone().unwrap_or_default();
-        match self.finder.look_up(topic.clone()).await {
+        match self.topic_admin.lookup(topic.clone()).await {
             // The C++ client wants every field to be there; an empty one means that there is no such door.
-            Ok(_) => Answer::json(&json!({
+            Ok(_) => HttpResponse::json(&json!({
                 "brokerUrl": text(&address.url),
                 "brokerUrlTls": text(&address.url_tls),
                 "httpUrl": self.web_url,
@@ -86,28 +86,28 @@ impl Pages {
                 "nativeUrl": text(&address.url),
                 "brokerUrlSsl": "",
             })),
-            Err(no)
-                if no.code == RefusalCode::TopicNotFound
-                    && !no.message.starts_with("Namespace") =>
+            Err(error)
+                if error.code == ErrorCode::TopicNotFound
+                    && !error.message.starts_with("Namespace") =>
             {
-                Answer::refused(404, &format!("Topic not found {topic}"))
+                HttpResponse::error(404, &format!("Topic not found {topic}"))
             }
-            Err(no) => Answer::of_topic(&topic, &no),
+            Err(error) => HttpResponse::from_topic_error(&topic, &error),
         }
     }
 
     /// How many partitions a topic has. `checkAllowAutoCreation=true`: as if it were used.
-    pub(super) async fn partitions(&self, path: &TopicPath<'_>, query: &str) -> Answer {
+    pub(super) async fn partitions(&self, path: &TopicPath<'_>, query: &str) -> HttpResponse {
         let topic = match path.name() {
             Ok(topic) => topic,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
         let may_create = is_true(query, "checkAllowAutoCreation");
-        match self.finder.find(topic.clone(), may_create).await {
+        match self.topic_admin.find(topic.clone(), may_create).await {
             Ok(partitions) => {
-                Answer::json(&self.partitioned_metadata(&topic, partitions as usize).await)
+                HttpResponse::json(&self.partitioned_metadata(&topic, partitions as usize).await)
             }
-            Err(no) => Answer::of_topic(&topic, &no),
+            Err(error) => HttpResponse::from_topic_error(&topic, &error),
         }
     }
 }

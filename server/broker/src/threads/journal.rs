@@ -8,14 +8,14 @@
 //! file up and goes on in another. If that fails too, it takes no more entries, and the process ends. A full disk is no such failure;
 //! it is answered to whoever publishes, and passes.
 
-use super::batch::Batch;
-use super::desk_inbox::DeskInbox;
-use super::queue::{Queue, Taken};
+use super::batch::JournalBatch;
+use super::compactor::run_compactions;
+use super::preallocator::preallocate_segments;
+use super::queue::{Queue, QueueStatus};
 use super::reader::{ReadWork, read};
-use super::rewriter::rewrite;
-use super::segments::prepare_segments;
+use super::shard_inbox::ShardInbox;
 use crate::counters::Counters;
-use crate::fate::Fate;
+use crate::supervisor::Supervisor;
 use hulse_bookie::{Bookie, BookieRequest, Rewriting, Rewritten};
 use hulse_disk_log::Spares;
 use std::io;
@@ -26,48 +26,48 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// How often it is tried again what could not be done: files that a reader held on to, survivors that found no room.
-const TIDY_INTERVAL: Duration = Duration::from_secs(60);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Ledgers of a rewritten segment that one turn of the journal takes over.
-const LEDGERS_AT_ONCE: usize = 500;
+const LEDGERS_PER_ITERATION: usize = 500;
 
 /// While fewer bytes than this wait, the journal itself hands out what it has just written before it writes them. To wake two
 /// threads for that would take longer, and they would take the processor from it just when the disk answers.
-const FEW_BYTES: u64 = 8 * 1024;
+const INLINE_BACKLOG_BYTES_MAX: u64 = 8 * 1024;
 
 /// What waits for the journal.
-enum Work {
+enum JournalRequest {
     /// Requests of one desk, in order, and the bytes of entries in them.
-    Requests(Vec<BookieRequest>, u64, Arc<DeskInbox>),
+    Requests(Vec<BookieRequest>, u64, Arc<ShardInbox>),
     /// Survivors lie in a new segment.
-    Rewritten(Box<Rewritten>),
+    Compacted(Box<Rewritten>),
     /// Somebody wants to know whether the thread still works.
     Ping(oneshot::Sender<()>),
 }
 
 /// The running threads.
 pub struct Journal {
-    door: JournalDoor,
-    spare_calls: Arc<Queue<()>>,
-    rewritings: Arc<Queue<Rewriting>>,
+    handle: JournalHandle,
+    preallocation_requests: Arc<Queue<()>>,
+    compactions: Arc<Queue<Rewriting>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 /// How much the threads beside the journal's may do.
 #[derive(Clone, Debug)]
-pub struct Pace {
+pub struct JournalSettings {
     /// Threads that read old entries.
     pub reader_threads: u32,
     /// Bytes that are written again in a second, at most.
-    pub rewritten_bytes_per_second: u64,
+    pub compaction_bytes_per_second: u64,
     /// While this is set, they are written as fast as the disk lets them.
-    pub has_hurry: Arc<AtomicBool>,
+    pub is_urgent: Arc<AtomicBool>,
 }
 
 /// Where requests go in. Cheap to clone. Its queues have no number of their own: `desk_inbox` says what bounds them.
 #[derive(Clone)]
-pub struct JournalDoor {
-    work: Arc<Queue<Work>>,
+pub struct JournalHandle {
+    work: Arc<Queue<JournalRequest>>,
     reads: Arc<[Queue<ReadWork>]>,
     backlog_bytes: Arc<AtomicU64>,
     /// Since the start.
@@ -77,73 +77,73 @@ pub struct JournalDoor {
 impl Journal {
     /// Starts the threads over a bookie that was just opened. `look_at_disk` is called whenever more of it was taken.
     pub fn start(
-        fate: &Fate,
+        supervisor: &Supervisor,
         bookie: Bookie,
-        pace: Pace,
+        settings: JournalSettings,
         counters: Arc<Counters>,
-        look_at_disk: impl Fn() + Send + 'static,
+        check_disk: impl Fn() + Send + 'static,
     ) -> io::Result<Journal> {
-        let door = JournalDoor {
+        let handle = JournalHandle {
             work: Arc::default(),
-            reads: (0..pace.reader_threads.max(1))
+            reads: (0..settings.reader_threads.max(1))
                 .map(|_| Queue::default())
                 .collect(),
             backlog_bytes: Arc::default(),
             appended_bytes: Arc::default(),
         };
-        let spare_calls = Arc::new(Queue::default());
+        let preallocation_requests = Arc::new(Queue::default());
         let mut threads = Vec::new();
-        for number in 0..door.reads.len() {
-            let (reader, door) = (bookie.reader(), door.clone());
+        for index in 0..handle.reads.len() {
+            let (reader, handle) = (bookie.reader(), handle.clone());
             let work = move || {
-                if let Some(queue) = door.reads.get(number) {
-                    read(&reader, queue, &door.appended_bytes);
+                if let Some(queue) = handle.reads.get(index) {
+                    read(&reader, queue, &handle.appended_bytes);
                 }
             };
-            threads.push(fate.spawn(&format!("hulse-reader-{number}"), work)?);
+            threads.push(supervisor.spawn(&format!("hulse-reader-{index}"), work)?);
         }
-        let (spares, calls) = (bookie.spares(), Arc::clone(&spare_calls));
-        let prepare = move || prepare_segments(&spares, &calls, &look_at_disk);
-        threads.push(fate.spawn("hulse-segments", prepare)?);
-        let rewritings = Arc::new(Queue::default());
-        let (work, journal) = (Arc::clone(&rewritings), door.clone());
-        let tell = move |done| {
-            journal.work.push(Work::Rewritten(Box::new(done)));
+        let (spares, requests) = (bookie.spares(), Arc::clone(&preallocation_requests));
+        let prepare = move || preallocate_segments(&spares, &requests, &check_disk);
+        threads.push(supervisor.spawn("hulse-segments", prepare)?);
+        let compactions = Arc::new(Queue::default());
+        let (work, journal) = (Arc::clone(&compactions), handle.clone());
+        let on_done = move |done| {
+            journal.work.push(JournalRequest::Compacted(Box::new(done)));
         };
-        let (rate, has_hurry) = (pace.rewritten_bytes_per_second, pace.has_hurry);
-        let rewrite = move || rewrite(&work, rate, &has_hurry, tell);
-        threads.push(fate.spawn("hulse-rewriter", rewrite)?);
+        let (rate, is_urgent) = (settings.compaction_bytes_per_second, settings.is_urgent);
+        let compact = move || run_compactions(&work, rate, &is_urgent, on_done);
+        threads.push(supervisor.spawn("hulse-rewriter", compact)?);
         let thread = JournalThread {
-            rewritings: Arc::clone(&rewritings),
+            compactions: Arc::clone(&compactions),
             spares: bookie.spares(),
             bookie,
-            door: door.clone(),
-            spare_calls: Arc::clone(&spare_calls),
+            handle: handle.clone(),
+            preallocation_requests: Arc::clone(&preallocation_requests),
             counters,
-            fate: fate.clone(),
-            tidied: Instant::now(),
+            supervisor: supervisor.clone(),
+            last_cleanup: Instant::now(),
             has_many_spares: false,
         };
-        threads.push(fate.spawn("hulse-journal", move || thread.work())?);
+        threads.push(supervisor.spawn("hulse-journal", move || thread.run())?);
         Ok(Journal {
-            door,
-            spare_calls,
-            rewritings,
+            handle,
+            preallocation_requests,
+            compactions,
             threads,
         })
     }
 
     /// Where requests go in.
-    pub fn door(&self) -> JournalDoor {
-        self.door.clone()
+    pub fn handle(&self) -> JournalHandle {
+        self.handle.clone()
     }
 
     /// Carries out what waits, closes the log and ends the threads. Blocks.
     pub fn close(self) {
-        self.door.work.close();
-        self.door.reads.iter().for_each(Queue::close);
-        self.spare_calls.close();
-        self.rewritings.close();
+        self.handle.work.close();
+        self.handle.reads.iter().for_each(Queue::close);
+        self.preallocation_requests.close();
+        self.compactions.close();
         for thread in self.threads {
             // A thread that panicked has told fate already.
             let _ = thread.join();
@@ -151,31 +151,35 @@ impl Journal {
     }
 }
 
-impl JournalDoor {
+impl JournalHandle {
     /// Hands over requests of one desk; replies come to its inbox.
-    pub fn send(&self, requests: Vec<BookieRequest>, desk: &Arc<DeskInbox>) {
-        let mut own = Vec::with_capacity(requests.len());
+    pub fn send(&self, requests: Vec<BookieRequest>, inbox: &Arc<ShardInbox>) {
+        let mut journal_requests = Vec::with_capacity(requests.len());
         let mut bytes = 0;
         for request in requests {
             match &request {
                 BookieRequest::Read { ledger, .. } => {
                     // Reads of one ledger stay on one thread, in their order.
-                    let number = ledger.unsigned_abs() as usize % self.reads.len().max(1);
-                    if let Some(queue) = self.reads.get(number) {
-                        queue.push((request, Arc::clone(desk)));
+                    let index = ledger.unsigned_abs() as usize % self.reads.len().max(1);
+                    if let Some(queue) = self.reads.get(index) {
+                        queue.push((request, Arc::clone(inbox)));
                     }
                     continue;
                 }
                 BookieRequest::Append { body, .. } => bytes += body.len() as u64,
                 _ => {}
             }
-            own.push(request);
+            journal_requests.push(request);
         }
-        if !own.is_empty() {
-            desk.entered_journal(bytes);
+        if !journal_requests.is_empty() {
+            inbox.add_journal_bytes(bytes);
             self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.work.push(Work::Requests(own, bytes, Arc::clone(desk)));
+            self.work.push(JournalRequest::Requests(
+                journal_requests,
+                bytes,
+                Arc::clone(inbox),
+            ));
         }
     }
 
@@ -185,8 +189,8 @@ impl JournalDoor {
     }
 
     /// Answers when the journal's thread comes by.
-    pub fn ping(&self, answer: oneshot::Sender<()>) {
-        self.work.push(Work::Ping(answer));
+    pub fn ping(&self, sender: oneshot::Sender<()>) {
+        self.work.push(JournalRequest::Ping(sender));
     }
 }
 
@@ -194,26 +198,26 @@ impl JournalDoor {
 struct JournalThread {
     bookie: Bookie,
     spares: Spares,
-    door: JournalDoor,
-    spare_calls: Arc<Queue<()>>,
-    rewritings: Arc<Queue<Rewriting>>,
+    handle: JournalHandle,
+    preallocation_requests: Arc<Queue<()>>,
+    compactions: Arc<Queue<Rewriting>>,
     counters: Arc<Counters>,
-    fate: Fate,
-    tidied: Instant,
+    supervisor: Supervisor,
+    last_cleanup: Instant,
     has_many_spares: bool,
 }
 
 impl JournalThread {
-    fn work(mut self) {
+    fn run(mut self) {
         let mut waiting = Vec::new();
-        self.call_for_spare();
-        while self.door.work.take(&mut waiting, self.finish_at()) == Taken::Open {
-            if self.tidied.elapsed() >= TIDY_INTERVAL {
-                self.tidied = Instant::now();
+        self.request_preallocation();
+        while self.handle.work.take(&mut waiting, self.cleanup_deadline()) == QueueStatus::Open {
+            if self.last_cleanup.elapsed() >= CLEANUP_INTERVAL {
+                self.last_cleanup = Instant::now();
                 self.bookie.finish();
             }
-            self.turn(waiting.drain(..));
-            self.call_for_spare();
+            self.step(waiting.drain(..));
+            self.request_preallocation();
         }
         match self.bookie.close() {
             Ok(_) => {}
@@ -224,35 +228,39 @@ impl JournalThread {
     }
 
     /// On a full disk nobody publishes, and what would make room must not wait for somebody who does.
-    fn finish_at(&self) -> Option<Instant> {
+    fn cleanup_deadline(&self) -> Option<Instant> {
         let is_wanted = self.bookie.has_unfinished();
-        is_wanted.then(|| self.tidied + TIDY_INTERVAL)
+        is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL)
     }
 
-    fn turn(&mut self, waiting: impl Iterator<Item = Work>) {
-        let mut batch = Batch::default();
+    fn step(&mut self, waiting: impl Iterator<Item = JournalRequest>) {
+        let mut batch = JournalBatch::default();
         let mut pings = Vec::new();
         for work in waiting {
             match work {
-                Work::Requests(requests, bytes, desk) => batch.add(requests, bytes, desk),
-                Work::Rewritten(done) => self.take_over(done),
-                Work::Ping(answer) => pings.push(answer),
+                JournalRequest::Requests(requests, bytes, inbox) => {
+                    batch.add(requests, bytes, inbox)
+                }
+                JournalRequest::Compacted(done) => self.apply_compaction(done),
+                JournalRequest::Ping(sender) => pings.push(sender),
             }
         }
         if !batch.requests.is_empty() {
-            let began = Instant::now();
+            let started = Instant::now();
             let replies = self.bookie.turn(std::mem::take(&mut batch.requests));
-            self.counters.journal_commit.record(began.elapsed());
-            self.door
+            self.counters.journal_commit.record(started.elapsed());
+            self.handle
                 .backlog_bytes
                 .fetch_sub(batch.bytes, Ordering::Relaxed);
-            batch.hand_back(replies, || self.door.backlog_bytes() < FEW_BYTES);
+            batch.send_replies(replies, || {
+                self.handle.backlog_bytes() < INLINE_BACKLOG_BYTES_MAX
+            });
         }
         if let Some(work) = self.bookie.rewriting() {
-            self.rewritings.push(work);
+            self.compactions.push(work);
         }
         if let Some(poison) = self.bookie.poison() {
-            self.fate.fail(format!(
+            self.supervisor.fail(format!(
                 "the log could not be written and takes no more entries: {poison}. The process ends; what was \
                  confirmed is safe, what was not is answered after the next start. Check the disk (errors in the \
                  system's log), then start again"
@@ -265,17 +273,17 @@ impl JournalThread {
     }
 
     /// A little at a time: entries that wait go between.
-    fn take_over(&mut self, mut done: Box<Rewritten>) {
-        if !self.bookie.take_over(&mut done, LEDGERS_AT_ONCE) {
-            self.door.work.push(Work::Rewritten(done));
+    fn apply_compaction(&mut self, mut done: Box<Rewritten>) {
+        if !self.bookie.take_over(&mut done, LEDGERS_PER_ITERATION) {
+            self.handle.work.push(JournalRequest::Compacted(done));
         }
     }
 
-    fn call_for_spare(&mut self) {
+    fn request_preallocation(&mut self) {
         let had_many = std::mem::replace(&mut self.has_many_spares, self.spares.has_many());
         // The thread that makes spares is also the one that gives them back.
         if self.spares.ready() == 0 || (self.has_many_spares && !had_many) {
-            self.spare_calls.push(());
+            self.preallocation_requests.push(());
         }
     }
 }

@@ -1,7 +1,7 @@
-use super::desk_inbox::{BACKLOG_BYTES_MAX, DeskInbox};
-use super::journal::{Journal, Pace};
+use super::journal::{Journal, JournalSettings};
+use super::shard_inbox::{BACKLOG_BYTES_MAX, ShardInbox};
 use crate::counters::Counters;
-use crate::fate::Fate;
+use crate::supervisor::Supervisor;
 use bytes::Bytes;
 use hulse_bookie::{Bookie, BookieReply, BookieRequest};
 use hulse_disk_log::LogSettings;
@@ -16,11 +16,11 @@ fn bookie(disk: &SimDisk) -> Bookie {
     Bookie::open(Arc::new(disk.clone()), settings).unwrap()
 }
 
-fn pace(reader_threads: u32) -> Pace {
-    Pace {
+fn journal_settings(reader_threads: u32) -> JournalSettings {
+    JournalSettings {
         reader_threads,
-        rewritten_bytes_per_second: u64::MAX,
-        has_hurry: Arc::default(),
+        compaction_bytes_per_second: u64::MAX,
+        is_urgent: Arc::default(),
     }
 }
 
@@ -37,7 +37,7 @@ fn append(ledger: i64, entry: i64) -> BookieRequest {
 }
 
 /// Waits until so many replies have come.
-fn replies(inbox: &DeskInbox, count: usize) -> Vec<BookieReply> {
+fn replies(inbox: &ShardInbox, count: usize) -> Vec<BookieReply> {
     let mut inputs = Vec::new();
     while inputs.len() < count {
         inbox.wait(|| false);
@@ -53,29 +53,31 @@ fn replies(inbox: &DeskInbox, count: usize) -> Vec<BookieReply> {
 }
 
 #[test]
-fn each_desk_gets_the_replies_to_its_own_requests() {
+fn each_shard_gets_its_own_replies() {
     let journal = Journal::start(
-        &Fate::default(),
+        &Supervisor::default(),
         bookie(&SimDisk::new()),
-        pace(2),
+        journal_settings(2),
         Arc::default(),
         || {},
     )
     .unwrap();
-    let desks: Vec<Arc<DeskInbox>> = (0..3).map(|_| Arc::default()).collect();
+    let inboxes: Vec<Arc<ShardInbox>> = (0..3).map(|_| Arc::default()).collect();
     for entry in 0..50 {
-        for (desk, ledger) in desks.iter().zip(10..) {
-            let ask = BookieRequest::LastEntry {
+        for (inbox, ledger) in inboxes.iter().zip(10..) {
+            let request = BookieRequest::LastEntry {
                 ticket: entry as u64,
                 ledger,
                 is_new: false,
             };
-            journal.door().send(vec![append(ledger, entry), ask], desk);
+            journal
+                .handle()
+                .send(vec![append(ledger, entry), request], inbox);
         }
     }
-    for (desk, own) in desks.iter().zip(10..) {
+    for (inbox, own) in inboxes.iter().zip(10..) {
         let mut appended = 0;
-        for reply in replies(desk, 100) {
+        for reply in replies(inbox, 100) {
             match reply {
                 BookieReply::Appended {
                     ledger,
@@ -86,12 +88,12 @@ fn each_desk_gets_the_replies_to_its_own_requests() {
                     appended += 1;
                 }
                 BookieReply::LastEntry {
-                    ticket,
+                    ticket: op_id,
                     ledger,
                     result,
                 } => {
                     assert_eq!(ledger, own);
-                    assert!(result.unwrap().0 >= ticket as i64);
+                    assert!(result.unwrap().0 >= op_id as i64);
                 }
                 other => panic!("nobody asked for {other:?}"),
             }
@@ -104,99 +106,99 @@ fn each_desk_gets_the_replies_to_its_own_requests() {
             last: 49,
             bytes_max: 1 << 20,
         };
-        journal.door().send(vec![read], desk);
+        journal.handle().send(vec![read], inbox);
         let BookieReply::Read {
             result: Ok(entries),
             ..
-        } = &replies(desk, 1)[0]
+        } = &replies(inbox, 1)[0]
         else {
             panic!("no entries")
         };
         assert_eq!(entries.len(), 50);
     }
-    assert_eq!(journal.door().backlog_bytes(), 0);
+    assert_eq!(journal.handle().backlog_bytes(), 0);
     journal.close();
 }
 
 /// No reply comes to a desk that asked for nothing, so nothing would make it look again.
 #[test]
-fn what_others_have_on_their_way_stops_no_desk_that_has_nothing_there() {
-    let (busy, quiet) = (DeskInbox::default(), DeskInbox::default());
-    busy.entered_journal(BACKLOG_BYTES_MAX + 1);
-    assert!(!busy.wants_letters(BACKLOG_BYTES_MAX + 1));
-    assert!(quiet.wants_letters(BACKLOG_BYTES_MAX + 1));
-    busy.left_journal(BACKLOG_BYTES_MAX + 1);
-    assert!(busy.wants_letters(BACKLOG_BYTES_MAX + 1));
+fn journal_backlog_pauses_only_contributing_shards() {
+    let (busy, quiet) = (ShardInbox::default(), ShardInbox::default());
+    busy.add_journal_bytes(BACKLOG_BYTES_MAX + 1);
+    assert!(!busy.accepts_commands(BACKLOG_BYTES_MAX + 1));
+    assert!(quiet.accepts_commands(BACKLOG_BYTES_MAX + 1));
+    busy.sub_journal_bytes(BACKLOG_BYTES_MAX + 1);
+    assert!(busy.accepts_commands(BACKLOG_BYTES_MAX + 1));
 }
 
 #[test]
-fn a_reply_comes_after_its_bytes_are_counted_off() {
+fn backlog_is_decremented_before_the_reply() {
     let journal = Journal::start(
-        &Fate::default(),
+        &Supervisor::default(),
         bookie(&SimDisk::new()),
-        pace(1),
+        journal_settings(1),
         Arc::default(),
         || {},
     )
     .unwrap();
-    let desk: Arc<DeskInbox> = Arc::default();
-    journal.door().send(vec![append(1, 0)], &desk);
-    replies(&desk, 1);
-    assert!(desk.wants_letters(u64::MAX));
+    let inbox: Arc<ShardInbox> = Arc::default();
+    journal.handle().send(vec![append(1, 0)], &inbox);
+    replies(&inbox, 1);
+    assert!(inbox.accepts_commands(u64::MAX));
     journal.close();
 }
 
 #[test]
-fn what_waits_at_the_close_is_still_written() {
+fn close_writes_queued_appends() {
     let disk = SimDisk::new();
     let journal = Journal::start(
-        &Fate::default(),
+        &Supervisor::default(),
         bookie(&disk),
-        pace(1),
+        journal_settings(1),
         Arc::default(),
         || {},
     )
     .unwrap();
-    let desk: Arc<DeskInbox> = Arc::default();
+    let inbox: Arc<ShardInbox> = Arc::default();
     for entry in 0..20 {
-        journal.door().send(vec![append(1, entry)], &desk);
+        journal.handle().send(vec![append(1, entry)], &inbox);
     }
     journal.close();
-    assert_eq!(replies(&desk, 20).len(), 20);
+    assert_eq!(replies(&inbox, 20).len(), 20);
     assert_eq!(bookie(&disk).last_entry(1), Ok((19, 80)));
 }
 
 #[tokio::test]
 async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
     let disk = SimDisk::new();
-    let fate = Fate::default();
+    let supervisor = Supervisor::default();
     let journal = Journal::start(
-        &fate,
+        &supervisor,
         bookie(&disk),
-        pace(1),
+        journal_settings(1),
         Arc::<Counters>::default(),
         || {},
     )
     .unwrap();
-    let desk: Arc<DeskInbox> = Arc::default();
-    journal.door().send(vec![append(1, 0)], &desk);
+    let inbox: Arc<ShardInbox> = Arc::default();
+    journal.handle().send(vec![append(1, 0)], &inbox);
     assert!(matches!(
-        replies(&desk, 1)[0],
+        replies(&inbox, 1)[0],
         BookieReply::Appended { result: Ok(()), .. }
     ));
     disk.inject(Box::new(|op| {
         let is_sync = op.kind == OpKind::Sync && op.path.ends_with(".seg");
         is_sync.then(|| std::io::Error::other("the platter is scratched"))
     }));
-    journal.door().send(vec![append(1, 1)], &desk);
+    journal.handle().send(vec![append(1, 1)], &inbox);
     assert!(matches!(
-        replies(&desk, 1)[0],
+        replies(&inbox, 1)[0],
         BookieReply::Appended { result: Err(_), .. }
     ));
-    let why = fate.failed().await;
+    let reason = supervisor.failed().await;
     assert!(
-        why.contains("takes no more entries") && why.contains("start again"),
-        "{why}"
+        reason.contains("takes no more entries") && reason.contains("start again"),
+        "{reason}"
     );
     journal.close();
 }

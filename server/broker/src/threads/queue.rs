@@ -18,11 +18,11 @@ struct State<T> {
 
 /// What [`Queue::take`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
+pub enum QueueStatus {
     /// Something was there, or the deadline passed.
     Open,
     /// The queue is closed and nothing is left in it.
-    Ended,
+    Closed,
 }
 
 impl<T> Default for Queue<T> {
@@ -46,9 +46,9 @@ impl<T> Queue<T> {
         }
         let was_empty = state.waiting.is_empty();
         state.waiting.extend(items);
-        let is_news = was_empty && !state.waiting.is_empty();
+        let should_wake = was_empty && !state.waiting.is_empty();
         drop(state);
-        if is_news {
+        if should_wake {
             self.changed.notify_one();
         }
         true
@@ -60,7 +60,7 @@ impl<T> Queue<T> {
     }
 
     /// Waits until something is there, the deadline passes or the queue is closed; then moves all of it into `into`.
-    pub fn take(&self, into: &mut Vec<T>, deadline: Option<Instant>) -> Taken {
+    pub fn take(&self, into: &mut Vec<T>, deadline: Option<Instant>) -> QueueStatus {
         let mut state = self.lock();
         while state.waiting.is_empty() && !state.closed {
             let Some(deadline) = deadline else {
@@ -70,19 +70,23 @@ impl<T> Queue<T> {
                     .unwrap_or_else(PoisonError::into_inner);
                 continue;
             };
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 break;
             }
             state = self
                 .changed
-                .wait_timeout(state, left)
+                .wait_timeout(state, remaining)
                 .unwrap_or_else(PoisonError::into_inner)
                 .0;
         }
         let ended = state.closed && state.waiting.is_empty();
         into.append(&mut state.waiting);
-        if ended { Taken::Ended } else { Taken::Open }
+        if ended {
+            QueueStatus::Closed
+        } else {
+            QueueStatus::Open
+        }
     }
 
     /// Lets nothing more in; the thread takes what is there and then hears that it has ended.

@@ -1,7 +1,7 @@
 //! What a message costs between the sockets, counted: no copy of its payload, and allocations for entries, not for the
 //! messages in them. The disk is in memory here, and its part is the same whatever an entry holds.
 
-use crate::stage::house::{Arrival, House};
+use crate::runner::test_broker::{ClientEvent, TestBroker};
 use bytes::Bytes;
 use hulse_model::SessionId;
 use hulse_pulsar_wire::entry::encode_entry;
@@ -15,34 +15,34 @@ use hulse_pulsar_wire::proto::{
 const ENTRIES: u64 = 100;
 
 /// A broker with a producer and a consumer of one topic.
-struct Pair {
-    house: House,
+struct Fixture {
+    broker: TestBroker,
     client: SessionId,
     sent: u64,
 }
 
-impl Pair {
-    fn new() -> Pair {
-        let mut house = House::new(1);
-        house.open();
-        let client = house.connect();
-        let mut pair = Pair {
-            house,
+impl Fixture {
+    fn new() -> Fixture {
+        let mut broker = TestBroker::new(1);
+        broker.open();
+        let client = broker.connect();
+        let mut fixture = Fixture {
+            broker,
             client,
             sent: 0,
         };
-        pair.say(Cmd::Connect(CommandConnect {
+        fixture.send(Cmd::Connect(CommandConnect {
             client_version: Some("Pulsar-Java-v4.0.0".to_owned()),
             protocol_version: Some(21),
             ..Default::default()
         }));
-        pair.say(Cmd::Producer(CommandProducer {
+        fixture.send(Cmd::Producer(CommandProducer {
             topic: Some("t".to_owned()),
             producer_id: Some(1),
             request_id: Some(1),
             ..Default::default()
         }));
-        pair.say(Cmd::Subscribe(CommandSubscribe {
+        fixture.send(Cmd::Subscribe(CommandSubscribe {
             topic: Some("t".to_owned()),
             subscription: Some("s".to_owned()),
             sub_type: Some(SubType::Shared as i32),
@@ -50,21 +50,21 @@ impl Pair {
             request_id: Some(2),
             ..Default::default()
         }));
-        pair.say(Cmd::Flow(CommandFlow {
+        fixture.send(Cmd::Flow(CommandFlow {
             consumer_id: Some(1),
             message_permits: Some(u32::MAX / 2),
         }));
-        pair
+        fixture
     }
 
-    fn say(&mut self, command: Cmd) {
-        self.house.send(self.client, command, None);
-        self.house.settle();
-        self.house.take_arrived();
+    fn send(&mut self, command: Cmd) {
+        self.broker.send(self.client, command, None);
+        self.broker.run_until_idle();
+        self.broker.take_received();
     }
 
     /// Publishes an entry, gets it, acknowledges it.
-    fn round(&mut self, entry: &Bytes, messages: i32) -> Bytes {
+    fn round_trip(&mut self, entry: &Bytes, messages: i32) -> Bytes {
         let send = CommandSend {
             producer_id: Some(1),
             sequence_id: Some(self.sent),
@@ -72,19 +72,19 @@ impl Pair {
             ..Default::default()
         };
         self.sent += 1;
-        let (house, client) = (&mut self.house, self.client);
-        house.send(client, Cmd::Send(send), Some(entry.clone()));
-        house.settle();
+        let (broker, client) = (&mut self.broker, self.client);
+        broker.send(client, Cmd::Send(send), Some(entry.clone()));
+        broker.run_until_idle();
         let mut got = None;
-        for (_, arrival) in house.take_arrived() {
-            if let Arrival::Frame(command, Some(payload)) = arrival
+        for (_, arrival) in broker.take_received() {
+            if let ClientEvent::Frame(command, Some(payload)) = arrival
                 && let Some(Cmd::Message(message)) = command.cmd
             {
                 got = message.message_id.zip(Some(payload));
             }
         }
         let (id, payload) = got.expect("the message comes back");
-        self.say(ack(id));
+        self.send(ack(id));
         payload
     }
 
@@ -92,9 +92,9 @@ impl Pair {
     fn allocations(&mut self, messages: i32) -> u64 {
         let entry = entry(messages, 1000);
         // What grows at first has grown then.
-        (0..ENTRIES).for_each(|_| drop(self.round(&entry, messages)));
+        (0..ENTRIES).for_each(|_| drop(self.round_trip(&entry, messages)));
         let counted = allocation_counter::measure(|| {
-            (0..ENTRIES).for_each(|_| drop(self.round(&entry, messages)));
+            (0..ENTRIES).for_each(|_| drop(self.round_trip(&entry, messages)));
         });
         counted.count_total / ENTRIES
     }
@@ -122,18 +122,18 @@ fn entry(messages: i32, bytes: usize) -> Bytes {
 
 #[test]
 fn a_payload_is_not_copied_between_the_sockets() {
-    let mut pair = Pair::new();
+    let mut fixture = Fixture::new();
     let sent = entry(1, 64 * 1024);
-    let got = pair.round(&sent, 1);
+    let got = fixture.round_trip(&sent, 1);
     assert_eq!(got, sent);
     assert_eq!(got.as_ptr_range(), sent.as_ptr_range(), "the same bytes");
 }
 
 #[test]
 fn a_hundred_messages_in_an_entry_cost_no_more_allocations_than_one() {
-    let mut pair = Pair::new();
-    let of_one = pair.allocations(1);
-    let of_hundred = pair.allocations(100);
+    let mut fixture = Fixture::new();
+    let of_one = fixture.allocations(1);
+    let of_hundred = fixture.allocations(100);
     println!("allocations for an entry, with those of clients and disk: {of_one} and {of_hundred}");
     assert!(of_hundred <= of_one + 2, "{of_hundred} instead of {of_one}");
 }

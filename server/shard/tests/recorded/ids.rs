@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{BaseCommand, MessageIdData};
-use hulse_transcript::{Line, Said, Speaker};
+use hulse_transcript::{Endpoint, Line, LineEvent};
 use std::collections::BTreeMap;
 
-type Place = (u64, u64);
+type EntryId = (u64, u64);
 
 /// A producer on a connection.
 type Producer = (u32, u64);
@@ -14,41 +14,41 @@ type Producer = (u32, u64);
 /// Both ways from the one to the other. What they have in common is the entry itself, for its metadata names who
 /// published it, and in which order.
 #[derive(Default)]
-pub struct Ids {
+pub struct IdMap {
     /// Where the entry lay then.
-    entries: BTreeMap<Place, Bytes>,
+    entries: BTreeMap<EntryId, Bytes>,
     /// Where it lies now.
-    places: BTreeMap<Bytes, Place>,
+    positions: BTreeMap<Bytes, EntryId>,
     /// Sent in the play, by producer and sequence id; a resent entry takes the place of the first.
     sent: BTreeMap<(Producer, u64), Bytes>,
     names: BTreeMap<String, String>,
 }
 
-impl Ids {
+impl IdMap {
     /// What the recording tells of its own places.
-    pub fn of(lines: &[Line]) -> Ids {
-        let mut ids = Ids::default();
+    pub fn from_recording(lines: &[Line]) -> IdMap {
+        let mut ids = IdMap::default();
         let mut sent = BTreeMap::new();
         for line in lines {
-            let Said::Frame(speaker, frame) = &line.said else {
+            let LineEvent::Frame(speaker, frame) = &line.event else {
                 continue;
             };
             let entry = frame.payload.clone().unwrap_or_default();
             match (&frame.command.cmd, speaker) {
-                (Some(Cmd::Send(send)), Speaker::Client) => {
+                (Some(Cmd::Send(send)), Endpoint::Client) => {
                     let producer = (line.connection, send.producer_id.unwrap_or_default());
                     sent.insert((producer, send.sequence_id.unwrap_or_default()), entry);
                 }
-                (Some(Cmd::SendReceipt(receipt)), Speaker::Broker) => {
+                (Some(Cmd::SendReceipt(receipt)), Endpoint::Broker) => {
                     let producer = (line.connection, receipt.producer_id.unwrap_or_default());
                     let key = (producer, receipt.sequence_id.unwrap_or_default());
                     if let (Some(id), Some(entry)) = (&receipt.message_id, sent.get(&key)) {
-                        ids.entries.insert(place_of(id), entry.clone());
+                        ids.entries.insert(entry_id_of(id), entry.clone());
                     }
                 }
-                (Some(Cmd::Message(message)), Speaker::Broker) => {
+                (Some(Cmd::Message(message)), Endpoint::Broker) => {
                     if let Some(id) = &message.message_id {
-                        ids.entries.insert(place_of(id), entry);
+                        ids.entries.insert(entry_id_of(id), entry);
                     }
                 }
                 _ => {}
@@ -69,47 +69,56 @@ impl Ids {
         let producer = (connection, receipt.producer_id.unwrap_or_default());
         let key = (producer, receipt.sequence_id.unwrap_or_default());
         if let (Some(id), Some(entry)) = (&receipt.message_id, self.sent.get(&key)) {
-            self.places.insert(entry.clone(), place_of(id));
+            self.positions.insert(entry.clone(), entry_id_of(id));
         }
     }
 
     /// What one answer tells of names.
-    pub fn learn(&mut self, then: &BaseCommand, now: &BaseCommand) {
-        if let (Some(Cmd::ProducerSuccess(then)), Some(Cmd::ProducerSuccess(now))) =
-            (&then.cmd, &now.cmd)
-            && let (Some(then), Some(now)) = (&then.producer_name, &now.producer_name)
+    pub fn learn_producer_name(&mut self, recorded: &BaseCommand, actual: &BaseCommand) {
+        if let (Some(Cmd::ProducerSuccess(recorded)), Some(Cmd::ProducerSuccess(actual))) =
+            (&recorded.cmd, &actual.cmd)
+            && let (Some(recorded), Some(actual)) = (&recorded.producer_name, &actual.producer_name)
         {
-            self.names.insert(then.clone(), now.clone());
+            self.names.insert(recorded.clone(), actual.clone());
         }
     }
 
     /// From then to now.
     pub fn translate(&self, command: &mut BaseCommand) {
         match &mut command.cmd {
-            Some(Cmd::Ack(ack)) => ack.message_id.iter_mut().for_each(|id| self.place(id)),
+            Some(Cmd::Ack(ack)) => ack
+                .message_id
+                .iter_mut()
+                .for_each(|id| self.translate_id(id)),
             Some(Cmd::RedeliverUnacknowledgedMessages(redeliver)) => {
                 redeliver
                     .message_ids
                     .iter_mut()
-                    .for_each(|id| self.place(id));
+                    .for_each(|id| self.translate_id(id));
             }
-            Some(Cmd::Seek(seek)) => seek.message_id.iter_mut().for_each(|id| self.place(id)),
+            Some(Cmd::Seek(seek)) => seek
+                .message_id
+                .iter_mut()
+                .for_each(|id| self.translate_id(id)),
             Some(Cmd::Subscribe(subscribe)) => subscribe
                 .start_message_id
                 .iter_mut()
-                .for_each(|id| self.place(id)),
+                .for_each(|id| self.translate_id(id)),
             Some(Cmd::SendReceipt(receipt)) => {
-                receipt.message_id.iter_mut().for_each(|id| self.place(id));
+                receipt
+                    .message_id
+                    .iter_mut()
+                    .for_each(|id| self.translate_id(id));
             }
             Some(Cmd::GetLastMessageIdResponse(last)) => {
                 last.last_message_id
                     .iter_mut()
-                    .for_each(|id| self.place(id));
-                let mark = &mut last.consumer_mark_delete_position;
-                mark.iter_mut().for_each(|id| self.place(id));
+                    .for_each(|id| self.translate_id(id));
+                let mark_delete = &mut last.consumer_mark_delete_position;
+                mark_delete.iter_mut().for_each(|id| self.translate_id(id));
             }
-            Some(Cmd::Producer(producer)) => self.name(&mut producer.producer_name),
-            Some(Cmd::ProducerSuccess(success)) => self.name(&mut success.producer_name),
+            Some(Cmd::Producer(producer)) => self.translate_name(&mut producer.producer_name),
+            Some(Cmd::ProducerSuccess(success)) => self.translate_name(&mut success.producer_name),
             Some(Cmd::Error(error)) => {
                 // Some refusals name the producer that stands in the way.
                 let message = error.message.take();
@@ -124,22 +133,22 @@ impl Ids {
     }
 
     /// A place that no entry was seen at is left: the sentinels are.
-    fn place(&self, id: &mut MessageIdData) {
-        let entry = self.entries.get(&place_of(id));
-        if let Some((ledger, number)) = entry.and_then(|entry| self.places.get(entry)) {
+    fn translate_id(&self, id: &mut MessageIdData) {
+        let entry = self.entries.get(&entry_id_of(id));
+        if let Some((ledger, number)) = entry.and_then(|entry| self.positions.get(entry)) {
             id.ledger_id = Some(*ledger);
             id.entry_id = Some(*number);
         }
     }
 
-    fn name(&self, name: &mut Option<String>) {
-        if let Some(now) = name.as_ref().and_then(|name| self.names.get(name)) {
-            *name = Some(now.clone());
+    fn translate_name(&self, name: &mut Option<String>) {
+        if let Some(actual) = name.as_ref().and_then(|name| self.names.get(name)) {
+            *name = Some(actual.clone());
         }
     }
 }
 
-fn place_of(id: &MessageIdData) -> Place {
+fn entry_id_of(id: &MessageIdData) -> EntryId {
     (
         id.ledger_id.unwrap_or_default(),
         id.entry_id.unwrap_or_default(),
@@ -147,7 +156,7 @@ fn place_of(id: &MessageIdData) -> Place {
 }
 
 /// Whether both are the same kind of answer, to the same question or about the same thing.
-pub fn answers_same(one: &BaseCommand, other: &BaseCommand) -> bool {
+pub fn is_same_response(one: &BaseCommand, other: &BaseCommand) -> bool {
     one.r#type == other.r#type && key_of(one) == key_of(other)
 }
 
@@ -173,7 +182,7 @@ fn key_of(command: &BaseCommand) -> Option<u64> {
 }
 
 /// Versions, urls, and what the broker can do today and could not then.
-pub fn leave_out_what_is_free(command: &mut BaseCommand) {
+pub fn clear_variable_fields(command: &mut BaseCommand) {
     match &mut command.cmd {
         Some(Cmd::Connected(connected)) => {
             connected.server_version = None;

@@ -11,13 +11,13 @@
 
 mod ids;
 
-use crate::stage::house::{Arrival, House};
-use hulse_model::{Moment, SessionId, TopicName};
+use crate::runner::test_broker::{ClientEvent, TestBroker};
+use hulse_model::{Instant, SessionId, TopicName};
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_resources::Question;
-use hulse_transcript::{Line, Said, Speaker, print_command};
-use ids::Ids;
+use hulse_resources::ResourceRequest;
+use hulse_transcript::{Endpoint, Line, LineEvent, print_command};
+use ids::IdMap;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// When a recording begins, nanoseconds.
@@ -38,17 +38,17 @@ struct Connection {
     consumers: BTreeMap<u64, (String, String)>,
     is_closed: bool,
     /// The client has said something that reached a broker.
-    has_spoken: bool,
+    has_sent: bool,
     /// It broke when the broker was killed: what either side says there reaches nobody.
     is_broken: bool,
 }
 
 /// A recording that is played.
 pub struct Player {
-    house: House,
+    broker: TestBroker,
     connections: BTreeMap<u32, Connection>,
-    ids: Ids,
-    heard: Delivered,
+    ids: IdMap,
+    recorded: Delivered,
     delivered: Delivered,
     is_killed: bool,
 }
@@ -65,25 +65,25 @@ pub fn play(text: &str, shards: usize) -> Result<(), String> {
         .map(|line| line.parse().map_err(|error| format!("{error} in {line}")))
         .collect::<Result<_, _>>()?;
     let mut player = Player {
-        house: House::new(shards),
+        broker: TestBroker::new(shards),
         connections: BTreeMap::new(),
-        ids: Ids::of(&lines),
-        heard: Delivered::new(),
+        ids: IdMap::from_recording(&lines),
+        recorded: Delivered::new(),
         delivered: Delivered::new(),
         is_killed: text.lines().any(|line| line == "# the broker is killed"),
     };
     for line in text.lines() {
         if let Some(bytes) = line.strip_prefix("# maxMessageSize=") {
             let bytes = bytes.parse().map_err(|_| "maxMessageSize is a number")?;
-            player.house.session_settings.max_message_size = bytes;
+            player.broker.session_settings.max_message_size = bytes;
         }
     }
     // The clients had another wall clock than this house: what names a time comes at once.
-    player.house.topic_settings.delayed_delivery.is_active = false;
-    player.house.open();
+    player.broker.topic_settings.delayed_delivery.is_active = false;
+    player.broker.open();
     for line in text.lines() {
-        if let Some(made) = line.strip_prefix("# partitions ") {
-            player.make_partitions(made)?;
+        if let Some(spec) = line.strip_prefix("# partitions ") {
+            player.create_partitioned_topic(spec)?;
         }
     }
     for line in &lines {
@@ -95,42 +95,49 @@ pub fn play(text: &str, shards: usize) -> Result<(), String> {
 }
 
 impl Player {
-    fn make_partitions(&mut self, made: &str) -> Result<(), String> {
-        let (topic, partitions) = made.split_once(' ').ok_or("# partitions TOPIC NUMBER")?;
-        self.house.ask_directory(Question::CreatePartitioned {
-            topic: TopicName::parse(topic).map_err(|error| error.to_string())?,
-            partitions: partitions.trim().parse().map_err(|_| "no number")?,
-            most: 100,
-            properties: serde_json::Value::Null,
-        });
+    fn create_partitioned_topic(&mut self, spec: &str) -> Result<(), String> {
+        let (topic, partitions) = spec.split_once(' ').ok_or("# partitions TOPIC NUMBER")?;
+        self.broker
+            .run_resource_request(ResourceRequest::CreatePartitioned {
+                topic: TopicName::parse(topic).map_err(|error| error.to_string())?,
+                partitions: partitions.trim().parse().map_err(|_| "no number")?,
+                limit: 100,
+                properties: serde_json::Value::Null,
+            });
         Ok(())
     }
 
     fn line(&mut self, line: &Line) -> Result<(), String> {
-        self.house
-            .set_moment(Moment(BEGIN + line.at_millis * 1_000_000));
-        match &line.said {
-            Said::Opened => {
+        self.broker
+            .advance_to(Instant(BEGIN + line.at_millis * 1_000_000));
+        match &line.event {
+            LineEvent::Opened => {
                 let connection = Connection {
-                    session: Some(self.house.connect()),
+                    session: Some(self.broker.connect()),
                     ..Connection::default()
                 };
                 self.connections.insert(line.connection, connection);
             }
             _ if self.connection(line.connection)?.is_broken => {}
-            Said::Frame(Speaker::Client, frame) => self.client_says(line.connection, frame)?,
-            Said::Frame(Speaker::Broker, frame) => self.broker_said(line.connection, frame)?,
-            Said::Bytes(..) => return Err("bytes that are no frame cannot be played".to_owned()),
-            Said::Closed(Speaker::Client) => {
+            LineEvent::Frame(Endpoint::Client, frame) => {
+                self.send_client_frame(line.connection, frame)?
+            }
+            LineEvent::Frame(Endpoint::Broker, frame) => {
+                self.expect_broker_frame(line.connection, frame)?
+            }
+            LineEvent::Bytes(..) => {
+                return Err("bytes that are no frame cannot be played".to_owned());
+            }
+            LineEvent::Closed(Endpoint::Client) => {
                 if let Some(id) = self.connection(line.connection)?.session.take() {
-                    self.house.hang_up(id);
+                    self.broker.disconnect(id);
                 }
             }
-            Said::Closed(Speaker::Broker) => {
-                self.take_arrived();
+            LineEvent::Closed(Endpoint::Broker) => {
+                self.collect_output();
                 let is_killed = self.is_killed;
                 let connection = self.connection(line.connection)?;
-                match (connection.is_closed, connection.has_spoken) {
+                match (connection.is_closed, connection.has_sent) {
                     (true, _) => {}
                     (false, true) if is_killed => self.kill(),
                     // The recorder reached no broker.
@@ -139,9 +146,9 @@ impl Player {
                 }
             }
         }
-        self.house.settle();
-        self.house.check();
-        self.take_arrived();
+        self.broker.run_until_idle();
+        self.broker.check();
+        self.collect_output();
         Ok(())
     }
 
@@ -150,8 +157,8 @@ impl Player {
             connection.is_broken = true;
             connection.session = None;
         }
-        self.house.kill(false);
-        self.house.open();
+        self.broker.kill(false);
+        self.broker.open();
     }
 
     fn connection(&mut self, number: u32) -> Result<&mut Connection, String> {
@@ -160,19 +167,19 @@ impl Player {
             .ok_or_else(|| format!("connection {number} was not opened"))
     }
 
-    fn client_says(&mut self, number: u32, frame: &Frame) -> Result<(), String> {
+    fn send_client_frame(&mut self, number: u32, frame: &Frame) -> Result<(), String> {
         let mut frame = frame.clone();
         self.ids.translate(&mut frame.command);
         let connection = self.connection(number)?;
-        connection.has_spoken = true;
+        connection.has_sent = true;
         match &frame.command.cmd {
             Some(Cmd::Subscribe(subscribe)) => {
-                let place = (
+                let subscription = (
                     subscribe.topic.clone().unwrap_or_default(),
                     subscribe.subscription.clone().unwrap_or_default(),
                 );
                 let id = subscribe.consumer_id.unwrap_or_default();
-                connection.consumers.insert(id, place);
+                connection.consumers.insert(id, subscription);
             }
             Some(Cmd::Send(send)) => {
                 let key = (number, send.producer_id.unwrap_or_default());
@@ -185,52 +192,57 @@ impl Player {
         let id = self.connection(number)?.session;
         let id = id.ok_or("a client speaks that has hung up")?;
         let command = frame.command.cmd.ok_or("a command without a body")?;
-        self.house.send(id, command, frame.payload);
+        self.broker.send(id, command, frame.payload);
         Ok(())
     }
 
-    fn broker_said(&mut self, number: u32, frame: &Frame) -> Result<(), String> {
+    fn expect_broker_frame(&mut self, number: u32, frame: &Frame) -> Result<(), String> {
         match &frame.command.cmd {
             // Each side's keepalive is its own affair.
             Some(Cmd::Ping(_) | Cmd::Pong(_)) => return Ok(()),
             Some(Cmd::Message(message)) => {
                 let id = message.consumer_id.unwrap_or_default();
                 let entry = frame.payload.clone().unwrap_or_default();
-                let place = self.connection(number)?.consumers.get(&id).cloned();
-                let place = place.ok_or_else(|| format!("consumer {id} never subscribed"))?;
-                self.heard.entry(place).or_default().insert(entry.to_vec());
+                let subscription = self.connection(number)?.consumers.get(&id).cloned();
+                let subscription =
+                    subscription.ok_or_else(|| format!("consumer {id} never subscribed"))?;
+                self.recorded
+                    .entry(subscription)
+                    .or_default()
+                    .insert(entry.to_vec());
                 return Ok(());
             }
             _ => {}
         }
-        let said = self.await_like(number, frame)?;
-        self.ids.learn(&frame.command, &said.command);
+        let actual = self.await_matching(number, frame)?;
+        self.ids
+            .learn_producer_name(&frame.command, &actual.command);
         let mut expected = frame.command.clone();
         self.ids.translate(&mut expected);
-        let (mut expected, mut said) = (expected, said.command);
-        ids::leave_out_what_is_free(&mut expected);
-        ids::leave_out_what_is_free(&mut said);
-        let (expected, said) = (print_command(&expected), print_command(&said));
-        match expected == said {
+        let (mut expected, mut actual) = (expected, actual.command);
+        ids::clear_variable_fields(&mut expected);
+        ids::clear_variable_fields(&mut actual);
+        let (expected, actual) = (print_command(&expected), print_command(&actual));
+        match expected == actual {
             true => Ok(()),
-            false => Err(format!("expected {expected}\n     got {said}")),
+            false => Err(format!("expected {expected}\n     got {actual}")),
         }
     }
 
     /// The next frame of that kind and id, if need be after a while.
-    fn await_like(&mut self, number: u32, like: &Frame) -> Result<Frame, String> {
-        let latest = Moment(self.house.moment().0 + SLACK);
+    fn await_matching(&mut self, number: u32, expected: &Frame) -> Result<Frame, String> {
+        let latest = Instant(self.broker.instant().0 + SLACK);
         loop {
-            self.take_arrived();
+            self.collect_output();
             let arrived = &mut self.connection(number)?.arrived;
             let found = arrived
                 .iter()
-                .position(|frame| ids::answers_same(&frame.command, &like.command));
+                .position(|frame| ids::is_same_response(&frame.command, &expected.command));
             if let Some(frame) = found.and_then(|index| arrived.remove(index)) {
                 return Ok(frame);
             }
-            match self.house.next_moment() {
-                Some(moment) if moment <= latest => self.house.set_moment(moment),
+            match self.broker.next_deadline() {
+                Some(instant) if instant <= latest => self.broker.advance_to(instant),
                 _ => {
                     let waiting: Vec<String> = self
                         .connection(number)?
@@ -244,22 +256,23 @@ impl Player {
         }
     }
 
-    fn take_arrived(&mut self) {
-        for (session, arrival) in self.house.take_arrived() {
+    fn collect_output(&mut self) {
+        for (session, arrival) in self.broker.take_received() {
             let mut connections = self.connections.iter_mut();
             let found = connections.find(|(_, connection)| connection.session == Some(session));
             let Some((number, connection)) = found else {
                 continue;
             };
             match arrival {
-                Arrival::Closed(_) => connection.is_closed = true,
-                Arrival::Frame(command, payload) => {
+                ClientEvent::Closed(_) => connection.is_closed = true,
+                ClientEvent::Frame(command, payload) => {
                     if let Some(Cmd::Message(message)) = &command.cmd {
                         let id = message.consumer_id.unwrap_or_default();
-                        let place = connection.consumers.get(&id).cloned().unwrap_or_default();
+                        let subscription =
+                            connection.consumers.get(&id).cloned().unwrap_or_default();
                         let entry = payload.clone().unwrap_or_default();
                         self.delivered
-                            .entry(place)
+                            .entry(subscription)
                             .or_default()
                             .insert(entry.to_vec());
                         continue;
@@ -278,7 +291,7 @@ impl Player {
     }
 
     fn end(mut self) -> Result<(), String> {
-        self.take_arrived();
+        self.collect_output();
         for (number, connection) in &self.connections {
             if connection.session.is_none() {
                 // It had hung up; what was under way to it, nobody heard.
@@ -289,13 +302,13 @@ impl Player {
                 return Err(format!("connection {number}: nobody expects {text}"));
             }
         }
-        for (place, heard) in &self.heard {
-            let delivered = self.delivered.remove(place).unwrap_or_default();
-            let missing = heard.difference(&delivered).count();
+        for (subscription, recorded) in &self.recorded {
+            let delivered = self.delivered.remove(subscription).unwrap_or_default();
+            let missing = recorded.difference(&delivered).count();
             if missing > 0 {
                 return Err(format!(
-                    "{place:?}: {missing} of {} entries are not delivered",
-                    heard.len()
+                    "{subscription:?}: {missing} of {} entries are not delivered",
+                    recorded.len()
                 ));
             }
         }

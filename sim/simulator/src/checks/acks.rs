@@ -18,11 +18,11 @@ pub type Ack = (SubscriptionName, AckKind, Vec<AckId>);
 pub struct ConfirmedAcks {
     subscriptions: BTreeMap<SubscriptionName, Acked>,
     /// Subscriptions that are on their way elsewhere: until they are there, nobody knows which acks will be left.
-    moving: BTreeSet<SubscriptionName>,
+    seeking: BTreeSet<SubscriptionName>,
     /// Acks that nobody wanted a receipt for: they are on disk when their topic is closed.
     sent: Vec<Ack>,
     /// The disk may refuse some of them. A topic tries once before it is closed.
-    disk_is_short: bool,
+    disk_is_low: bool,
     confirmed: u64,
 }
 
@@ -37,7 +37,7 @@ struct Acked {
 impl ConfirmedAcks {
     /// Acks are on disk, it is said.
     pub fn confirmed(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
-        if self.moving.contains(subscription) {
+        if self.seeking.contains(subscription) {
             return;
         }
         self.confirmed += ids.len() as u64;
@@ -59,19 +59,19 @@ impl ConfirmedAcks {
 
     /// An ack went in for which nobody wants a receipt.
     pub fn sent(&mut self, ack: Ack) {
-        if !self.moving.contains(&ack.0) && !self.disk_is_short {
+        if !self.seeking.contains(&ack.0) && !self.disk_is_low {
             self.sent.push(ack);
         }
     }
 
     /// Others have filled the disk, or made room again.
-    pub fn disk_is_short(&mut self, is_short: bool) {
-        self.disk_is_short = is_short;
+    pub fn disk_is_low(&mut self, is_low: bool) {
+        self.disk_is_low = is_low;
         self.sent.clear();
     }
 
     /// A topic was closed in good order: whatever went in before that is on disk.
-    pub fn saved(&mut self, topic: usize) {
+    pub fn on_topic_closed(&mut self, topic: usize) {
         let of_topic = self.sent.extract_if(.., |ack| ack.0.topic == topic);
         for (subscription, kind, ids) in of_topic.collect::<Vec<Ack>>() {
             self.confirmed(&subscription, kind, &ids);
@@ -79,26 +79,26 @@ impl ConfirmedAcks {
     }
 
     /// Somebody sends the subscription elsewhere: what was acknowledged may come again.
-    pub fn moves(&mut self, subscription: &SubscriptionName) {
+    pub fn begin_seek(&mut self, subscription: &SubscriptionName) {
         self.sent.retain(|ack| ack.0 != *subscription);
         self.subscriptions.remove(subscription);
-        self.moving.insert(subscription.clone());
+        self.seeking.insert(subscription.clone());
     }
 
     /// It is gone, and what was acknowledged means nothing any more; or nobody knows.
-    pub fn ended(&mut self, subscription: &SubscriptionName) {
-        self.moves(subscription);
-        self.moved(subscription);
+    pub fn on_unsubscribe(&mut self, subscription: &SubscriptionName) {
+        self.begin_seek(subscription);
+        self.end_seek(subscription);
     }
 
     /// It is there, or stayed where it was.
-    pub fn moved(&mut self, subscription: &SubscriptionName) {
-        self.moving.remove(subscription);
+    pub fn end_seek(&mut self, subscription: &SubscriptionName) {
+        self.seeking.remove(subscription);
     }
 
     /// The house has died: whoever was on the way is somewhere.
-    pub fn house_died(&mut self) {
-        self.moving.clear();
+    pub fn on_broker_exit(&mut self) {
+        self.seeking.clear();
         self.sent.clear();
     }
 
@@ -106,7 +106,7 @@ impl ConfirmedAcks {
     ///
     /// # Errors
     /// It holds a message whose ack was confirmed.
-    pub fn delivered(
+    pub fn on_delivery(
         &self,
         subscription: &SubscriptionName,
         delivery: &Delivery,
@@ -117,10 +117,10 @@ impl ConfirmedAcks {
             Some(acked) => match acked.entries.get(&delivery.position) {
                 None => false,
                 Some(None) => true,
-                Some(Some(left)) => !delivery
+                Some(Some(unacked)) => !delivery
                     .ack_set
                     .as_ref()
-                    .is_some_and(|delivered| is_within(delivered, left)),
+                    .is_some_and(|on_delivery| is_subset(on_delivery, unacked)),
             },
         };
         if !again {
@@ -148,17 +148,17 @@ impl Acked {
             self.entries.insert(id.position, None);
             return;
         };
-        let left = self
+        let unacked = self
             .entries
             .entry(id.position)
             .or_insert_with(|| Some(remaining.clone()));
-        if let Some(left) = left {
-            left.intersect(remaining);
+        if let Some(unacked) = unacked {
+            unacked.intersect(remaining);
         }
     }
 }
 
-fn is_within(inner: &AckSet, outer: &AckSet) -> bool {
+fn is_subset(inner: &AckSet, outer: &AckSet) -> bool {
     let mut both = inner.clone();
     both.intersect(outer);
     both == *inner

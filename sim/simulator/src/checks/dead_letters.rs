@@ -14,21 +14,21 @@ use std::collections::BTreeMap;
 pub const CHECK: &str = "acknowledged or a dead letter";
 
 /// The property that says how often.
-const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
+const MAX_DELIVERIES_PROPERTY: &str = "hulse.dead-letter.max-deliveries";
 
 /// What became of the messages of all subscriptions that give some up.
 #[derive(Debug, Default)]
 pub struct DeadLetters {
-    subscriptions: BTreeMap<SubscriptionName, Given>,
-    buried: u64,
+    subscriptions: BTreeMap<SubscriptionName, SubscriptionState>,
+    delivery_count: u64,
     /// Milliseconds since 1970.
-    sends_once_since: u64,
+    expect_unique_since: u64,
     /// Since then: where those lie that were sent.
-    places: BTreeMap<Origin, Position>,
+    positions: BTreeMap<Origin, Position>,
 }
 
 #[derive(Debug)]
-struct Given {
+struct SubscriptionState {
     topic: TopicName,
     deliveries_max: u32,
     entries: BTreeMap<Position, Entry>,
@@ -40,76 +40,76 @@ struct Entry {
     /// Of a chunk: what it shares with the others of its message. They are given up together.
     uuid: Option<String>,
     /// Messages of it that nobody acknowledged, and that did not arrive at the dead-letter topic.
-    left: AckSet,
+    outstanding: AckSet,
 }
 
-impl Given {
+impl SubscriptionState {
     /// How often an entry was delivered, or the chunk of its message that was delivered most.
     fn deliveries_of(&self, position: Position) -> Option<u32> {
         let entry = self.entries.get(&position)?;
         let of_message = self.entries.values();
         let others = of_message.filter(|other| other.uuid.is_some() && other.uuid == entry.uuid);
-        let most = others.map(|other| other.deliveries).max();
-        Some(entry.deliveries.max(most.unwrap_or(0)))
+        let max = others.map(|other| other.deliveries).max();
+        Some(entry.deliveries.max(max.unwrap_or(0)))
     }
 }
 
 impl DeadLetters {
     /// What is sent from now on is sent once. `None`: it is not, or nobody could tell.
-    pub fn sends_once_since(&mut self, at: Option<WallTime>) {
-        self.sends_once_since = at.map_or(u64::MAX, |at| at.0);
-        self.places.clear();
+    pub fn expect_unique_since(&mut self, at: Option<WallTime>) {
+        self.expect_unique_since = at.map_or(u64::MAX, |at| at.0);
+        self.positions.clear();
     }
 
     /// Somebody subscribes, with these properties for the subscription.
-    pub fn subscribes(
+    pub fn on_subscribe(
         &mut self,
         subscription: &SubscriptionName,
         topic: &TopicName,
         properties: &[(String, String)],
     ) {
         let mut properties = properties.iter();
-        let Some((_, most)) = properties.find(|(key, _)| key == DELIVERIES) else {
+        let Some((_, max)) = properties.find(|(key, _)| key == MAX_DELIVERIES_PROPERTY) else {
             return;
         };
-        let given = Given {
+        let state = SubscriptionState {
             topic: topic.clone(),
-            deliveries_max: most.parse().unwrap_or(0),
+            deliveries_max: max.parse().unwrap_or(0),
             entries: BTreeMap::new(),
         };
         self.subscriptions
             .entry(subscription.clone())
-            .or_insert(given);
+            .or_insert(state);
     }
 
     /// An entry is on its way to a consumer of the subscription.
-    pub fn delivered(&mut self, subscription: &SubscriptionName, delivery: &Delivery) {
-        let Some(given) = self.subscriptions.get_mut(subscription) else {
+    pub fn on_delivery(&mut self, subscription: &SubscriptionName, delivery: &Delivery) {
+        let Some(state) = self.subscriptions.get_mut(subscription) else {
             return;
         };
-        let entry = given.entries.entry(delivery.position).or_insert_with(|| {
+        let entry = state.entries.entry(delivery.position).or_insert_with(|| {
             let metadata = metadata_of(&delivery.entry).unwrap_or_default();
             let messages = metadata.num_messages_in_batch.unwrap_or(1);
             let all = || AckSet::full(messages.unsigned_abs());
             Entry {
                 deliveries: 0,
                 uuid: metadata.uuid,
-                left: delivery.ack_set.clone().unwrap_or_else(all),
+                outstanding: delivery.ack_set.clone().unwrap_or_else(all),
             }
         });
         entry.deliveries += 1;
     }
 
     /// An ack goes in. (Who shares does not acknowledge cumulatively.)
-    pub fn acked(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
-        let Some(given) = self.subscriptions.get_mut(subscription) else {
+    pub fn on_ack(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
+        let Some(state) = self.subscriptions.get_mut(subscription) else {
             return;
         };
         for id in ids.iter().filter(|_| kind == AckKind::Individual) {
-            if let Some(entry) = given.entries.get_mut(&id.position) {
+            if let Some(entry) = state.entries.get_mut(&id.position) {
                 match &id.remaining {
-                    Some(remaining) => entry.left.intersect(remaining),
-                    None => entry.left = AckSet::full(0),
+                    Some(remaining) => entry.outstanding.intersect(remaining),
+                    None => entry.outstanding = AckSet::full(0),
                 }
             }
         }
@@ -119,39 +119,39 @@ impl DeadLetters {
     ///
     /// # Errors
     /// It comes from nowhere, or was given up too early.
-    pub fn arrived(&mut self, delivery: &Delivery) -> Result<(), Violation> {
+    pub fn on_dead_letter(&mut self, delivery: &Delivery) -> Result<(), Violation> {
         let metadata = metadata_of(&delivery.entry).unwrap_or_default();
         let published_ms = metadata.publish_time.unwrap_or(0);
-        let origin = Origin::of(&metadata);
+        let origin = Origin::from_metadata(&metadata);
         let Some(origin) = origin else {
             let text = format!("{} does not say where it comes from", delivery.position);
             return Err(Violation::new(CHECK, text));
         };
         let mut all = self.subscriptions.iter_mut();
-        let found = all.find(|(name, given)| {
-            *name.name == *origin.subscription && given.topic.as_str() == origin.topic
+        let found = all.find(|(name, state)| {
+            *name.name == *origin.subscription && state.topic.as_str() == origin.topic
         });
-        let found = found.map(|(_, given)| (given.deliveries_of(origin.position), given));
-        let Some((Some(deliveries), given)) = found else {
+        let found = found.map(|(_, state)| (state.deliveries_of(origin.position), state));
+        let Some((Some(deliveries), state)) = found else {
             let text = format!("{origin:?} was never delivered");
             return Err(Violation::new(CHECK, text));
         };
-        let most = given.deliveries_max;
-        if deliveries < most {
-            let text = format!("{origin:?} was given up after {deliveries} deliveries of {most}");
+        let max = state.deliveries_max;
+        if deliveries < max {
+            let text = format!("{origin:?} was given up after {deliveries} deliveries of {max}");
             return Err(Violation::new(CHECK, text));
         }
-        if let Some(entry) = given.entries.get_mut(&origin.position) {
+        if let Some(entry) = state.entries.get_mut(&origin.position) {
             match origin.index {
-                Some(index) => entry.left.clear(index),
-                None => entry.left = AckSet::full(0),
+                Some(index) => entry.outstanding.clear(index),
+                None => entry.outstanding = AckSet::full(0),
             }
         }
-        self.buried += 1;
-        let is_new = published_ms >= self.sends_once_since;
+        self.delivery_count += 1;
+        let is_new = published_ms >= self.expect_unique_since;
         let before = is_new.then(|| {
             *self
-                .places
+                .positions
                 .entry(origin.clone())
                 .or_insert(delivery.position)
         });
@@ -167,7 +167,7 @@ impl DeadLetters {
     /// Dead letters that were delivered, each time.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.buried
+        self.delivery_count
     }
 
     /// To be asked when everything has come to an end.
@@ -175,12 +175,14 @@ impl DeadLetters {
     /// # Errors
     /// A message ended in neither way.
     pub fn finish(&self) -> Result<(), Violation> {
-        for (name, given) in &self.subscriptions {
-            let mut entries = given.entries.iter();
-            if let Some((position, entry)) = entries.find(|(_, entry)| !entry.left.is_empty()) {
+        for (name, state) in &self.subscriptions {
+            let mut entries = state.entries.iter();
+            if let Some((position, entry)) =
+                entries.find(|(_, entry)| !entry.outstanding.is_empty())
+            {
                 let text = format!(
                     "{name}: messages {:?} of {position} are neither, after {} deliveries",
-                    entry.left, entry.deliveries
+                    entry.outstanding, entry.deliveries
                 );
                 return Err(Violation::new(CHECK, text));
             }
@@ -199,7 +201,7 @@ struct Origin {
 }
 
 impl Origin {
-    fn of(metadata: &MessageMetadata) -> Option<Origin> {
+    fn from_metadata(metadata: &MessageMetadata) -> Option<Origin> {
         let property = |name: &str| {
             let mut pairs = metadata.properties.iter();
             pairs

@@ -1,10 +1,10 @@
 //! A topic is deleted when nobody uses it, or when somebody insists. What is made under its name afterwards is another one: no
 //! entry of the old one comes, and nothing is said of one that was to be stored there.
 
-use super::active::Seat;
-use super::endings::Fate;
+use super::active_consumer::ClientKey;
+use super::unsubscribes::DeletionOutcome;
 use crate::violation::Violation;
-use hulse_events::{Refusal, RefusalCode, SessionLetter, ToSession};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession};
 use hulse_model::{Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 
@@ -14,60 +14,63 @@ pub const CHECK: &str = "a deleted topic is gone";
 /// Topics that were deleted, and those that are to be.
 #[derive(Debug, Default)]
 pub struct Deletions {
-    asked: BTreeMap<(SessionId, RequestId), Asked>,
+    requested: BTreeMap<(SessionId, RequestId), PendingDeletion>,
     /// Where each producer is.
-    producers: BTreeMap<Seat, usize>,
+    producers: BTreeMap<ClientKey, usize>,
     /// The last entries of those that are gone.
-    lasts: BTreeMap<usize, Position>,
+    last_positions: BTreeMap<usize, Position>,
     /// Topics of which an answer came.
-    answered: Vec<usize>,
+    resolved: Vec<usize>,
     deleted: u64,
-    refused: u64,
+    rejected: u64,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct PendingDeletion {
     topic: usize,
     /// Somebody uses it, and whoever asks does not insist.
-    must_stay: bool,
+    must_fail: bool,
 }
 
 impl Deletions {
     /// A producer comes to a topic.
-    pub fn produces(&mut self, seat: Seat, topic: usize) {
-        self.producers.insert(seat, topic);
+    pub fn on_add_producer(&mut self, client_key: ClientKey, topic: usize) {
+        self.producers.insert(client_key, topic);
     }
 
     /// Somebody wants a topic deleted.
-    pub fn asked(
+    pub fn requested(
         &mut self,
         request: (SessionId, RequestId),
         topic: usize,
         is_used: bool,
         force: bool,
     ) {
-        let must_stay = is_used && !force;
-        self.asked.insert(request, Asked { topic, must_stay });
+        let must_fail = is_used && !force;
+        self.requested
+            .insert(request, PendingDeletion { topic, must_fail });
     }
 
     /// A letter comes out. Answers what it says of a topic that was to be deleted.
     ///
     /// # Errors
     /// It is deleted though somebody uses it, or a receipt comes for what is gone.
-    pub fn letter_out(&mut self, letter: &ToSession) -> Result<Option<(usize, Fate)>, Violation> {
-        let (request_id, fate) = match &letter.letter {
-            SessionLetter::TopicDeleted { request_id } => (request_id, Fate::Ended),
-            SessionLetter::TopicRefused {
-                request_id,
-                refusal,
-            } => (request_id, fate_after(refusal)),
-            SessionLetter::Stored {
+    pub fn on_event(
+        &mut self,
+        event: &ToSession,
+    ) -> Result<Option<(usize, DeletionOutcome)>, Violation> {
+        let (request_id, outcome) = match &event.event {
+            SessionEvent::TopicDeleted { request_id } => (request_id, DeletionOutcome::Deleted),
+            SessionEvent::TopicRejected { request_id, error } => {
+                (request_id, outcome_from_error(error))
+            }
+            SessionEvent::Stored {
                 producer_id,
                 position,
                 ..
             } => {
-                let topic = self.producers.get(&(letter.session, *producer_id));
-                let last = topic.and_then(|topic| self.lasts.get(topic));
+                let topic = self.producers.get(&(event.session, *producer_id));
+                let last = topic.and_then(|topic| self.last_positions.get(topic));
                 // What was there already has no place.
                 let is_gone = |last: &&Position| position <= *last && position.ledger >= 0;
                 return match last.filter(is_gone) {
@@ -80,55 +83,56 @@ impl Deletions {
             }
             _ => return Ok(None),
         };
-        let Some(Asked { topic, must_stay }) = self.asked.remove(&(letter.session, *request_id))
+        let Some(PendingDeletion { topic, must_fail }) =
+            self.requested.remove(&(event.session, *request_id))
         else {
             return Ok(None);
         };
-        if must_stay && fate == Fate::Ended {
+        if must_fail && outcome == DeletionOutcome::Deleted {
             let text = format!("topic {topic} is deleted, and somebody uses it");
             return Err(Violation::new(CHECK, text));
         }
-        self.deleted += u64::from(fate == Fate::Ended);
-        self.refused += u64::from(fate == Fate::Stays);
-        if fate != Fate::InDoubt {
-            self.answered.push(topic);
+        self.deleted += u64::from(outcome == DeletionOutcome::Deleted);
+        self.rejected += u64::from(outcome == DeletionOutcome::Rejected);
+        if outcome != DeletionOutcome::Unknown {
+            self.resolved.push(topic);
         }
-        Ok(Some((topic, fate)))
+        Ok(Some((topic, outcome)))
     }
 
     /// It is gone, with all entries up to this one.
-    pub fn gone(&mut self, topic: usize, last: Position) {
-        self.lasts.insert(topic, last);
+    pub fn on_deleted(&mut self, topic: usize, last: Position) {
+        self.last_positions.insert(topic, last);
     }
 
     /// Somebody has looked what became of a deletion.
-    pub fn opened(&mut self, topic: usize) {
-        self.answered.push(topic);
+    pub fn on_opened(&mut self, topic: usize) {
+        self.resolved.push(topic);
     }
 
     /// Topics of which it is known since the last call what became of them.
-    pub fn take_answered(&mut self) -> Vec<usize> {
-        std::mem::take(&mut self.answered)
+    pub fn take_resolved(&mut self) -> Vec<usize> {
+        std::mem::take(&mut self.resolved)
     }
 
     /// The house has died. Answers which topics were about to go.
-    pub fn house_died(&mut self) -> Vec<usize> {
+    pub fn on_broker_exit(&mut self) -> Vec<usize> {
         self.producers.clear();
-        self.answered.clear();
-        let asked = std::mem::take(&mut self.asked).into_values();
-        asked.map(|asked| asked.topic).collect()
+        self.resolved.clear();
+        let requested = std::mem::take(&mut self.requested).into_values();
+        requested.map(|requested| requested.topic).collect()
     }
 
     /// How many are gone, and how often one stayed that was to go.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
-        (self.deleted, self.refused)
+        (self.deleted, self.rejected)
     }
 }
 
-fn fate_after(refusal: &Refusal) -> Fate {
-    match refusal.code {
-        RefusalCode::NotAllowedError | RefusalCode::TopicNotFound => Fate::Stays,
-        _ => Fate::InDoubt,
+fn outcome_from_error(error: &BrokerError) -> DeletionOutcome {
+    match error.code {
+        ErrorCode::NotAllowedError | ErrorCode::TopicNotFound => DeletionOutcome::Rejected,
+        _ => DeletionOutcome::Unknown,
     }
 }

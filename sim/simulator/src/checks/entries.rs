@@ -23,7 +23,7 @@ pub struct Entry {
 impl Entry {
     /// One that cannot be read counts as a message of which nothing is known.
     #[must_use]
-    pub fn read(entry: &[u8]) -> Entry {
+    pub fn parse(entry: &[u8]) -> Entry {
         let headers = EntryHeaders::parse(entry).ok();
         let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
         let metadata = metadata.unwrap_or_default();

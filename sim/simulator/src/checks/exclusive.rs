@@ -1,9 +1,9 @@
 //! Who has a topic for itself is alone, and knows by its epoch whether anybody else had it in between. What comes from one who
 //! has it no more is not stored.
 
-use super::active::Seat;
+use super::active_consumer::ClientKey;
 use crate::violation::Violation;
-use hulse_events::{AccessMode, SessionLetter, ToSession, ToTopic, TopicLetter};
+use hulse_events::{AccessMode, SessionEvent, ToSession, ToTopic, TopicCommand};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of this check.
@@ -13,38 +13,39 @@ pub const CHECK: &str = "exclusive access";
 #[derive(Debug, Default)]
 pub struct ExclusiveAccess {
     /// Who asks, and the epoch that it says it had.
-    asking: BTreeMap<Seat, Option<u64>>,
-    holder: Option<Seat>,
+    pending: BTreeMap<ClientKey, Option<u64>>,
+    owner: Option<ClientKey>,
     /// Of the last holder, over all lives of the house.
     epoch: Option<u64>,
     /// What somebody published who was no holder, by sequence id.
-    strays: BTreeSet<(Seat, u64)>,
+    fenced_publishes: BTreeSet<(ClientKey, u64)>,
 }
 
 impl ExclusiveAccess {
     /// Whoever was there is gone. The epoch is on disk.
-    pub fn house_died(&mut self) {
-        self.asking.clear();
-        self.holder = None;
-        self.strays.clear();
+    pub fn on_broker_exit(&mut self) {
+        self.pending.clear();
+        self.owner = None;
+        self.fenced_publishes.clear();
     }
 
     /// A letter goes in.
-    pub fn letter_in(&mut self, letter: &ToTopic) {
-        let session = letter.session;
-        match &letter.letter {
-            TopicLetter::AddProducer(add) if add.access_mode != AccessMode::Shared => {
-                self.asking
+    pub fn on_command(&mut self, command: &ToTopic) {
+        let session = command.session;
+        match &command.command {
+            TopicCommand::AddProducer(add) if add.access_mode != AccessMode::Shared => {
+                self.pending
                     .insert((session, add.producer_id), add.topic_epoch);
             }
-            TopicLetter::Publish(publish) => {
-                let seat = (session, publish.producer_id);
-                if self.epoch.is_some() && self.holder != Some(seat) {
-                    self.strays.insert((seat, publish.sequence_id));
+            TopicCommand::Publish(publish) => {
+                let client_key = (session, publish.producer_id);
+                if self.epoch.is_some() && self.owner != Some(client_key) {
+                    self.fenced_publishes
+                        .insert((client_key, publish.sequence_id));
                 }
             }
-            TopicLetter::SessionGone => {
-                self.holder.take_if(|holder| holder.0 == session);
+            TopicCommand::SessionClosed => {
+                self.owner.take_if(|owner| owner.0 == session);
             }
             _ => {}
         }
@@ -54,29 +55,29 @@ impl ExclusiveAccess {
     ///
     /// # Errors
     /// There are two, or the epoch does not tell them apart, or a former one has stored something.
-    pub fn letter_out(&mut self, letter: &ToSession) -> Result<(), Violation> {
-        let session = letter.session;
-        match &letter.letter {
-            SessionLetter::ProducerReady {
+    pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
+        let session = event.session;
+        match &event.event {
+            SessionEvent::ProducerReady {
                 producer_id,
                 topic_epoch,
                 ready: true,
                 ..
-            } => self.granted((session, *producer_id), *topic_epoch),
-            SessionLetter::ProducerLeft { producer_id, .. }
-            | SessionLetter::CloseProducer { producer_id }
-            | SessionLetter::UnloadedProducer { producer_id } => {
-                let seat = (session, *producer_id);
-                self.holder.take_if(|holder| *holder == seat);
+            } => self.on_granted((session, *producer_id), *topic_epoch),
+            SessionEvent::ProducerClosed { producer_id, .. }
+            | SessionEvent::CloseProducer { producer_id }
+            | SessionEvent::UnloadedProducer { producer_id } => {
+                let client_key = (session, *producer_id);
+                self.owner.take_if(|owner| *owner == client_key);
                 Ok(())
             }
-            SessionLetter::Stored {
+            SessionEvent::Stored {
                 producer_id,
                 sequence_id,
                 position,
                 ..
             } if self
-                .strays
+                .fenced_publishes
                 .contains(&((session, *producer_id), *sequence_id)) =>
             {
                 let text = format!("{position} comes from {session}, which had the topic no more");
@@ -86,22 +87,23 @@ impl ExclusiveAccess {
         }
     }
 
-    fn granted(&mut self, seat: Seat, epoch: Option<u64>) -> Result<(), Violation> {
-        let Some(had) = self.asking.remove(&seat) else {
+    fn on_granted(&mut self, client_key: ClientKey, epoch: Option<u64>) -> Result<(), Violation> {
+        let Some(claimed) = self.pending.remove(&client_key) else {
             return Ok(());
         };
-        if let Some(holder) = self.holder {
-            let text = format!("{seat:?} gets it while {holder:?} has it");
+        if let Some(owner) = self.owner {
+            let text = format!("{client_key:?} gets it while {owner:?} has it");
             return Err(Violation::new(CHECK, text));
         }
         // Who says the last epoch was the last holder itself.
-        let is_later = epoch > self.epoch || (epoch == self.epoch && had == epoch);
-        if !is_later || had.is_some_and(|had| Some(had) < self.epoch) {
+        let is_later = epoch > self.epoch || (epoch == self.epoch && claimed == epoch);
+        if !is_later || claimed.is_some_and(|claimed| Some(claimed) < self.epoch) {
             let last = self.epoch;
-            let text = format!("{seat:?}, with epoch {had:?}, gets {epoch:?} after {last:?}");
+            let text =
+                format!("{client_key:?}, with epoch {claimed:?}, gets {epoch:?} after {last:?}");
             return Err(Violation::new(CHECK, text));
         }
-        self.holder = Some(seat);
+        self.owner = Some(client_key);
         self.epoch = epoch;
         Ok(())
     }

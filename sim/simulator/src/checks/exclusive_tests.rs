@@ -2,27 +2,27 @@ use super::exclusive::ExclusiveAccess;
 use crate::violation::Violation;
 use bytes::Bytes;
 use hulse_events::{
-    AccessMode, AddProducer, Publish, SessionLetter, ToSession, ToTopic, TopicLetter,
+    AccessMode, AddProducer, Publish, SessionEvent, ToSession, ToTopic, TopicCommand,
 };
 use hulse_model::{Position, SessionId, TopicName};
 
-fn tell(access: &mut ExclusiveAccess, session: u64, letter: TopicLetter) {
+fn send_command(access: &mut ExclusiveAccess, session: u64, command: TopicCommand) {
     let topic = TopicName::parse("persistent://public/default/t").expect("a name");
-    access.letter_in(&ToTopic {
+    access.on_command(&ToTopic {
         topic,
         session: SessionId(session),
-        letter,
+        command,
     });
 }
 
-fn hear(
+fn send_event(
     access: &mut ExclusiveAccess,
     session: u64,
-    letter: SessionLetter,
+    event: SessionEvent,
 ) -> Result<(), Violation> {
-    access.letter_out(&ToSession {
+    access.on_event(&ToSession {
         session: SessionId(session),
-        letter,
+        event,
     })
 }
 
@@ -30,24 +30,24 @@ fn hear(
 fn granted(
     access: &mut ExclusiveAccess,
     session: u64,
-    had: Option<u64>,
-    gets: u64,
+    claimed_epoch: Option<u64>,
+    new_epoch: u64,
 ) -> Result<(), Violation> {
     let add = AddProducer {
         access_mode: AccessMode::WaitForExclusive,
-        topic_epoch: had,
-        ..AddProducer::plain(1)
+        topic_epoch: claimed_epoch,
+        ..AddProducer::with_defaults(1)
     };
-    tell(access, session, TopicLetter::AddProducer(Box::new(add)));
-    let ready = SessionLetter::ProducerReady {
+    send_command(access, session, TopicCommand::AddProducer(Box::new(add)));
+    let ready = SessionEvent::ProducerReady {
         request_id: 1,
         producer_id: 1,
         name: "p".to_owned(),
         last_sequence_id: -1,
-        topic_epoch: Some(gets),
+        topic_epoch: Some(new_epoch),
         ready: true,
     };
-    hear(access, session, ready)
+    send_event(access, session, ready)
 }
 
 fn publish(access: &mut ExclusiveAccess, session: u64) -> Result<(), Violation> {
@@ -59,37 +59,37 @@ fn publish(access: &mut ExclusiveAccess, session: u64) -> Result<(), Violation> 
         deliver_at_ms: None,
         entry: Bytes::new(),
     };
-    tell(access, session, TopicLetter::Publish(publish));
-    let stored = SessionLetter::Stored {
+    send_command(access, session, TopicCommand::Publish(publish));
+    let stored = SessionEvent::Stored {
         producer_id: 1,
         sequence_id: 1,
         highest_sequence_id: None,
         position: Position::new(1, 0),
     };
-    hear(access, session, stored)
+    send_event(access, session, stored)
 }
 
 #[test]
-fn one_at_a_time_has_the_topic_and_a_former_one_stores_nothing() {
+fn access_is_exclusive_and_fenced_producers_cannot_publish() {
     let access = &mut ExclusiveAccess::default();
     assert!(granted(access, 1, None, 0).is_ok());
     assert!(publish(access, 1).is_ok());
     assert!(granted(access, 2, None, 1).is_err(), "it is taken");
-    let thrown_out = SessionLetter::CloseProducer { producer_id: 1 };
-    assert!(hear(access, 1, thrown_out).is_ok());
+    let fenced = SessionEvent::CloseProducer { producer_id: 1 };
+    assert!(send_event(access, 1, fenced).is_ok());
     assert!(granted(access, 2, None, 1).is_ok());
     assert!(publish(access, 1).is_err(), "it has it no more");
     assert!(publish(access, 2).is_ok());
 }
 
 #[test]
-fn an_epoch_tells_whether_somebody_had_the_topic_in_between() {
+fn epoch_increases_when_the_owner_changes() {
     let access = &mut ExclusiveAccess::default();
     assert!(granted(access, 1, None, 4).is_ok());
-    tell(access, 1, TopicLetter::SessionGone);
+    send_command(access, 1, TopicCommand::SessionClosed);
     assert!(granted(access, 2, None, 4).is_err(), "another has the same");
     assert!(granted(access, 2, Some(4), 4).is_ok(), "it is the same one");
-    access.house_died();
+    access.on_broker_exit();
     assert!(granted(access, 3, Some(3), 5).is_err(), "it is outdated");
     assert!(granted(access, 3, None, 5).is_ok());
 }

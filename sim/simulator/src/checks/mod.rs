@@ -1,30 +1,30 @@
-//! The promises, one file each. They are watched from two places: through the clients' eyes ([`confirmed`], [`order`],
-//! [`receipts`], [`once`], [`lifetimes`]) and at the desk's door ([`door`], [`acks`], [`active`], [`keys`],
-//! [`dead_letters`], [`endings`],
-//! [`terminations`], [`deletions`]), where the order of things is exact. There the city also keeps [`books`] of its own, and holds the house
+//! The promises, one file each. They are watched from two places: through the clients' eyes ([`message_loss`], [`order`],
+//! [`ack_receipts`], [`deduplication`], [`expiry`]) and at the desk's door ([`shard_checker`], [`acks`], [`active_consumer`], [`key_shared`],
+//! [`dead_letters`], [`unsubscribes`],
+//! [`terminations`], [`deletions`]), where the order of things is exact. There the city also keeps [`model`] of its own, and holds the house
 //! against them: [`permits`], [`stalls`], [`lag`].
 
-pub mod confirmed;
-pub mod lifetimes;
-pub mod once;
+pub mod deduplication;
+pub mod expiry;
+pub mod message_loss;
 pub mod order;
 
+pub mod ack_receipts;
 pub mod acks;
-pub mod receipts;
 
-pub mod active;
+pub mod active_consumer;
 pub mod dead_letters;
 pub mod deletions;
-pub mod door;
-pub mod endings;
 pub mod exclusive;
-pub mod keys;
+pub mod key_shared;
+pub mod shard_checker;
 pub mod terminations;
+pub mod unsubscribes;
 
 pub mod backlog;
-pub mod books;
 pub mod entries;
 pub mod lag;
+pub mod model;
 pub mod permits;
 pub mod stalls;
 
@@ -33,17 +33,17 @@ use std::fmt;
 use std::sync::Arc;
 
 #[cfg(test)]
-mod books_tests;
-#[cfg(test)]
 mod checks_tests;
 #[cfg(test)]
 mod deletions_tests;
 #[cfg(test)]
-mod endings_tests;
-#[cfg(test)]
 mod exclusive_tests;
 #[cfg(test)]
+mod model_tests;
+#[cfg(test)]
 mod terminations_tests;
+#[cfg(test)]
+mod unsubscribes_tests;
 
 /// A message as its producer names it: the payload says the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +65,7 @@ pub struct SubscriptionName {
 
 /// A message as the broker names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct MessagePlace {
+pub struct MessageLocation {
     /// The entry.
     pub position: Position,
     /// Which of its batch, 0 if it is alone.
@@ -75,7 +75,7 @@ pub struct MessagePlace {
 impl MessageName {
     /// From a payload.
     #[must_use]
-    pub fn of_payload(payload: &[u8]) -> Option<MessageName> {
+    pub fn from_payload(payload: &[u8]) -> Option<MessageName> {
         let (producer, payload) = number_before(payload, b'#')?;
         // What follows only makes it longer.
         let (number, _) = number_before(payload, b' ')?;
@@ -130,7 +130,7 @@ impl fmt::Display for SubscriptionName {
     }
 }
 
-impl fmt::Display for MessagePlace {
+impl fmt::Display for MessageLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}[{}]", self.position, self.index)
     }

@@ -10,7 +10,7 @@ pub const CHECK: &str = "order of a producer";
 
 /// Messages that keep their order among each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Line {
+pub enum OrderScope {
     /// All of a producer.
     Producer,
     /// Those of one of its keys.
@@ -26,7 +26,7 @@ pub struct Order {
 #[derive(Debug, Default)]
 struct Seen {
     /// The highest number, by producer and line.
-    highest: BTreeMap<(usize, Line), u64>,
+    highest: BTreeMap<(usize, OrderScope), u64>,
     /// The number seen first, by producer.
     first: BTreeMap<usize, u64>,
 }
@@ -41,24 +41,24 @@ impl Order {
         &mut self,
         subscription: &SubscriptionName,
         message: MessageName,
-        line: Line,
-        begins_late: bool,
+        scope: OrderScope,
+        starts_at_latest: bool,
     ) -> Result<(), Violation> {
         let seen = match self.seen.get_mut(subscription) {
             Some(seen) => seen,
             None => self.seen.entry(subscription.clone()).or_default(),
         };
         let first = seen.first.entry(message.producer).or_insert(message.number);
-        if begins_late && message.number < *first {
+        if starts_at_latest && message.number < *first {
             return Ok(());
         }
-        let place = (message.producer, line);
-        let before = seen.highest.insert(place, message.number);
+        let key = (message.producer, scope);
+        let before = seen.highest.insert(key, message.number);
         match before {
             Some(highest) if highest > message.number => Err(Violation::new(
                 CHECK,
                 format!(
-                    "{subscription} first saw {message} after number {highest} of the same producer ({line:?})"
+                    "{subscription} first saw {message} after number {highest} of the same producer ({scope:?})"
                 ),
             )),
             _ => Ok(()),

@@ -11,14 +11,14 @@ pub const CHECK: &str = "permits";
 
 /// The account of one consumer.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Account {
+pub struct PermitAccount {
     granted: u64,
     sent: u64,
 }
 
 /// What the house says of a consumer's permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Statement {
+pub struct ReportedPermits {
     /// `availablePermits`.
     pub available: i64,
     /// Granted while it held too many messages, and not to be used before it no longer does.
@@ -27,7 +27,7 @@ pub struct Statement {
     pub is_blocked: bool,
 }
 
-impl Account {
+impl PermitAccount {
     /// FLOW came.
     pub fn granted(&mut self, permits: u32) {
         self.granted += u64::from(permits);
@@ -40,18 +40,19 @@ impl Account {
     pub fn sent(
         &mut self,
         entry: &Entry,
-        left: Option<&AckSet>,
-        said: u32,
+        ack_set: Option<&AckSet>,
+        reported: u32,
     ) -> Result<(), Violation> {
-        let price = price(entry, left);
-        if said != price {
-            let text = format!("{price} messages were sent, and the house says {said}");
+        let permit_cost = permit_cost(entry, ack_set);
+        if reported != permit_cost {
+            let text = format!("{permit_cost} messages were sent, and the house says {reported}");
             return Err(Violation::new(CHECK, text));
         }
-        let Account { granted, sent } = *self;
-        self.sent += u64::from(price);
+        let PermitAccount { granted, sent } = *self;
+        self.sent += u64::from(permit_cost);
         if sent >= granted {
-            let text = format!("{price} more messages were sent after {sent} of {granted} granted");
+            let text =
+                format!("{permit_cost} more messages were sent after {sent} of {granted} granted");
             return Err(Violation::new(CHECK, text));
         }
         Ok(())
@@ -67,21 +68,21 @@ impl Account {
     ///
     /// # Errors
     /// They differ.
-    pub fn compare(&self, said: Statement) -> Result<(), Violation> {
-        let is_parked_rightly = said.is_blocked || said.parked == 0;
-        if is_parked_rightly && said.available + said.parked as i64 == self.available() {
+    pub fn compare(&self, reported: ReportedPermits) -> Result<(), Violation> {
+        let is_parked_valid = reported.is_blocked || reported.parked == 0;
+        if is_parked_valid && reported.available + reported.parked as i64 == self.available() {
             return Ok(());
         }
-        let Account { granted, sent } = self;
+        let PermitAccount { granted, sent } = self;
         let text =
-            format!("{granted} were granted and {sent} are sent, and the house says {said:?}");
+            format!("{granted} were granted and {sent} are sent, and the house says {reported:?}");
         Err(Violation::new(CHECK, text))
     }
 }
 
 /// Each message that is still to be delivered costs one, and an entry at least that.
-fn price(entry: &Entry, left: Option<&AckSet>) -> u32 {
-    let is_left = |index: &u32| left.is_none_or(|left| left.contains(*index));
-    let messages = (0..entry.messages).filter(is_left).count();
+fn permit_cost(entry: &Entry, ack_set: Option<&AckSet>) -> u32 {
+    let is_unacked = |index: &u32| ack_set.is_none_or(|ack_set| ack_set.contains(*index));
+    let messages = (0..entry.messages).filter(is_unacked).count();
     u32::try_from(messages).unwrap_or(u32::MAX).max(1)
 }

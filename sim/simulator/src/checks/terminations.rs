@@ -1,8 +1,8 @@
 //! A topic that is terminated keeps what it has and takes nothing more; a consumer is told of its end when nothing is left to get.
 
-use super::active::Seat;
+use super::active_consumer::ClientKey;
 use crate::violation::Violation;
-use hulse_events::{RefusalCode, SessionLetter, ToSession};
+use hulse_events::{ErrorCode, SessionEvent, ToSession};
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,41 +13,41 @@ pub const CHECK: &str = "a terminated topic takes nothing more";
 #[derive(Debug, Default)]
 pub struct Terminations {
     /// Somebody has asked for it. Whoever was not answered cannot tell.
-    asked: BTreeSet<usize>,
+    requested: BTreeSet<usize>,
     /// It was said to be on disk: their last entries.
-    lasts: BTreeMap<usize, Position>,
+    last_positions: BTreeMap<usize, Position>,
     /// Where each is.
-    producers: BTreeMap<Seat, usize>,
-    told: u64,
+    producers: BTreeMap<ClientKey, usize>,
+    notifications: u64,
 }
 
 impl Terminations {
     /// The house has died.
-    pub fn house_died(&mut self) {
+    pub fn on_broker_exit(&mut self) {
         self.producers.clear();
     }
 
     /// A producer comes to a topic.
-    pub fn produces(&mut self, seat: Seat, topic: usize) {
-        self.producers.insert(seat, topic);
+    pub fn on_add_producer(&mut self, client_key: ClientKey, topic: usize) {
+        self.producers.insert(client_key, topic);
     }
 
     /// Somebody wants a topic to end here.
-    pub fn asked(&mut self, topic: usize) {
-        self.asked.insert(topic);
+    pub fn requested(&mut self, topic: usize) {
+        self.requested.insert(topic);
     }
 
     /// It is on disk. `stored`: the last entry with a receipt.
     ///
     /// # Errors
     /// The end is before that, or was elsewhere.
-    pub fn ended(
+    pub fn on_terminated(
         &mut self,
         topic: usize,
         last: Position,
         stored: Option<Position>,
     ) -> Result<(), Violation> {
-        let before = *self.lasts.entry(topic).or_insert(last);
+        let before = *self.last_positions.entry(topic).or_insert(last);
         if before == last && stored.is_none_or(|stored| stored <= last) {
             return Ok(());
         }
@@ -59,37 +59,37 @@ impl Terminations {
     ///
     /// # Errors
     /// The topic takes something, or turns producers away although nobody has ended it.
-    pub fn letter_out(&mut self, letter: &ToSession) -> Result<(), Violation> {
-        let session = letter.session;
-        let (producer_id, what) = match &letter.letter {
-            SessionLetter::Stored {
+    pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
+        let session = event.session;
+        let (producer_id, outcome) = match &event.event {
+            SessionEvent::Stored {
                 producer_id,
                 position,
                 ..
-            } => (producer_id, What::Stored(*position)),
-            SessionLetter::ProducerReady { producer_id, .. } => (producer_id, What::LetIn),
-            SessionLetter::ProducerRefused {
-                producer_id,
-                refusal,
-                ..
-            } if refusal.code == RefusalCode::TopicTerminatedError => {
-                (producer_id, What::TurnedAway)
+            } => (producer_id, ProducerOutcome::Stored(*position)),
+            SessionEvent::ProducerReady { producer_id, .. } => {
+                (producer_id, ProducerOutcome::Accepted)
+            }
+            SessionEvent::ProducerRejected {
+                producer_id, error, ..
+            } if error.code == ErrorCode::TopicTerminatedError => {
+                (producer_id, ProducerOutcome::Rejected)
             }
             _ => return Ok(()),
         };
         let Some(topic) = self.producers.get(&(session, *producer_id)) else {
             return Ok(());
         };
-        let last = self.lasts.get(topic);
-        let is_right = match what {
-            What::Stored(position) => last.is_none_or(|last| position <= *last),
-            What::LetIn => last.is_none(),
-            What::TurnedAway => self.asked.contains(topic),
+        let last = self.last_positions.get(topic);
+        let is_valid = match outcome {
+            ProducerOutcome::Stored(position) => last.is_none_or(|last| position <= *last),
+            ProducerOutcome::Accepted => last.is_none(),
+            ProducerOutcome::Rejected => self.requested.contains(topic),
         };
-        if is_right {
+        if is_valid {
             return Ok(());
         }
-        let text = format!("topic {topic}, which ends at {last:?}: {what:?} {producer_id}");
+        let text = format!("topic {topic}, which ends at {last:?}: {outcome:?} {producer_id}");
         Err(Violation::new(CHECK, text))
     }
 
@@ -97,9 +97,9 @@ impl Terminations {
     ///
     /// # Errors
     /// It has not, or more may come.
-    pub fn told_end(&mut self, topic: usize, is_behind: bool) -> Result<(), Violation> {
-        self.told += 1;
-        if self.asked.contains(&topic) && !is_behind {
+    pub fn on_end_of_topic(&mut self, topic: usize, is_lagging: bool) -> Result<(), Violation> {
+        self.notifications += 1;
+        if self.requested.contains(&topic) && !is_lagging {
             return Ok(());
         }
         let text = format!("a consumer of topic {topic} hears of its end, and has more to get");
@@ -107,21 +107,21 @@ impl Terminations {
     }
 
     /// Topics that have an end.
-    pub fn all(&self) -> impl Iterator<Item = usize> {
-        self.lasts.keys().copied()
+    pub fn terminated_topics(&self) -> impl Iterator<Item = usize> {
+        self.last_positions.keys().copied()
     }
 
     /// How often a consumer was told.
     #[must_use]
     pub fn count(&self) -> u64 {
-        self.told
+        self.notifications
     }
 }
 
 /// What a producer hears.
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum ProducerOutcome {
     Stored(Position),
-    LetIn,
-    TurnedAway,
+    Accepted,
+    Rejected,
 }

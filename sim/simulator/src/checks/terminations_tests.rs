@@ -1,6 +1,6 @@
 use super::terminations::Terminations;
 use crate::violation::Violation;
-use hulse_events::{Refusal, RefusalCode, SessionLetter, ToSession};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession};
 use hulse_model::{Position, SessionId};
 
 const SESSION: SessionId = SessionId(1);
@@ -10,14 +10,14 @@ fn at(entry: i64) -> Position {
 }
 
 /// A producer of topic 0 hears something.
-fn hears(topics: &mut Terminations, letter: SessionLetter) -> Result<(), Violation> {
-    topics.produces((SESSION, 7), 0);
+fn send_event(topics: &mut Terminations, event: SessionEvent) -> Result<(), Violation> {
+    topics.on_add_producer((SESSION, 7), 0);
     let session = SESSION;
-    topics.letter_out(&ToSession { session, letter })
+    topics.on_event(&ToSession { session, event })
 }
 
-fn stored(entry: i64) -> SessionLetter {
-    SessionLetter::Stored {
+fn stored(entry: i64) -> SessionEvent {
+    SessionEvent::Stored {
         producer_id: 7,
         sequence_id: 0,
         highest_sequence_id: None,
@@ -25,8 +25,8 @@ fn stored(entry: i64) -> SessionLetter {
     }
 }
 
-fn let_in() -> SessionLetter {
-    SessionLetter::ProducerReady {
+fn accepted() -> SessionEvent {
+    SessionEvent::ProducerReady {
         request_id: 1,
         producer_id: 7,
         name: "p".to_owned(),
@@ -36,40 +36,55 @@ fn let_in() -> SessionLetter {
     }
 }
 
-fn turned_away() -> SessionLetter {
-    SessionLetter::ProducerRefused {
+fn rejected() -> SessionEvent {
+    SessionEvent::ProducerRejected {
         request_id: 1,
         producer_id: 7,
-        refusal: Refusal::new(RefusalCode::TopicTerminatedError, "it is over"),
+        error: BrokerError::new(ErrorCode::TopicTerminatedError, "it is over"),
     }
 }
 
 #[test]
-fn nothing_is_stored_behind_the_end_and_nobody_let_in() {
+fn terminated_topic_accepts_no_entries_or_producers() {
     let topics = &mut Terminations::default();
-    assert!(hears(topics, let_in()).is_ok());
-    assert!(hears(topics, stored(5)).is_ok());
-    assert!(hears(topics, turned_away()).is_err(), "nobody has ended it");
-    topics.asked(0);
-    assert!(hears(topics, turned_away()).is_ok());
-    assert!(hears(topics, stored(6)).is_ok(), "not yet");
-    assert!(topics.ended(0, at(5), Some(at(6))).is_err(), "one is lost");
+    assert!(send_event(topics, accepted()).is_ok());
+    assert!(send_event(topics, stored(5)).is_ok());
+    assert!(
+        send_event(topics, rejected()).is_err(),
+        "nobody has ended it"
+    );
+    topics.requested(0);
+    assert!(send_event(topics, rejected()).is_ok());
+    assert!(send_event(topics, stored(6)).is_ok(), "not yet");
+    assert!(
+        topics.on_terminated(0, at(5), Some(at(6))).is_err(),
+        "one is lost"
+    );
     let topics = &mut Terminations::default();
-    topics.asked(0);
-    assert!(topics.ended(0, at(6), Some(at(5))).is_ok());
-    assert!(hears(topics, stored(6)).is_ok(), "its receipt was late");
+    topics.requested(0);
+    assert!(topics.on_terminated(0, at(6), Some(at(5))).is_ok());
+    assert!(
+        send_event(topics, stored(6)).is_ok(),
+        "its receipt was late"
+    );
     // Also after the next start.
-    topics.house_died();
-    assert!(hears(topics, stored(7)).is_err());
-    assert!(hears(topics, let_in()).is_err());
-    assert!(topics.ended(0, at(7), Some(at(5))).is_err(), "it has moved");
+    topics.on_broker_exit();
+    assert!(send_event(topics, stored(7)).is_err());
+    assert!(send_event(topics, accepted()).is_err());
+    assert!(
+        topics.on_terminated(0, at(7), Some(at(5))).is_err(),
+        "it has moved"
+    );
 }
 
 #[test]
-fn who_hears_of_the_end_has_everything() {
+fn end_of_topic_requires_termination_and_an_empty_backlog() {
     let topics = &mut Terminations::default();
-    assert!(topics.told_end(0, false).is_err(), "more may come");
-    topics.asked(0);
-    assert!(topics.told_end(0, true).is_err(), "something is left");
-    assert!(topics.told_end(0, false).is_ok());
+    assert!(topics.on_end_of_topic(0, false).is_err(), "more may come");
+    topics.requested(0);
+    assert!(
+        topics.on_end_of_topic(0, true).is_err(),
+        "something is left"
+    );
+    assert!(topics.on_end_of_topic(0, false).is_ok());
 }

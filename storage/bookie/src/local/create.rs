@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, Writer, ledger_error};
@@ -29,16 +29,11 @@ pub(super) struct Ids {
     pub(super) first: Option<i64>,
     next: i64,
     end: i64,
-    waiting: VecDeque<(Ticket, Custom)>,
+    waiting: VecDeque<(OpId, Custom)>,
 }
 
 impl LocalLedgerStore {
-    pub(super) fn create(
-        &mut self,
-        ticket: Ticket,
-        custom: Custom,
-        effects: &mut Vec<LocalEffect>,
-    ) {
+    pub(super) fn create(&mut self, ticket: OpId, custom: Custom, effects: &mut Vec<LocalEffect>) {
         let someone_waits = !self.ids.waiting.is_empty();
         self.ids.waiting.push_back((ticket, custom));
         if self.ids.next < self.ids.end {
@@ -132,7 +127,7 @@ impl LocalLedgerStore {
 
     pub(super) fn key_written(
         &mut self,
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         key: Bytes,
         result: Result<i64, MetadataError>,
@@ -153,7 +148,7 @@ impl LocalLedgerStore {
             Err(error) => Err(ledger_error(error)),
         };
         effects.push(LocalEffect::Reply(LedgerReply::Created {
-            ticket: asker,
+            op_id: asker,
             result,
         }));
     }
@@ -161,7 +156,10 @@ impl LocalLedgerStore {
     fn refuse_waiting(&mut self, error: &LedgerError, effects: &mut Vec<LocalEffect>) {
         for (ticket, _) in self.ids.waiting.drain(..) {
             let result = Err(error.clone());
-            effects.push(LocalEffect::Reply(LedgerReply::Created { ticket, result }));
+            effects.push(LocalEffect::Reply(LedgerReply::Created {
+                op_id: ticket,
+                result,
+            }));
         }
     }
 }

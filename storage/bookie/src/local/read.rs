@@ -1,7 +1,7 @@
 //! Reading: the bookie's answer, unless it knows nothing of the ledger; then the key says whether there is one.
 
 use bytes::Bytes;
-use hulse_ledger_store::{Entry, LedgerError, LedgerReply, Ticket};
+use hulse_ledger_store::{Entry, LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
@@ -11,7 +11,7 @@ use crate::paths::ledger_path;
 impl LocalLedgerStore {
     pub(super) fn read(
         &mut self,
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         first: i64,
         result: Result<Vec<Entry>, LedgerError>,
@@ -33,7 +33,7 @@ impl LocalLedgerStore {
 
     pub(super) fn read_checked(
         &mut self,
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         first: i64,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
@@ -45,7 +45,7 @@ impl LocalLedgerStore {
                 Ok(metadata)
                     if metadata::end_of(&metadata).is_some_and(|(last, _)| first <= last) =>
                 {
-                    LedgerError::Damaged(
+                    LedgerError::Corrupt(
                         ledger,
                         first,
                         "none of the ledger's entries are to be found".into(),
@@ -61,14 +61,14 @@ impl LocalLedgerStore {
 }
 
 fn reply(
-    ticket: Ticket,
+    ticket: OpId,
     ledger: i64,
     first: i64,
     result: Result<Vec<Entry>, LedgerError>,
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Read {
-        ticket,
+        op_id: ticket,
         ledger,
         first,
         result,

@@ -5,7 +5,7 @@
 //! answer covers them.
 
 use bytes::Bytes;
-use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
@@ -19,13 +19,13 @@ const ATTEMPTS_MAX: u32 = 5;
 /// A recovery on its way.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Recover {
-    asker: Ticket,
+    asker: OpId,
     ledger: i64,
     attempts: u32,
 }
 
 impl LocalLedgerStore {
-    pub(super) fn recover(&mut self, asker: Ticket, ledger: i64, effects: &mut Vec<LocalEffect>) {
+    pub(super) fn recover(&mut self, asker: OpId, ledger: i64, effects: &mut Vec<LocalEffect>) {
         if self.writers.remove(&ledger).is_some() {
             self.fenced.insert(ledger);
         }
@@ -125,7 +125,7 @@ fn reply(
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Recovered {
-        ticket: recover.asker,
+        op_id: recover.asker,
         ledger: recover.ledger,
         result,
     }));

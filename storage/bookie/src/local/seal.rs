@@ -1,6 +1,6 @@
 //! Sealing a ledger by its writer.
 
-use hulse_ledger_store::{LedgerError, LedgerReply, Ticket};
+use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest};
 
 use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
@@ -10,7 +10,7 @@ use crate::paths::ledger_path;
 impl LocalLedgerStore {
     pub(super) fn seal(
         &mut self,
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         last_entry: i64,
         length: u64,
@@ -57,7 +57,7 @@ impl LocalLedgerStore {
     /// finds out.
     pub(super) fn sealed(
         &mut self,
-        asker: Ticket,
+        asker: OpId,
         ledger: i64,
         result: Result<(), MetadataError>,
         effects: &mut Vec<LocalEffect>,
@@ -72,13 +72,13 @@ impl LocalLedgerStore {
 }
 
 fn reply(
-    ticket: Ticket,
+    ticket: OpId,
     ledger: i64,
     result: Result<(), LedgerError>,
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Sealed {
-        ticket,
+        op_id: ticket,
         ledger,
         result,
     }));

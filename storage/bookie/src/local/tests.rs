@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use hulse_disk_log::LogSettings;
-use hulse_io::Dice;
+use hulse_io::Rng;
 use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, StoreUnderTest, suite};
 use hulse_metadata_store::{MemoryStore, MetadataReply, MetadataRequest, Trouble};
 use hulse_sim_io::{SimDice, SimDisk};
@@ -53,7 +53,7 @@ impl House {
     fn settle(&mut self) -> Vec<LedgerReply> {
         let mut replies = Vec::new();
         for _ in 0..100 {
-            replies.extend(self.turn());
+            replies.extend(self.step());
         }
         replies
     }
@@ -74,7 +74,7 @@ impl StoreUnderTest for House {
         }
     }
 
-    fn turn(&mut self) -> Vec<LedgerReply> {
+    fn step(&mut self) -> Vec<LedgerReply> {
         let requests = std::mem::take(&mut self.for_bookie);
         for reply in self.bookie.turn(requests) {
             self.with_machine(|machine, effects| machine.handle_bookie(reply, effects));
@@ -121,18 +121,18 @@ fn confirmed_entries_survive_whatever_the_metadata_store_does() {
         });
         Box::new(House::new(metadata, seed))
     };
-    suite::run_rough(40, make, |seed| Box::new(SimDice::new(seed + 500)));
+    suite::run_with_faults(40, make, |seed| Box::new(SimDice::new(seed + 500)));
 }
 
 fn create(house: &mut House) -> i64 {
     house.submit(vec![LedgerRequest::Create {
-        ticket: 1,
+        op_id: 1,
         custom: vec![("component".into(), b"test".to_vec())],
     }]);
     match &house.settle()[..] {
         [
             LedgerReply::Created {
-                ticket: 1,
+                op_id: 1,
                 result: Ok(ledger),
             },
         ] => *ledger,
@@ -168,7 +168,7 @@ fn entries_of_a_ledger_whose_deletion_was_interrupted_are_dropped_at_the_next_st
     append(&mut house, kept, 0);
     // The key goes, then the process dies before the bookie hears of it.
     house.submit(vec![LedgerRequest::Delete {
-        ticket: 9,
+        op_id: 9,
         ledger: gone,
     }]);
     let replies: Vec<MetadataReply> = house.metadata.turn(&mut house.dice);
@@ -216,11 +216,11 @@ fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
     let mut house = House::new(MemoryStore::well_behaved(), 6);
     let ledger = create(&mut house);
     append(&mut house, ledger, 0);
-    house.submit(vec![LedgerRequest::Recover { ticket: 2, ledger }]);
+    house.submit(vec![LedgerRequest::Recover { op_id: 2, ledger }]);
     house.settle();
     house.bookie.forget(ledger);
     house.submit(vec![LedgerRequest::Read {
-        ticket: 3,
+        op_id: 3,
         ledger,
         first: 0,
         last: 0,
@@ -229,7 +229,7 @@ fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
     assert!(matches!(
         house.settle()[..],
         [LedgerReply::Read {
-            result: Err(LedgerError::Damaged(..)),
+            result: Err(LedgerError::Corrupt(..)),
             ..
         }]
     ));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
-use hulse_io::{Blocks, Dice};
+use hulse_io::{Preallocation, Rng};
 use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk, SyncWhat};
 
 pub const DIRECTORY: &str = "data/bookie";
@@ -214,7 +214,7 @@ fn run(disk: &SimDisk, seed: u64, told: &mut Told) {
                 told.forgotten.insert(gone);
                 bookie.forget(gone);
             }
-            2 => drop(bookie.spares().prepare(Blocks::Written)),
+            2 => drop(bookie.spares().prepare(Preallocation::ZeroFill)),
             // Survivors that are written and taken over, those that are only written, and those that are given up.
             4 => bookie.rewrite_now(),
             5 => {
@@ -343,7 +343,7 @@ fn body_bytes(ledger: i64, entry: i64) -> u64 {
 fn body(ledger: i64, entry: i64) -> Bytes {
     let mut dice = SimDice::new((ledger as u64) << 20 ^ entry as u64);
     let count = body_bytes(ledger, entry) as usize;
-    let words = std::iter::repeat_with(|| dice.roll().to_be_bytes());
+    let words = std::iter::repeat_with(|| dice.next_u64().to_be_bytes());
     words.flatten().take(count).collect()
 }
 

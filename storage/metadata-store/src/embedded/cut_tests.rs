@@ -4,7 +4,7 @@ use super::{EmbeddedStore, Settings};
 use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::tree::Tree;
 use bytes::Bytes;
-use hulse_io::Dice;
+use hulse_io::Rng;
 use hulse_model::WallTime;
 use hulse_sim_io::{SimDice, SimDisk, SyncKind, SyncWhat};
 

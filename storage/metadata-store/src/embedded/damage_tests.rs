@@ -5,14 +5,14 @@ use super::record::head::Head;
 use super::{EmbeddedStore, HEAD, OpenError, Settings};
 use crate::seam::{MetadataError, MetadataReply};
 use bytes::Bytes;
-use hulse_io::{Dice, Disk, OpenHow};
+use hulse_io::{Disk, OpenMode, Rng};
 use hulse_model::WallTime;
 use hulse_sim_io::{OpKind, SimDice, SimDisk};
 use std::io;
 
 /// Writes over the start of the file, or cuts it there.
 fn spoil(disk: &SimDisk, length: Option<u64>, bytes: &[u8]) {
-    let file = disk.open(FILE, OpenHow::ReadWrite).unwrap();
+    let file = disk.open(FILE, OpenMode::ReadWrite).unwrap();
     if let Some(length) = length {
         file.set_len(length).unwrap();
     }

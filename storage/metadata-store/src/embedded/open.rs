@@ -9,7 +9,7 @@ use super::record::RecordError;
 use super::record::head::Head;
 use super::{COUNTERS, EPHEMERAL, EmbeddedStore, HEAD, KEYS, Settings};
 use crate::watch::Watches;
-use hulse_io::{Disk, DiskFile, OpenHow};
+use hulse_io::{Disk, DiskFile, OpenMode};
 use redb::{Builder, Database, Durability, ReadableTable, WriteTransaction};
 use std::io;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ pub(super) fn open(disk: &dyn Disk, settings: &Settings) -> Result<EmbeddedStore
     }
     // Makes the rename last; also that of an earlier process, which may have died before its sync.
     disk.sync_dir(dir_of(path)).map_err(io)?;
-    let file = disk.open(path, OpenHow::ReadWrite).map_err(io)?;
+    let file = disk.open(path, OpenMode::ReadWrite).map_err(io)?;
     if file.is_empty().map_err(io)? {
         // redb would take an empty file for a new one.
         return Err(OpenError::Damaged {
@@ -135,7 +135,7 @@ fn create(disk: &dyn Disk, settings: &Settings) -> Result<(), OpenError> {
     if disk.exists(&unfinished).map_err(io)? {
         disk.remove(&unfinished).map_err(io)?;
     }
-    let file = disk.open(&unfinished, OpenHow::CreateNew).map_err(io)?;
+    let file = disk.open(&unfinished, OpenMode::CreateNew).map_err(io)?;
     let first_error = FirstError::default();
     Opening {
         path: &unfinished,

@@ -13,10 +13,10 @@ impl TopicLogs {
     }
 
     /// Appends to these ledgers will be answered soon. Says which topics will hear of it.
-    pub fn prefetch_for_answers(&self, ledgers: &[i64]) -> impl Iterator<Item = &TopicName> {
+    pub fn prefetch_for_replies(&self, ledgers: &[i64]) -> impl Iterator<Item = &TopicName> {
         let logs = self.prefetch(ledgers.iter().filter_map(|ledger| self.writers.get(ledger)));
         for (log, ledger) in logs.iter().zip(ledgers) {
-            log.machine.prefetch_for_answer(*ledger);
+            log.machine.prefetch_for_reply(*ledger);
             log.topic.prefetch();
         }
         for log in &logs {

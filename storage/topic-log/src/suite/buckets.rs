@@ -1,40 +1,43 @@
 //! Keeping buckets.
 
-use super::bench::Bench;
+use super::fixture::Fixture;
 use bytes::Bytes;
 use hulse_events::log::{BucketId, SavedBucket};
 use hulse_events::{LogReply, LogRequest};
 
-fn write(bench: &mut Bench<'_>, blocks: &[&'static str]) -> BucketId {
-    let ticket = bench.ticket();
+fn write(fixture: &mut Fixture<'_>, blocks: &[&'static str]) -> BucketId {
+    let op_id = fixture.new_op_id();
     let request = LogRequest::WriteBucket {
-        ticket,
+        op_id,
         blocks: blocks.iter().copied().map(Bytes::from).collect(),
     };
-    match bench.ask(request) {
+    match fixture.request(request) {
         LogReply::BucketWritten {
-            ticket: of,
+            op_id: reply_id,
             result: Ok(bucket),
-        } if of == ticket => bucket,
+        } if reply_id == op_id => bucket,
         other => panic!("a bucket is kept: {other:?}"),
     }
 }
 
-fn read(bench: &mut Bench<'_>, bucket: BucketId, block: u32) -> Option<Bytes> {
-    let ticket = bench.ticket();
+fn read(fixture: &mut Fixture<'_>, bucket: BucketId, block: u32) -> Option<Bytes> {
+    let op_id = fixture.new_op_id();
     let request = LogRequest::ReadBlock {
-        ticket,
+        op_id,
         bucket,
         block,
     };
-    match bench.ask(request) {
-        LogReply::BlockRead { ticket: of, result } if of == ticket => result.ok(),
+    match fixture.request(request) {
+        LogReply::BlockRead {
+            op_id: reply_id,
+            result,
+        } if reply_id == op_id => result.ok(),
         other => panic!("a read of a block is answered: {other:?}"),
     }
 }
 
-fn when_opened(bench: &mut Bench<'_>) -> Vec<SavedBucket> {
-    match bench.open(false) {
+fn reopen_buckets(fixture: &mut Fixture<'_>) -> Vec<SavedBucket> {
+    match fixture.open(false) {
         LogReply::Opened {
             buckets,
             properties,
@@ -55,36 +58,36 @@ fn saved(bucket: BucketId, blocks: u32, last: &'static str) -> SavedBucket {
     }
 }
 
-pub(super) fn a_bucket_comes_back_as_it_was_written(bench: &mut Bench<'_>) {
-    bench.opened();
-    bench.append(&["entry"]);
-    let one = write(bench, &["a", "b", "c"]);
-    let other = write(bench, &["x"]);
+pub(super) fn buckets_survive_close_and_crash(fixture: &mut Fixture<'_>) {
+    fixture.create_log();
+    fixture.append(&["entry"]);
+    let one = write(fixture, &["a", "b", "c"]);
+    let other = write(fixture, &["x"]);
     let expected = [saved(one, 3, "c"), saved(other, 1, "x")];
     for is_crash in [false, true] {
         for (block, text) in ["a", "b", "c"].into_iter().enumerate() {
-            assert_eq!(read(bench, one, block as u32), Some(text.into()));
+            assert_eq!(read(fixture, one, block as u32), Some(text.into()));
         }
-        assert_eq!(read(bench, one, 3), None, "it has no such block");
+        assert_eq!(read(fixture, one, 3), None, "it has no such block");
         match is_crash {
-            true => bench.logs.crash(),
-            false => bench.close(),
+            true => fixture.logs.crash(),
+            false => fixture.close(),
         }
-        assert_eq!(when_opened(bench), expected);
+        assert_eq!(reopen_buckets(fixture), expected);
     }
-    assert_eq!(bench.read_all().len(), 1, "they are no entries either");
+    assert_eq!(fixture.read_all().len(), 1, "they are no entries either");
 }
 
-pub(super) fn a_bucket_goes_when_it_is_forgotten(bench: &mut Bench<'_>) {
-    bench.opened();
-    let one = write(bench, &["a"]);
-    let other = write(bench, &["b"]);
-    let topic = bench.topic.clone();
+pub(super) fn a_deleted_bucket_is_not_recovered(fixture: &mut Fixture<'_>) {
+    fixture.create_log();
+    let one = write(fixture, &["a"]);
+    let other = write(fixture, &["b"]);
+    let topic = fixture.topic.clone();
     let buckets = vec![one];
-    let request = LogRequest::ForgetBuckets { buckets };
-    bench.logs.submit(&topic, request);
-    assert_eq!(read(bench, one, 0), None);
-    assert_eq!(read(bench, other, 0), Some("b".into()));
-    bench.close();
-    assert_eq!(when_opened(bench), [saved(other, 1, "b")]);
+    let request = LogRequest::DeleteBuckets { buckets };
+    fixture.logs.submit(&topic, request);
+    assert_eq!(read(fixture, one, 0), None);
+    assert_eq!(read(fixture, other, 0), Some("b".into()));
+    fixture.close();
+    assert_eq!(reopen_buckets(fixture), [saved(other, 1, "b")]);
 }

@@ -12,75 +12,75 @@ use hulse_sim_io::SimDice;
 
 pub struct InMemory {
     pub ledgers: MemoryLedgerStore,
-    pub nodes: MemoryStore,
-    dice: SimDice,
+    pub metadata: MemoryStore,
+    rng: SimDice,
 }
 
 impl InMemory {
-    pub fn well_behaved() -> InMemory {
+    pub fn reliable() -> InMemory {
         InMemory {
-            ledgers: MemoryLedgerStore::new(hulse_ledger_store::memory::Trouble::default()),
-            nodes: MemoryStore::well_behaved(),
-            dice: SimDice::new(0),
+            ledgers: MemoryLedgerStore::new(hulse_ledger_store::memory::Faults::default()),
+            metadata: MemoryStore::well_behaved(),
+            rng: SimDice::new(0),
         }
     }
 
-    pub fn late(seed: u64) -> InMemory {
-        InMemory::adversary(seed, 0, hulse_metadata_store::Trouble::only_late())
+    pub fn with_delays(seed: u64) -> InMemory {
+        InMemory::with_faults(seed, 0, hulse_metadata_store::Trouble::only_late())
     }
 
-    pub fn hostile(seed: u64) -> InMemory {
-        let nodes = hulse_metadata_store::Trouble {
+    pub fn with_all_faults(seed: u64) -> InMemory {
+        let metadata = hulse_metadata_store::Trouble {
             other_writer: 20,
             ..hulse_metadata_store::Trouble::everything()
         };
-        InMemory::adversary(seed, 40, nodes)
+        InMemory::with_faults(seed, 40, metadata)
     }
 
-    fn adversary(
+    fn with_faults(
         seed: u64,
         timeouts_per_thousand: u64,
-        nodes: hulse_metadata_store::Trouble,
+        metadata: hulse_metadata_store::Trouble,
     ) -> InMemory {
-        let trouble = hulse_ledger_store::memory::Trouble {
-            delay_turns_max: 3,
+        let faults = hulse_ledger_store::memory::Faults {
+            delay_steps_max: 3,
             timeouts_per_thousand,
         };
         InMemory {
-            ledgers: MemoryLedgerStore::new(trouble),
-            nodes: MemoryStore::adversary(nodes),
-            dice: SimDice::new(seed),
+            ledgers: MemoryLedgerStore::new(faults),
+            metadata: MemoryStore::adversary(metadata),
+            rng: SimDice::new(seed),
         }
     }
 }
 
 impl Stores for InMemory {
-    fn turn(
+    fn step(
         &mut self,
         _: Now,
         ledgers: Vec<LedgerRequest>,
-        nodes: Vec<MetadataRequest>,
+        metadata: Vec<MetadataRequest>,
     ) -> (Vec<LedgerReply>, Vec<MetadataReply>) {
         self.ledgers.submit(ledgers);
-        self.nodes.submit(nodes);
+        self.metadata.submit(metadata);
         (
-            self.ledgers.turn(&mut self.dice),
-            self.nodes.turn(&mut self.dice),
+            self.ledgers.step(&mut self.rng),
+            self.metadata.turn(&mut self.rng),
         )
     }
 
     fn put(&mut self, path: &str, value: &str) {
         let value = Bytes::copy_from_slice(value.as_bytes());
-        self.nodes
+        self.metadata
             .interfere(path, Some(value))
             .expect("the path is one");
     }
 
     fn crash(&mut self) {
-        self.ledgers.restart(&mut self.dice);
-        self.nodes.lose_session();
-        while !self.nodes.is_quiet() {
-            self.nodes.turn(&mut self.dice);
+        self.ledgers.restart(&mut self.rng);
+        self.metadata.lose_session();
+        while !self.metadata.is_quiet() {
+            self.metadata.turn(&mut self.rng);
         }
     }
 }

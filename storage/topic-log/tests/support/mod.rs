@@ -1,13 +1,13 @@
 //! Topic logs over two stores, driven turn by turn.
 
-pub mod machine;
+pub mod disk;
 pub mod memory;
 
 use hulse_events::{LogReply, LogRequest};
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
-use hulse_model::{Moment, NamespaceName, Now, TopicName};
+use hulse_model::{Instant, NamespaceName, Now, TopicName};
 use hulse_topic_log::suite::LogsUnderTest;
 use hulse_topic_log::{Effect, Settings, TopicLogs};
 use std::time::Duration;
@@ -15,11 +15,11 @@ use std::time::Duration;
 /// The two stores.
 pub trait Stores {
     /// Takes requests, lets a little time pass, answers some.
-    fn turn(
+    fn step(
         &mut self,
         now: Now,
         ledgers: Vec<LedgerRequest>,
-        nodes: Vec<MetadataRequest>,
+        metadata: Vec<MetadataRequest>,
     ) -> (Vec<LedgerReply>, Vec<MetadataReply>);
     /// Writes a node, right now.
     fn put(&mut self, path: &str, value: &str);
@@ -27,19 +27,19 @@ pub trait Stores {
     fn crash(&mut self);
 }
 
-pub struct Rig<S> {
+pub struct Fixture<S> {
     pub stores: S,
     pub logs: TopicLogs,
     settings: Settings,
     millis: u64,
-    wake_at: Option<Moment>,
+    wake_at: Option<Instant>,
     ledgers: Vec<LedgerRequest>,
-    nodes: Vec<MetadataRequest>,
+    metadata: Vec<MetadataRequest>,
     replies: Vec<(TopicName, LogReply)>,
 }
 
 /// Small ledgers, so that much happens to the list.
-pub fn small() -> Settings {
+pub fn small_ledgers() -> Settings {
     let managed_ledger = hulse_managed_ledger::Settings {
         ledger_entries_max: 5,
         rollover_age_min: Duration::ZERO,
@@ -54,25 +54,25 @@ pub fn small() -> Settings {
     }
 }
 
-impl<S: Stores> Rig<S> {
-    pub fn new(stores: S, settings: Settings) -> Rig<S> {
-        Rig {
+impl<S: Stores> Fixture<S> {
+    pub fn new(stores: S, settings: Settings) -> Fixture<S> {
+        Fixture {
             stores,
             logs: TopicLogs::new(settings.clone()),
             settings,
             millis: 1_000,
             wake_at: None,
             ledgers: Vec::new(),
-            nodes: Vec::new(),
+            metadata: Vec::new(),
             replies: Vec::new(),
         }
     }
 
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Ledger(request) => self.ledgers.push(request),
-                Effect::Metadata(request) => self.nodes.push(request),
+                Effect::Metadata(request) => self.metadata.push(request),
                 Effect::Reply(topic, reply) => self.replies.push((topic, reply)),
                 Effect::WakeAt(at) => {
                     self.wake_at = Some(self.wake_at.map_or(at, |set| set.min(at)))
@@ -82,7 +82,7 @@ impl<S: Stores> Rig<S> {
     }
 }
 
-impl<S: Stores> LogsUnderTest for Rig<S> {
+impl<S: Stores> LogsUnderTest for Fixture<S> {
     fn create_namespace(&mut self, namespace: &NamespaceName) {
         self.stores
             .put(&format!("/admin/policies/{namespace}"), "{}");
@@ -104,29 +104,29 @@ impl<S: Stores> LogsUnderTest for Rig<S> {
         let mut effects = Vec::new();
         self.logs
             .handle_request(Now::at_millis(self.millis), topic, request, &mut effects);
-        self.carry_out(effects);
+        self.execute(effects);
     }
 
-    fn turn(&mut self) -> Vec<(TopicName, LogReply)> {
+    fn step(&mut self) -> Vec<(TopicName, LogReply)> {
         self.millis += 50;
         let now = Now::at_millis(self.millis);
         let mut effects = Vec::new();
-        if self.wake_at.is_some_and(|at| at <= now.moment) {
+        if self.wake_at.is_some_and(|at| at <= now.instant) {
             self.wake_at = None;
-            self.logs.handle_time(now, &mut effects);
+            self.logs.handle_timeout(now, &mut effects);
         }
-        let (ledgers, nodes) = (
+        let (ledgers, metadata) = (
             std::mem::take(&mut self.ledgers),
-            std::mem::take(&mut self.nodes),
+            std::mem::take(&mut self.metadata),
         );
-        let (ledgers, nodes) = self.stores.turn(now, ledgers, nodes);
+        let (ledgers, metadata) = self.stores.step(now, ledgers, metadata);
         for reply in ledgers {
             self.logs.handle_ledger(now, reply, &mut effects);
         }
-        for reply in nodes {
+        for reply in metadata {
             self.logs.handle_metadata(now, reply, &mut effects);
         }
-        self.carry_out(effects);
+        self.execute(effects);
         std::mem::take(&mut self.replies)
     }
 
@@ -135,7 +135,7 @@ impl<S: Stores> LogsUnderTest for Rig<S> {
         self.logs = TopicLogs::new(self.settings.clone());
         self.wake_at = None;
         self.ledgers.clear();
-        self.nodes.clear();
+        self.metadata.clear();
         self.replies.clear();
     }
 }

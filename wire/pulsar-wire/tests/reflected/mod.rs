@@ -57,7 +57,7 @@ pub fn filled(descriptor: &MessageDescriptor, depth: usize) -> DynamicMessage {
 }
 
 /// A message without a required field.
-pub struct Lacking {
+pub struct IncompleteMessage {
     /// Which message lacks it, maybe one inside.
     pub message: String,
     /// Which field.
@@ -67,31 +67,31 @@ pub struct Lacking {
 }
 
 /// The message once for each required field in it or inside it, without that field.
-pub fn lacking_each(whole: &DynamicMessage) -> Vec<Lacking> {
+pub fn omit_each_required_field(complete: &DynamicMessage) -> Vec<IncompleteMessage> {
     let mut out = Vec::new();
-    for field in whole
+    for field in complete
         .descriptor()
         .fields()
-        .filter(|field| whole.has_field(field))
+        .filter(|field| complete.has_field(field))
     {
         if field.cardinality() == Cardinality::Required {
-            let mut bytes = whole.clone();
+            let mut bytes = complete.clone();
             bytes.clear_field(&field);
-            let message = whole.descriptor().name().to_owned();
-            out.push(Lacking {
+            let message = complete.descriptor().name().to_owned();
+            out.push(IncompleteMessage {
                 message,
                 field: field.name().to_owned(),
                 bytes,
             });
         }
-        let value = whole.get_field(&field);
+        let value = complete.get_field(&field);
         let inner = value.as_list().map_or(value.as_ref(), |list| &list[0]);
         let Some(inner) = inner.as_message() else {
             continue;
         };
-        for lacking in lacking_each(inner) {
-            let mut bytes = whole.clone();
-            let value = Value::Message(lacking.bytes);
+        for incomplete in omit_each_required_field(inner) {
+            let mut bytes = complete.clone();
+            let value = Value::Message(incomplete.bytes);
             bytes.set_field(
                 &field,
                 if field.is_list() {
@@ -100,7 +100,10 @@ pub fn lacking_each(whole: &DynamicMessage) -> Vec<Lacking> {
                     value
                 },
             );
-            out.push(Lacking { bytes, ..lacking });
+            out.push(IncompleteMessage {
+                bytes,
+                ..incomplete
+            });
         }
     }
     out

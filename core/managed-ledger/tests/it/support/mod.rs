@@ -1,10 +1,10 @@
 //! A storage for tests: ledgers and metadata nodes in memory, that answers in any order, fails, and
 //! says "no answer in time" of calls that happened.
 
-pub mod world;
+pub mod fixture;
 
 use bytes::Bytes;
-use hulse_managed_ledger::{Answer, Call, Fault};
+use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Numbers from a seed (splitmix64).
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub struct Rng(pub u64);
 
 impl Rng {
-    pub fn roll(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -21,7 +21,7 @@ impl Rng {
     }
 
     pub fn below(&mut self, limit: u64) -> u64 {
-        self.roll() % limit.max(1)
+        self.next_u64() % limit.max(1)
     }
 
     pub fn chance(&mut self, of_thousand: u64) -> bool {
@@ -31,7 +31,7 @@ impl Rng {
 
 /// How bad it is; chances out of 1000.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Trouble {
+pub struct Faults {
     pub timeouts: u64,
     pub errors: u64,
 }
@@ -44,19 +44,19 @@ pub struct Ledger {
 }
 
 /// Who asked. Answers are delivered to it.
-pub type Asker = u64;
+pub type OwnerId = u64;
 
 #[derive(Debug, Default)]
 pub struct Storage {
     pub ledgers: BTreeMap<i64, Ledger>,
     pub nodes: BTreeMap<String, (Bytes, i64)>,
-    pub trouble: Trouble,
+    pub faults: Faults,
     /// The next write of a node is not answered in time; whether it happens.
-    pub next_put_late: Option<bool>,
+    pub next_put_timeout: Option<bool>,
     /// What somebody else does right before the next node is written: a path and what is there then.
-    pub meanwhile: Option<(String, Option<Bytes>)>,
+    pub concurrent_write: Option<(String, Option<Bytes>)>,
     /// The next writes and removals of nodes are not answered in time; whether each happens.
-    pub changes_late: VecDeque<bool>,
+    pub write_timeouts: VecDeque<bool>,
     /// No ledger can be deleted now.
     pub undeletable: bool,
     /// Ledgers whose entries cannot be read.
@@ -65,92 +65,101 @@ pub struct Storage {
     pub unreadable: Vec<i64>,
     /// The id given last.
     pub next_ledger: i64,
-    lanes: BTreeMap<String, VecDeque<(Asker, Call)>>,
+    lanes: BTreeMap<String, VecDeque<(OwnerId, StorageCall)>>,
     pub deleted: Vec<i64>,
 }
 
 impl Storage {
-    pub fn submit(&mut self, asker: Asker, call: Call) {
+    pub fn submit(&mut self, owner: OwnerId, call: StorageCall) {
         self.lanes
             .entry(lane(&call))
             .or_default()
-            .push_back((asker, call));
+            .push_back((owner, call));
     }
 
     /// Calls that were not carried out yet are lost with the process that made them.
-    pub fn forget_calls_of(&mut self, asker: Asker) {
+    pub fn drop_calls_of(&mut self, owner: OwnerId) {
         for lane in self.lanes.values_mut() {
-            lane.retain(|(of, _)| *of != asker);
+            lane.retain(|(of, _)| *of != owner);
         }
         self.lanes.retain(|_, lane| !lane.is_empty());
     }
 
     /// Carries out one call, chosen at random among the oldest of each lane.
-    pub fn step(&mut self, rng: &mut Rng) -> Option<(Asker, Answer)> {
+    pub fn step(&mut self, rng: &mut Rng) -> Option<(OwnerId, StorageReply)> {
         let keys: Vec<String> = self.lanes.keys().cloned().collect();
         let key = keys.get(rng.below(keys.len() as u64) as usize)?.clone();
         let lane = self.lanes.get_mut(&key)?;
-        let (asker, call) = lane.pop_front()?;
+        let (owner, call) = lane.pop_front()?;
         if lane.is_empty() {
             self.lanes.remove(&key);
         }
-        if let Call::PutNode { .. } = &call
-            && let Some((path, value)) = self.meanwhile.take()
+        if let StorageCall::PutNode { .. } = &call
+            && let Some((path, value)) = self.concurrent_write.take()
         {
             match value {
                 Some(value) => self.nodes.insert(path, (value, 0)),
                 None => self.nodes.remove(&path),
             };
         }
-        if let (Call::PutNode { .. }, Some(happens)) = (&call, self.next_put_late) {
-            self.next_put_late = None;
-            let answer = refusal(&call, Fault::Unsure("late".to_owned()));
-            if happens {
-                self.carry_out(call);
+        if let (StorageCall::PutNode { .. }, Some(is_applied)) = (&call, self.next_put_timeout) {
+            self.next_put_timeout = None;
+            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
+            if is_applied {
+                self.execute(call);
             }
-            return Some((asker, answer));
+            return Some((owner, reply));
         }
-        if let Call::PutNode { .. } | Call::DeleteNode { .. } = &call
-            && let Some(happens) = self.changes_late.pop_front()
+        if let StorageCall::PutNode { .. } | StorageCall::DeleteNode { .. } = &call
+            && let Some(is_applied) = self.write_timeouts.pop_front()
         {
-            let answer = refusal(&call, Fault::Unsure("late".to_owned()));
-            if happens {
-                self.carry_out(call);
+            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
+            if is_applied {
+                self.execute(call);
             }
-            return Some((asker, answer));
+            return Some((owner, reply));
         }
-        if let (Call::DeleteLedger { .. }, true) = (&call, self.undeletable) {
-            return Some((asker, refusal(&call, Fault::Io("not now".to_owned()))));
+        if let (StorageCall::DeleteLedger { .. }, true) = (&call, self.undeletable) {
+            return Some((
+                owner,
+                error_reply(&call, StorageError::Io("not now".to_owned())),
+            ));
         }
-        if let Call::ReadLedger { ledger, .. } = &call
+        if let StorageCall::ReadLedger { ledger, .. } = &call
             && self.unreadable.contains(ledger)
         {
-            return Some((asker, refusal(&call, Fault::Io("bad sector".to_owned()))));
+            return Some((
+                owner,
+                error_reply(&call, StorageError::Io("bad sector".to_owned())),
+            ));
         }
-        if rng.chance(self.trouble.timeouts) {
-            let answer = refusal(&call, Fault::Unsure("late".to_owned()));
+        if rng.chance(self.faults.timeouts) {
+            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
             if rng.chance(500) {
-                self.carry_out(call);
+                self.execute(call);
             }
-            return Some((asker, answer));
+            return Some((owner, reply));
         }
-        if rng.chance(self.trouble.errors) {
-            return Some((asker, refusal(&call, Fault::Io("broken".to_owned()))));
+        if rng.chance(self.faults.errors) {
+            return Some((
+                owner,
+                error_reply(&call, StorageError::Io("broken".to_owned())),
+            ));
         }
-        Some((asker, self.carry_out(call)))
+        Some((owner, self.execute(call)))
     }
 
-    fn carry_out(&mut self, call: Call) -> Answer {
+    fn execute(&mut self, call: StorageCall) -> StorageReply {
         match call {
-            Call::CreateLedger { tag, .. } => {
+            StorageCall::CreateLedger { call_id, .. } => {
                 self.next_ledger += 1;
                 self.ledgers.insert(self.next_ledger, Ledger::default());
-                Answer::Created {
-                    tag,
+                StorageReply::Created {
+                    call_id,
                     result: Ok(self.next_ledger),
                 }
             }
-            Call::RecoverLedger { tag, ledger } => {
+            StorageCall::RecoverLedger { call_id, ledger } => {
                 let result = self.ledger(ledger).map(|found| {
                     found.fenced = true;
                     found.sealed = true;
@@ -159,9 +168,9 @@ impl Storage {
                         found.entries.iter().map(|e| e.len() as u64).sum(),
                     )
                 });
-                Answer::Recovered { tag, result }
+                StorageReply::Recovered { call_id, result }
             }
-            Call::Append {
+            StorageCall::Append {
                 ledger,
                 entry,
                 body,
@@ -170,14 +179,14 @@ impl Storage {
                 let result = self
                     .ledger(ledger)
                     .and_then(|found| found.append(entry, body));
-                Answer::Appended {
+                StorageReply::Appended {
                     ledger,
                     entry,
                     result,
                 }
             }
-            Call::ReadLedger {
-                tag,
+            StorageCall::ReadLedger {
+                call_id,
                 ledger,
                 first,
                 last,
@@ -186,7 +195,7 @@ impl Storage {
                 let is_damaged = self.damaged.contains(&ledger);
                 let result = self.ledger(ledger).and_then(|found| {
                     if is_damaged {
-                        return Err(Fault::Damaged("a wrong checksum".to_owned()));
+                        return Err(StorageError::Corrupt("a wrong checksum".to_owned()));
                     }
                     let range = usize::try_from(first).unwrap_or(usize::MAX)
                         ..=usize::try_from(last).unwrap_or(usize::MAX);
@@ -194,33 +203,33 @@ impl Storage {
                         .entries
                         .get(range)
                         .map(<[Bytes]>::to_vec)
-                        .ok_or(Fault::Missing("no such entry".to_owned()))
+                        .ok_or(StorageError::NotFound("no such entry".to_owned()))
                 });
-                Answer::Read { tag, result }
+                StorageReply::Read { call_id, result }
             }
-            Call::SealLedger {
-                tag,
+            StorageCall::SealLedger {
+                call_id,
                 ledger,
                 last_entry,
                 ..
-            } => Answer::Sealed {
-                tag,
+            } => StorageReply::Sealed {
+                call_id,
                 result: self.ledger(ledger).and_then(|found| found.seal(last_entry)),
             },
-            Call::DeleteLedger { tag, ledger } => {
+            StorageCall::DeleteLedger { call_id, ledger } => {
                 self.ledgers.remove(&ledger);
                 self.deleted.push(ledger);
-                Answer::Deleted {
-                    tag,
+                StorageReply::Deleted {
+                    call_id,
                     result: Ok(()),
                 }
             }
-            Call::GetNode { tag, path } => Answer::Got {
-                tag,
+            StorageCall::GetNode { call_id, path } => StorageReply::Got {
+                call_id,
                 result: Ok(self.nodes.get(&path).cloned()),
             },
-            Call::PutNode {
-                tag,
+            StorageCall::PutNode {
+                call_id,
                 path,
                 value,
                 expect,
@@ -228,76 +237,82 @@ impl Storage {
             } => {
                 let found = self.nodes.get(&path).map(|(_, version)| *version);
                 let version = |path: &String| self.nodes.get(path).map(|(_, version)| *version);
-                let is_so = only_if
+                let conditions_hold = only_if
                     .iter()
                     .all(|(path, expect)| version(path) == *expect);
-                if found != expect || !is_so {
-                    return Answer::Put {
-                        tag,
-                        result: Err(Fault::Taken(format!("{path} is at {found:?}"))),
+                if found != expect || !conditions_hold {
+                    return StorageReply::Put {
+                        call_id,
+                        result: Err(StorageError::Fenced(format!("{path} is at {found:?}"))),
                     };
                 }
                 let version = found.map_or(0, |version| version + 1);
                 self.nodes.insert(path, (value, version));
-                Answer::Put {
-                    tag,
+                StorageReply::Put {
+                    call_id,
                     result: Ok(version),
                 }
             }
-            Call::DeleteNode { tag, path, expect } => {
+            StorageCall::DeleteNode {
+                call_id,
+                path,
+                expect,
+            } => {
                 let found = self.nodes.get(&path).map(|(_, version)| *version);
                 if found != Some(expect) {
-                    return Answer::NodeDeleted {
-                        tag,
-                        result: Err(Fault::Taken(format!("{path} is at {found:?}"))),
+                    return StorageReply::NodeDeleted {
+                        call_id,
+                        result: Err(StorageError::Fenced(format!("{path} is at {found:?}"))),
                     };
                 }
                 self.nodes.remove(&path);
-                Answer::NodeDeleted {
-                    tag,
+                StorageReply::NodeDeleted {
+                    call_id,
                     result: Ok(()),
                 }
             }
-            Call::ListNodes { tag, path } => {
+            StorageCall::ListNodes { call_id, path } => {
                 let below = format!("{path}/");
                 let names = self
                     .nodes
                     .keys()
                     .filter_map(|key| key.strip_prefix(&below).map(str::to_owned))
                     .collect();
-                Answer::Listed {
-                    tag,
+                StorageReply::Listed {
+                    call_id,
                     result: Ok(names),
                 }
             }
         }
     }
 
-    fn ledger(&mut self, ledger: i64) -> Result<&mut Ledger, Fault> {
+    fn ledger(&mut self, ledger: i64) -> Result<&mut Ledger, StorageError> {
         self.ledgers
             .get_mut(&ledger)
-            .ok_or(Fault::Missing(format!("ledger {ledger} does not exist")))
+            .ok_or(StorageError::NotFound(format!(
+                "ledger {ledger} does not exist"
+            )))
     }
 }
 
 impl Ledger {
-    fn append(&mut self, entry: i64, body: Bytes) -> Result<(), Fault> {
+    fn append(&mut self, entry: i64, body: Bytes) -> Result<(), StorageError> {
         if self.fenced {
-            return Err(Fault::Taken("fenced".to_owned()));
+            return Err(StorageError::Fenced("fenced".to_owned()));
         }
         if self.sealed || entry != self.entries.len() as i64 {
-            return Err(Fault::Refused(format!("entry {entry} is not next")));
+            return Err(StorageError::Rejected(format!("entry {entry} is not next")));
         }
         self.entries.push(body);
         Ok(())
     }
 
-    fn seal(&mut self, last_entry: i64) -> Result<(), Fault> {
+    fn seal(&mut self, last_entry: i64) -> Result<(), StorageError> {
         if self.fenced || self.sealed {
-            return Err(Fault::Refused("sealed already".to_owned()));
+            return Err(StorageError::Rejected("sealed already".to_owned()));
         }
         if last_entry >= self.entries.len() as i64 {
-            return Err(Fault::Refused("no such last entry".to_owned()));
+            return Err(StorageError::Rejected("no such last entry".to_owned()));
         }
         self.entries.truncate(last_entry as usize + 1);
         self.sealed = true;
@@ -306,63 +321,63 @@ impl Ledger {
 }
 
 /// Calls of one lane are carried out in order.
-fn lane(call: &Call) -> String {
+fn lane(call: &StorageCall) -> String {
     match call {
-        Call::CreateLedger { .. } => "create".to_owned(),
-        Call::RecoverLedger { ledger, .. }
-        | Call::Append { ledger, .. }
-        | Call::ReadLedger { ledger, .. }
-        | Call::SealLedger { ledger, .. }
-        | Call::DeleteLedger { ledger, .. } => format!("ledger {ledger}"),
-        Call::GetNode { path, .. }
-        | Call::PutNode { path, .. }
-        | Call::DeleteNode { path, .. }
-        | Call::ListNodes { path, .. } => path.clone(),
+        StorageCall::CreateLedger { .. } => "create".to_owned(),
+        StorageCall::RecoverLedger { ledger, .. }
+        | StorageCall::Append { ledger, .. }
+        | StorageCall::ReadLedger { ledger, .. }
+        | StorageCall::SealLedger { ledger, .. }
+        | StorageCall::DeleteLedger { ledger, .. } => format!("ledger {ledger}"),
+        StorageCall::GetNode { path, .. }
+        | StorageCall::PutNode { path, .. }
+        | StorageCall::DeleteNode { path, .. }
+        | StorageCall::ListNodes { path, .. } => path.clone(),
     }
 }
 
-fn refusal(call: &Call, fault: Fault) -> Answer {
+fn error_reply(call: &StorageCall, error: StorageError) -> StorageReply {
     match call {
-        Call::CreateLedger { tag, .. } => Answer::Created {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::CreateLedger { call_id, .. } => StorageReply::Created {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::RecoverLedger { tag, .. } => Answer::Recovered {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::RecoverLedger { call_id, .. } => StorageReply::Recovered {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::Append { ledger, entry, .. } => Answer::Appended {
+        StorageCall::Append { ledger, entry, .. } => StorageReply::Appended {
             ledger: *ledger,
             entry: *entry,
-            result: Err(fault),
+            result: Err(error),
         },
-        Call::ReadLedger { tag, .. } => Answer::Read {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::ReadLedger { call_id, .. } => StorageReply::Read {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::SealLedger { tag, .. } => Answer::Sealed {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::SealLedger { call_id, .. } => StorageReply::Sealed {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::DeleteLedger { tag, .. } => Answer::Deleted {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::DeleteLedger { call_id, .. } => StorageReply::Deleted {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::GetNode { tag, .. } => Answer::Got {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::GetNode { call_id, .. } => StorageReply::Got {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::PutNode { tag, .. } => Answer::Put {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::PutNode { call_id, .. } => StorageReply::Put {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::DeleteNode { tag, .. } => Answer::NodeDeleted {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::DeleteNode { call_id, .. } => StorageReply::NodeDeleted {
+            call_id: *call_id,
+            result: Err(error),
         },
-        Call::ListNodes { tag, .. } => Answer::Listed {
-            tag: *tag,
-            result: Err(fault),
+        StorageCall::ListNodes { call_id, .. } => StorageReply::Listed {
+            call_id: *call_id,
+            result: Err(error),
         },
     }
 }

@@ -4,11 +4,11 @@
 //! Who got the first chunk seen is its owner until the last chunk, or until it leaves. A chunk whose owner cannot
 //! take it now is parked; it is replayed when the owner can.
 
-pub(crate) mod parts;
+pub(crate) mod messages;
 
-use super::permits::Price;
+use super::permits::PermitCost;
+use crate::context::ClientKey;
 use crate::subscription::Subscription;
-use crate::turn::Seat;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,21 +28,23 @@ pub(crate) struct Chunk {
 
 /// Who owns which chunked message, and what waits for its owner.
 #[derive(Debug, Default)]
-pub(crate) struct Chunks {
-    owners: BTreeMap<u64, (u64, Seat)>,
+pub(crate) struct ChunkOwners {
+    owners: BTreeMap<u64, (u64, ClientKey)>,
     seen: u64,
-    parked: BTreeMap<Position, (Seat, u32)>,
+    parked: BTreeMap<Position, (ClientKey, u32)>,
     /// The same by owner, so that nobody looks at what waits for others.
-    by_owner: BTreeSet<(Seat, Position)>,
+    by_owner: BTreeSet<(ClientKey, Position)>,
 }
 
-impl Chunks {
-    pub fn owner(&self, chunk: &Chunk) -> Option<Seat> {
-        self.owners.get(&chunk.message).map(|(_, seat)| *seat)
+impl ChunkOwners {
+    pub fn owner(&self, chunk: &Chunk) -> Option<ClientKey> {
+        self.owners
+            .get(&chunk.message)
+            .map(|(_, client_key)| *client_key)
     }
 
     /// A chunk was delivered.
-    pub fn delivered(&mut self, chunk: Chunk, seat: Seat) {
+    pub fn on_delivered(&mut self, chunk: Chunk, client_key: ClientKey) {
         if chunk.is_last {
             self.owners.remove(&chunk.message);
             return;
@@ -58,11 +60,11 @@ impl Chunks {
             }
         }
         self.seen += 1;
-        self.owners.insert(chunk.message, (self.seen, seat));
+        self.owners.insert(chunk.message, (self.seen, client_key));
     }
 
     /// A chunk's owner cannot take it now.
-    pub fn park(&mut self, position: Position, owner: Seat, bytes: u32) {
+    pub fn park(&mut self, position: Position, owner: ClientKey, bytes: u32) {
         self.unpark(position);
         self.parked.insert(position, (owner, bytes));
         self.by_owner.insert((owner, position));
@@ -76,23 +78,24 @@ impl Chunks {
     }
 
     /// It was acknowledged.
-    pub fn acked(&mut self, position: Position) {
+    pub fn on_acked(&mut self, position: Position) {
         self.unpark(position);
     }
 
     /// Everything up to here was acknowledged.
-    pub fn acked_to(&mut self, mark: Position) {
-        self.parked.retain(|position, _| *position > mark);
-        self.by_owner.retain(|(_, position)| *position > mark);
+    pub fn on_mark_delete(&mut self, mark_delete: Position) {
+        self.parked.retain(|position, _| *position > mark_delete);
+        self.by_owner
+            .retain(|(_, position)| *position > mark_delete);
     }
 
     /// Who has the other chunks of a parked one.
-    pub fn waits_for(&self, position: Position) -> Option<Seat> {
+    pub fn parked_owner(&self, position: Position) -> Option<ClientKey> {
         self.parked.get(&position).map(|(owner, _)| *owner)
     }
 
     /// The first chunk that is parked for this consumer, if it comes before this one.
-    pub fn first_before(&self, owner: Seat, position: Position) -> Option<Position> {
+    pub fn first_before(&self, owner: ClientKey, position: Position) -> Option<Position> {
         let mut earlier = self
             .by_owner
             .range((owner, Position::EARLIEST)..(owner, position));
@@ -113,8 +116,8 @@ impl Chunks {
         self.by_owner.clear();
     }
 
-    fn parked_for(&self, seat: Seat) -> impl Iterator<Item = (Position, u32)> + '_ {
-        let own = (seat, Position::EARLIEST)..=(seat, Position::LATEST);
+    fn parked_for(&self, client_key: ClientKey) -> impl Iterator<Item = (Position, u32)> + '_ {
+        let own = (client_key, Position::EARLIEST)..=(client_key, Position::LATEST);
         let own = self.by_owner.range(own);
         own.filter_map(|(_, position)| Some((*position, self.parked.get(position)?.1)))
     }
@@ -126,14 +129,19 @@ impl Subscription {
         if self.chunks.parked.is_empty() {
             return;
         }
-        for consumer in self.consumers.iter().filter(|found| found.is_available()) {
+        for consumer in self
+            .consumers
+            .iter()
+            .filter(|consumer| consumer.is_available())
+        {
             let permits = usize::try_from(consumer.permits).unwrap_or(0);
-            let able = |(_, bytes): &(Position, u32)| consumer.has_room_for(*bytes as usize);
+            let has_capacity =
+                |(_, bytes): &(Position, u32)| consumer.has_capacity_for(*bytes as usize);
             let due: Vec<(Position, u32)> = self
                 .chunks
-                .parked_for(consumer.seat)
+                .parked_for(consumer.client_key)
                 .take(permits)
-                .take_while(able)
+                .take_while(has_capacity)
                 .collect();
             for (position, bytes) in due {
                 self.chunks.unpark(position);
@@ -144,16 +152,20 @@ impl Subscription {
 
     /// Whether an earlier chunk of the same message was given back, or was parked and can be taken now, after this one was
     /// read again. Nobody can begin in the middle of a message, so this one is read once more, behind the other.
-    pub(in crate::dispatch) fn overtakes_a_chunk(&self, position: Position, price: &Price) -> bool {
+    pub(in crate::dispatch) fn overtakes_earlier_chunk(
+        &self,
+        position: Position,
+        cost: &PermitCost,
+    ) -> bool {
         let first = self.replay.first_unread();
-        let (Some(first), Some(chunk)) = (first.filter(|at| *at < position), &price.chunk) else {
+        let (Some(first), Some(chunk)) = (first.filter(|at| *at < position), &cost.chunk) else {
             return false;
         };
         // Of one that nobody was sent yet the others may not be known either. (Where keys are kept in order, nobody owns chunks.)
-        if self.chunks.owner(chunk).is_some() && !self.parts.knows(position) {
+        if self.chunks.owner(chunk).is_some() && !self.chunked_messages.contains(position) {
             return true;
         }
-        let chunks = self.parts.chunks_of(chunk, position);
+        let chunks = self.chunked_messages.chunks_of(chunk, position);
         let mut before = chunks
             .into_iter()
             .flat_map(|all| all.range(first..position));
@@ -161,11 +173,11 @@ impl Subscription {
     }
 
     /// The owners are gone: their chunked messages begin anew with somebody else.
-    pub(crate) fn disown_chunks(&mut self, seats: &BTreeSet<Seat>) {
+    pub(crate) fn release_chunks(&mut self, client_keys: &BTreeSet<ClientKey>) {
         let owners = &mut self.chunks.owners;
-        owners.retain(|_, (_, owner)| !seats.contains(owner));
-        for seat in seats {
-            let parked: Vec<(Position, u32)> = self.chunks.parked_for(*seat).collect();
+        owners.retain(|_, (_, owner)| !client_keys.contains(owner));
+        for client_key in client_keys {
+            let parked: Vec<(Position, u32)> = self.chunks.parked_for(*client_key).collect();
             for (position, bytes) in parked {
                 self.chunks.unpark(position);
                 self.replay.add(position, bytes);
@@ -176,8 +188,8 @@ impl Subscription {
     /// Whether a parked chunk waits though its owner could take it.
     pub(crate) fn has_stalled_chunk(&self) -> bool {
         self.consumers.iter().any(|consumer| {
-            let first = self.chunks.parked_for(consumer.seat).next();
-            first.is_some_and(|(_, bytes)| consumer.has_room_for(bytes as usize))
+            let first = self.chunks.parked_for(consumer.client_key).next();
+            first.is_some_and(|(_, bytes)| consumer.has_capacity_for(bytes as usize))
         })
     }
 }

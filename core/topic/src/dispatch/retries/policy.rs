@@ -11,14 +11,14 @@ const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
 /// `true`: what a consumer had whose connection broke counts as given back.
 const COUNT_LOST: &str = "hulse.dead-letter.count-lost-connections";
 /// A subscription that is made there before the first one comes.
-const INITIAL: &str = "hulse.dead-letter.initial-subscription";
+const INITIAL_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscription";
 /// How long a message rests that was given back for the first time, milliseconds; twice as long each time after.
 const BACKOFF: &str = "hulse.redelivery.backoff-ms";
 /// And never longer than this.
 const BACKOFF_MAX: &str = "hulse.redelivery.backoff-max-ms";
 
 /// All that begin so are ours: one that we do not know is a slip of the pen.
-const OURS: [&str; 2] = ["hulse.dead-letter.", "hulse.redelivery."];
+const RESERVED_PREFIXES: [&str; 2] = ["hulse.dead-letter.", "hulse.redelivery."];
 
 const DELIVERIES_MAX: u64 = 1_000_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
@@ -29,88 +29,94 @@ const BYTES_MAX: usize = 256 * 1024;
 
 /// The policy of one subscription. Only Shared and Key_Shared subscriptions count deliveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Policy {
+pub(crate) struct RetryPolicy {
     /// A message that was delivered so often and is given back is not delivered again; `None`: no end.
     deliveries_max: Option<u32>,
-    pub counts_lost: bool,
+    pub counts_lost_connections: bool,
     target: Option<TopicName>,
     pub initial_subscription: Option<String>,
     backoff: Duration,
     backoff_max: Duration,
 }
 
-impl Policy {
+impl RetryPolicy {
     /// Of a subscription whose properties were checked when they were given.
-    pub fn of(cursor: &Cursor) -> Policy {
+    pub fn from_cursor(cursor: &Cursor) -> RetryPolicy {
         let pairs = cursor.string_properties().iter();
-        Policy::read(pairs.map(|(key, value)| (key.as_str(), value.as_str()))).unwrap_or_default()
+        RetryPolicy::parse(pairs.map(|(key, value)| (key.as_str(), value.as_str())))
+            .unwrap_or_default()
     }
 
     /// The first mistake, in words for who made it.
-    fn read<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Policy, String> {
-        let mut policy = Policy::default();
+    fn parse<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Result<RetryPolicy, String> {
+        let mut policy = RetryPolicy::default();
         let mut backoff_max = None;
         for (key, value) in pairs {
             match key {
                 DELIVERIES => {
-                    let most = number(key, value, DELIVERIES_MAX)?;
-                    policy.deliveries_max = u32::try_from(most).ok();
+                    let max = number(key, value, DELIVERIES_MAX)?;
+                    policy.deliveries_max = u32::try_from(max).ok();
                 }
                 COUNT_LOST => {
                     let counts = value.parse();
-                    policy.counts_lost = counts
+                    policy.counts_lost_connections = counts
                         .map_err(|_| format!("{COUNT_LOST} is true or false, not '{value}'"))?;
                 }
                 TARGET => policy.target = Some(target(value)?),
-                INITIAL if value.is_empty() || is_reserved(value) => {
-                    return Err(format!("{INITIAL} cannot be '{value}'"));
+                INITIAL_SUBSCRIPTION if value.is_empty() || is_reserved(value) => {
+                    return Err(format!("{INITIAL_SUBSCRIPTION} cannot be '{value}'"));
                 }
-                INITIAL => policy.initial_subscription = Some(value.to_owned()),
+                INITIAL_SUBSCRIPTION => policy.initial_subscription = Some(value.to_owned()),
                 BACKOFF => policy.backoff = Duration::from_millis(number(key, value, DAY_MS)?),
                 BACKOFF_MAX => backoff_max = Some(number(key, value, DAY_MS)?),
-                _ if OURS.iter().any(|ours| key.starts_with(ours)) => {
+                _ if RESERVED_PREFIXES
+                    .iter()
+                    .any(|prefix| key.starts_with(prefix)) =>
+                {
                     return Err(format!(
-                        "There is no property {key}; there are {DELIVERIES}, {COUNT_LOST}, {TARGET}, {INITIAL}, \
+                        "There is no property {key}; there are {DELIVERIES}, {COUNT_LOST}, {TARGET}, {INITIAL_SUBSCRIPTION}, \
                          {BACKOFF} and {BACKOFF_MAX}"
                     ));
                 }
                 _ => {}
             }
         }
-        let needs_end =
-            policy.target.is_some() || policy.initial_subscription.is_some() || policy.counts_lost;
-        if needs_end && policy.deliveries_max.is_none() {
+        let needs_limit = policy.target.is_some()
+            || policy.initial_subscription.is_some()
+            || policy.counts_lost_connections;
+        if needs_limit && policy.deliveries_max.is_none() {
             return Err(format!(
-                "{TARGET}, {INITIAL} and {COUNT_LOST} need {DELIVERIES}"
+                "{TARGET}, {INITIAL_SUBSCRIPTION} and {COUNT_LOST} need {DELIVERIES}"
             ));
         }
-        let least = policy.backoff;
-        if backoff_max.is_some_and(|most| least.is_zero() || Duration::from_millis(most) < least) {
+        let min = policy.backoff;
+        if backoff_max.is_some_and(|max| min.is_zero() || Duration::from_millis(max) < min) {
             return Err(format!(
                 "{BACKOFF_MAX} needs {BACKOFF}, and to be no less than that"
             ));
         }
-        let most = Duration::from_millis(backoff_max.unwrap_or(BACKOFF_MAX_DEFAULT_MS));
-        policy.backoff_max = most.max(least);
+        let max = Duration::from_millis(backoff_max.unwrap_or(BACKOFF_MAX_DEFAULT_MS));
+        policy.backoff_max = max.max(min);
         Ok(policy)
     }
 
     /// Whether it says anything.
-    pub fn is_none(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.deliveries_max.is_none() && self.backoff.is_zero()
     }
 
     /// Whether a message that was given back so often is given up.
-    pub fn gives_up(&self, given_back: u32) -> bool {
-        self.deliveries_max.is_some_and(|most| given_back >= most)
+    pub fn is_exhausted(&self, redelivery_count: u32) -> bool {
+        self.deliveries_max
+            .is_some_and(|max| redelivery_count >= max)
     }
 
     /// How long a message rests that was given back so often. One that is given up does not.
-    pub fn rest(&self, given_back: u32) -> Duration {
-        if self.gives_up(given_back) {
+    pub fn backoff_for(&self, redelivery_count: u32) -> Duration {
+        if self.is_exhausted(redelivery_count) {
             return Duration::ZERO;
         }
-        let doubled = 1u32 << given_back.saturating_sub(1).min(31);
+        let doubled = 1u32 << redelivery_count.saturating_sub(1).min(31);
         self.backoff.saturating_mul(doubled).min(self.backoff_max)
     }
 
@@ -141,7 +147,7 @@ pub(crate) fn check_properties(
         ));
     }
     let pairs = properties.iter();
-    let policy = Policy::read(pairs.map(|(key, value)| (key.as_str(), value.as_str())))?;
+    let policy = RetryPolicy::parse(pairs.map(|(key, value)| (key.as_str(), value.as_str())))?;
     if policy.deliveries_max.is_none() {
         return Ok(());
     }
@@ -152,12 +158,12 @@ pub(crate) fn check_properties(
     }
 }
 
-fn number(key: &str, value: &str, most: u64) -> Result<u64, String> {
+fn number(key: &str, value: &str, max: u64) -> Result<u64, String> {
     let number = value
         .parse()
         .ok()
-        .filter(|number| (1..=most).contains(number));
-    number.ok_or_else(|| format!("{key} is a number from 1 to {most}, not '{value}'"))
+        .filter(|number| (1..=max).contains(number));
+    number.ok_or_else(|| format!("{key} is a number from 1 to {max}, not '{value}'"))
 }
 
 fn target(value: &str) -> Result<TopicName, String> {

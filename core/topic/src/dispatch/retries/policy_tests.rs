@@ -1,4 +1,4 @@
-use super::{Policy, check_properties};
+use super::{RetryPolicy, check_properties};
 use hulse_model::TopicName;
 use std::time::Duration;
 
@@ -10,35 +10,35 @@ fn check(pairs: &[(&str, &str)]) -> Result<(), String> {
 }
 
 #[test]
-fn a_mistake_is_told_to_who_makes_it() {
-    let most = "hulse.dead-letter.max-deliveries";
+fn invalid_properties_are_rejected_with_a_reason() {
+    let max = "hulse.dead-letter.max-deliveries";
     let target = "hulse.dead-letter.topic";
     let backoff = "hulse.redelivery.backoff-ms";
     let backoff_max = "hulse.redelivery.backoff-max-ms";
     assert_eq!(check(&[("color", "red"), ("hulse.other", "x")]), Ok(()));
     assert_eq!(
-        check(&[(most, "3"), (target, "graves"), (backoff, "100")]),
+        check(&[(max, "3"), (target, "graves"), (backoff, "100")]),
         Ok(())
     );
     assert_eq!(check(&[(backoff, "100"), (backoff_max, "100")]), Ok(()));
-    for (mistake, pairs) in [
-        ("from 1 to 1000000, not '0'", vec![(most, "0")]),
-        ("not 'three'", vec![(most, "three")]),
+    for (expected, pairs) in [
+        ("from 1 to 1000000, not '0'", vec![(max, "0")]),
+        ("not 'three'", vec![(max, "three")]),
         ("not '-1'", vec![(backoff, "-1")]),
         ("need hulse.dead-letter.max-deliveries", vec![(target, "x")]),
         (
             "cannot be 'pulsar.dedup'",
             vec![
-                (most, "3"),
+                (max, "3"),
                 ("hulse.dead-letter.initial-subscription", "pulsar.dedup"),
             ],
         ),
         (
             "keeps nothing",
-            vec![(most, "3"), (target, "non-persistent://a/b/c")],
+            vec![(max, "3"), (target, "non-persistent://a/b/c")],
         ),
-        ("the topic itself", vec![(most, "3"), (target, "t")]),
-        ("a/b/c/d", vec![(most, "3"), (target, "a/b/c/d")]),
+        ("the topic itself", vec![(max, "3"), (target, "t")]),
+        ("a/b/c/d", vec![(max, "3"), (target, "a/b/c/d")]),
         (
             "no less than that",
             vec![(backoff, "100"), (backoff_max, "99")],
@@ -52,8 +52,8 @@ fn a_mistake_is_told_to_who_makes_it() {
             vec![("hulse.dead-letter.max-delivery", "3")],
         ),
     ] {
-        let said = check(&pairs).unwrap_err();
-        assert!(said.contains(mistake), "{mistake}: {said}");
+        let error = check(&pairs).unwrap_err();
+        assert!(error.contains(expected), "{expected}: {error}");
     }
     let long = "x".repeat(300_000);
     assert!(
@@ -64,38 +64,39 @@ fn a_mistake_is_told_to_who_makes_it() {
 }
 
 #[test]
-fn a_name_that_cannot_be_made_up_is_asked_for() {
+fn invalid_default_topic_name_requires_an_explicit_one() {
     let topic = TopicName::parse("t").unwrap();
     let pairs = [(
         "hulse.dead-letter.max-deliveries".to_owned(),
         "3".to_owned(),
     )];
-    let said = check_properties(&topic, "a/b", &pairs).unwrap_err();
+    let error = check_properties(&topic, "a/b", &pairs).unwrap_err();
     assert!(
-        said.contains("name one with hulse.dead-letter.topic"),
-        "{said}"
+        error.contains("name one with hulse.dead-letter.topic"),
+        "{error}"
     );
 }
 
 #[test]
-fn rests_double_up_to_a_limit() {
+fn backoff_doubles_up_to_the_maximum() {
     let pairs = [
         ("hulse.redelivery.backoff-ms", "100"),
         ("hulse.redelivery.backoff-max-ms", "350"),
         ("hulse.dead-letter.max-deliveries", "5"),
     ];
-    let policy = Policy::read(pairs.into_iter()).unwrap();
-    let rests: Vec<u128> = (1..=5)
-        .map(|count| policy.rest(count).as_millis())
+    let policy = RetryPolicy::parse(pairs.into_iter()).unwrap();
+    let backoffs: Vec<u128> = (1..=5)
+        .map(|count| policy.backoff_for(count).as_millis())
         .collect();
-    assert_eq!(rests, [100, 200, 350, 350, 0], "given up at once");
-    let endless = Policy::read([("hulse.redelivery.backoff-ms", "100")].into_iter()).unwrap();
-    assert_eq!(endless.rest(u32::MAX), Duration::from_secs(600));
+    assert_eq!(backoffs, [100, 200, 350, 350, 0], "given up at once");
+    let unlimited =
+        RetryPolicy::parse([("hulse.redelivery.backoff-ms", "100")].into_iter()).unwrap();
+    assert_eq!(unlimited.backoff_for(u32::MAX), Duration::from_secs(600));
 }
 
 #[test]
-fn partitions_share_the_topic_that_clients_would_choose() {
+fn partitions_share_the_default_dead_letter_topic() {
     let topic = TopicName::parse("persistent://a/b/t-partition-3").unwrap();
-    let target = Policy::default().target(&topic, "sub").unwrap();
+    let target = RetryPolicy::default().target(&topic, "sub").unwrap();
     assert_eq!(target.as_str(), "persistent://a/b/t-sub-DLQ");
 }

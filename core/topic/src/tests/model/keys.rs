@@ -1,11 +1,11 @@
 //! Keys: which message has which, and what must be true of a Key_Shared subscription.
 
-use super::{AHEAD_MAX, Model, due_ms};
+use super::{LOOK_AHEAD_MAX, Model, due_ms};
 use crate::SubscriptionStats;
 use bytes::Bytes;
 use hulse_events::{Delivery, SubscriptionType};
 use hulse_model::Position;
-use hulse_model::hash::consistent_hash_slot;
+use hulse_model::hash::consistent_sticky_key_hash;
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::peek::peek;
@@ -16,13 +16,13 @@ const KEYS: u8 = 6;
 
 impl Model {
     /// The same entry with one of a few keys, if that matters.
-    pub(super) fn with_key(&self, body: Bytes, which: u8) -> Bytes {
+    pub(super) fn with_key(&self, body: Bytes, pick: u8) -> Bytes {
         let headers = EntryHeaders::parse(&body).unwrap();
         if self.kind != SubscriptionType::KeyShared {
             return body;
         }
         let mut metadata = MessageMetadata::decode(headers.metadata).unwrap();
-        metadata.partition_key = Some(format!("key {}", which / 3 % KEYS));
+        metadata.partition_key = Some(format!("key {}", pick / 3 % KEYS));
         encode_entry(&metadata, b"keyed")
     }
 
@@ -34,22 +34,22 @@ impl Model {
         }
         let position = delivery.position;
         let key = key_of(&delivery.entry);
-        for (other, body) in &self.world.log.entries {
+        for (other, body) in &self.fixture.log.entries {
             if key_of(body) != key {
                 continue;
             }
-            for (holder, seat) in &self.seats {
+            for (holder, state) in &self.consumers {
                 assert!(
-                    *holder == session || !seat.held.contains_key(other),
+                    *holder == session || !state.held.contains_key(other),
                     "{position} was delivered to {session} while {holder} has {other} of its key"
                 );
             }
             let is_before = *other < position && due_ms(body) == 0;
             assert!(
                 !is_before
-                    || self.is_given_up(*other)
-                    || !self.is_wanted(*other)
-                    || self.seats[&session].held.contains_key(other),
+                    || self.is_dead_lettered(*other)
+                    || !self.is_unacked(*other)
+                    || self.consumers[&session].held.contains_key(other),
                 "{position} overtook {other} of its key"
             );
         }
@@ -57,20 +57,20 @@ impl Model {
 
     /// Asked of an entry that is wanted. It may wait for the consumer of its key, and for another one that still has some
     /// of that key; or for everybody, when many wait.
-    pub(super) fn waits_for_its_key(
+    pub(super) fn check_key_not_stalled(
         &self,
         position: Position,
         body: &[u8],
         subscription: &SubscriptionStats,
-        able: &[bool],
+        can_receive: &[bool],
     ) {
-        let slot = consistent_hash_slot(key_of(body).as_bytes()) as i32;
+        let hash = consistent_sticky_key_hash(key_of(body).as_bytes()) as i32;
         let mut owner = None;
-        for (consumer, able) in subscription.consumers.iter().zip(able) {
-            let mut slots = consumer.slots.iter();
-            if slots.any(|(first, last)| (*first..=*last).contains(&slot)) {
+        for (consumer, can_receive) in subscription.consumers.iter().zip(can_receive) {
+            let mut ranges = consumer.hash_ranges.iter();
+            if ranges.any(|(first, last)| (*first..=*last).contains(&hash)) {
                 assert_eq!(owner, None, "a key belongs to one consumer");
-                owner = Some((consumer.session.0, *able));
+                owner = Some((consumer.session.0, *can_receive));
             }
         }
         let Some((owner, is_able)) = owner else {
@@ -78,19 +78,19 @@ impl Model {
             return;
         };
         let has_key = |other: &Position| {
-            let entry = self.world.log.entries.get(other);
+            let entry = self.fixture.log.entries.get(other);
             entry.is_some_and(|other| key_of(other) == key_of(body))
         };
         let drains = self
-            .seats
+            .consumers
             .iter()
-            .any(|(session, seat)| *session != owner && seat.held.keys().any(has_key));
+            .any(|(session, state)| *session != owner && state.held.keys().any(has_key));
         let held = self
-            .seats
+            .consumers
             .values()
-            .any(|seat| seat.held.contains_key(&position));
-        let is_due = due_ms(body) <= self.world.now().wall.0;
-        let is_full = subscription.replay_entries >= AHEAD_MAX;
+            .any(|state| state.held.contains_key(&position));
+        let is_due = due_ms(body) <= self.fixture.now().wall.0;
+        let is_full = subscription.replay_entries >= LOOK_AHEAD_MAX;
         assert!(
             held || !is_able || !is_due || drains || is_full,
             "{position} waits though the consumer of its key has permits"

@@ -9,19 +9,19 @@ mod keys;
 mod permits;
 mod stalls;
 
-use super::world::World;
+use super::fixture::Fixture;
 
 /// What good clients do: each session's consumer 1 acknowledges all it is given and grants again what that cost, until
 /// nothing more comes. Answers who was given which entry, in that order.
-fn consume(world: &mut World, sessions: &[u64]) -> Vec<(u64, i64)> {
+fn consume(fixture: &mut Fixture, sessions: &[u64]) -> Vec<(u64, i64)> {
     let mut all = Vec::new();
     loop {
         let before = all.len();
         for session in sessions {
-            for delivery in world.got(*session) {
+            for delivery in fixture.take_deliveries(*session) {
                 all.push((*session, delivery.position.entry));
-                world.flow(*session, 1, delivery.permits);
-                world.ack(*session, 1, &[delivery.position]);
+                fixture.flow(*session, 1, delivery.permits);
+                fixture.ack(*session, 1, &[delivery.position]);
             }
         }
         if all.len() == before {
@@ -31,15 +31,15 @@ fn consume(world: &mut World, sessions: &[u64]) -> Vec<(u64, i64)> {
 }
 
 /// Each entry once, in order, whoever was given it and however often.
-fn entries(given: Vec<(u64, i64)>) -> Vec<i64> {
-    let mut entries: Vec<i64> = given.into_iter().map(|(_, entry)| entry).collect();
+fn entries(delivered: Vec<(u64, i64)>) -> Vec<i64> {
+    let mut entries: Vec<i64> = delivered.into_iter().map(|(_, entry)| entry).collect();
     entries.sort_unstable();
     entries.dedup();
     entries
 }
 
-fn backlog(world: &World) -> u64 {
-    world.topic.stats().subscriptions[0].backlog_entries
+fn backlog(fixture: &Fixture) -> u64 {
+    fixture.topic.stats().subscriptions[0].backlog_entries
 }
 
 /// Those that have to be there: numbers of apache/pulsar, and one of each of two clients.
@@ -48,7 +48,7 @@ const REPORTS: [u32; 42] = [
     14902, 12208, 26236, 25706, 26395, 25120, 14319, 25540, 25985, 19966, 22709, 4849, 742, 26304,
     26485, 18236, 18620, 5969, 23436, 12075, 21045, 15146, 23912, 26240, 13408, 5896, 10734, 23480,
 ];
-const OF_CLIENTS: [&str; 2] = ["pulsar-client-go#659", "pulsar-rs#189"];
+const CLIENT_REPORTS: [&str; 2] = ["pulsar-client-go#659", "pulsar-rs#189"];
 
 /// `docs/reported.md` promises a test for each report.
 #[test]
@@ -61,7 +61,7 @@ fn every_report_names_a_test_that_exists() {
         .filter(|line| line.starts_with("| ["))
         .collect();
     let of_pulsar = REPORTS.map(|number| format!("pulsar#{number}"));
-    for report in of_pulsar.iter().map(String::as_str).chain(OF_CLIENTS) {
+    for report in of_pulsar.iter().map(String::as_str).chain(CLIENT_REPORTS) {
         let start = format!("| [{report}](");
         let found = rows.iter().filter(|row| row.starts_with(&start)).count();
         assert_eq!(found, 1, "rows of {report}");
@@ -74,8 +74,8 @@ fn every_report_names_a_test_that_exists() {
                 .strip_prefix("[`")
                 .and_then(|test| test.strip_suffix(')'));
             let (name, path) = link.and_then(|link| link.split_once("`](../")).expect(test);
-            let is_there = read(path).contains(&format!("#[test]\nfn {name}()"));
-            assert!(is_there, "{test}");
+            let exists = read(path).contains(&format!("#[test]\nfn {name}()"));
+            assert!(exists, "{test}");
         }
     }
 }

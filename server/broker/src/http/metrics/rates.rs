@@ -4,45 +4,45 @@
 //! What was seen is kept until the next look, of a hundred thousand sleeping topics too: their names are shared with those who
 //! know them anyway, their totals take a few bytes.
 
-use super::small_numbers::SmallNumbers;
-use hulse_model::Moment;
+use super::varint_vec::VarintVec;
+use hulse_model::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Looks closer together than this see the rates of the look before.
-const SPAN_MIN: Duration = Duration::from_secs(10);
+const INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// What was seen of some things at the look before, `N` totals of each.
 pub struct Rates<K, const N: usize> {
-    at: Option<Moment>,
-    seen: Seen<K>,
+    at: Option<Instant>,
+    snapshot: Snapshot<K>,
     /// Those that are not 0.
     rates: BTreeMap<K, [f64; N]>,
 }
 
 /// Totals in the order of their keys.
-struct Seen<K> {
+struct Snapshot<K> {
     keys: Vec<K>,
-    totals: SmallNumbers,
+    totals: VarintVec,
 }
 
 /// A look at all of them, in the order of their keys. One that does not come to its end changes nothing.
-pub struct Look<'a, K, const N: usize> {
-    before: &'a mut Rates<K, N>,
-    now: Moment,
+pub struct Scrape<'a, K, const N: usize> {
+    previous: &'a mut Rates<K, N>,
+    now: Instant,
     /// Since the look before; `None`: that was just now, and its rates hold.
     seconds: Option<f64>,
     /// The first key of the look before that is not passed yet, and where its totals are.
     next: (usize, usize),
-    seen: Seen<K>,
+    snapshot: Snapshot<K>,
     rates: BTreeMap<K, [f64; N]>,
 }
 
-impl<K> Default for Seen<K> {
-    fn default() -> Seen<K> {
-        Seen {
+impl<K> Default for Snapshot<K> {
+    fn default() -> Snapshot<K> {
+        Snapshot {
             keys: Vec::new(),
-            totals: SmallNumbers::default(),
+            totals: VarintVec::default(),
         }
     }
 }
@@ -51,7 +51,7 @@ impl<K, const N: usize> Default for Rates<K, N> {
     fn default() -> Rates<K, N> {
         Rates {
             at: None,
-            seen: Seen::default(),
+            snapshot: Snapshot::default(),
             rates: BTreeMap::new(),
         }
     }
@@ -59,37 +59,37 @@ impl<K, const N: usize> Default for Rates<K, N> {
 
 impl<K: Ord + Clone, const N: usize> Rates<K, N> {
     /// Begins a look.
-    pub fn look(&mut self, now: Moment) -> Look<'_, K, N> {
+    pub fn begin_scrape(&mut self, now: Instant) -> Scrape<'_, K, N> {
         let seconds = match self.at.map(|at| now.since(at)) {
-            Some(span) if span < SPAN_MIN => None,
+            Some(span) if span < INTERVAL_MIN => None,
             span => Some(span.map_or(f64::INFINITY, |span| span.as_secs_f64())),
         };
-        Look {
-            before: self,
+        Scrape {
+            previous: self,
             now,
             seconds,
             next: (0, 0),
-            seen: Seen::default(),
+            snapshot: Snapshot::default(),
             rates: BTreeMap::new(),
         }
     }
 }
 
-impl<K: Ord + Clone, const N: usize> Look<'_, K, N> {
+impl<K: Ord + Clone, const N: usize> Scrape<'_, K, N> {
     /// The rates of the next one; 0 until there were two looks. `began` is where its totals did if it was not there at the
     /// last one.
-    pub fn rates_of(&mut self, key: &K, totals: [u64; N], began: [u64; N]) -> [f64; N] {
+    pub fn rates_of(&mut self, key: &K, totals: [u64; N], baseline: [u64; N]) -> [f64; N] {
         let Some(seconds) = self.seconds else {
-            return self.before.rates.get(key).copied().unwrap_or([0.0; N]);
+            return self.previous.rates.get(key).copied().unwrap_or([0.0; N]);
         };
-        let before = self.totals_before(key).unwrap_or(began);
+        let previous = self.previous_totals(key).unwrap_or(baseline);
         let mut rates = [0.0; N];
-        for ((rate, now), before) in rates.iter_mut().zip(totals).zip(before) {
-            *rate = now.saturating_sub(before) as f64 / seconds;
+        for ((rate, now), previous) in rates.iter_mut().zip(totals).zip(previous) {
+            *rate = now.saturating_sub(previous) as f64 / seconds;
         }
-        self.seen.keys.push(key.clone());
+        self.snapshot.keys.push(key.clone());
         for total in totals {
-            self.seen.totals.push(total);
+            self.snapshot.totals.push(total);
         }
         if rates != [0.0; N] {
             self.rates.insert(key.clone(), rates);
@@ -97,34 +97,34 @@ impl<K: Ord + Clone, const N: usize> Look<'_, K, N> {
         rates
     }
 
-    fn totals_before(&mut self, key: &K) -> Option<[u64; N]> {
+    fn previous_totals(&mut self, key: &K) -> Option<[u64; N]> {
         let (next, at) = &mut self.next;
         loop {
-            let seen = self.before.seen.keys.get(*next)?;
-            if seen > key {
+            let previous_key = self.previous.snapshot.keys.get(*next)?;
+            if previous_key > key {
                 return None;
             }
             let mut totals = [0; N];
             for total in &mut totals {
-                *total = self.before.seen.totals.next(at)?;
+                *total = self.previous.snapshot.totals.next(at)?;
             }
             *next += 1;
-            if seen == key {
+            if previous_key == key {
                 return Some(totals);
             }
         }
     }
 
     /// All were there: the next look is compared with this one.
-    pub fn end(mut self) {
+    pub fn finish(mut self) {
         if self.seconds.is_none() {
             return;
         }
-        self.seen.keys.shrink_to_fit();
-        self.seen.totals.end();
-        *self.before = Rates {
+        self.snapshot.keys.shrink_to_fit();
+        self.snapshot.totals.shrink_to_fit();
+        *self.previous = Rates {
             at: Some(self.now),
-            seen: self.seen,
+            snapshot: self.snapshot,
             rates: self.rates,
         };
     }
@@ -133,62 +133,62 @@ impl<K: Ord + Clone, const N: usize> Look<'_, K, N> {
 #[cfg(test)]
 mod tests {
     use super::Rates;
-    use hulse_model::{Moment, Now};
+    use hulse_model::{Instant, Now};
 
-    fn second(second: u64) -> Moment {
-        Now::at_millis(second * 1000).moment
+    fn second(second: u64) -> Instant {
+        Now::at_millis(second * 1000).instant
     }
 
     #[test]
-    fn rates_span_the_time_between_two_looks() {
+    fn rates_cover_the_interval_between_scrapes() {
         let mut rates = Rates::default();
-        let mut look = |seconds, totals| {
-            let mut look = rates.look(second(seconds));
-            let found = look.rates_of(&"t", totals, [0; 4]);
-            look.end();
+        let mut scrape = |seconds, totals| {
+            let mut scrape = rates.begin_scrape(second(seconds));
+            let found = scrape.rates_of(&"t", totals, [0; 4]);
+            scrape.finish();
             found
         };
-        assert_eq!(look(0, [100, 1000, 0, 0]), [0.0; 4]);
-        assert_eq!(look(5, [200, 1000, 0, 0]), [0.0; 4], "too close");
-        assert_eq!(look(20, [300, 3000, 20, 0]), [10.0, 100.0, 1.0, 0.0]);
-        let too_close = look(25, [900, 9000, 90, 0]);
+        assert_eq!(scrape(0, [100, 1000, 0, 0]), [0.0; 4]);
+        assert_eq!(scrape(5, [200, 1000, 0, 0]), [0.0; 4], "too close");
+        assert_eq!(scrape(20, [300, 3000, 20, 0]), [10.0, 100.0, 1.0, 0.0]);
+        let too_close = scrape(25, [900, 9000, 90, 0]);
         assert_eq!(too_close, [10.0, 100.0, 1.0, 0.0], "too close");
-        assert_eq!(look(30, [10, 0, 0, 0]), [0.0; 4], "begun anew");
+        assert_eq!(scrape(30, [10, 0, 0, 0]), [0.0; 4], "begun anew");
     }
 
     #[test]
-    fn each_is_compared_with_itself_while_others_come_and_go() {
+    fn rates_stay_per_key_when_keys_change() {
         let mut rates = Rates::default();
-        let mut look = |seconds, all: &[(&'static str, u64)]| {
-            let mut look = rates.look(second(seconds));
+        let mut scrape = |seconds, all: &[(&'static str, u64)]| {
+            let mut scrape = rates.begin_scrape(second(seconds));
             let found = all.iter().map(|(key, total)| {
-                let began = if *key == "level" { *total } else { 0 };
-                look.rates_of(key, [*total], [began])[0]
+                let baseline = if *key == "level" { *total } else { 0 };
+                scrape.rates_of(key, [*total], [baseline])[0]
             });
             let found: Vec<f64> = found.collect();
-            look.end();
+            scrape.finish();
             found
         };
-        look(0, &[("a", 1000), ("c", 500), ("e", 70_000), ("f", 1)]);
-        let found = look(10, &[("b", 20), ("c", 600), ("f", 1), ("level", 9)]);
+        scrape(0, &[("a", 1000), ("c", 500), ("e", 70_000), ("f", 1)]);
+        let found = scrape(10, &[("b", 20), ("c", 600), ("f", 1), ("level", 9)]);
         assert_eq!(found, [2.0, 10.0, 0.0, 0.0]);
-        let found = look(20, &[("c", 600), ("e", 10), ("level", 19)]);
+        let found = scrape(20, &[("c", 600), ("e", 10), ("level", 19)]);
         assert_eq!(found, [0.0, 1.0, 1.0]);
     }
 
     #[test]
-    fn a_look_that_was_cut_short_is_none() {
+    fn unfinished_scrape_is_ignored() {
         let mut rates = Rates::default();
         for (seconds, all, ends) in [(0, [1, 100], true), (10, [1, 0], false)] {
-            let mut look = rates.look(second(seconds));
+            let mut scrape = rates.begin_scrape(second(seconds));
             for (key, total) in all.into_iter().enumerate().take(if ends { 2 } else { 1 }) {
-                look.rates_of(&key, [total], [0]);
+                scrape.rates_of(&key, [total], [0]);
             }
             if ends {
-                look.end();
+                scrape.finish();
             }
         }
-        let mut look = rates.look(second(20));
-        assert_eq!(look.rates_of(&1, [120], [0]), [1.0], "not 6, as if new");
+        let mut scrape = rates.begin_scrape(second(20));
+        assert_eq!(scrape.rates_of(&1, [120], [0]), [1.0], "not 6, as if new");
     }
 }

@@ -1,7 +1,7 @@
 //! The metrics page as text, piece by piece: the next piece is made when the one before is on its way, so a reader who is slow
 //! or gone costs nothing but the numbers. Its length is known before, as that of any other page.
 
-use super::lines::{Column, Kind, Part, Subjects, Value, write_label};
+use super::samples::{Column, ExtraLabel, LabelSets, MetricType, Value, write_label};
 use axum::body::Bytes;
 use http_body::{Frame, SizeHint};
 use std::collections::{BTreeMap, btree_map};
@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 use tokio::sync::OwnedSemaphorePermit;
 
 /// A piece ends after the line that makes it as long as this.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// What a line may take beyond that before a piece has to grow.
 const LINE_BYTES: usize = 1024;
@@ -23,73 +23,81 @@ pub struct Length(u64);
 
 /// A page on its way out.
 pub struct MetricsText {
-    subjects: Subjects,
+    label_sets: LabelSets,
     /// Those that are not begun; one that is done is dropped.
-    columns: btree_map::IntoIter<(&'static str, Part), Column>,
-    open: Option<Open>,
+    columns: btree_map::IntoIter<(&'static str, ExtraLabel), Column>,
+    current: Option<ColumnCursor>,
     /// What stands after all samples.
-    end: Option<String>,
+    trailer: Option<String>,
     /// What is still to be read.
-    left: u64,
+    remaining_bytes: u64,
     /// Somebody else may read a page when it is dropped.
-    _room: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// A column that is being written.
-struct Open {
-    name: (&'static str, Part),
+struct ColumnCursor {
+    name: (&'static str, ExtraLabel),
     column: Column,
-    at: usize,
-    subject: usize,
+    offset: usize,
+    label_set: usize,
 }
 
 impl MetricsText {
     /// The page of these samples; `length` is what the samples take as text.
     pub fn new(
-        subjects: Subjects,
-        columns: BTreeMap<(&'static str, Part), Column>,
-        end: String,
+        label_sets: LabelSets,
+        columns: BTreeMap<(&'static str, ExtraLabel), Column>,
+        trailer: String,
         length: Length,
     ) -> MetricsText {
         MetricsText {
-            subjects,
+            label_sets,
             columns: columns.into_iter(),
-            open: None,
-            left: length.0 + end.len() as u64,
-            end: Some(end),
-            _room: None,
+            current: None,
+            remaining_bytes: length.0 + trailer.len() as u64,
+            trailer: Some(trailer),
+            _permit: None,
         }
     }
 
     /// Keeps this until everything is read, or nobody wants to.
-    pub fn with_room(self, room: OwnedSemaphorePermit) -> MetricsText {
+    pub fn with_permit(self, permit: OwnedSemaphorePermit) -> MetricsText {
         MetricsText {
-            _room: Some(room),
+            _permit: Some(permit),
             ..self
         }
     }
 
     /// Writes a line, or two where another name begins; `false`: there is none.
-    fn write_next(&mut self, piece: &mut String) -> bool {
+    fn write_next(&mut self, chunk: &mut String) -> bool {
         loop {
-            if let Some(open) = &mut self.open
-                && let Some(value) = open.column.next(&mut open.at, &mut open.subject)
+            if let Some(current) = &mut self.current
+                && let Some(value) = current
+                    .column
+                    .next(&mut current.offset, &mut current.label_set)
             {
-                write_sample(&self.subjects, open.name, open.subject, value, piece);
+                write_sample(
+                    &self.label_sets,
+                    current.name,
+                    current.label_set,
+                    value,
+                    chunk,
+                );
                 return true;
             }
-            let before = self.open.take().map(|open| open.name.0);
+            let before = self.current.take().map(|current| current.name.0);
             let Some((name, column)) = self.columns.next() else {
                 return false;
             };
             if before != Some(name.0) {
-                write_type(name.0, column.kind, piece);
+                write_type(name.0, column.kind, chunk);
             }
-            self.open = Some(Open {
+            self.current = Some(ColumnCursor {
                 name,
                 column,
-                at: 0,
-                subject: 0,
+                offset: 0,
+                label_set: 0,
             });
         }
     }
@@ -99,16 +107,16 @@ impl Iterator for MetricsText {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        self.end.as_ref()?;
-        let mut piece = String::with_capacity(PIECE_BYTES + LINE_BYTES);
-        while piece.len() < PIECE_BYTES {
-            if !self.write_next(&mut piece) {
-                piece.push_str(&self.end.take()?);
+        self.trailer.as_ref()?;
+        let mut chunk = String::with_capacity(CHUNK_BYTES + LINE_BYTES);
+        while chunk.len() < CHUNK_BYTES {
+            if !self.write_next(&mut chunk) {
+                chunk.push_str(&self.trailer.take()?);
                 break;
             }
         }
-        self.left = self.left.saturating_sub(piece.len() as u64);
-        Some(piece.into())
+        self.remaining_bytes = self.remaining_bytes.saturating_sub(chunk.len() as u64);
+        Some(chunk.into())
     }
 }
 
@@ -120,19 +128,19 @@ impl http_body::Body for MetricsText {
         mut self: Pin<&mut Self>,
         _context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        Poll::Ready(self.next().map(|piece| Ok(Frame::data(piece))))
+        Poll::Ready(self.next().map(|chunk| Ok(Frame::data(chunk))))
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.left)
+        SizeHint::with_exact(self.remaining_bytes)
     }
 }
 
 /// The line before the samples of a name.
-pub fn write_type(name: &str, kind: Kind, into: &mut impl Write) {
+pub fn write_type(name: &str, kind: MetricType, into: &mut impl Write) {
     let kind = match kind {
-        Kind::Gauge => "gauge",
-        Kind::Counter => "counter",
+        MetricType::Gauge => "gauge",
+        MetricType::Counter => "counter",
     };
     // Neither a string nor a length refuses anything.
     let _ = writeln!(into, "# TYPE {name} {kind}");
@@ -140,19 +148,19 @@ pub fn write_type(name: &str, kind: Kind, into: &mut impl Write) {
 
 /// The line of a sample.
 pub fn write_sample(
-    subjects: &Subjects,
-    (name, part): (&str, Part),
-    subject: usize,
+    label_sets: &LabelSets,
+    (name, extra_label): (&str, ExtraLabel),
+    label_set: usize,
     value: Value,
     into: &mut impl Write,
 ) {
     let mut write = || -> fmt::Result {
         into.write_str(name)?;
         into.write_str("{cluster=\"")?;
-        into.write_str(&subjects.cluster)?;
+        into.write_str(&label_sets.cluster)?;
         into.write_str("\"")?;
-        subjects.write_labels(subject, into)?;
-        if let Some((label, text)) = part {
+        label_sets.write_labels(label_set, into)?;
+        if let Some((label, text)) = extra_label {
             write_label(label, text, into)?;
         }
         writeln!(into, "}} {value}")

@@ -1,19 +1,19 @@
 //! The part of the metrics page that tells of topics. They are asked for a few at a time: a desk has others to serve, and a
 //! hundred thousand topics may sleep.
 
-use super::lines::{Kind, Lines};
-use super::rates::{Look, Rates};
-use crate::http::Pages;
+use super::rates::{Rates, Scrape};
+use super::samples::{MetricType, Samples};
+use crate::http::HttpApi;
 use crate::http::stats::lag;
-use hulse_model::{Moment, NamespaceName, TopicName, WallTime};
-use hulse_shard::{ShardAnswer, ShardAsk, TopicFigures};
+use hulse_model::{Instant, NamespaceName, TopicName, WallTime};
+use hulse_shard::{ShardRequest, ShardResponse, TopicStatsEntry};
 use hulse_topic::{SubscriptionStats, TopicStats};
 use hulse_topic_log::Stats as LogStats;
 use std::collections::BTreeMap;
 
 /// What was seen of the topics of a desk at the look before.
 #[derive(Default)]
-pub struct Seen {
+pub struct ShardRates {
     /// Messages and bytes, in and out, and entries stored.
     topics: Rates<TopicName, 5>,
     /// Of subscriptions: messages that came, and that were acknowledged; messages and bytes out. Only of topics that were
@@ -22,64 +22,75 @@ pub struct Seen {
 }
 
 /// A look at the topics of a desk.
-pub(super) struct Looks<'a> {
-    topics: Look<'a, TopicName, 5>,
-    subscriptions: Look<'a, (TopicName, String), 4>,
+pub(super) struct ShardScrape<'a> {
+    topics: Scrape<'a, TopicName, 5>,
+    subscriptions: Scrape<'a, (TopicName, String), 4>,
 }
 
-impl Pages {
+impl HttpApi {
     /// Figures of all topics that are awake, or sleep and have something to say. A desk that does not answer is left out; the
     /// health page tells of it.
-    pub(crate) async fn topics(&self, lines: &mut Lines) {
+    pub(crate) async fn add_topic_metrics(&self, samples: &mut Samples) {
         // One at a time: desks would have to describe everything to each.
-        let mut seen = self.metrics.seen.lock().await;
-        seen.resize_with(self.house.desks.len(), Seen::default);
-        let now = self.house.now();
+        let mut shard_rates = self.metrics.shard_rates.lock().await;
+        shard_rates.resize_with(self.broker.inboxes.len(), ShardRates::default);
+        let now = self.broker.now();
         let mut totals = Totals::default();
-        for ((number, desk), seen) in self.house.desks.iter().enumerate().zip(seen.iter_mut()) {
-            let mut looks = seen.look(now.moment);
+        for ((number, inbox), shard_rates) in self
+            .broker
+            .inboxes
+            .iter()
+            .enumerate()
+            .zip(shard_rates.iter_mut())
+        {
+            let mut scrape = shard_rates.begin_scrape(now.instant);
             let mut last = None;
             loop {
-                let ask = |id| ShardAsk::Figures { id, last };
-                let answer = self.asks.ask(desk, ask).await;
-                let Some(ShardAnswer::Figures { topics, logs, .. }) = answer else {
+                let request = |id| ShardRequest::Stats { id, last };
+                let response = self.shard_client.request(inbox, request).await;
+                let Some(ShardResponse::Stats { topics, logs, .. }) = response else {
                     break;
                 };
-                for figures in &topics {
-                    totals.add(figures);
-                    looks.write(figures, now.wall, lines);
+                for snapshot in &topics {
+                    totals.add(snapshot);
+                    scrape.write(snapshot, now.wall, samples);
                 }
                 if let Some(logs) = logs {
-                    looks.end();
-                    lines.about_shard(number);
-                    log_lines(&logs, lines);
+                    scrape.finish();
+                    samples.begin_shard(number);
+                    add_log_samples(&logs, samples);
                     break;
                 }
-                last = topics.into_iter().last().map(|figures| figures.topic);
+                last = topics.into_iter().last().map(|snapshot| snapshot.topic);
             }
         }
-        totals.write(lines);
+        totals.write(samples);
     }
 }
 
-impl Seen {
-    pub(crate) fn look(&mut self, now: Moment) -> Looks<'_> {
-        Looks {
-            topics: self.topics.look(now),
-            subscriptions: self.subscriptions.look(now),
+impl ShardRates {
+    pub(crate) fn begin_scrape(&mut self, now: Instant) -> ShardScrape<'_> {
+        ShardScrape {
+            topics: self.topics.begin_scrape(now),
+            subscriptions: self.subscriptions.begin_scrape(now),
         }
     }
 }
 
-impl Looks<'_> {
-    pub(crate) fn write(&mut self, figures: &TopicFigures, now: WallTime, lines: &mut Lines) {
-        let TopicFigures {
+impl ShardScrape<'_> {
+    pub(crate) fn write(
+        &mut self,
+        snapshot: &TopicStatsEntry,
+        now: WallTime,
+        samples: &mut Samples,
+    ) {
+        let TopicStatsEntry {
             topic,
-            is_awake,
+            is_loaded,
             stats,
-        } = figures;
-        lines.about_topic(topic, *is_awake);
-        topic_lines(stats, lines);
+        } = snapshot;
+        samples.begin_topic(topic, *is_loaded);
+        add_topic_samples(stats, samples);
         let totals = [
             stats.messages_in,
             stats.bytes_in,
@@ -97,17 +108,22 @@ impl Looks<'_> {
         // Those that sleep too: who is new to the rates began at 0.
         let rates = self.topics.rates_of(topic, totals, [0; 5]);
         for (name, rate) in names.into_iter().zip(rates) {
-            lines.add(name, Kind::Gauge, rate);
+            samples.add(name, MetricType::Gauge, rate);
         }
-        for found in &stats.subscriptions {
-            lines.about_subscription(&found.name);
-            subscription_lines(found, lines);
-            let [came, went, messages, bytes] = match is_awake {
+        for subscription in &stats.subscriptions {
+            samples.begin_subscription(&subscription.name);
+            add_subscription_samples(subscription, samples);
+            let [published, acked, messages, bytes] = match is_loaded {
                 true => {
-                    let whose = (topic.clone(), found.name.clone());
-                    let [came, went] = lag::totals(stats, &found.lag);
-                    let totals = [came, went, found.messages_out, found.bytes_out];
-                    self.subscriptions.rates_of(&whose, totals, totals)
+                    let key = (topic.clone(), subscription.name.clone());
+                    let [published, acked] = lag::totals(stats, &subscription.lag);
+                    let totals = [
+                        published,
+                        acked,
+                        subscription.messages_out,
+                        subscription.bytes_out,
+                    ];
+                    self.subscriptions.rates_of(&key, totals, totals)
                 }
                 false => [0.0; 4],
             };
@@ -116,15 +132,15 @@ impl Looks<'_> {
                 "pulsar_subscription_msg_throughput_out",
             ];
             for (name, rate) in names.into_iter().zip([messages, bytes]) {
-                lines.add(name, Kind::Gauge, rate);
+                samples.add(name, MetricType::Gauge, rate);
             }
-            lag::lines_of(&found.lag, [came, went], now, lines);
+            lag::add_samples(&subscription.lag, [published, acked], now, samples);
         }
     }
 
-    pub(crate) fn end(self) {
-        self.topics.end();
-        self.subscriptions.end();
+    pub(crate) fn finish(self) {
+        self.topics.finish();
+        self.subscriptions.finish();
     }
 }
 
@@ -133,7 +149,7 @@ impl Looks<'_> {
 struct Totals {
     topics: u64,
     /// By namespace.
-    topics_of: BTreeMap<NamespaceName, u64>,
+    topics_by_namespace: BTreeMap<NamespaceName, u64>,
     producers: u64,
     consumers: u64,
     subscriptions: u64,
@@ -141,13 +157,13 @@ struct Totals {
 }
 
 impl Totals {
-    fn add(&mut self, topic: &TopicFigures) {
+    fn add(&mut self, topic: &TopicStatsEntry) {
         self.topics += 1;
-        match self.topics_of.get_mut(topic.topic.namespace()) {
+        match self.topics_by_namespace.get_mut(topic.topic.namespace()) {
             Some(count) => *count += 1,
             None => {
                 let namespace = topic.topic.namespace().clone();
-                self.topics_of.insert(namespace, 1);
+                self.topics_by_namespace.insert(namespace, 1);
             }
         }
         self.producers += topic.stats.producers.len() as u64;
@@ -158,12 +174,12 @@ impl Totals {
         }
     }
 
-    fn write(&self, lines: &mut Lines) {
-        for (namespace, topics) in &self.topics_of {
-            lines.about_namespace(namespace.as_str());
-            lines.add("pulsar_topics_count", Kind::Gauge, *topics);
+    fn write(&self, samples: &mut Samples) {
+        for (namespace, topics) in &self.topics_by_namespace {
+            samples.begin_namespace(namespace.as_str());
+            samples.add("pulsar_topics_count", MetricType::Gauge, *topics);
         }
-        lines.about_broker();
+        samples.begin_broker();
         for (name, value) in [
             ("pulsar_broker_topics_count", self.topics),
             ("pulsar_broker_producers_count", self.producers),
@@ -171,32 +187,48 @@ impl Totals {
             ("pulsar_broker_subscriptions_count", self.subscriptions),
             ("pulsar_broker_msg_backlog", self.backlog),
         ] {
-            lines.add(name, Kind::Gauge, value);
+            samples.add(name, MetricType::Gauge, value);
         }
     }
 }
 
-fn log_lines(logs: &LogStats, lines: &mut Lines) {
+fn add_log_samples(logs: &LogStats, samples: &mut Samples) {
     for (name, kind, value) in [
-        ("pulsar_ml_cache_used_size", Kind::Gauge, logs.cache_bytes),
-        ("pulsar_ml_count", Kind::Gauge, logs.logs),
-        ("hulse_cache_hits_total", Kind::Counter, logs.cache_hits),
-        ("hulse_cache_misses_total", Kind::Counter, logs.cache_misses),
-        ("hulse_ledger_rolls_total", Kind::Counter, logs.rolls),
-        ("hulse_ledger_trims_total", Kind::Counter, logs.trims),
+        (
+            "pulsar_ml_cache_used_size",
+            MetricType::Gauge,
+            logs.cache_bytes,
+        ),
+        ("pulsar_ml_count", MetricType::Gauge, logs.logs),
+        (
+            "hulse_cache_hits_total",
+            MetricType::Counter,
+            logs.cache_hits,
+        ),
+        (
+            "hulse_cache_misses_total",
+            MetricType::Counter,
+            logs.cache_misses,
+        ),
+        (
+            "hulse_ledger_rolls_total",
+            MetricType::Counter,
+            logs.rollovers,
+        ),
+        ("hulse_ledger_trims_total", MetricType::Counter, logs.trims),
     ] {
-        lines.add(name, kind, value);
+        samples.add(name, kind, value);
     }
 }
 
 /// Where there is no quota, there is no line about it.
-fn quota_lines(backlog: &hulse_topic::BacklogStats, lines: &mut Lines) {
+fn add_quota_samples(backlog: &hulse_topic::BacklogStats, samples: &mut Samples) {
     for (name, value) in [
         ("pulsar_storage_backlog_quota_limit", backlog.bytes_limit),
         ("pulsar_storage_backlog_quota_limit_time", backlog.age_limit),
     ] {
         if let Some(value) = value {
-            lines.add(name, Kind::Gauge, value);
+            samples.add(name, MetricType::Gauge, value);
         }
     }
     for (kind, value) in [
@@ -205,165 +237,173 @@ fn quota_lines(backlog: &hulse_topic::BacklogStats, lines: &mut Lines) {
     ] {
         if value > 0 {
             let name = "pulsar_storage_backlog_quota_exceeded_evictions_total";
-            let part = Some(("quota_type", kind));
-            lines.add_part(name, part, Kind::Counter, value);
+            let label = Some(("quota_type", kind));
+            samples.add_labeled(name, label, MetricType::Counter, value);
         }
     }
 }
 
-fn topic_lines(stats: &TopicStats, lines: &mut Lines) {
-    let of_all =
-        |figure: fn(&SubscriptionStats) -> u64| stats.subscriptions.iter().map(figure).sum::<u64>();
+fn add_topic_samples(stats: &TopicStats, samples: &mut Samples) {
+    let sum =
+        |select: fn(&SubscriptionStats) -> u64| stats.subscriptions.iter().map(select).sum::<u64>();
     for (name, kind, value) in [
         (
             "pulsar_producers_count",
-            Kind::Gauge,
+            MetricType::Gauge,
             stats.producers.len() as u64,
         ),
         (
             "pulsar_subscriptions_count",
-            Kind::Gauge,
+            MetricType::Gauge,
             stats.subscriptions.len() as u64,
         ),
         (
             "pulsar_consumers_count",
-            Kind::Gauge,
-            of_all(|s| s.consumers.len() as u64),
+            MetricType::Gauge,
+            sum(|s| s.consumers.len() as u64),
         ),
-        ("pulsar_in_messages_total", Kind::Counter, stats.messages_in),
-        ("pulsar_in_bytes_total", Kind::Counter, stats.bytes_in),
+        (
+            "pulsar_in_messages_total",
+            MetricType::Counter,
+            stats.messages_in,
+        ),
+        ("pulsar_in_bytes_total", MetricType::Counter, stats.bytes_in),
         (
             "pulsar_out_messages_total",
-            Kind::Counter,
+            MetricType::Counter,
             stats.messages_out,
         ),
-        ("pulsar_out_bytes_total", Kind::Counter, stats.bytes_out),
+        (
+            "pulsar_out_bytes_total",
+            MetricType::Counter,
+            stats.bytes_out,
+        ),
         (
             "pulsar_msg_backlog",
-            Kind::Gauge,
-            of_all(|s| s.backlog_entries),
+            MetricType::Gauge,
+            sum(|s| s.backlog_entries),
         ),
         (
             "pulsar_publish_rate_limit_times",
-            Kind::Counter,
-            stats.publishes_held_back,
+            MetricType::Counter,
+            stats.publishes_throttled,
         ),
         (
             "pulsar_delayed_message_index_size_bytes",
-            Kind::Gauge,
-            stats.delayed_index_bytes + of_all(|s| s.delayed_index_bytes),
+            MetricType::Gauge,
+            stats.delayed_index_bytes + sum(|s| s.delayed_index_bytes),
         ),
-        ("pulsar_storage_size", Kind::Gauge, stats.bytes_stored),
+        ("pulsar_storage_size", MetricType::Gauge, stats.bytes_stored),
         (
             "pulsar_storage_backlog_size",
-            Kind::Gauge,
+            MetricType::Gauge,
             stats.backlog.bytes,
         ),
         (
             "hulse_publish_failures_total",
-            Kind::Counter,
+            MetricType::Counter,
             stats.publish_failures,
         ),
     ] {
-        lines.add(name, kind, value);
+        samples.add(name, kind, value);
     }
-    quota_lines(&stats.backlog, lines);
+    add_quota_samples(&stats.backlog, samples);
 }
 
-fn subscription_lines(subscription: &SubscriptionStats, lines: &mut Lines) {
+fn add_subscription_samples(subscription: &SubscriptionStats, samples: &mut Samples) {
     for (name, kind, value) in [
         (
             "pulsar_subscription_back_log",
-            Kind::Gauge,
+            MetricType::Gauge,
             subscription.backlog_entries,
         ),
         (
             "pulsar_subscription_back_log_no_delayed",
-            Kind::Gauge,
+            MetricType::Gauge,
             (subscription.backlog_entries).saturating_sub(subscription.delayed_entries),
         ),
         (
             "pulsar_subscription_delayed",
-            Kind::Gauge,
+            MetricType::Gauge,
             subscription.delayed_entries,
         ),
         (
             "pulsar_subscription_delayed_message_index_size_bytes",
-            Kind::Gauge,
+            MetricType::Gauge,
             subscription.delayed_index_bytes,
         ),
         (
             "pulsar_subscription_unacked_messages",
-            Kind::Gauge,
+            MetricType::Gauge,
             subscription.unacked_messages,
         ),
         (
             "pulsar_subscription_blocked_on_unacked_messages",
-            Kind::Gauge,
+            MetricType::Gauge,
             u64::from(subscription.blocked_on_unacked),
         ),
         (
             "pulsar_subscription_consumers_count",
-            Kind::Gauge,
+            MetricType::Gauge,
             subscription.consumers.len() as u64,
         ),
         (
             "hulse_subscription_out_messages_total",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.messages_out,
         ),
         (
             "hulse_subscription_out_bytes_total",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.bytes_out,
         ),
         (
             "hulse_subscription_acks_ignored_total",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.acks_ignored,
         ),
         (
             "hulse_subscription_damaged_entries_total",
-            Kind::Counter,
-            subscription.damaged_entries_met,
+            MetricType::Counter,
+            subscription.damaged_entries_seen,
         ),
         (
             "pulsar_subscription_filter_processed_msg_count",
-            Kind::Counter,
-            subscription.filtered.judged,
+            MetricType::Counter,
+            subscription.filtered.evaluated,
         ),
         (
             "pulsar_subscription_filter_accepted_msg_count",
-            Kind::Counter,
-            subscription.filtered.judged - subscription.filtered.rejected,
+            MetricType::Counter,
+            subscription.filtered.evaluated - subscription.filtered.rejected,
         ),
         (
             "pulsar_subscription_filter_rejected_msg_count",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.filtered.rejected,
         ),
         // An expression says yes or no; Pulsar's classes can also say "not to this consumer".
         (
             "pulsar_subscription_filter_rescheduled_msg_count",
-            Kind::Counter,
+            MetricType::Counter,
             0,
         ),
         (
             "hulse_subscription_filter_failed_msg_count",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.filtered.failed,
         ),
         (
             "hulse_cursor_saves_total",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.cursor_saves,
         ),
         (
             "hulse_cursor_save_failures_total",
-            Kind::Counter,
+            MetricType::Counter,
             subscription.cursor_save_failures,
         ),
     ] {
-        lines.add(name, kind, value);
+        samples.add(name, kind, value);
     }
 }

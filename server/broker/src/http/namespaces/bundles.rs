@@ -1,21 +1,21 @@
 //! Bundles of a namespace: ranges of the hash of topic names. One broker serves them all; here they only name topics.
 
-use crate::house::House;
-use crate::http::Pages;
-use crate::http::admin::refused;
-use crate::http::answer::Answer;
+use crate::context::BrokerContext;
+use crate::http::HttpApi;
+use crate::http::admin::resource_error;
+use crate::http::response::HttpResponse;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_resources::{No, Question};
+use hulse_resources::{ResourceError, ResourceRequest};
 use serde_json::Value;
 
 /// The range of everything, as Pulsar writes it.
-const WHOLE: &str = "0x00000000_0xffffffff";
+const FULL_RANGE: &str = "0x00000000_0xffffffff";
 
-impl Pages {
+impl HttpApi {
     /// The bundle of a topic. That of a namespace that is not there is the whole range, as in Pulsar.
-    pub(crate) async fn bundle_of(&self, topic: &TopicName) -> Answer {
-        let bundles = bundles_of(&self.house, topic.namespace()).await;
-        Answer::text(bundles.name(bundles.of(topic)))
+    pub(crate) async fn bundle_of(&self, topic: &TopicName) -> HttpResponse {
+        let bundles = bundles_of(&self.broker, topic.namespace()).await;
+        HttpResponse::text(bundles.name(bundles.index_of(topic)))
     }
 
     /// Unloads the topics of a namespace, or of one of its bundles.
@@ -23,10 +23,10 @@ impl Pages {
         &self,
         namespace: &NamespaceName,
         bundle: Option<&str>,
-    ) -> Answer {
+    ) -> HttpResponse {
         let boundaries = match self.boundaries(namespace).await {
             Ok(boundaries) => boundaries,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
         let Some(bundle) = bundle else {
             return self
@@ -36,41 +36,45 @@ impl Pages {
         match find(&boundaries, namespace, bundle) {
             Ok(range) => {
                 let matches = |topic: &TopicName| {
-                    topic.namespace() == namespace && range.has(hash(topic.as_str()))
+                    topic.namespace() == namespace && range.contains(hash(topic.as_str()))
                 };
                 self.unload_all(matches).await
             }
-            Err(text) => Answer::refused(412, &text),
+            Err(text) => HttpResponse::error(412, &text),
         }
     }
 
     /// Refuses a bundle that the namespace does not have.
-    pub(super) async fn expect_bundle(
+    pub(super) async fn validate_bundle(
         &self,
         namespace: &NamespaceName,
         bundle: &str,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), HttpResponse> {
         let boundaries = self.boundaries(namespace).await?;
         let found = find(&boundaries, namespace, bundle).map(drop);
-        found.map_err(|text| Answer::refused(412, &text))
+        found.map_err(|text| HttpResponse::error(412, &text))
     }
 
     /// Those of these topics that lie in a bundle; in one that is not there lies none, as in Pulsar.
-    pub(super) async fn in_bundle(
+    pub(super) async fn topics_in_bundle(
         &self,
         namespace: &NamespaceName,
         bundle: &str,
         topics: Vec<String>,
-    ) -> Result<Vec<String>, Answer> {
-        Ok(lying_in(&self.boundaries(namespace).await?, bundle, topics))
+    ) -> Result<Vec<String>, HttpResponse> {
+        Ok(filter_by_bundle(
+            &self.boundaries(namespace).await?,
+            bundle,
+            topics,
+        ))
     }
 
-    async fn boundaries(&self, namespace: &NamespaceName) -> Result<Vec<u32>, Answer> {
-        match boundaries_of(&self.house, namespace).await {
-            Err(no) if no.text == "Namespace does not exist" => {
-                Err(Answer::refused(404, "Namespace not found"))
+    async fn boundaries(&self, namespace: &NamespaceName) -> Result<Vec<u32>, HttpResponse> {
+        match boundaries_of(&self.broker, namespace).await {
+            Err(error) if error.message == "Namespace does not exist" => {
+                Err(HttpResponse::error(404, "Namespace not found"))
             }
-            found => found.map_err(|no| refused(&no)),
+            found => found.map_err(|error| resource_error(&error)),
         }
     }
 }
@@ -79,35 +83,38 @@ impl Pages {
 pub(crate) struct Bundles(Vec<Range>);
 
 /// The bundles of a namespace. One that is not there has one, as in Pulsar.
-pub(crate) async fn bundles_of(house: &House, namespace: &NamespaceName) -> Bundles {
-    let boundaries = boundaries_of(house, namespace).await.unwrap_or_default();
+pub(crate) async fn bundles_of(broker: &BrokerContext, namespace: &NamespaceName) -> Bundles {
+    let boundaries = boundaries_of(broker, namespace).await.unwrap_or_default();
     Bundles(ranges(&boundaries))
 }
 
 impl Bundles {
     /// In which of them a topic lies.
-    pub(crate) fn of(&self, topic: &TopicName) -> usize {
+    pub(crate) fn index_of(&self, topic: &TopicName) -> usize {
         let hash = hash(topic.as_str());
-        let found = self.0.iter().position(|range| range.has(hash));
+        let found = self.0.iter().position(|range| range.contains(hash));
         found.unwrap_or_default()
     }
 
     /// How Pulsar names it.
     pub(crate) fn name(&self, bundle: usize) -> String {
         let range = self.0.get(bundle);
-        range.map_or(WHOLE.to_owned(), |range| range.name())
+        range.map_or(FULL_RANGE.to_owned(), |range| range.name())
     }
 }
 
-async fn boundaries_of(house: &House, namespace: &NamespaceName) -> Result<Vec<u32>, No> {
-    let question = Question::Policy {
+async fn boundaries_of(
+    broker: &BrokerContext,
+    namespace: &NamespaceName,
+) -> Result<Vec<u32>, ResourceError> {
+    let request = ResourceRequest::Policy {
         namespace: namespace.clone(),
         field: "bundles",
     };
-    let bundles = house.clerk.ask(question).await?;
+    let bundles = broker.resources.request(request).await?;
     let all = bundles.get("boundaries").and_then(Value::as_array);
     let all = all.into_iter().flatten().filter_map(Value::as_str);
-    Ok(all.filter_map(number).collect())
+    Ok(all.filter_map(parse_boundary).collect())
 }
 
 /// From the first hash on, up to but not including the second; the last range has its end too.
@@ -118,7 +125,7 @@ struct Range {
 }
 
 impl Range {
-    fn has(self, hash: u32) -> bool {
+    fn contains(self, hash: u32) -> bool {
         (self.from..self.to).contains(&hash) || (self.to == u32::MAX && hash == u32::MAX)
     }
 
@@ -137,17 +144,17 @@ fn ranges(boundaries: &[u32]) -> Vec<Range> {
         .collect()
 }
 
-fn lying_in(boundaries: &[u32], bundle: &str, mut topics: Vec<String>) -> Vec<String> {
+fn filter_by_bundle(boundaries: &[u32], bundle: &str, mut topics: Vec<String>) -> Vec<String> {
     let mut ranges = ranges(boundaries).into_iter();
     let range = ranges.find(|range| range.name() == bundle);
-    topics.retain(|topic| range.is_some_and(|range| range.has(hash(topic))));
+    topics.retain(|topic| range.is_some_and(|range| range.contains(hash(topic))));
     topics
 }
 
 /// A bundle by its name, or what is wrong with it in Pulsar's words.
 fn find(boundaries: &[u32], namespace: &NamespaceName, bundle: &str) -> Result<Range, String> {
     let parts = bundle.split_once('_');
-    let numbers = parts.and_then(|(from, to)| Some((number(from)?, number(to)?)));
+    let numbers = parts.and_then(|(from, to)| Some((parse_boundary(from)?, parse_boundary(to)?)));
     let Some((from, to)) = numbers else {
         return Err(format!("Invalid bundle range: {bundle}"));
     };
@@ -166,7 +173,7 @@ fn find(boundaries: &[u32], namespace: &NamespaceName, bundle: &str) -> Result<R
     }
 }
 
-fn number(text: &str) -> Option<u32> {
+fn parse_boundary(text: &str) -> Option<u32> {
     u32::from_str_radix(text.strip_prefix("0x")?, 16).ok()
 }
 
@@ -182,52 +189,52 @@ fn hash(topic: &str) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::{Range, find, hash, lying_in, ranges};
+    use super::{Range, filter_by_bundle, find, hash, ranges};
     use hulse_model::NamespaceName;
 
     const FOUR: [u32; 5] = [0, 0x4000_0000, 0x8000_0000, 0xc000_0000, u32::MAX];
 
     /// The bundles that a Pulsar 4.0.8 named.
     #[test]
-    fn topics_lie_where_pulsar_says() {
+    fn bundle_assignment_matches_pulsar() {
         let bundle = |name: &str| {
             let hash = hash(name);
             let mut all = ranges(&FOUR).into_iter();
-            all.find(|range| range.has(hash)).unwrap().name()
+            all.find(|range| range.contains(hash)).unwrap().name()
         };
         assert_eq!(bundle("persistent://s/n/look"), "0x80000000_0xc0000000");
         assert_eq!(bundle("non-persistent://s/n/look"), "0xc0000000_0xffffffff");
     }
 
     #[test]
-    fn every_topic_lies_in_one_bundle() {
+    fn every_topic_is_in_exactly_one_bundle() {
         let all: Vec<String> = (0..100)
             .map(|index| format!("persistent://a/b/t-{index}"))
             .collect();
         let bundles = ranges(&FOUR)
             .into_iter()
-            .map(|range| lying_in(&FOUR, &range.name(), all.clone()));
+            .map(|range| filter_by_bundle(&FOUR, &range.name(), all.clone()));
         let bundles: Vec<Vec<String>> = bundles.collect();
         assert!(bundles.iter().all(|topics| topics.len() > 10));
         let mut together = bundles.concat();
         together.sort_by_key(|topic| all.iter().position(|one| one == topic));
         assert_eq!(together, all);
-        assert!(lying_in(&FOUR, "0x00000000_0x10000000", all).is_empty());
+        assert!(filter_by_bundle(&FOUR, "0x00000000_0x10000000", all).is_empty());
     }
 
     #[test]
-    fn the_last_range_has_its_end() {
+    fn last_range_includes_its_upper_bound() {
         let last = Range {
             from: 5,
             to: u32::MAX,
         };
-        assert!(last.has(u32::MAX) && last.has(5) && !last.has(4));
+        assert!(last.contains(u32::MAX) && last.contains(5) && !last.contains(4));
         let first = Range { from: 0, to: 5 };
-        assert!(first.has(0) && !first.has(5));
+        assert!(first.contains(0) && !first.contains(5));
     }
 
     #[test]
-    fn a_bundle_that_is_none_is_named() {
+    fn invalid_bundle_is_rejected_with_a_reason() {
         let namespace = NamespaceName::parse("a/b").unwrap();
         let find = |bundle| find(&FOUR, &namespace, bundle);
         assert!(find("0x00000000_0x40000000").is_ok());

@@ -1,24 +1,24 @@
 //! What is done to subscriptions of all topics of a namespace, or of one of its bundles.
 
-use crate::http::Pages;
-use crate::http::answer::Answer;
-use hulse_events::{RefusalCode, TopicTask};
+use crate::http::HttpApi;
+use crate::http::response::HttpResponse;
+use hulse_events::{AdminOp, ErrorCode};
 use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName};
 
-impl Pages {
+impl HttpApi {
     /// The answer to a path below a namespace; `None`: it is none of these.
-    pub(super) async fn subscriptions_page(
+    pub(super) async fn route_namespace_subscriptions(
         &self,
         method: &str,
         namespace: &NamespaceName,
         rest: &[&str],
-    ) -> Option<Answer> {
-        let (bundle, what) = match rest {
-            [bundle, what @ ..] if bundle.starts_with("0x") => (Some(*bundle), what),
-            what => (None, what),
+    ) -> Option<HttpResponse> {
+        let (bundle, action) = match rest {
+            [bundle, action @ ..] if bundle.starts_with("0x") => (Some(*bundle), action),
+            action => (None, action),
         };
-        let (name, is_to_end) = match (method, what) {
+        let (name, is_unsubscribe) = match (method, action) {
             ("POST", ["clearBacklog"]) => (None, false),
             ("POST", ["clearBacklog", name]) => (Some(url_decode(name)?), false),
             ("POST", ["unsubscribe", name]) => (Some(url_decode(name)?), true),
@@ -26,42 +26,48 @@ impl Pages {
         };
         let topics = match self.topics_of_bundle(namespace, bundle).await {
             Ok(topics) => topics,
-            Err(answer) => return Some(answer),
+            Err(response) => return Some(response),
         };
-        let mut refused = None;
+        let mut first_error = None;
         // One that cannot keeps no other from it.
         for topic in topics {
-            let done = match &name {
-                Some(name) if is_to_end => self.end_subscription(&topic, name).await,
+            let result = match &name {
+                Some(name) if is_unsubscribe => self.unsubscribe_if_exists(&topic, name).await,
                 name => self.skip_all(&topic, name.as_deref()).await,
             };
-            refused = refused.or(done.err());
+            first_error = first_error.or(result.err());
         }
-        Some(refused.unwrap_or_else(|| Answer::nothing(204)))
+        Some(first_error.unwrap_or_else(|| HttpResponse::empty(204)))
     }
 
     async fn topics_of_bundle(
         &self,
         namespace: &NamespaceName,
         bundle: Option<&str>,
-    ) -> Result<Vec<TopicName>, Answer> {
-        let mut names = self.stored(namespace, "").await?;
+    ) -> Result<Vec<TopicName>, HttpResponse> {
+        let mut names = self.persistent_topics(namespace, "").await?;
         if let Some(bundle) = bundle {
-            self.expect_bundle(namespace, bundle).await?;
-            names = self.in_bundle(namespace, bundle, names).await?;
+            self.validate_bundle(namespace, bundle).await?;
+            names = self.topics_in_bundle(namespace, bundle, names).await?;
         }
         let topics = names.iter().filter_map(|name| TopicName::parse(name).ok());
         Ok(topics.collect())
     }
 
     /// The subscription ends, if the topic has it.
-    async fn end_subscription(&self, topic: &TopicName, name: &str) -> Result<(), Answer> {
-        let task = TopicTask::Unsubscribe {
+    async fn unsubscribe_if_exists(
+        &self,
+        topic: &TopicName,
+        name: &str,
+    ) -> Result<(), HttpResponse> {
+        let op = AdminOp::Unsubscribe {
             subscription: name.to_owned(),
             force: false,
         };
-        match self.finder.task(topic, task).await {
-            Err(no) if !is_missing(no.code) => Err(Answer::of_topic(topic, &no)),
+        match self.topic_admin.execute(topic, op).await {
+            Err(error) if !is_missing(error.code) => {
+                Err(HttpResponse::from_topic_error(topic, &error))
+            }
             _ => Ok(()),
         }
     }
@@ -71,24 +77,26 @@ impl Pages {
         &self,
         topic: &TopicName,
         only: Option<&str>,
-    ) -> Result<(), Answer> {
+    ) -> Result<(), HttpResponse> {
         let names = match only {
             Some(name) => vec![name.to_owned()],
             None => {
-                let subscriptions = self.close_figures(topic).await?.stats.subscriptions;
+                let subscriptions = self.detailed_stats(topic).await?.stats.subscriptions;
                 let names = subscriptions.into_iter().map(|found| found.name);
                 names.collect()
             }
         };
         for subscription in names {
             let entries = None;
-            let task = TopicTask::Skip {
+            let op = AdminOp::Skip {
                 subscription,
                 entries,
             };
-            match self.finder.task(topic, task).await {
+            match self.topic_admin.execute(topic, op).await {
                 // It may be gone meanwhile.
-                Err(no) if !is_missing(no.code) => return Err(Answer::of_topic(topic, &no)),
+                Err(error) if !is_missing(error.code) => {
+                    return Err(HttpResponse::from_topic_error(topic, &error));
+                }
                 _ => {}
             }
         }
@@ -96,9 +104,9 @@ impl Pages {
     }
 }
 
-fn is_missing(code: RefusalCode) -> bool {
+fn is_missing(code: ErrorCode) -> bool {
     matches!(
         code,
-        RefusalCode::SubscriptionNotFound | RefusalCode::TopicNotFound
+        ErrorCode::SubscriptionNotFound | ErrorCode::TopicNotFound
     )
 }

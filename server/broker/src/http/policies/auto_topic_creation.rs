@@ -1,23 +1,25 @@
 //! What a namespace may say of the topics that are made on use.
 
-use super::table::fit;
-use crate::http::answer::Answer;
+use super::table::coerce;
+use crate::http::response::HttpResponse;
 use serde_json::{Value, json};
 
 /// The policy if Pulsar would take it too, otherwise what is wrong with it in Pulsar's words. `most`: partitions that a
 /// topic may have; 0: any number.
-pub fn fitting(mut value: Value, most: u32) -> Result<Value, Answer> {
-    let wrong = |why: String| Answer::refused(400, &why);
+pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
+    let bad_request = |reason: String| HttpResponse::error(400, &reason);
     if !value.is_object() && !value.is_null() {
-        return Err(wrong(format!("{value} says nothing of topics made on use")));
+        return Err(bad_request(format!(
+            "{value} says nothing of topics made on use"
+        )));
     }
-    for (field, looks) in [
+    for (field, template) in [
         ("allowAutoTopicCreation", json!(false)),
         ("topicType", json!("")),
         ("defaultNumPartitions", json!(0)),
     ] {
         if let Some(given) = value.get_mut(field).filter(|given| !given.is_null()) {
-            *given = fit(&looks, given.take()).map_err(wrong)?;
+            *given = coerce(&template, given.take()).map_err(bad_request)?;
         }
     }
     if let Some(fields) = value.as_object_mut() {
@@ -29,73 +31,73 @@ pub fn fitting(mut value: Value, most: u32) -> Result<Value, Answer> {
             *allows = json!(false);
         }
     }
-    let refused = |why: &str| {
+    let reject = |reason: &str| {
         let text =
-            format!("Invalid configuration for autoTopicCreationOverride. the detail is {why}");
-        Err(Answer::refused(412, &text))
+            format!("Invalid configuration for autoTopicCreationOverride. the detail is {reason}");
+        Err(HttpResponse::error(412, &text))
     };
     let kind = value.get("topicType").and_then(Value::as_str);
     let partitions = value.get("defaultNumPartitions").and_then(Value::as_i64);
     if value.get("allowAutoTopicCreation") == Some(&Value::Bool(true)) {
         match (kind, partitions) {
             (Some("partitioned"), None) => {
-                return refused(
+                return reject(
                     "[defaultNumPartitions] cannot be null when the type is partitioned.",
                 );
             }
             (Some("partitioned"), Some(..=0)) => {
-                return refused("[defaultNumPartitions] cannot be less than 1 for partition type.");
+                return reject("[defaultNumPartitions] cannot be less than 1 for partition type.");
             }
             (Some("non-partitioned"), Some(_)) => {
-                let why = "[defaultNumPartitions] is not allowed to be set when the type is non-partition.";
-                return refused(why);
+                let reason = "[defaultNumPartitions] is not allowed to be set when the type is non-partition.";
+                return reject(reason);
             }
             (Some("partitioned" | "non-partitioned"), _) => {}
             (other, _) => {
-                let why = format!("Unknown topic type [{}]", other.unwrap_or("null"));
-                return refused(&why);
+                let reason = format!("Unknown topic type [{}]", other.unwrap_or("null"));
+                return reject(&reason);
             }
         }
     }
-    let most = hulse_resources::partitions_max(most);
-    if kind == Some("partitioned") && partitions > Some(i64::from(most)) {
-        let text = format!("Number of partitions should be less than or equal to {most}");
-        return Err(Answer::refused(406, &text));
+    let max = hulse_resources::partitions_max(max);
+    if kind == Some("partitioned") && partitions > Some(i64::from(max)) {
+        let text = format!("Number of partitions should be less than or equal to {max}");
+        return Err(HttpResponse::error(406, &text));
     }
     Ok(value)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::fitting;
+    use super::normalize;
     use serde_json::json;
 
     #[test]
-    fn topics_made_on_use_have_no_more_partitions_than_others_may() {
+    fn partition_limit_applies_to_auto_creation() {
         let wanted =
             |number: u32| json!({"topicType": "partitioned", "defaultNumPartitions": number});
-        assert!(fitting(wanted(5), 5).is_ok());
-        assert!(fitting(wanted(6), 0).is_ok());
-        assert!(fitting(wanted(6), 5).is_err());
-        assert!(fitting(wanted(200_000), 0).is_err());
+        assert!(normalize(wanted(5), 5).is_ok());
+        assert!(normalize(wanted(6), 0).is_ok());
+        assert!(normalize(wanted(6), 5).is_err());
+        assert!(normalize(wanted(200_000), 0).is_err());
     }
 
     #[test]
-    fn what_cannot_be_read_forbids_nothing_and_allows_nothing() {
+    fn malformed_policy_is_rejected_and_missing_flag_is_false() {
         let allowed = |text: &str| {
-            let fitted = fitting(json!({ "allowAutoTopicCreation": text }), 0);
-            fitted
+            let normalized = normalize(json!({ "allowAutoTopicCreation": text }), 0);
+            normalized
                 .map(|value| value["allowAutoTopicCreation"].clone())
                 .ok()
         };
         assert_eq!(allowed("false"), Some(json!(false)));
         assert_eq!(allowed("no"), None);
-        for silent in [json!({}), json!({"allowAutoTopicCreation": null})] {
-            let fitted = fitting(silent, 0).ok();
-            assert_eq!(fitted, Some(json!({"allowAutoTopicCreation": false})));
+        for unset in [json!({}), json!({"allowAutoTopicCreation": null})] {
+            let normalized = normalize(unset, 0).ok();
+            assert_eq!(normalized, Some(json!({"allowAutoTopicCreation": false})));
         }
         for body in [json!("x"), json!(0), json!([]), json!({"topicType": 5})] {
-            assert!(fitting(body.clone(), 0).is_err(), "{body}");
+            assert!(normalize(body.clone(), 0).is_err(), "{body}");
         }
     }
 }

@@ -2,17 +2,17 @@
 
 use hulse_managed_ledger::{LedgerDetails, LogDetails};
 use hulse_model::Position;
-use hulse_shard::CloseFigures;
+use hulse_shard::DetailedTopicStats;
 use hulse_topic::{SubscriptionDetails, SubscriptionStats, TopicStats};
 use serde_json::{Map, Value, json};
 
 /// The whole of it. Times of ledgers are not kept here and are left out.
-pub(crate) fn topic_json(figures: &CloseFigures) -> Value {
-    let CloseFigures {
+pub(crate) fn topic_json(snapshot: &DetailedTopicStats) -> Value {
+    let DetailedTopicStats {
         stats,
         details,
         log,
-    } = figures;
+    } = snapshot;
     // The last ledger of a terminated log stays the current one in Pulsar's eyes.
     let is_current = |ledger: &&LedgerDetails| ledger.is_open || log.terminated.is_some();
     let open = log.ledgers.last().filter(is_current);
@@ -40,8 +40,8 @@ pub(crate) fn topic_json(figures: &CloseFigures) -> Value {
             })
         })
         .collect();
-    let closely = stats.subscriptions.iter().zip(&details.subscriptions);
-    let cursors: Map<String, Value> = closely
+    let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
+    let cursors: Map<String, Value> = detailed
         .map(|(one, details)| (encoded(&one.name), cursor_json(one, details, stats, log)))
         .collect();
     let waits = |cursor: &&Value| cursor["waitingReadOp"] == true;
@@ -49,12 +49,12 @@ pub(crate) fn topic_json(figures: &CloseFigures) -> Value {
     json!({
         "entriesAddedCounter": stats.entries_in,
         "numberOfEntries": details.entries,
-        "totalSize": super::figures::bytes_stored(log),
+        "totalSize": super::topic_stats::bytes_stored(log),
         "currentLedgerEntries": open.map_or(0, |ledger| ledger.entries),
         "currentLedgerSize": open.map_or(0, |ledger| ledger.bytes),
         "waitingCursorsCount": waiting,
-        "pendingAddEntriesCount": details.appending,
-        "lastConfirmedEntry": stats.last_position.unwrap_or(last_of(log)).to_string(),
+        "pendingAddEntriesCount": details.pending_appends,
+        "lastConfirmedEntry": stats.last_position.unwrap_or(last_ledger_start(log)).to_string(),
         "state": state,
         "ledgers": ledgers,
         "cursors": cursors,
@@ -65,7 +65,7 @@ pub(crate) fn topic_json(figures: &CloseFigures) -> Value {
     })
 }
 
-fn last_of(log: &LogDetails) -> Position {
+fn last_ledger_start(log: &LogDetails) -> Position {
     let last = log.ledgers.last();
     last.map_or(Position::EARLIEST, |ledger| {
         Position::new(ledger.ledger, -1)
@@ -83,11 +83,11 @@ fn cursor_json(
     let is_waiting = has_read_all && stats.consumers.iter().any(|one| one.permits > 0);
     // People take it from `entriesAddedCounter` to see the backlog: it may be below 0 after a start.
     let consumed = topic.entries_in as i64 - stats.backlog_entries as i64;
-    let home = log
+    let cursor_ledger = log
         .cursor_ledgers
         .iter()
         .find(|(name, _)| *name == stats.name);
-    let runs = details.acked_ahead.iter();
+    let runs = details.individually_acked.iter();
     let runs: Vec<String> = runs
         .map(|run| {
             format!(
@@ -100,18 +100,18 @@ fn cursor_json(
         })
         .collect();
     json!({
-        "markDeletePosition": stats.mark.to_string(),
+        "markDeletePosition": stats.mark_delete.to_string(),
         "readPosition": details.read_position.to_string(),
         "waitingReadOp": is_waiting,
         "pendingReadOps": u8::from(details.is_reading),
         "messagesConsumedCounter": consumed,
-        "cursorLedger": home.map_or(-1, |(_, ledger)| *ledger),
+        "cursorLedger": cursor_ledger.map_or(-1, |(_, ledger)| *ledger),
         "cursorLedgerLastEntry": -1,
         "individuallyDeletedMessages": format!("[{}]", runs.join(",")),
-        "state": if home.is_some() { "Open" } else { "NoLedger" },
+        "state": if cursor_ledger.is_some() { "Open" } else { "NoLedger" },
         "active": !stats.consumers.is_empty(),
-        "numberOfEntriesSinceFirstNotAckedMessage": between(log, stats.mark, details.read_position),
-        "totalNonContiguousDeletedMessagesRange": details.acked_ahead.len(),
+        "numberOfEntriesSinceFirstNotAckedMessage": between(log, stats.mark_delete, details.read_position),
+        "totalNonContiguousDeletedMessagesRange": details.individually_acked.len(),
         "subscriptionHavePendingRead": is_waiting || details.is_reading,
         "subscriptionHavePendingReplayRead": false,
         "properties": {},
@@ -124,8 +124,8 @@ fn between(log: &LogDetails, after: Position, up_to: Position) -> u64 {
         let ledgers = log.ledgers.iter();
         let earlier = ledgers.filter(|ledger| ledger.ledger < position.ledger);
         let earlier: u64 = earlier.map(|ledger| ledger.entries).sum();
-        let is_kept = log.ledgers.iter().any(|one| one.ledger == position.ledger);
-        match is_kept {
+        let exists = log.ledgers.iter().any(|one| one.ledger == position.ledger);
+        match exists {
             true => earlier + position.entry.saturating_add(1).max(0).unsigned_abs(),
             false => earlier,
         }
@@ -145,7 +145,7 @@ mod tests {
     use hulse_model::Position;
 
     #[test]
-    fn entries_are_counted_over_the_ends_of_ledgers() {
+    fn entries_are_counted_across_ledgers() {
         let ledger = |ledger, entries| LedgerDetails {
             ledger,
             entries,

@@ -4,13 +4,13 @@
 //! How fast a subscription is comes of looking twice, a second apart; so long the answer takes, and longer if messages have to
 //! be counted first that nobody counted when they came.
 
-use crate::http::Pages;
+use crate::http::HttpApi;
 use crate::http::admin::query_value;
-use crate::http::answer::Answer;
-use crate::http::metrics::lines::{Kind, Lines};
+use crate::http::metrics::samples::{MetricType, Samples};
+use crate::http::response::HttpResponse;
 use crate::http::topics::TopicPath;
-use hulse_events::{TaskResult, TopicTask, Which};
-use hulse_model::{Moment, Position, TopicName, WallTime};
+use hulse_events::{AdminOp, AdminResult, EntrySelector};
+use hulse_model::{Instant, Position, TopicName, WallTime};
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use hulse_topic::{Lag, TopicStats};
@@ -18,43 +18,43 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// Between the two looks.
-const SPAN: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// So long partitions count, one after the other.
-const COUNT_MAX: Duration = Duration::from_secs(5);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One look at a topic.
-struct Look {
+struct LagSample {
     topic: TopicName,
-    at: Moment,
+    at: Instant,
     stats: TopicStats,
 }
 
-impl Pages {
-    pub(crate) async fn lag(&self, path: &TopicPath<'_>, query: &str) -> Answer {
+impl HttpApi {
+    pub(crate) async fn lag(&self, path: &TopicPath<'_>, query: &str) -> HttpResponse {
         let topic = match path.name() {
             Ok(topic) => topic,
-            Err(answer) => return answer,
+            Err(response) => return response,
         };
         let lags = self.lags(&topic, query_value(query, "subscription")).await;
-        lags.map_or_else(|answer| answer, |all| Answer::json(&all))
+        lags.map_or_else(|response| response, |all| HttpResponse::json(&all))
     }
 
     async fn lags(
         &self,
         topic: &TopicName,
         subscription: Option<String>,
-    ) -> Result<Vec<Value>, Answer> {
-        let parts = self.parts_of(topic, false).await?;
-        let has_parts = parts.is_some();
+    ) -> Result<Vec<Value>, HttpResponse> {
+        let parts = self.partition_names(topic, false).await?;
+        let is_partitioned = parts.is_some();
         let parts = parts.unwrap_or_else(|| vec![topic.clone()]);
         // Whatever comes of it: what is missing is guessed, and what is wrong is said by the look.
-        let _ = tokio::time::timeout(COUNT_MAX, self.count(&parts)).await;
-        let before = self.look_at(&parts, has_parts).await?;
-        tokio::time::sleep(SPAN).await;
-        let parts: Vec<TopicName> = before.iter().map(|look| look.topic.clone()).collect();
+        let _ = tokio::time::timeout(COUNT_TIMEOUT, self.count_messages(&parts)).await;
+        let before = self.sample_stats(&parts, is_partitioned).await?;
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let parts: Vec<TopicName> = before.iter().map(|sample| sample.topic.clone()).collect();
         let mut all = Vec::new();
-        for (now, before) in self.look_at(&parts, false).await?.iter().zip(&before) {
+        for (now, before) in self.sample_stats(&parts, false).await?.iter().zip(&before) {
             let wanted = |name: &str| subscription.as_deref().is_none_or(|wanted| wanted == name);
             let found = now.stats.subscriptions.iter();
             for found in found.filter(|found| wanted(&found.name)) {
@@ -69,31 +69,35 @@ impl Pages {
         match (all.is_empty(), subscription) {
             (true, Some(name)) => {
                 let text = format!("Subscription {name} not found for topic {topic}");
-                Err(Answer::refused(404, &text))
+                Err(HttpResponse::error(404, &text))
             }
             _ => Ok(all),
         }
     }
 
     /// So that nothing is guessed, as far as there is time.
-    async fn count(&self, parts: &[TopicName]) {
+    async fn count_messages(&self, parts: &[TopicName]) {
         for topic in parts {
-            let _ = self.task(topic, TopicTask::Count).await;
+            let _ = self.execute(topic, AdminOp::ComputeLag).await;
         }
     }
 
     /// `may_miss`: somebody may have deleted some of them alone.
-    async fn look_at(&self, parts: &[TopicName], may_miss: bool) -> Result<Vec<Look>, Answer> {
+    async fn sample_stats(
+        &self,
+        parts: &[TopicName],
+        skip_missing: bool,
+    ) -> Result<Vec<LagSample>, HttpResponse> {
         let mut all = Vec::new();
         for topic in parts {
-            let stats = match self.close_figures(topic).await {
-                Ok(figures) => figures.stats,
-                Err(no) if may_miss && no.is_not_found() => continue,
-                Err(no) => return Err(no),
+            let stats = match self.detailed_stats(topic).await {
+                Ok(snapshot) => snapshot.stats,
+                Err(response) if skip_missing && response.is_not_found() => continue,
+                Err(response) => return Err(response),
             };
-            all.push(Look {
+            all.push(LagSample {
                 topic: topic.clone(),
-                at: self.house.now().moment,
+                at: self.broker.now().instant,
                 stats,
             });
         }
@@ -105,9 +109,9 @@ impl Pages {
         &self,
         topic: &TopicName,
         position: Position,
-    ) -> Result<Option<u64>, Answer> {
-        let task = TopicTask::Read(Which::At(position));
-        let TaskResult::Entry(Some(entry)) = self.task(topic, task).await? else {
+    ) -> Result<Option<u64>, HttpResponse> {
+        let op = AdminOp::Read(EntrySelector::At(position));
+        let AdminResult::Entry(Some(entry)) = self.execute(topic, op).await? else {
             return Ok(None);
         };
         let headers = EntryHeaders::parse(&entry.body).ok();
@@ -115,26 +119,26 @@ impl Pages {
         Ok(metadata.map(|metadata| metadata.publish_time_ms))
     }
 
-    fn lag_json(&self, name: &str, lag: Lag, now: &Look, before: &Look) -> Value {
+    fn lag_json(&self, name: &str, lag: Lag, now: &LagSample, before: &LagSample) -> Value {
         let seconds = now.at.since(before.at).as_secs_f64().max(0.001);
-        let (came, went) = now.stats.passed_since(&before.stats, name);
+        let (published, acked) = now.stats.progress_since(&before.stats, name);
         let age = lag.oldest.and_then(|(_, since_ms)| since_ms);
-        let age = age.map(|since_ms| self.house.now().wall.0.saturating_sub(since_ms));
-        let (came, went) = (came as f64 / seconds, went as f64 / seconds);
+        let age = age.map(|since_ms| self.broker.now().wall.0.saturating_sub(since_ms));
+        let (published, acked) = (published as f64 / seconds, acked as f64 / seconds);
         json!({
             "topic": now.topic.to_string(),
             "subscription": name,
             "messages": lag.messages(),
             "deliverable": lag.deliverable,
             "delayed": lag.delayed,
-            "resting": lag.resting,
+            "resting": lag.in_backoff,
             "inFlight": lag.in_flight,
-            "guessed": lag.guessed,
+            "guessed": lag.estimated,
             "oldestMessage": lag.oldest.map(|(position, _)| position.to_string()),
             "oldestAgeMillis": age,
-            "publishRate": came,
-            "drainRate": went,
-            "secondsToDrain": lag.seconds_to_drain(came, went),
+            "publishRate": published,
+            "drainRate": acked,
+            "secondsToDrain": lag.seconds_to_drain(published, acked),
         })
     }
 }
@@ -142,38 +146,46 @@ impl Pages {
 /// For the metrics page: of a subscription, messages that came since its topic was loaded, and that it has acknowledged,
 /// counted from anywhere.
 pub(crate) fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
-    const ANYWHERE: u64 = 1 << 60;
-    let came = stats.messages_in;
-    [came, (ANYWHERE + came).saturating_sub(lag.messages())]
+    const OFFSET: u64 = 1 << 60;
+    let published = stats.messages_in;
+    [
+        published,
+        (OFFSET + published).saturating_sub(lag.messages()),
+    ]
 }
 
 /// The same page's lines about it. A time that is not known has no line, nor has one that would never come.
-pub(crate) fn lines_of(lag: &Lag, [came, went]: [f64; 2], now: WallTime, lines: &mut Lines) {
+pub(crate) fn add_samples(
+    lag: &Lag,
+    [published, acked]: [f64; 2],
+    now: WallTime,
+    samples: &mut Samples,
+) {
     for (state, value) in [
         ("deliverable", lag.deliverable),
         ("delayed", lag.delayed),
-        ("resting", lag.resting),
+        ("resting", lag.in_backoff),
         ("in_flight", lag.in_flight),
     ] {
         let name = "hulse_subscription_lag_messages";
-        lines.add_part(name, Some(("state", state)), Kind::Gauge, value);
+        samples.add_labeled(name, Some(("state", state)), MetricType::Gauge, value);
     }
     let name = "hulse_subscription_lag_guessed_messages";
-    lines.add(name, Kind::Gauge, lag.guessed);
+    samples.add(name, MetricType::Gauge, lag.estimated);
     let name = "hulse_subscription_drain_rate";
-    lines.add(name, Kind::Gauge, went);
-    if let Some(seconds) = lag.seconds_to_drain(came, went) {
+    samples.add(name, MetricType::Gauge, acked);
+    if let Some(seconds) = lag.seconds_to_drain(published, acked) {
         let name = "hulse_subscription_drain_seconds";
-        lines.add(name, Kind::Gauge, seconds);
+        samples.add(name, MetricType::Gauge, seconds);
     }
     let age = match lag.oldest {
         None => Some(0),
         Some((_, since_ms)) => since_ms
-            .or(lag.oldest_about_ms)
+            .or(lag.oldest_estimated_ms)
             .map(|since_ms| now.0.saturating_sub(since_ms)),
     };
     if let Some(age_ms) = age {
         let name = "hulse_subscription_lag_seconds";
-        lines.add(name, Kind::Gauge, age_ms as f64 / 1000.0);
+        samples.add(name, MetricType::Gauge, age_ms as f64 / 1000.0);
     }
 }

@@ -4,11 +4,11 @@ use serde_json::{Map, Number, Value, json};
 
 /// The figures of the partitions that were looked at.
 #[derive(Debug, Default)]
-pub(super) struct Sum {
+pub(super) struct AggregatedStats {
     fields: Map<String, Value>,
 }
 
-impl Sum {
+impl AggregatedStats {
     /// One partition more.
     pub fn add(&mut self, stats: &Value) {
         let Value::Object(stats) = stats else {
@@ -24,10 +24,10 @@ impl Sum {
     }
 
     /// All of it.
-    pub fn into_json(mut self, metadata: Value, each: Map<String, Value>) -> Value {
+    pub fn into_json(mut self, metadata: Value, per_partition: Map<String, Value>) -> Value {
         self.fields.insert("metadata".to_owned(), metadata);
         self.fields
-            .insert("partitions".to_owned(), Value::Object(each));
+            .insert("partitions".to_owned(), Value::Object(per_partition));
         Value::Object(self.fields)
     }
 }
@@ -37,13 +37,14 @@ const AGE: &str = "oldestBacklogMessageAgeSeconds";
 const OLDEST: &str = "oldestBacklogMessageSubscriptionName";
 
 /// What only makes sense for one partition.
-const OF_ONE: [&str; 3] = ["activeConsumerName", "deduplicationStatus", "ownerBroker"];
+const PER_PARTITION_FIELDS: [&str; 3] =
+    ["activeConsumerName", "deduplicationStatus", "ownerBroker"];
 
 /// Field by field, all that is below it too.
 fn add_fields(sum: &mut Map<String, Value>, more: &Map<String, Value>) {
     let more = more
         .iter()
-        .filter(|(name, _)| !OF_ONE.contains(&name.as_str()));
+        .filter(|(name, _)| !PER_PARTITION_FIELDS.contains(&name.as_str()));
     for (name, value) in more {
         add(name, sum.entry(name.clone()).or_insert(Value::Null), value);
     }
@@ -70,7 +71,7 @@ fn add(name: &str, sum: &mut Value, more: &Value) {
             _ => {}
         },
         (Value::Bool(sum), Value::Bool(more)) => *sum |= more,
-        (sum @ Value::Number(_), Value::Number(more)) => *sum = together(name, sum, more),
+        (sum @ Value::Number(_), Value::Number(more)) => *sum = combine_numbers(name, sum, more),
         (sum @ Value::Null, Value::Object(_)) => {
             *sum = json!({});
             add(name, sum, more);
@@ -101,7 +102,7 @@ fn add_clients(sum: &mut Vec<Value>, more: &[Value], name: &str) {
 }
 
 /// Not sums: the same for all, or an age.
-const MOST: [&str; 5] = [
+const MAX_FIELDS: [&str; 5] = [
     "avgMessagesPerEntry",
     "backlogQuotaLimitSize",
     "backlogQuotaLimitTime",
@@ -110,12 +111,12 @@ const MOST: [&str; 5] = [
 ];
 
 /// Counters, sizes and rates add up; of times the last or the first counts.
-fn together(name: &str, one: &Value, other: &Number) -> Value {
+fn combine_numbers(name: &str, one: &Value, other: &Number) -> Value {
     let (Some(one), Some(other)) = (one.as_i64(), other.as_i64()) else {
         return json!(one.as_f64().unwrap_or(0.0) + other.as_f64().unwrap_or(0.0));
     };
     json!(match name {
-        _ if name.starts_with("last") || MOST.contains(&name) => one.max(other),
+        _ if name.starts_with("last") || MAX_FIELDS.contains(&name) => one.max(other),
         // Below 1: there is none, or nobody has asked.
         _ if name.starts_with("earliest") && one > 0 && other > 0 => one.min(other),
         _ if name.starts_with("earliest") => one.max(other),
@@ -125,17 +126,17 @@ fn together(name: &str, one: &Value, other: &Number) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::Sum;
+    use super::AggregatedStats;
     use serde_json::{Map, Value, json};
 
     fn sum(parts: &[Value]) -> Value {
-        let mut sum = Sum::default();
+        let mut sum = AggregatedStats::default();
         parts.iter().for_each(|part| sum.add(part));
         sum.into_json(Value::Null, Map::new())
     }
 
     #[test]
-    fn a_client_of_all_partitions_is_one_client() {
+    fn clients_are_merged_across_partitions() {
         let part = |names: [&str; 2], count: i64| {
             let publishers =
                 names.map(|name| json!({"producerName": name, "msgRateIn": 1.5, "producerId": 7}));
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn times_and_ages_are_no_sums() {
+    fn timestamps_and_ages_are_not_summed() {
         let part = |kind: &str, last: i64, earliest: i64| json!({"type": kind, "lastConsumedTimestamp": last, "earliestMsgPublishTimeInBacklog": earliest, "msgBacklog": 2});
         let age = |name: &str, age: i64, part: Value| {
             json!({
@@ -177,17 +178,17 @@ mod tests {
         let sum = sum(&[none, young, old]);
         assert_eq!(sum["oldestBacklogMessageAgeSeconds"], 20);
         assert_eq!(sum["oldestBacklogMessageSubscriptionName"], "old");
-        let together = json!({
+        let expected = json!({
             "type": "Shared",
             "lastConsumedTimestamp": 1_700_000_000_002_i64,
             "earliestMsgPublishTimeInBacklog": 1_700_000_000_000_i64,
             "msgBacklog": 6,
         });
-        assert_eq!(sum["subscriptions"]["s"], together);
+        assert_eq!(sum["subscriptions"]["s"], expected);
     }
 
     #[test]
-    fn the_size_of_messages_is_that_of_all_of_them() {
+    fn average_message_size_is_weighted_by_rate() {
         let part = |rate: f64, throughput: f64, average: f64| json!({"msgRateIn": rate, "msgThroughputIn": throughput, "averageMsgSize": average});
         let sum = sum(&[part(3.0, 300.0, 100.0), part(0.0, 0.0, 0.0)]);
         assert_eq!(sum["averageMsgSize"], 100.0);

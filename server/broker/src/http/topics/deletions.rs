@@ -1,78 +1,83 @@
 //! Deleting topics. What a crash interrupts is finished at the next start (`unfinished.rs`).
 
-use super::unfinished::is_changing;
-use crate::http::Pages;
-use crate::http::admin::{Call, is_forced, refused};
-use crate::http::answer::Answer;
-use hulse_events::{Refusal, RefusalCode, SchemaAsk, schema_home};
+use super::recovery::topic_busy_error;
+use crate::http::HttpApi;
+use crate::http::admin::{AdminCall, is_forced, resource_error};
+use crate::http::response::HttpResponse;
+use hulse_events::{BrokerError, ErrorCode, SchemaRequest, schema_owner};
 use hulse_model::{Domain, TopicName};
-use hulse_resources::Question;
+use hulse_resources::ResourceRequest;
 use serde_json::Value;
 use std::fmt::Display;
 
-impl Pages {
+impl HttpApi {
     /// Deletes a topic, or one with all its partitions; one that has producers or consumers only if that is forced.
     pub(crate) async fn delete_topic(
         &self,
         topic: TopicName,
         with_partitions: bool,
-        call: &Call<'_>,
-    ) -> Answer {
+        call: &AdminCall<'_>,
+    ) -> HttpResponse {
         let force = is_forced(call);
-        let Some(_claim) = self.claims.claim(&topic) else {
-            return is_changing(&topic);
+        let Some(_guard) = self.topic_locks.try_acquire(&topic) else {
+            return topic_busy_error(&topic);
         };
         // Of a topic that is not stored nothing is left by a crash.
         let is_stored = with_partitions || topic.domain() == Domain::Persistent;
-        let noted = match is_stored {
-            true => self.note(&topic).await,
+        let recorded = match is_stored {
+            true => self.record_intent(&topic).await,
             false => Ok(false),
         };
-        let is_first = match noted {
+        let is_first = match recorded {
             Ok(is_first) => is_first,
-            Err(no) => return refused(&no),
+            Err(error) => return resource_error(&error),
         };
         let result = match with_partitions {
             true => {
                 let deleted = self.delete_partitioned(&topic, force).await;
                 // What belonged to it went before its record.
-                deleted.map(|()| Left::Nothing)
+                deleted.map(|()| PendingCleanup::Nothing)
             }
-            false => self.delete_plain(&topic, force).await,
+            false => self.delete_non_partitioned(&topic, force).await,
         };
         match result {
-            Ok(left) => {
-                self.end_deletion(&topic, left).await;
-                Answer::nothing(204)
+            Ok(cleanup) => {
+                self.complete_deletion(&topic, cleanup).await;
+                HttpResponse::empty(204)
             }
-            Err(Stopped::Untouched(answer)) => {
-                self.forget_own_note(&topic, is_first).await;
-                answer
+            Err(DeleteError::NotStarted(response)) => {
+                self.clear_own_intent(&topic, is_first).await;
+                response
             }
             // Its schemas may be there all the same; they go, as in Pulsar.
-            Err(Stopped::Missing(answer)) => {
-                self.end_deletion(&topic, Left::Belongings).await;
-                answer
+            Err(DeleteError::NotFound(response)) => {
+                self.complete_deletion(&topic, PendingCleanup::PoliciesAndSchemas)
+                    .await;
+                response
             }
-            Err(Stopped::Halfway(answer)) => answer,
+            Err(DeleteError::Incomplete(response)) => response,
         }
     }
 
-    async fn delete_plain(&self, topic: &TopicName, force: bool) -> Result<Left, Stopped> {
-        let expected = Question::ExpectPlain {
+    async fn delete_non_partitioned(
+        &self,
+        topic: &TopicName,
+        force: bool,
+    ) -> Result<PendingCleanup, DeleteError> {
+        let expected = ResourceRequest::CheckNonPartitioned {
             topic: topic.clone(),
         };
-        let expected = self.house.clerk.ask(expected).await;
-        expected.map_err(|no| Stopped::Untouched(refused(&no)))?;
+        let expected = self.broker.resources.request(expected).await;
+        expected.map_err(|error| DeleteError::NotStarted(resource_error(&error)))?;
         // Its shard forgets the schemas as soon as the log is gone: before anybody can bring new ones.
-        let deleted = self.finder.delete(topic.clone(), force).await;
+        let deleted = self.topic_admin.delete(topic.clone(), force).await;
         match deleted {
-            Ok(()) if topic.domain() == Domain::Persistent => Ok(Left::Policies),
-            Ok(()) => Ok(Left::Belongings),
-            Err(refusal) if refusal.code == RefusalCode::TopicNotFound => {
-                Err(Stopped::Missing(Answer::refusal(&refusal)))
-            }
-            Err(refusal) => Err(stopped(&refusal)),
+            Ok(()) if topic.domain() == Domain::Persistent => Ok(PendingCleanup::Policies),
+            Ok(()) => Ok(PendingCleanup::PoliciesAndSchemas),
+            Err(error) if error.code == ErrorCode::TopicNotFound => Err(DeleteError::NotFound(
+                HttpResponse::from_broker_error(&error),
+            )),
+            Err(error) => Err(to_delete_error(&error)),
         }
     }
 
@@ -82,204 +87,222 @@ impl Pages {
         &self,
         topic: &TopicName,
         force: bool,
-    ) -> Result<(), Stopped> {
+    ) -> Result<(), DeleteError> {
         if !force {
             // Also before the mark: the next start goes on where it finds one, and then nobody is here who would be asked.
-            let partitions = match self.finder.find(topic.clone(), false).await {
+            let partitions = match self.topic_admin.find(topic.clone(), false).await {
                 Ok(count) => count,
                 // Or one that is marked already, whose deletion goes on.
-                Err(no) if no.is_missing_topic() => 0,
-                Err(no) => return Err(Stopped::Untouched(Answer::of_topic(topic, &no))),
+                Err(error) if error.is_missing_topic() => 0,
+                Err(error) => {
+                    return Err(DeleteError::NotStarted(HttpResponse::from_topic_error(
+                        topic, &error,
+                    )));
+                }
             };
             let partitions: Vec<TopicName> = topic.partitions(partitions).collect();
-            self.expect_all_unused(&partitions).await?;
+            self.ensure_all_unused(&partitions).await?;
         }
-        let mark = |deleted| Question::MarkPartitioned {
+        let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
             topic: topic.clone(),
             deleted,
         };
-        let known = self.house.clerk.ask(mark(true)).await;
-        let known = known.map_err(|no| Stopped::Untouched(refused(&no)))?;
+        let known = self.broker.resources.request(mark(true)).await;
+        let known = known.map_err(|error| DeleteError::NotStarted(resource_error(&error)))?;
         // Partitions that are not stored end with their last user.
-        let kept = match topic.domain() {
+        let stored = match topic.domain() {
             Domain::Persistent => known.get("partitions").and_then(Value::as_u64),
             Domain::NonPersistent => None,
         };
-        let kept = kept.and_then(|count| u32::try_from(count).ok());
-        let kept = topic.partitions(kept.unwrap_or_default());
+        let stored = stored.and_then(|count| u32::try_from(count).ok());
+        let stored = topic.partitions(stored.unwrap_or_default());
         let was_marked = known.get("wasMarked") == Some(&Value::Bool(true));
-        match self.delete_all(kept.collect(), force).await {
+        match self.delete_partitions(stored.collect(), force).await {
             Ok(()) => {}
-            Err(Stopped::Untouched(answer)) if !was_marked => {
-                if let Err(no) = self.house.clerk.ask(mark(false)).await {
+            Err(DeleteError::NotStarted(response)) if !was_marked => {
+                if let Err(error) = self.broker.resources.request(mark(false)).await {
                     tracing::warn!(
-                        "{topic} stays marked as being deleted, though it is in use: {no}. Nobody new finds it until it is \
+                        "{topic} stays marked as being deleted, though it is in use: {error}. Nobody new finds it until it is \
                          deleted and made again"
                     );
                 }
-                return Err(Stopped::Untouched(answer));
+                return Err(DeleteError::NotStarted(response));
             }
             Err(
-                Stopped::Untouched(answer) | Stopped::Missing(answer) | Stopped::Halfway(answer),
+                DeleteError::NotStarted(response)
+                | DeleteError::NotFound(response)
+                | DeleteError::Incomplete(response),
             ) => {
-                return Err(Stopped::Halfway(answer));
+                return Err(DeleteError::Incomplete(response));
             }
         }
         // As long as the record refuses newcomers: what they bring must not be forgotten.
-        let forgotten = match (topic.domain(), self.forget_policies(topic).await) {
-            (Domain::Persistent, Ok(())) => self.forget_schemas(topic).await,
-            (Domain::NonPersistent, Ok(())) => self.forget_unused_schemas(topic).await,
-            (_, problem) => problem,
+        let result = match (topic.domain(), self.delete_policies(topic).await) {
+            (Domain::Persistent, Ok(())) => self.delete_schemas(topic).await,
+            (Domain::NonPersistent, Ok(())) => self.delete_unused_schemas(topic).await,
+            (_, failure) => failure,
         };
-        if let Err(problem) = forgotten {
-            return Err(Stopped::Halfway(Answer::refused(503, &problem)));
+        if let Err(failure) = result {
+            return Err(DeleteError::Incomplete(HttpResponse::error(503, &failure)));
         }
-        let forgetting = Question::ForgetPartitioned {
+        let request = ResourceRequest::DeletePartitioned {
             topic: topic.clone(),
         };
-        let forgotten = self.house.clerk.ask(forgetting).await;
-        forgotten.map_err(|no| Stopped::Halfway(refused(&no)))?;
+        let result = self.broker.resources.request(request).await;
+        result.map_err(|error| DeleteError::Incomplete(resource_error(&error)))?;
         Ok(())
     }
 
     /// All of these partitions, or none if one is in use.
-    async fn delete_all(&self, partitions: Vec<TopicName>, force: bool) -> Result<(), Stopped> {
+    async fn delete_partitions(
+        &self,
+        partitions: Vec<TopicName>,
+        force: bool,
+    ) -> Result<(), DeleteError> {
         if !force {
-            self.expect_all_unused(&partitions).await?;
+            self.ensure_all_unused(&partitions).await?;
         }
-        let mut is_touched = false;
+        let mut any_deleted = false;
         for partition in partitions {
-            match self.finder.delete(partition, force).await {
-                Ok(()) => is_touched = true,
-                Err(refusal) if refusal.code == RefusalCode::TopicNotFound => {}
-                Err(refusal) if is_touched => {
-                    return Err(Stopped::Halfway(Answer::refusal(&refusal)));
+            match self.topic_admin.delete(partition, force).await {
+                Ok(()) => any_deleted = true,
+                Err(error) if error.code == ErrorCode::TopicNotFound => {}
+                Err(error) if any_deleted => {
+                    return Err(DeleteError::Incomplete(HttpResponse::from_broker_error(
+                        &error,
+                    )));
                 }
-                Err(refusal) => return Err(stopped(&refusal)),
+                Err(error) => return Err(to_delete_error(&error)),
             }
         }
         Ok(())
     }
 
-    async fn expect_all_unused(&self, partitions: &[TopicName]) -> Result<(), Stopped> {
+    async fn ensure_all_unused(&self, partitions: &[TopicName]) -> Result<(), DeleteError> {
         for partition in partitions {
-            let unused = self.expect_unused(partition).await;
-            unused.map_err(|refusal| Stopped::Untouched(Answer::refusal(&refusal)))?;
+            let unused = self.ensure_unused(partition).await;
+            unused.map_err(|error| {
+                DeleteError::NotStarted(HttpResponse::from_broker_error(&error))
+            })?;
         }
         Ok(())
     }
 
     /// Refuses a topic that has clients, in the words of the topic itself. One that sleeps has none, and sleeps on.
-    async fn expect_unused(&self, topic: &TopicName) -> Result<(), Refusal> {
-        let figures = self.figures_awake(topic).await;
-        let figures = figures.ok_or_else(|| {
+    async fn ensure_unused(&self, topic: &TopicName) -> Result<(), BrokerError> {
+        let snapshot = self.stats_if_loaded(topic).await;
+        let snapshot = snapshot.ok_or_else(|| {
             let text = format!("the desk of {topic} does not answer in time; try again");
-            Refusal::new(RefusalCode::ServiceNotReady, text)
+            BrokerError::new(ErrorCode::ServiceNotReady, text)
         })?;
-        let is_used = figures.is_some_and(|figures| {
-            let stats = &figures.stats;
+        let is_used = snapshot.is_some_and(|snapshot| {
+            let stats = &snapshot.stats;
             let mut subscriptions = stats.subscriptions.iter();
             !stats.producers.is_empty()
-                || stats.newcomers > 0
+                || stats.pending_admissions > 0
                 || subscriptions.any(|subscription| !subscription.consumers.is_empty())
         });
         match is_used {
             true => {
                 let text = "Topic has active producers/subscriptions";
-                Err(Refusal::new(RefusalCode::NotAllowedError, text))
+                Err(BrokerError::new(ErrorCode::NotAllowedError, text))
             }
             false => Ok(()),
         }
     }
 
     /// The topic is gone, and with it what belongs to it. Where that fails, the note stays, and the next start does it.
-    async fn end_deletion(&self, topic: &TopicName, left: Left) {
-        let forgotten = match left {
-            Left::Nothing => Ok(()),
-            Left::Policies => self.forget_policies(topic).await,
-            Left::Belongings => self.forget_belongings(topic).await,
+    async fn complete_deletion(&self, topic: &TopicName, cleanup: PendingCleanup) {
+        let result = match cleanup {
+            PendingCleanup::Nothing => Ok(()),
+            PendingCleanup::Policies => self.delete_policies(topic).await,
+            PendingCleanup::PoliciesAndSchemas => self.delete_policies_and_schemas(topic).await,
         };
-        match forgotten {
-            Ok(()) => self.forget_note(topic).await,
-            Err(problem) => tracing::warn!("{problem}"),
+        match result {
+            Ok(()) => self.clear_intent(topic).await,
+            Err(failure) => tracing::warn!("{failure}"),
         }
     }
 
-    async fn forget_policies(&self, topic: &TopicName) -> Result<(), String> {
-        let forgetting = Question::ForgetTopicPolicies {
+    async fn delete_policies(&self, topic: &TopicName) -> Result<(), String> {
+        let request = ResourceRequest::DeleteTopicPolicies {
             topic: topic.clone(),
         };
-        let forgotten = self.house.clerk.ask(forgetting).await;
-        let not_yet = |no| format!("{topic} is deleted, its policies are not yet: {no}");
-        forgotten.map(drop).map_err(not_yet)
+        let result = self.broker.resources.request(request).await;
+        let describe = |error| format!("{topic} is deleted, its policies are not yet: {error}");
+        result.map(drop).map_err(describe)
     }
 
     /// The policies of a topic that is gone and the history of its schemas. A partition shares both with the others, and one that
     /// somebody made anew has its own.
-    pub(crate) async fn forget_belongings(&self, topic: &TopicName) -> Result<(), String> {
+    pub(crate) async fn delete_policies_and_schemas(
+        &self,
+        topic: &TopicName,
+    ) -> Result<(), String> {
         if topic.partition().is_some() {
             return Ok(());
         }
         if topic.domain() == Domain::Persistent && self.is_stored(topic).await? {
             return Ok(());
         }
-        self.forget_policies(topic).await?;
-        self.forget_unused_schemas(topic).await
+        self.delete_policies(topic).await?;
+        self.delete_unused_schemas(topic).await
     }
 
     /// A non-persistent topic shares them with a persistent one of its name; and somebody may have made the topic anew.
-    async fn forget_unused_schemas(&self, topic: &TopicName) -> Result<(), String> {
-        let home = schema_home(topic).map_err(|error| schemas_left(topic, error))?;
-        match self.is_stored(&home).await? {
+    async fn delete_unused_schemas(&self, topic: &TopicName) -> Result<(), String> {
+        let schema_topic =
+            schema_owner(topic).map_err(|error| schema_cleanup_error(topic, error))?;
+        match self.is_stored(&schema_topic).await? {
             true => Ok(()),
-            false => self.forget_schemas(topic).await,
+            false => self.delete_schemas(topic).await,
         }
     }
 
     async fn is_stored(&self, topic: &TopicName) -> Result<bool, String> {
-        let asked = Question::IsStored {
+        let request = ResourceRequest::TopicExists {
             topic: topic.clone(),
         };
-        let stored = self.house.clerk.ask(asked).await;
-        let stored = stored.map_err(|no| schemas_left(topic, no))?;
+        let stored = self.broker.resources.request(request).await;
+        let stored = stored.map_err(|error| schema_cleanup_error(topic, error))?;
         Ok(stored == Value::Bool(true))
     }
 
-    async fn forget_schemas(&self, topic: &TopicName) -> Result<(), String> {
-        let ask = SchemaAsk::Delete { forget: true };
-        let forgotten = self.finder.schema(topic, ask).await;
-        forgotten.map_err(|refusal| schemas_left(topic, refusal.message))?;
+    async fn delete_schemas(&self, topic: &TopicName) -> Result<(), String> {
+        let request = SchemaRequest::Delete { force: true };
+        let result = self.topic_admin.schema(topic, request).await;
+        result.map_err(|error| schema_cleanup_error(topic, error.message))?;
         Ok(())
     }
 }
 
-fn schemas_left(topic: &TopicName, problem: impl Display) -> String {
-    format!("{topic} is deleted, its schemas are not yet: {problem}")
+fn schema_cleanup_error(topic: &TopicName, failure: impl Display) -> String {
+    format!("{topic} is deleted, its schemas are not yet: {failure}")
 }
 
 /// What is still to be forgotten of a topic that is deleted.
-enum Left {
+enum PendingCleanup {
     Nothing,
     Policies,
     /// Its schemas too.
-    Belongings,
+    PoliciesAndSchemas,
 }
 
 /// Why a deletion ended early.
-pub(super) enum Stopped {
+pub(super) enum DeleteError {
     /// Nothing of the topic was touched.
-    Untouched(Answer),
+    NotStarted(HttpResponse),
     /// There is no such topic.
-    Missing(Answer),
+    NotFound(HttpResponse),
     /// Perhaps something is gone already.
-    Halfway(Answer),
+    Incomplete(HttpResponse),
 }
 
-fn stopped(refusal: &Refusal) -> Stopped {
-    let answer = Answer::refusal(refusal);
-    match refusal.code {
+fn to_delete_error(error: &BrokerError) -> DeleteError {
+    let response = HttpResponse::from_broker_error(error);
+    match error.code {
         // In use.
-        RefusalCode::NotAllowedError => Stopped::Untouched(answer),
-        _ => Stopped::Halfway(answer),
+        ErrorCode::NotAllowedError => DeleteError::NotStarted(response),
+        _ => DeleteError::Incomplete(response),
     }
 }

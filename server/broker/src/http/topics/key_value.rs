@@ -10,27 +10,27 @@ use std::fmt;
 ///
 /// Expectation: clients write definitions without white space and in their own order, and Pulsar compares these schemas
 /// byte by byte. So they are not sorted here, and lose their white space.
-pub fn stored(text: &str) -> Result<Vec<u8>, String> {
-    let both: Both = serde_json::from_str(text)
+pub fn encode(text: &str) -> Result<Vec<u8>, String> {
+    let schema: KeyValueSchema = serde_json::from_str(text)
         .map_err(|error| format!("a KEY_VALUE schema is {{\"key\": …, \"value\": …}}: {error}"))?;
-    let mut stored = Vec::new();
-    for Compact(definition) in [both.key, both.value] {
+    let mut encoded = Vec::new();
+    for CompactJson(definition) in [schema.key, schema.value] {
         let definition = match definition.as_str() {
             // A type without a definition.
             "\"\"" => "",
             other => other,
         };
         let length = u32::try_from(definition.len()).map_err(|error| error.to_string())?;
-        stored.extend(length.to_be_bytes());
-        stored.extend(definition.as_bytes());
+        encoded.extend(length.to_be_bytes());
+        encoded.extend(definition.as_bytes());
     }
-    Ok(stored)
+    Ok(encoded)
 }
 
 /// Both definitions as one JSON text. One without definition has length -1 or 0.
-pub fn shown(data: &[u8]) -> Option<String> {
-    let (key, rest) = with_length(data)?;
-    let (value, _) = with_length(rest)?;
+pub fn decode(data: &[u8]) -> Option<String> {
+    let (key, rest) = split_length_prefixed(data)?;
+    let (value, _) = split_length_prefixed(rest)?;
     let json = |data: &[u8]| match data {
         [] => "\"\"".to_owned(),
         data => String::from_utf8_lossy(data).into_owned(),
@@ -42,30 +42,32 @@ pub fn shown(data: &[u8]) -> Option<String> {
     ))
 }
 
-fn with_length(data: &[u8]) -> Option<(&[u8], &[u8])> {
+fn split_length_prefixed(data: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = data.split_first_chunk()?;
     let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
     rest.split_at_checked(length)
 }
 
 #[derive(Deserialize)]
-struct Both {
-    key: Compact,
-    value: Compact,
+struct KeyValueSchema {
+    key: CompactJson,
+    value: CompactJson,
 }
 
 /// JSON as text without white space, its fields in the order in which they came.
-struct Compact(String);
+struct CompactJson(String);
 
-impl<'de> Deserialize<'de> for Compact {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Compact, D::Error> {
-        deserializer.deserialize_any(Writer).map(Compact)
+impl<'de> Deserialize<'de> for CompactJson {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CompactJson, D::Error> {
+        deserializer
+            .deserialize_any(CompactJsonVisitor)
+            .map(CompactJson)
     }
 }
 
-struct Writer;
+struct CompactJsonVisitor;
 
-impl<'de> Visitor<'de> for Writer {
+impl<'de> Visitor<'de> for CompactJsonVisitor {
     type Value = String;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -74,7 +76,7 @@ impl<'de> Visitor<'de> for Writer {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<String, A::Error> {
         let mut fields = Vec::new();
-        while let Some((key, Compact(value))) = map.next_entry::<String, Compact>()? {
+        while let Some((key, CompactJson(value))) = map.next_entry::<String, CompactJson>()? {
             fields.push(format!("{}:{value}", json!(key)));
         }
         Ok(format!("{{{}}}", fields.join(",")))
@@ -82,7 +84,7 @@ impl<'de> Visitor<'de> for Writer {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<String, A::Error> {
         let mut items = Vec::new();
-        while let Some(Compact(item)) = seq.next_element()? {
+        while let Some(CompactJson(item)) = seq.next_element()? {
             items.push(item);
         }
         Ok(format!("[{}]", items.join(",")))
@@ -115,35 +117,35 @@ impl<'de> Visitor<'de> for Writer {
 
 #[cfg(test)]
 mod tests {
-    use super::{shown, stored};
+    use super::{decode, encode};
 
     #[test]
-    fn two_definitions_are_shown_as_one() {
-        let stored = b"\0\0\0\x02{}\0\0\0\x05{\"a\"}";
-        assert_eq!(shown(stored).unwrap(), r#"{"key":{},"value":{"a"}}"#);
+    fn decode_joins_key_and_value() {
+        let encoded = b"\0\0\0\x02{}\0\0\0\x05{\"a\"}";
+        assert_eq!(decode(encoded).unwrap(), r#"{"key":{},"value":{"a"}}"#);
         let keyless = b"\xff\xff\xff\xff\0\0\0\x02{}";
-        assert_eq!(shown(keyless).unwrap(), r#"{"key":"","value":{}}"#);
-        assert_eq!(shown(b"\0\0\0\x09{}"), None);
-        assert_eq!(shown(b""), None);
+        assert_eq!(decode(keyless).unwrap(), r#"{"key":"","value":{}}"#);
+        assert_eq!(decode(b"\0\0\0\x09{}"), None);
+        assert_eq!(decode(b""), None);
     }
 
     #[test]
-    fn one_text_is_stored_as_two_definitions_in_their_own_order() {
+    fn encode_preserves_field_order() {
         let text = r#"{ "value": {"z": [1, -2, true, null], "a": "ä \" b"}, "key": "" }"#;
-        let stored = stored(text).unwrap();
+        let encoded = encode(text).unwrap();
         let value = r#"{"z":[1,-2,true,null],"a":"ä \" b"}"#;
         let expected = [b"\0\0\0\0\0\0\0\x24", value.as_bytes()].concat();
-        assert_eq!(stored, expected, "{}", value.len());
+        assert_eq!(encoded, expected, "{}", value.len());
         assert_eq!(
-            shown(&stored).unwrap(),
+            decode(&encoded).unwrap(),
             format!(r#"{{"key":"","value":{value}}}"#)
         );
     }
 
     #[test]
-    fn what_lacks_a_half_is_no_such_schema() {
+    fn incomplete_schema_is_rejected() {
         for text in ["", "[]", r#"{"key":{}}"#, r#"{"key":{},"value":{}"#] {
-            assert!(stored(text).is_err(), "{text}");
+            assert!(encode(text).is_err(), "{text}");
         }
     }
 }

@@ -1,9 +1,9 @@
 //! One entry as a page: its payload as the body, all that its metadata says in headers, as Pulsar does it.
 
-use crate::http::answer::Answer;
-use crate::http::places::Place;
-use crate::http::stats::figures::when;
-use crate::http::{MESSAGE_BYTES_MAX, Pages};
+use crate::http::limiter::RequestPermit;
+use crate::http::response::HttpResponse;
+use crate::http::stats::topic_stats::format_timestamp;
+use crate::http::{HttpApi, MESSAGE_BYTES_MAX};
 use axum::body::Bytes;
 use hulse_compression::decompress;
 use hulse_events::StoredEntry;
@@ -17,28 +17,34 @@ use serde_json::{Map, Value};
 type Headers = Vec<(&'static str, String)>;
 
 /// Bytes that keep a place until they are sent.
-struct Kept {
+struct GuardedBytes {
     bytes: Bytes,
-    _place: Place,
+    _permit: RequestPermit,
 }
 
-impl AsRef<[u8]> for Kept {
+impl AsRef<[u8]> for GuardedBytes {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Pages {
+impl HttpApi {
     /// The page of an entry. It may take a while to undo its compression, and what comes out may be large.
-    /// `place`: of [`Pages::shown`], taken before the entry was read.
-    pub(super) async fn show(&self, entry: StoredEntry, place: Place) -> Answer {
-        let made = tokio::task::spawn_blocking(move || page(&entry, place)).await;
-        made.unwrap_or_else(|error| Answer::refused(500, &format!("it cannot be shown: {error}")))
+    /// `place`: of [`HttpApi::decode`], taken before the entry was read.
+    pub(super) async fn entry_response(
+        &self,
+        entry: StoredEntry,
+        permit: RequestPermit,
+    ) -> HttpResponse {
+        let rendered = tokio::task::spawn_blocking(move || render_entry(&entry, permit)).await;
+        rendered.unwrap_or_else(|error| {
+            HttpResponse::error(500, &format!("it cannot be shown: {error}"))
+        })
     }
 }
 
 /// A payload that is encrypted stays as it is; others are shown without their compression.
-fn page(entry: &StoredEntry, place: Place) -> Answer {
+fn render_entry(entry: &StoredEntry, permit: RequestPermit) -> HttpResponse {
     let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
     let read = read.and_then(|headers| {
         let metadata = lenient::message_metadata(headers.metadata);
@@ -49,26 +55,30 @@ fn page(entry: &StoredEntry, place: Place) -> Answer {
         Ok(read) => read,
         Err(error) => {
             let text = format!("the entry at {} cannot be read: {error}", entry.position);
-            return Answer::refused(500, &text);
+            return HttpResponse::error(500, &text);
         }
     };
-    match plain(entry, payload, &metadata) {
+    match uncompressed_payload(entry, payload, &metadata) {
         Ok(bytes) => {
             let headers = headers_of(entry, payload.len(), &metadata);
-            let kept = Kept {
+            let guarded = GuardedBytes {
                 bytes,
-                _place: place,
+                _permit: permit,
             };
-            Answer::bytes(Bytes::from_owner(kept), headers)
+            HttpResponse::bytes(Bytes::from_owner(guarded), headers)
         }
         Err(error) => {
             let text = format!("the entry at {} cannot be shown: {error}", entry.position);
-            Answer::refused(500, &text)
+            HttpResponse::error(500, &text)
         }
     }
 }
 
-fn plain(entry: &StoredEntry, payload: &[u8], metadata: &MessageMetadata) -> Result<Bytes, String> {
+fn uncompressed_payload(
+    entry: &StoredEntry,
+    payload: &[u8],
+    metadata: &MessageMetadata,
+) -> Result<Bytes, String> {
     let is_encrypted = !metadata.encryption_keys.is_empty();
     if is_encrypted || metadata.compression() == CompressionType::None {
         return Ok(entry.body.slice_ref(payload));
@@ -79,8 +89,10 @@ fn plain(entry: &StoredEntry, payload: &[u8], metadata: &MessageMetadata) -> Res
             "it has {size} bytes without compression, and pages show {MESSAGE_BYTES_MAX} at most; a consumer gets it"
         ));
     }
-    let plain = decompress(metadata.compression(), payload, size);
-    plain.map(Bytes::from).map_err(|error| error.to_string())
+    let uncompressed = decompress(metadata.compression(), payload, size);
+    uncompressed
+        .map(Bytes::from)
+        .map_err(|error| error.to_string())
 }
 
 /// How many messages an entry has, if it is a batch.
@@ -95,10 +107,13 @@ fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetad
     let properties: Map<String, Value> = pairs
         .map(|pair| (pair.key().to_owned(), Value::from(pair.value())))
         .collect();
-    let time = |millis: u64| when(WallTime(millis));
+    let time = |millis: u64| format_timestamp(WallTime(millis));
     let mut headers: Headers = vec![
         ("x-pulsar-message-id", entry.position.to_string()),
-        ("x-pulsar-property", in_ascii(&Value::Object(properties))),
+        (
+            "x-pulsar-property",
+            to_ascii_json(&Value::Object(properties)),
+        ),
         ("x-pulsar-publish-time", time(metadata.publish_time())),
         (
             "x-pulsar-is-encrypted",
@@ -111,69 +126,69 @@ fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetad
         ("x-pulsar-sequence-id", metadata.sequence_id().to_string()),
         ("x-pulsar-txn-uncommitted", "false".to_owned()),
     ];
-    let mut say = |name, value: Option<String>| {
+    let mut add_header = |name, value: Option<String>| {
         headers.extend(value.map(|value| (name, value)));
     };
     let number = |value: Option<i32>| value.map(|value| value.to_string());
-    say("x-pulsar-event-time", metadata.event_time.map(time));
+    add_header("x-pulsar-event-time", metadata.event_time.map(time));
     let deliver_at = metadata.deliver_at_time;
     let deliver_at = deliver_at.and_then(|millis| u64::try_from(millis).ok());
-    say("x-pulsar-deliver-at-time", deliver_at.map(time));
+    add_header("x-pulsar-deliver-at-time", deliver_at.map(time));
     let batch = metadata.num_messages_in_batch;
-    say("x-pulsar-num-batch-message", number(batch));
-    say(
+    add_header("x-pulsar-num-batch-message", number(batch));
+    add_header(
         "x-pulsar-batch-size",
         batch.map(|_| payload_bytes.to_string()),
     );
     let null_value = metadata.null_value;
-    say("x-pulsar-null-value", null_value.map(|is| is.to_string()));
+    add_header("x-pulsar-null-value", null_value.map(|is| is.to_string()));
     let chunks = metadata.num_chunks_from_msg;
-    say("x-pulsar-property-total-chunks", number(chunks));
-    say("x-pulsar-property-chunk-id", number(metadata.chunk_id));
-    say("x-pulsar-num-chunks-from-msg", number(chunks));
+    add_header("x-pulsar-property-total-chunks", number(chunks));
+    add_header("x-pulsar-property-chunk-id", number(metadata.chunk_id));
+    add_header("x-pulsar-num-chunks-from-msg", number(chunks));
     let total = metadata.total_chunk_msg_size;
-    say("x-pulsar-total-chunk-msg-size", number(total));
-    say("x-pulsar-chunk-id", number(metadata.chunk_id));
-    say("x-pulsar-replicated-from", metadata.replicated_from.clone());
+    add_header("x-pulsar-total-chunk-msg-size", number(total));
+    add_header("x-pulsar-chunk-id", number(metadata.chunk_id));
+    add_header("x-pulsar-replicated-from", metadata.replicated_from.clone());
     for cluster in &metadata.replicate_to {
-        say("x-pulsar-replicated-to", Some(cluster.clone()));
+        add_header("x-pulsar-replicated-to", Some(cluster.clone()));
     }
-    say("x-pulsar-partition-key", metadata.partition_key.clone());
+    add_header("x-pulsar-partition-key", metadata.partition_key.clone());
     let codec = metadata.compression;
     let codec = codec.and_then(|codec| CompressionType::try_from(codec).ok());
     let codec = codec.map(|codec| codec.as_str_name().to_owned());
-    say("x-pulsar-compression", codec);
+    add_header("x-pulsar-compression", codec);
     let size = metadata.uncompressed_size;
-    say(
+    add_header(
         "x-pulsar-uncompressed-size",
         size.map(|size| size.to_string()),
     );
-    say("x-pulsar-encryption-algo", metadata.encryption_algo.clone());
+    add_header("x-pulsar-encryption-algo", metadata.encryption_algo.clone());
     for key in &metadata.encryption_keys {
         let bytes = key.encode_to_vec();
-        say("x-pulsar-base64-encryption-keys", Some(base64(&bytes)));
+        add_header("x-pulsar-base64-encryption-keys", Some(base64(&bytes)));
     }
-    let of_bytes = |bytes: Option<&[u8]>| bytes.map(base64);
+    let to_base64 = |bytes: Option<&[u8]>| bytes.map(base64);
     let parameter = metadata.encryption_param.as_deref();
-    say("x-pulsar-base64-encryption-param", of_bytes(parameter));
+    add_header("x-pulsar-base64-encryption-param", to_base64(parameter));
     let version = metadata.schema_version.as_deref();
-    say("x-pulsar-base64-schema-version", of_bytes(version));
+    add_header("x-pulsar-base64-schema-version", to_base64(version));
     let ordering = metadata.ordering_key.as_deref();
-    say("x-pulsar-base64-ordering-key", of_bytes(ordering));
+    add_header("x-pulsar-base64-ordering-key", to_base64(ordering));
     let encoded = metadata.partition_key_b64_encoded;
-    say(
+    add_header(
         "x-pulsar-partition-key-b64-encoded",
         encoded.map(|is| is.to_string()),
     );
-    say("x-pulsar-marker-type", number(metadata.marker_type));
+    add_header("x-pulsar-marker-type", number(metadata.marker_type));
     let highest = metadata.highest_sequence_id;
-    say(
+    add_header(
         "x-pulsar-highest-sequence-id",
         highest.map(|id| id.to_string()),
     );
-    say("x-pulsar-uuid", metadata.uuid.clone());
+    add_header("x-pulsar-uuid", metadata.uuid.clone());
     let null_key = metadata.null_partition_key;
-    say(
+    add_header(
         "x-pulsar-null-partition-key",
         null_key.map(|is| is.to_string()),
     );
@@ -181,13 +196,13 @@ fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetad
 }
 
 /// JSON in a header, where only ASCII is read everywhere. Beyond ASCII there is nothing outside of JSON's strings.
-fn in_ascii(json: &Value) -> String {
+fn to_ascii_json(json: &Value) -> String {
     let mut text = String::new();
-    for letter in json.to_string().chars() {
-        match letter {
-            ' '..='~' => text.push(letter),
+    for character in json.to_string().chars() {
+        match character {
+            ' '..='~' => text.push(character),
             _ => {
-                let units = letter.encode_utf16(&mut [0; 2]).to_vec();
+                let units = character.encode_utf16(&mut [0; 2]).to_vec();
                 text.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
             }
         }
@@ -216,7 +231,7 @@ fn base64(bytes: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{base64, page};
+    use super::{base64, render_entry};
     use axum::response::IntoResponse;
     use hulse_events::StoredEntry;
     use hulse_model::Position;
@@ -225,7 +240,7 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
-    fn headers_are_what_java_reads() {
+    fn headers_are_readable_by_java_clients() {
         let metadata = MessageMetadata {
             producer_name: Some("zo\u{eb}".to_owned()),
             partition_key: Some("\u{65e5}".to_owned()),
@@ -242,9 +257,9 @@ mod tests {
             },
             body: encode_entry(&metadata, b"x"),
         };
-        let places = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
-        let place = places.try_acquire_owned().unwrap();
-        let response = page(&entry, place).into_response();
+        let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
+        let permit = permits.try_acquire_owned().unwrap();
+        let response = render_entry(&entry, permit).into_response();
         let header = |name| response.headers().get(name).unwrap().as_bytes();
         assert_eq!(header("x-pulsar-producer-name"), b"zo\xeb");
         assert_eq!(header("x-pulsar-partition-key"), b"?");
@@ -255,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_written_as_rfc_4648_says() {
+    fn base64_matches_rfc_4648() {
         let pairs = [
             ("", ""),
             ("f", "Zg=="),

@@ -1,78 +1,86 @@
 //! A partitioned topic that grows.
 
-use super::unfinished::is_changing;
-use crate::http::Pages;
-use crate::http::admin::refused;
-use crate::http::answer::Answer;
-use hulse_events::{SeekTarget, TopicTask};
+use super::recovery::topic_busy_error;
+use crate::http::HttpApi;
+use crate::http::admin::resource_error;
+use crate::http::response::HttpResponse;
+use hulse_events::{AdminOp, SeekTarget};
 use hulse_model::{Domain, Position, TopicName};
-use hulse_resources::Question;
+use hulse_resources::ResourceRequest;
 
-impl Pages {
+impl HttpApi {
     /// Adds partitions. Whoever has a subscription on the first one has it on the new ones too, from their first message
     /// on: consumers hear of new partitions later than producers do.
-    pub(crate) async fn grow(&self, topic: TopicName, partitions: u32) -> Answer {
-        let Some(_claim) = self.claims.claim(&topic) else {
-            return is_changing(&topic);
+    pub(crate) async fn expand_partitions(
+        &self,
+        topic: TopicName,
+        partitions: u32,
+    ) -> HttpResponse {
+        let Some(_guard) = self.topic_locks.try_acquire(&topic) else {
+            return topic_busy_error(&topic);
         };
-        let most = self.house.settings.partitions_per_topic_max;
-        let grown = self.grow_claimed(&topic, partitions, most).await;
-        grown.map_or_else(|answer| answer, |()| Answer::nothing(204))
+        let max = self.broker.settings.partitions_per_topic_max;
+        let result = self.expand_partitions_locked(&topic, partitions, max).await;
+        result.map_or_else(|response| response, |()| HttpResponse::empty(204))
     }
 
     /// The partitions come first, then their subscriptions, then everybody hears of them. What stops in between is noted: the
     /// next try goes on, or the next start.
-    pub(super) async fn grow_claimed(
+    pub(super) async fn expand_partitions_locked(
         &self,
         topic: &TopicName,
         partitions: u32,
-        most: u32,
-    ) -> Result<(), Answer> {
-        let prepare = Question::PreparePartitions {
+        max: u32,
+    ) -> Result<(), HttpResponse> {
+        let prepare = ResourceRequest::PreparePartitions {
             topic: topic.clone(),
             partitions,
-            most,
+            limit: max,
         };
-        let update = Question::UpdatePartitions {
+        let update = ResourceRequest::UpdatePartitions {
             topic: topic.clone(),
             partitions,
         };
-        self.house
-            .clerk
-            .ask(prepare)
+        self.broker
+            .resources
+            .request(prepare)
             .await
-            .map_err(|no| refused(&no))?;
+            .map_err(|error| resource_error(&error))?;
         if topic.domain() == Domain::Persistent {
             self.copy_subscriptions(topic, partitions).await?;
         }
-        self.house
-            .clerk
-            .ask(update)
+        self.broker
+            .resources
+            .request(update)
             .await
-            .map_err(|no| refused(&no))?;
-        self.forget_note(topic).await;
+            .map_err(|error| resource_error(&error))?;
+        self.clear_intent(topic).await;
         Ok(())
     }
 
     /// The durable subscriptions of the first partition, on all that do not have them (also on old ones, as with Pulsar).
-    async fn copy_subscriptions(&self, topic: &TopicName, partitions: u32) -> Result<(), Answer> {
-        let named = |index| {
+    async fn copy_subscriptions(
+        &self,
+        topic: &TopicName,
+        partitions: u32,
+    ) -> Result<(), HttpResponse> {
+        let partition_name = |index| {
             let name = topic.partition_name(index);
-            name.map_err(|error| Answer::refused(412, &error.to_string()))
+            name.map_err(|error| HttpResponse::error(412, &error.to_string()))
         };
-        let figures = self.close_figures(&named(0)?).await?;
-        let closely = figures.details.subscriptions;
-        let kept = figures.stats.subscriptions.into_iter().zip(closely);
-        let kept: Vec<_> = kept.filter(|(stats, _)| stats.is_durable).collect();
+        let snapshot = self.detailed_stats(&partition_name(0)?).await?;
+        let detailed = snapshot.details.subscriptions;
+        let durable = snapshot.stats.subscriptions.into_iter().zip(detailed);
+        let durable: Vec<_> = durable.filter(|(stats, _)| stats.is_durable).collect();
         for index in 1..partitions {
-            for (stats, details) in &kept {
-                let task = TopicTask::Subscribe {
+            for (stats, details) in &durable {
+                let op = AdminOp::Subscribe {
                     subscription: stats.name.clone(),
                     start: SeekTarget::Id(Position::EARLIEST, None),
                     properties: details.properties.clone(),
                     is_replicated: details.is_replicated,
                 };
-                self.task(&named(index)?, task).await?;
+                self.execute(&partition_name(index)?, op).await?;
             }
         }
         Ok(())

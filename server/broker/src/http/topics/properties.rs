@@ -1,91 +1,93 @@
 //! Pages about the properties that people give a topic. A partitioned topic has its own, in its record.
 
-use crate::http::Pages;
-use crate::http::admin::{Call, json_of, query_value, refused};
-use crate::http::answer::Answer;
-use hulse_events::{TaskResult, TopicTask};
+use crate::http::HttpApi;
+use crate::http::admin::{AdminCall, parse_json, query_value, resource_error};
+use crate::http::response::HttpResponse;
+use hulse_events::{AdminOp, AdminResult};
 use hulse_model::TopicName;
-use hulse_resources::Question;
+use hulse_resources::ResourceRequest;
 use serde_json::{Map, Value};
 
 /// Properties to be kept, and some to be forgotten (`None`).
 type Changes = Vec<(String, Option<String>)>;
 
-impl Pages {
+impl HttpApi {
     /// The answer to `…/{topic}/properties`; `None`: there is no such method.
-    pub(crate) async fn topic_properties(
+    pub(crate) async fn route_topic_properties(
         &self,
         method: &str,
         topic: &TopicName,
-        call: &Call<'_>,
-    ) -> Option<Result<Answer, Answer>> {
+        call: &AdminCall<'_>,
+    ) -> Option<Result<HttpResponse, HttpResponse>> {
         let changes = match method {
-            "GET" => return Some(self.properties_of_topic(topic).await),
-            "PUT" => json_of(call.body).and_then(|body| pairs(&body)),
+            "GET" => return Some(self.get_topic_properties(topic).await),
+            "PUT" => parse_json(call.body).and_then(|body| pairs(&body)),
             "DELETE" => match query_value(call.query, "key") {
                 Some(key) => Ok(vec![(key, None)]),
-                None => Err(Answer::refused(412, "name the property with ?key=")),
+                None => Err(HttpResponse::error(412, "name the property with ?key=")),
             },
             _ => return None,
         };
         let changes = match changes {
-            Ok(changes) if changes.is_empty() => return Some(Ok(Answer::nothing(204))),
+            Ok(changes) if changes.is_empty() => return Some(Ok(HttpResponse::empty(204))),
             Ok(changes) => changes,
-            Err(answer) => return Some(Err(answer)),
+            Err(response) => return Some(Err(response)),
         };
-        Some(self.change_properties_of_topic(topic, changes).await)
+        Some(self.update_topic_properties(topic, changes).await)
     }
 
-    async fn properties_of_topic(&self, topic: &TopicName) -> Result<Answer, Answer> {
-        if self.parts_of(topic, false).await?.is_some() {
+    async fn get_topic_properties(&self, topic: &TopicName) -> Result<HttpResponse, HttpResponse> {
+        if self.partition_names(topic, false).await?.is_some() {
             let topic = topic.clone();
-            return Ok(self.told(Question::PartitionedProperties { topic }).await);
+            return Ok(self
+                .query_resource(ResourceRequest::PartitionedProperties { topic })
+                .await);
         }
-        match self.task(topic, TopicTask::TopicProperties).await? {
-            TaskResult::Properties { properties, .. } => {
+        match self.execute(topic, AdminOp::TopicProperties).await? {
+            AdminResult::Properties { properties, .. } => {
                 let pairs = properties.into_iter();
                 let all: Map<String, Value> =
                     pairs.map(|(key, value)| (key, value.into())).collect();
-                Ok(Answer::json(&all))
+                Ok(HttpResponse::json(&all))
             }
-            _ => Err(Answer::refused(500, "the topic told no properties")),
+            _ => Err(HttpResponse::error(500, "the topic told no properties")),
         }
     }
 
-    pub(crate) async fn change_properties_of_topic(
+    pub(crate) async fn update_topic_properties(
         &self,
         topic: &TopicName,
         changes: Changes,
-    ) -> Result<Answer, Answer> {
-        if self.parts_of(topic, false).await?.is_some() {
+    ) -> Result<HttpResponse, HttpResponse> {
+        if self.partition_names(topic, false).await?.is_some() {
             let topic = topic.clone();
-            let question = Question::ChangePartitionedProperties { topic, changes };
-            let changed = self.house.clerk.ask(question).await;
-            changed.map_err(|no| refused(&no))?;
+            let request = ResourceRequest::ChangePartitionedProperties { topic, changes };
+            let changed = self.broker.resources.request(request).await;
+            changed.map_err(|error| resource_error(&error))?;
         } else {
-            let task = TopicTask::ChangeTopicProperties { changes };
-            self.task(topic, task).await?;
+            let op = AdminOp::ChangeTopicProperties { changes };
+            self.execute(topic, op).await?;
         }
-        Ok(Answer::nothing(204))
+        Ok(HttpResponse::empty(204))
     }
 }
 
 /// `{"name": "value"}`; numbers and the like are taken as they are written.
-pub(crate) fn pairs(body: &Value) -> Result<Changes, Answer> {
-    let wrong = |what: &Value| {
-        let text = format!("properties are texts by name, not {what}");
-        Answer::refused(400, &text)
+pub(crate) fn pairs(body: &Value) -> Result<Changes, HttpResponse> {
+    let invalid = |found: &Value| {
+        let text = format!("properties are texts by name, not {found}");
+        HttpResponse::error(400, &text)
     };
     let pairs = match body {
         Value::Null => return Ok(Vec::new()),
         Value::Object(pairs) => pairs.iter(),
-        other => return Err(wrong(other)),
+        other => return Err(invalid(other)),
     };
     pairs
         .map(|(key, value)| match value {
             Value::String(text) => Ok((key.clone(), Some(text.clone()))),
             Value::Number(_) | Value::Bool(_) => Ok((key.clone(), Some(value.to_string()))),
-            other => Err(wrong(other)),
+            other => Err(invalid(other)),
         })
         .collect()
 }

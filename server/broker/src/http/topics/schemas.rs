@@ -2,31 +2,31 @@
 
 use super::TopicPath;
 use super::key_value;
-use crate::http::Pages;
-use crate::http::admin::{Call, is_forced, json_of, refused};
-use crate::http::answer::Answer;
+use crate::http::HttpApi;
+use crate::http::admin::{AdminCall, is_forced, parse_json, resource_error};
+use crate::http::response::HttpResponse;
 use bytes::Bytes;
-use hulse_events::{Refusal, RefusalCode, SchemaAsk, SchemaFound, SchemaText};
+use hulse_events::{BrokerError, ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
 use hulse_model::TopicName;
-use hulse_resources::Question;
+use hulse_resources::ResourceRequest;
 use hulse_schema_registry::{kind_name, kind_of};
 use serde_json::{Map, Value, json};
 
 /// What one schema must be for another: what this registry holds to whatever is asked for.
-const STRATEGY: &str = "FULL";
+const COMPATIBILITY_STRATEGY: &str = "FULL";
 
-impl Pages {
+impl HttpApi {
     /// The answer to a path below a topic's schemas; `None`: it is none of these.
-    pub(crate) async fn schema_page(
+    pub(crate) async fn route_schemas(
         &self,
         method: &str,
         path: &TopicPath<'_>,
         rest: &[&str],
-        call: &Call<'_>,
-    ) -> Option<Answer> {
+        call: &AdminCall<'_>,
+    ) -> Option<HttpResponse> {
         let topic = match path.name() {
             Ok(topic) => topic,
-            Err(answer) => return Some(answer),
+            Err(response) => return Some(response),
         };
         let result = match (method, rest) {
             ("GET", ["schema"]) => self.schema(&topic, None).await,
@@ -34,130 +34,148 @@ impl Pages {
                 Ok(version) => self.schema(&topic, Some(version)).await,
                 Err(error) => {
                     let text = format!("the version of a schema is a number: {error}");
-                    Err(Answer::refused(400, &text))
+                    Err(HttpResponse::error(400, &text))
                 }
             },
             ("GET", ["schemas"]) => self.all_schemas(&topic).await,
             ("POST", ["schema"]) => self.post_schema(&topic, call).await,
             ("DELETE", ["schema"]) => self.delete_schema(&topic, call).await,
-            ("POST", ["compatibility"]) => self.judge_schema(&topic, call).await,
+            ("POST", ["compatibility"]) => self.test_compatibility(&topic, call).await,
             ("POST", ["version"]) => self.version_of_schema(&topic, call).await,
             _ => return None,
         };
-        Some(result.unwrap_or_else(|answer| answer))
+        Some(result.unwrap_or_else(|response| response))
     }
 
     /// A version, the newest without a number.
-    async fn schema(&self, topic: &TopicName, version: Option<i64>) -> Result<Answer, Answer> {
-        let ask = SchemaAsk::Get { version };
-        match self.ask_schema(topic, ask).await? {
-            Some(found) => Ok(Answer::json(&schema_json(&found))),
-            None => Err(Answer::refused(404, "Schema not found")),
+    async fn schema(
+        &self,
+        topic: &TopicName,
+        version: Option<i64>,
+    ) -> Result<HttpResponse, HttpResponse> {
+        let schema_request = SchemaRequest::Get { version };
+        match self.request_schema(topic, schema_request).await? {
+            Some(found) => Ok(HttpResponse::json(&schema_json(&found))),
+            None => Err(HttpResponse::error(404, "Schema not found")),
         }
     }
 
-    async fn all_schemas(&self, topic: &TopicName) -> Result<Answer, Answer> {
-        let all = self.finder.schemas(topic).await;
-        let all = all.map_err(|no| Answer::of_topic(topic, &no))?;
+    async fn all_schemas(&self, topic: &TopicName) -> Result<HttpResponse, HttpResponse> {
+        let all = self.topic_admin.schemas(topic).await;
+        let all = all.map_err(|error| HttpResponse::from_topic_error(topic, &error))?;
         let all: Vec<Value> = all.iter().map(schema_json).collect();
-        Ok(Answer::json(&json!({"getSchemaResponses": all})))
+        Ok(HttpResponse::json(&json!({"getSchemaResponses": all})))
     }
 
-    async fn post_schema(&self, topic: &TopicName, call: &Call<'_>) -> Result<Answer, Answer> {
-        let schema = text_of(call)?;
-        let question = Question::Policies {
+    async fn post_schema(
+        &self,
+        topic: &TopicName,
+        call: &AdminCall<'_>,
+    ) -> Result<HttpResponse, HttpResponse> {
+        let schema = parse_schema(call)?;
+        let request = ResourceRequest::Policies {
             namespace: topic.namespace().clone(),
         };
-        let policies = self.house.clerk.ask(question).await;
-        policies.map_err(|no| refused(&no))?;
-        let ask = SchemaAsk::Put {
+        let policies = self.broker.resources.request(request).await;
+        policies.map_err(|error| resource_error(&error))?;
+        let schema_request = SchemaRequest::Put {
             schema,
             may_register: true,
         };
-        match self.finder.schema(topic, ask).await {
-            Ok(Some(found)) => Ok(Answer::json(
+        match self.topic_admin.schema(topic, schema_request).await {
+            Ok(Some(found)) => Ok(HttpResponse::json(
                 &json!({"version": {"version": found.version}}),
             )),
-            Ok(None) => Err(Answer::refused(500, "the schema was not stored")),
-            Err(no) => Err(invalid_or_incompatible(topic, &no)),
+            Ok(None) => Err(HttpResponse::error(500, "the schema was not stored")),
+            Err(error) => Err(invalid_or_incompatible(topic, &error)),
         }
     }
 
-    async fn delete_schema(&self, topic: &TopicName, call: &Call<'_>) -> Result<Answer, Answer> {
-        let forget = is_forced(call);
-        let found = self.ask_schema(topic, SchemaAsk::Delete { forget }).await?;
+    async fn delete_schema(
+        &self,
+        topic: &TopicName,
+        call: &AdminCall<'_>,
+    ) -> Result<HttpResponse, HttpResponse> {
+        let force = is_forced(call);
+        let found = self
+            .request_schema(topic, SchemaRequest::Delete { force })
+            .await?;
         let version = found.map_or(-1, |found| found.version);
-        Ok(Answer::json(&json!({"version": version})))
+        Ok(HttpResponse::json(&json!({"version": version})))
     }
 
-    async fn judge_schema(&self, topic: &TopicName, call: &Call<'_>) -> Result<Answer, Answer> {
-        let schema = text_of(call)?;
-        let newest = SchemaAsk::Get { version: None };
-        let compatible = match self.ask_schema(topic, newest).await? {
+    async fn test_compatibility(
+        &self,
+        topic: &TopicName,
+        call: &AdminCall<'_>,
+    ) -> Result<HttpResponse, HttpResponse> {
+        let schema = parse_schema(call)?;
+        let latest = SchemaRequest::Get { version: None };
+        let compatible = match self.request_schema(topic, latest).await? {
             None => true,
             Some(_) => self.find_schema(topic, schema).await?.is_some(),
         };
-        let verdict = json!({"schemaCompatibilityStrategy": STRATEGY, "compatibility": compatible});
-        Ok(Answer::json(&verdict).with_status(202))
+        let result = json!({"schemaCompatibilityStrategy": COMPATIBILITY_STRATEGY, "compatibility": compatible});
+        Ok(HttpResponse::json(&result).with_status(202))
     }
 
     async fn version_of_schema(
         &self,
         topic: &TopicName,
-        call: &Call<'_>,
-    ) -> Result<Answer, Answer> {
-        let found = self.find_schema(topic, text_of(call)?).await?;
-        Ok(Answer::json(&json!({"version": found.unwrap_or(-1)})))
+        call: &AdminCall<'_>,
+    ) -> Result<HttpResponse, HttpResponse> {
+        let found = self.find_schema(topic, parse_schema(call)?).await?;
+        Ok(HttpResponse::json(&json!({"version": found.unwrap_or(-1)})))
     }
 
     /// The version of an equal schema.
     async fn find_schema(
         &self,
         topic: &TopicName,
-        schema: SchemaText,
-    ) -> Result<Option<i64>, Answer> {
-        let ask = SchemaAsk::Put {
+        schema: SchemaData,
+    ) -> Result<Option<i64>, HttpResponse> {
+        let schema_request = SchemaRequest::Put {
             schema,
             may_register: false,
         };
-        match self.finder.schema(topic, ask).await {
+        match self.topic_admin.schema(topic, schema_request).await {
             Ok(found) => Ok(found.map(|found| found.version)),
-            Err(no) if no.code == RefusalCode::IncompatibleSchema => Ok(None),
-            Err(no) => Err(Answer::of_topic(topic, &no)),
+            Err(error) if error.code == ErrorCode::IncompatibleSchema => Ok(None),
+            Err(error) => Err(HttpResponse::from_topic_error(topic, &error)),
         }
     }
 
-    async fn ask_schema(
+    async fn request_schema(
         &self,
         topic: &TopicName,
-        ask: SchemaAsk,
-    ) -> Result<Option<SchemaFound>, Answer> {
-        let found = self.finder.schema(topic, ask).await;
-        found.map_err(|no| Answer::of_topic(topic, &no))
+        schema_request: SchemaRequest,
+    ) -> Result<Option<VersionedSchema>, HttpResponse> {
+        let found = self.topic_admin.schema(topic, schema_request).await;
+        found.map_err(|error| HttpResponse::from_topic_error(topic, &error))
     }
 }
 
 /// 422: no schema of anything. 409: not this topic's.
-fn invalid_or_incompatible(topic: &TopicName, no: &Refusal) -> Answer {
-    match no.code {
-        RefusalCode::IncompatibleSchema if no.message.starts_with("Invalid") => {
-            Answer::refused(422, &no.message)
+fn invalid_or_incompatible(topic: &TopicName, error: &BrokerError) -> HttpResponse {
+    match error.code {
+        ErrorCode::IncompatibleSchema if error.message.starts_with("Invalid") => {
+            HttpResponse::error(422, &error.message)
         }
-        RefusalCode::IncompatibleSchema => Answer::refused(409, &no.message),
-        _ => Answer::of_topic(topic, no),
+        ErrorCode::IncompatibleSchema => HttpResponse::error(409, &error.message),
+        _ => HttpResponse::from_topic_error(topic, error),
     }
 }
 
 /// `{"type": "AVRO", "schema": "…", "properties": {}}`.
-fn text_of(call: &Call<'_>) -> Result<SchemaText, Answer> {
-    let body = json_of(call.body)?;
+fn parse_schema(call: &AdminCall<'_>) -> Result<SchemaData, HttpResponse> {
+    let body = parse_json(call.body)?;
     let text = |name: &str| body.get(name).and_then(Value::as_str);
     let Some(kind) = text("type").and_then(kind_of) else {
         let text = format!(
             "the body names no type of schema: {}",
             body.get("type").unwrap_or(&Value::Null)
         );
-        return Err(Answer::refused(422, &text));
+        return Err(HttpResponse::error(422, &text));
     };
     let pairs = body.get("properties").and_then(Value::as_object);
     let pairs = pairs.into_iter().flatten();
@@ -167,24 +185,26 @@ fn text_of(call: &Call<'_>) -> Result<SchemaText, Answer> {
     properties.sort();
     let data = text("schema").unwrap_or_default();
     let data = match kind_name(kind) {
-        "KEY_VALUE" => key_value::stored(data).map_err(|why| Answer::refused(422, &why))?,
+        "KEY_VALUE" => {
+            key_value::encode(data).map_err(|reason| HttpResponse::error(422, &reason))?
+        }
         _ => data.into(),
     };
-    Ok(SchemaText {
+    Ok(SchemaData {
         kind,
         data: Bytes::from(data),
         properties,
     })
 }
 
-fn schema_json(found: &SchemaFound) -> Value {
+fn schema_json(found: &VersionedSchema) -> Value {
     let pairs = found.schema.properties.iter();
     let properties: Map<String, Value> = pairs
         .map(|(key, value)| (key.clone(), json!(value)))
         .collect();
     let data = &found.schema.data;
     let data = match kind_name(found.schema.kind) {
-        "KEY_VALUE" => key_value::shown(data).unwrap_or_else(|| as_text(data)),
+        "KEY_VALUE" => key_value::decode(data).unwrap_or_else(|| as_text(data)),
         _ => as_text(data),
     };
     json!({

@@ -1,0 +1,311 @@
+//! Clients: what each does, and what it saw.
+
+use super::BenchError;
+use super::report::Latencies;
+use super::ticker::Ticker;
+use crate::connection::Connection;
+use bytes::Bytes;
+use hulse_client_core::{
+    Ack, ClientEvent, ClientRequest, CreateProducer, MessageId, OutMessage, Subscribe,
+};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// Clients acknowledge in groups of so many.
+const ACK_GROUP_SIZE: usize = 1000;
+
+/// A client keeps no more entries without a receipt. What is due beyond that is sent late, and counts from when it was due.
+const UNCONFIRMED_MAX: u32 = 1000;
+
+/// How often a consumer that gets nothing looks whether it is to go on.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How a producer sends.
+#[derive(Clone, Debug)]
+pub struct ProducerConfig {
+    pub url: String,
+    pub topic: String,
+    /// Bytes of a message.
+    pub size: usize,
+    /// Messages of a batch; 1: they are not batched.
+    pub batch: usize,
+    /// Entries without a receipt.
+    pub window: usize,
+}
+
+/// When entries are due.
+#[derive(Clone, Copy, Debug)]
+pub struct Schedule {
+    /// Between two of them.
+    pub interval: Duration,
+    /// After so many.
+    pub burst: u32,
+    /// Nothing is due for so long.
+    pub pause: Duration,
+}
+
+impl Schedule {
+    /// Without rests.
+    pub fn steady(interval: Duration) -> Schedule {
+        let (burst, pause) = (u32::MAX, Duration::ZERO);
+        Schedule {
+            interval,
+            burst,
+            pause,
+        }
+    }
+
+    /// When an entry is due, from the first one on.
+    pub fn due(&self, number: u32) -> Duration {
+        self.interval * number + self.pause * (number / self.burst)
+    }
+
+    /// How many are due in this time.
+    pub fn count_within(&self, time: Duration) -> u32 {
+        let per = |time: Duration| (time.as_nanos() / self.interval.as_nanos().max(1)) as u32;
+        if self.pause.is_zero() {
+            return per(time);
+        }
+        let bursts = time.as_nanos() / (self.interval * self.burst + self.pause).as_nanos();
+        bursts as u32 * self.burst
+    }
+}
+
+/// What a producer saw.
+#[derive(Debug, Default)]
+pub struct SendStats {
+    pub messages: u64,
+    /// From when each entry was sent, or was to be sent, to its receipt.
+    pub receipts: Latencies,
+}
+
+/// A producer that is open.
+pub struct Producer {
+    connection: Connection,
+    config: ProducerConfig,
+    payload: Bytes,
+}
+
+impl Producer {
+    /// Connects and opens it.
+    pub async fn open(config: &ProducerConfig) -> Result<Producer, BenchError> {
+        let mut connection = Connection::open(&config.url).await?;
+        connection.request(ClientRequest::CreateProducer(CreateProducer {
+            producer_id: 1,
+            topic: config.topic.clone(),
+            name: None,
+        }));
+        loop {
+            match connection.next().await? {
+                ClientEvent::ProducerCreated { .. } => break,
+                event => ensure_no_failure(&event)?,
+            }
+        }
+        let text: Vec<u8> = (0..config.size).map(|at| (at * 7 % 253) as u8).collect();
+        Ok(Producer {
+            connection,
+            config: config.clone(),
+            payload: Bytes::from(text),
+        })
+    }
+
+    fn send(&mut self) {
+        let message = OutMessage {
+            payload: self.payload.clone(),
+            ..OutMessage::default()
+        };
+        self.connection.request(ClientRequest::Send {
+            producer_id: 1,
+            token: 0,
+            messages: vec![message; self.config.batch],
+            batch: self.config.batch > 1,
+        });
+    }
+
+    /// As fast as the window allows, until then or until so many messages are sent; then waits for what is under way.
+    pub async fn send_unthrottled(
+        mut self,
+        until: Instant,
+        max: u64,
+    ) -> Result<SendStats, BenchError> {
+        let mut sent = SendStats::default();
+        let mut started = VecDeque::new();
+        let mut submitted = 0;
+        loop {
+            while started.len() < self.config.window && submitted < max && Instant::now() < until {
+                self.send();
+                submitted += self.config.batch as u64;
+                started.push_back(Instant::now());
+            }
+            let Some(first) = started.front().copied() else {
+                return Ok(sent);
+            };
+            match self.connection.next().await? {
+                ClientEvent::Sent { .. } => {
+                    started.pop_front();
+                    sent.receipts.add(first.elapsed());
+                    sent.messages += self.config.batch as u64;
+                }
+                event => ensure_no_failure(&event)?,
+            }
+        }
+    }
+
+    /// An entry whenever the pace says so, whatever the broker does; each counts from when it was to be sent.
+    pub async fn send_paced(
+        mut self,
+        schedule: Schedule,
+        duration: Duration,
+    ) -> Result<SendStats, BenchError> {
+        let mut sent = SendStats::default();
+        let timer_error = |error| BenchError::File("the client's clock".to_owned(), error);
+        // Before the first beat, or each message would be late by an interval.
+        let started = Instant::now();
+        let clock = Ticker::start(schedule.interval).map_err(timer_error)?;
+        let (mut submitted, mut confirmed) = (0u32, 0u32);
+        let count = schedule.count_within(duration);
+        while confirmed < count {
+            while submitted < count
+                && submitted - confirmed < UNCONFIRMED_MAX
+                && schedule.due(submitted) <= started.elapsed()
+            {
+                self.send();
+                submitted += 1;
+            }
+            tokio::select! {
+                biased;
+                event = self.connection.next() => match event? {
+                    ClientEvent::Sent { .. } => {
+                        sent.receipts.add(started.elapsed().saturating_sub(schedule.due(confirmed)));
+                        sent.messages += self.config.batch as u64;
+                        confirmed += 1;
+                    }
+                    event => ensure_no_failure(&event)?,
+                },
+                tick = clock.tick() => tick.map_err(timer_error)?,
+            }
+        }
+        Ok(sent)
+    }
+}
+
+/// A consumer that is open.
+pub struct Consumer {
+    connection: Connection,
+}
+
+impl Consumer {
+    /// Connects, subscribes from the first message on, and waits until that is done.
+    pub async fn open(url: &str, topic: &str) -> Result<Consumer, BenchError> {
+        let mut connection = Connection::open(url).await?;
+        connection.request(ClientRequest::Subscribe(Subscribe {
+            consumer_id: 1,
+            topic: topic.to_owned(),
+            subscription: "bench".to_owned(),
+            subscription_type: SubType::Exclusive,
+            initial_position: InitialPosition::Earliest,
+            queue_size: 1000,
+            name: "bench".to_owned(),
+            manual_permits: false,
+            ..Subscribe::default()
+        }));
+        loop {
+            match connection.next().await? {
+                ClientEvent::Subscribed { .. } => return Ok(Consumer { connection }),
+                event => ensure_no_failure(&event)?,
+            }
+        }
+    }
+
+    /// Takes and acknowledges so many messages; says when each came, counted from `since`.
+    pub async fn consume(
+        mut self,
+        count: u64,
+        since: Instant,
+    ) -> Result<Vec<Duration>, BenchError> {
+        let mut received = Vec::with_capacity(usize::try_from(count).unwrap_or(0));
+        let mut done: Vec<MessageId> = Vec::with_capacity(ACK_GROUP_SIZE);
+        while (received.len() as u64) < count {
+            match self.connection.next().await? {
+                ClientEvent::Message(message) => {
+                    received.push(since.elapsed());
+                    done.push(message.id);
+                }
+                event => ensure_no_failure(&event)?,
+            }
+            if done.len() >= ACK_GROUP_SIZE || received.len() as u64 == count {
+                let receipt = (received.len() as u64 == count).then_some(1);
+                self.connection.request(ClientRequest::Ack {
+                    consumer_id: 1,
+                    ack: Ack::Individual(std::mem::take(&mut done)),
+                    receipt,
+                });
+            }
+        }
+        loop {
+            match self.connection.next().await? {
+                ClientEvent::AckConfirmed { .. } => return Ok(received),
+                event => ensure_no_failure(&event)?,
+            }
+        }
+    }
+}
+
+impl Consumer {
+    /// Takes and acknowledges what comes, for as long as somebody lets it.
+    pub async fn consume_forever(mut self) -> BenchError {
+        let mut done = Vec::with_capacity(ACK_GROUP_SIZE);
+        loop {
+            match self.connection.next().await {
+                Ok(ClientEvent::Message(message)) => done.push(message.id),
+                Ok(event) => match ensure_no_failure(&event) {
+                    Ok(()) => {}
+                    Err(error) => return error,
+                },
+                Err(error) => return error.into(),
+            }
+            if done.len() >= ACK_GROUP_SIZE {
+                self.connection.request(ClientRequest::Ack {
+                    consumer_id: 1,
+                    ack: Ack::Individual(std::mem::take(&mut done)),
+                    receipt: None,
+                });
+            }
+        }
+    }
+
+    /// Takes messages, as many as there are, until told that it is enough; says how many. Acknowledges none.
+    pub async fn consume_until(mut self, stop: &AtomicBool) -> Result<u64, BenchError> {
+        let mut count = 0;
+        while !stop.load(Ordering::Relaxed) {
+            // Silence: nothing is left.
+            let Ok(event) = timeout(POLL_INTERVAL, self.connection.next()).await else {
+                continue;
+            };
+            match event? {
+                ClientEvent::Message(_) => count += 1,
+                event => ensure_no_failure(&event)?,
+            }
+        }
+        Ok(count)
+    }
+}
+
+/// A run in which something was refused or broke is no run.
+pub fn ensure_no_failure(event: &ClientEvent) -> Result<(), BenchError> {
+    let reason = match event {
+        ClientEvent::ProducerFailed { error, .. }
+        | ClientEvent::ProducerBlocked { error, .. }
+        | ClientEvent::SendFailed { error, .. }
+        | ClientEvent::SubscribeFailed { error, .. }
+        | ClientEvent::AckConfirmed {
+            error: Some(error), ..
+        } => error.to_string(),
+        ClientEvent::Disconnected => "the connection broke".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(BenchError::Rejected(reason))
+}

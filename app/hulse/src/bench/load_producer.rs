@@ -1,0 +1,187 @@
+//! A producer that costs next to nothing: one entry, packed beforehand, is sent again and again. So a small machine has its
+//! processors for the broker, and the figure is the broker's.
+
+use super::BenchError;
+use super::clients::{ProducerConfig, Schedule};
+use super::report::Latencies;
+use super::ticker::Ticker;
+use crate::connection::{ConnectionError, connect, parse_service_url};
+use bytes::{Buf, Bytes, BytesMut};
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::frame::{
+    decode_frame, encode_command, encode_payload_header, max_frame_size,
+};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{
+    BaseCommand, CommandConnect, CommandLookupTopic, CommandProducer, CommandSend, MessageMetadata,
+    SingleMessageMetadata,
+};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+const FRAME_MAX: u32 = 5 * 1024 * 1024;
+
+/// A producer that is open.
+pub struct LoadProducer {
+    socket: TcpStream,
+    inbound: BytesMut,
+    entry: Bytes,
+    batch: usize,
+    window: u64,
+}
+
+impl LoadProducer {
+    /// Connects and opens it.
+    pub async fn open(config: &ProducerConfig) -> Result<LoadProducer, BenchError> {
+        let address = parse_service_url(&config.url)?;
+        let socket = connect(&address).await;
+        let mut producer = LoadProducer {
+            socket: socket.map_err(|reason| ConnectionError::Unreachable { address, reason })?,
+            inbound: BytesMut::new(),
+            entry: build_entry(config),
+            batch: config.batch,
+            window: config.window as u64,
+        };
+        producer
+            .request(Cmd::Connect(CommandConnect {
+                client_version: Some("hulse bench".to_owned()),
+                protocol_version: Some(19),
+                ..CommandConnect::default()
+            }))
+            .await?;
+        // Apache Pulsar serves a topic only after somebody has asked where it is.
+        producer
+            .request(Cmd::LookupTopic(CommandLookupTopic {
+                topic: Some(config.topic.clone()),
+                request_id: Some(0),
+                ..CommandLookupTopic::default()
+            }))
+            .await?;
+        producer
+            .request(Cmd::Producer(CommandProducer {
+                topic: Some(config.topic.clone()),
+                producer_id: Some(1),
+                request_id: Some(1),
+                ..CommandProducer::default()
+            }))
+            .await?;
+        Ok(producer)
+    }
+
+    /// As fast as the window allows until then; waits for what is under way, and says how many messages were stored.
+    pub async fn send_unthrottled(mut self, until: Instant) -> Result<u64, BenchError> {
+        let (mut sent, mut stored) = (0, 0);
+        loop {
+            while sent - stored < self.window && Instant::now() < until {
+                self.send(sent).await?;
+                sent += 1;
+            }
+            if stored == sent {
+                return Ok(stored * self.batch as u64);
+            }
+            self.receipt().await?;
+            stored += 1;
+        }
+    }
+
+    /// An entry whenever the pace says so, whatever the broker does; from when each was to be sent to its receipt.
+    pub async fn send_paced(
+        mut self,
+        schedule: Schedule,
+        duration: Duration,
+    ) -> Result<Latencies, BenchError> {
+        let timer_error = |error| BenchError::File("the client's clock".to_owned(), error);
+        let started = Instant::now();
+        let clock = Ticker::start(schedule.interval).map_err(timer_error)?;
+        let (mut sent, mut stored, count) = (0, 0, schedule.count_within(duration));
+        let mut receipts = Latencies::default();
+        while stored < count {
+            let is_due = sent < count && schedule.due(sent) <= started.elapsed();
+            tokio::select! {
+                biased;
+                receipt = self.receipt() => {
+                    receipt?;
+                    receipts.add(started.elapsed().saturating_sub(schedule.due(stored)));
+                    stored += 1;
+                }
+                () = std::future::ready(()), if is_due => {
+                    self.send(sent.into()).await?;
+                    sent += 1;
+                }
+                tick = clock.tick() => tick.map_err(timer_error)?,
+            }
+        }
+        Ok(receipts)
+    }
+
+    /// Waits for the next one. May be dropped and called again.
+    async fn receipt(&mut self) -> Result<(), BenchError> {
+        loop {
+            match self.receive().await? {
+                Cmd::SendReceipt(_) => return Ok(()),
+                Cmd::Ping(_) => {}
+                other => return Err(BenchError::Rejected(format!("{other:?}"))),
+            }
+        }
+    }
+
+    async fn send(&mut self, sequence_id: u64) -> Result<(), BenchError> {
+        let command = CommandSend {
+            producer_id: Some(1),
+            sequence_id: Some(sequence_id),
+            num_messages: i32::try_from(self.batch).ok(),
+            ..CommandSend::default()
+        };
+        let mut head = BytesMut::new();
+        encode_payload_header(&Cmd::Send(command).into(), self.entry.len(), &mut head);
+        let mut frame = head.freeze().chain(self.entry.clone());
+        let written = self.socket.write_all_buf(&mut frame).await;
+        written.map_err(|error| BenchError::Rejected(error.to_string()))
+    }
+
+    /// Asks, and takes any answer that is no refusal.
+    async fn request(&mut self, command: Cmd) -> Result<(), BenchError> {
+        let mut bytes = BytesMut::new();
+        encode_command(&command.into(), &mut bytes);
+        let written = self.socket.write_all_buf(&mut bytes).await;
+        written.map_err(|error| BenchError::Rejected(error.to_string()))?;
+        match self.receive().await? {
+            Cmd::Connected(_) | Cmd::LookupTopicResponse(_) | Cmd::ProducerSuccess(_) => Ok(()),
+            other => Err(BenchError::Rejected(format!("{other:?}"))),
+        }
+    }
+
+    async fn receive(&mut self) -> Result<Cmd, BenchError> {
+        let rejected = |text: String| BenchError::Rejected(text);
+        loop {
+            let frame = decode_frame(&mut self.inbound, max_frame_size(FRAME_MAX));
+            if let Some(frame) = frame.map_err(|error| rejected(error.to_string()))? {
+                let BaseCommand { cmd, .. } = frame.command;
+                return cmd.ok_or_else(|| rejected("an empty command".to_owned()));
+            }
+            let read = self.socket.read_buf(&mut self.inbound).await;
+            if read.map_err(|error| rejected(error.to_string()))? == 0 {
+                return Err(rejected("the connection broke".to_owned()));
+            }
+        }
+    }
+}
+
+fn build_entry(config: &ProducerConfig) -> Bytes {
+    let payload: Vec<u8> = (0..config.size).map(|at| (at * 7 % 253) as u8).collect();
+    let mut batch = BatchBuilder::new();
+    for _ in 0..config.batch {
+        batch.push(SingleMessageMetadata::default(), &payload);
+    }
+    let metadata = MessageMetadata {
+        producer_name: Some("bench".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        num_messages_in_batch: i32::try_from(config.batch).ok(),
+        ..MessageMetadata::default()
+    };
+    encode_entry(&metadata, &batch.finish())
+}

@@ -1,0 +1,93 @@
+//! Very many topics, each with a subscription and one message of 1 KiB that waits for it.
+
+use super::BenchError;
+use super::clients::ensure_no_failure;
+use crate::connection::Connection;
+use bytes::Bytes;
+use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe};
+use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
+
+/// Topics that one connection fills at a time.
+const TOPICS_PER_CONNECTION: u64 = 1000;
+
+/// Makes topics `0..count`. Nobody stays connected.
+pub async fn create_topics(url: &str, count: u64) -> Result<(), BenchError> {
+    for first in (0..count).step_by(TOPICS_PER_CONNECTION as usize) {
+        let mut connection = Connection::open(url).await?;
+        let range = first..(first + TOPICS_PER_CONNECTION).min(count);
+        let topics: Vec<String> = range
+            .map(|number| format!("persistent://public/default/topic-{number}"))
+            .collect();
+        open_clients(&mut connection, &topics, 1).await?;
+        for producer_id in 0..topics.len() as u64 {
+            connection.request(ClientRequest::Send {
+                producer_id,
+                token: 0,
+                messages: vec![OutMessage {
+                    payload: Bytes::from_static(&[7; 1024]),
+                    ..OutMessage::default()
+                }],
+                batch: false,
+            });
+        }
+        await_events(&mut connection, topics.len(), |event| {
+            matches!(event, ClientEvent::Sent { .. })
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// A consumer with a queue of so many messages and a producer for each topic, with the topic's place in the list as id.
+pub async fn open_clients(
+    connection: &mut Connection,
+    topics: &[String],
+    queue_size: u32,
+) -> Result<(), BenchError> {
+    for (id, topic) in (0..).zip(topics) {
+        connection.request(ClientRequest::Subscribe(Subscribe {
+            consumer_id: id,
+            topic: topic.clone(),
+            subscription: "bench".to_owned(),
+            subscription_type: SubType::Shared,
+            initial_position: InitialPosition::Earliest,
+            queue_size,
+            name: String::new(),
+            manual_permits: false,
+            ..Subscribe::default()
+        }));
+    }
+    await_events(connection, topics.len(), |event| {
+        matches!(event, ClientEvent::Subscribed { .. })
+    })
+    .await?;
+    for (id, topic) in (0..).zip(topics) {
+        connection.request(ClientRequest::CreateProducer(CreateProducer {
+            producer_id: id,
+            topic: topic.clone(),
+            name: None,
+        }));
+    }
+    await_events(connection, topics.len(), |event| {
+        matches!(event, ClientEvent::ProducerCreated { .. })
+    })
+    .await
+}
+
+/// Waits for so many such events.
+pub async fn await_events(
+    connection: &mut Connection,
+    count: usize,
+    is_match: impl Fn(&ClientEvent) -> bool,
+) -> Result<(), BenchError> {
+    for _ in 0..count {
+        loop {
+            let event = connection.next().await?;
+            if is_match(&event) {
+                break;
+            }
+            ensure_no_failure(&event)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! `hulse config`: what the configuration comes to, without starting anything.
+
+use crate::config::{
+    ConfigError, ConfigErrors, KeySelection, Origin, RawConfig, Row, as_json, as_text, check, rows,
+};
+use crate::{ConfigArguments, ConfigurationArguments, exit};
+use hulse_broker::Budget;
+use serde_json::json;
+use std::io::Write;
+use std::process::ExitCode;
+
+/// Prints every key; ends with 2 if `hulse standalone` would not start with it.
+pub fn run(arguments: &ConfigArguments) -> ExitCode {
+    let config = match load_config(&arguments.configuration) {
+        Ok(config) => config,
+        Err(errors) => return exit::with_error(exit::USAGE, &errors),
+    };
+    let selection = match (arguments.all, arguments.changed) {
+        (true, _) => KeySelection::All,
+        (_, true) => KeySelection::Changed,
+        _ => KeySelection::SupportedOrSet,
+    };
+    let rows = rows(&config, selection);
+    let checked = check(&config);
+    let budgets = checked.as_ref().ok();
+    let budgets = budgets.filter(|_| selection != KeySelection::Changed);
+    let budgets = budgets.map(|checked| {
+        let settings = &checked.settings;
+        (
+            hulse_broker::budgets(settings),
+            hulse_broker::per_entity_budgets(settings),
+        )
+    });
+    let text = match arguments.json {
+        true => to_json(&rows, budgets),
+        false => {
+            let limits = |(all, each): (Vec<Budget>, Vec<Budget>)| {
+                format_memory(&all) + &format_memory_per_item(&each) + &format_open_files()
+            };
+            as_text(&rows) + &budgets.map_or(String::new(), limits)
+        }
+    };
+    // Whoever reads this may have seen enough before the end.
+    let _ = std::io::stdout().lock().write_all(text.as_bytes());
+    match checked {
+        Ok(checked) => {
+            for warning in checked.warnings {
+                tracing::warn!("{warning}");
+            }
+            ExitCode::SUCCESS
+        }
+        Err(errors) => exit::with_error(exit::USAGE, &errors),
+    }
+}
+
+/// Everything as one object.
+fn to_json(rows: &[Row], budgets: Option<(Vec<Budget>, Vec<Budget>)>) -> String {
+    let mut all = json!({ "keys": as_json(rows) });
+    if let Some((together, each)) = budgets {
+        let budget =
+            |it: &Budget| json!({"what": it.description, "bytes": it.bytes, "key": it.key});
+        all["memory"] = together.iter().map(budget).collect();
+        all["memoryOfEach"] = each.iter().map(budget).collect();
+        let max = files_max();
+        all["openFiles"] = json!({"segments": hulse_broker::open_segments_max(), "all": max});
+    }
+    format!("{all:#}\n")
+}
+
+/// What queues and caches may take, for people.
+fn format_memory(budgets: &[Budget]) -> String {
+    let mut text = "\nMEMORY, at most\n".to_owned();
+    text.extend(budgets.iter().map(line));
+    let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
+    text.push_str(&format!("{:>6} MB  together", sum >> 20));
+    let limit = hulse_os_io::memory::limit();
+    text.push_str(&limit.map_or(String::new(), |limit| {
+        format!(", of {} MB that this process may have", limit >> 20)
+    }));
+    text.push('\n');
+    text
+}
+
+/// What each topic and subscription may take beside that, for people.
+fn format_memory_per_item(budgets: &[Budget]) -> String {
+    let lines: String = budgets.iter().map(line).collect();
+    format!("\nBESIDE THAT, each at most (estimates)\n{lines}")
+}
+
+fn line(budget: &Budget) -> String {
+    let key = budget.key.map_or(String::new(), |key| format!(" ({key})"));
+    let (size, unit) = match budget.bytes {
+        1..0x10_0000 => (budget.bytes >> 10, "kB"),
+        _ => (budget.bytes >> 20, "MB"),
+    };
+    format!("{size:>6} {unit}  {}{key}\n", budget.description)
+}
+
+/// How many files a broker may open; `None`: any number.
+fn files_max() -> Option<u64> {
+    // As a broker does at its start. Where it fails, the old number holds here and there.
+    let _ = hulse_os_io::limits::raise_open_files();
+    hulse_os_io::limits::open_files()
+}
+
+/// Who may open how many files, for people.
+fn format_open_files() -> String {
+    let max = files_max();
+    format!(
+        "\nOPEN FILES, at most\n{:>9}  old segments of the log, however many there are\n{:>9}  together; connections take most \
+         of them\n",
+        hulse_broker::open_segments_max(),
+        max.map_or("any".to_owned(), |max| max.to_string()),
+    )
+}
+
+/// All layers: file, environment, `--set`, `--data-dir`; the later word wins.
+pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, ConfigErrors> {
+    let mut config = RawConfig::default();
+    if let Some(path) = &arguments.config {
+        config.read_file(path)?;
+    }
+    config.read_environment(std::env::vars_os())?;
+    for set in &arguments.sets {
+        config.read_set(set)?;
+    }
+    if let Some(directory) = &arguments.data_dir {
+        let (key, origin) = (
+            "hulse.dataDirectory".to_owned(),
+            Origin::Option("--data-dir"),
+        );
+        // Read as well as possible it would be another directory.
+        let Some(text) = directory.to_str() else {
+            return Err(ConfigError::NotUtf8 { key, origin }.into());
+        };
+        config.put(key, text.to_owned(), origin)?;
+    }
+    Ok(config)
+}

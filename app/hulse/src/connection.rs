@@ -1,0 +1,317 @@
+//! The terminal's way to a broker: the project's own client session, on a TCP connection that comes back when it breaks.
+
+pub use crate::address::parse_service_url;
+use bytes::{BufMut, BytesMut};
+use hulse_client_core::{
+    Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest, ClientSettings,
+};
+use hulse_io::Clock;
+use hulse_model::{Now, WallTime};
+use hulse_os_io::OsClock;
+use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
+use std::collections::VecDeque;
+use std::io;
+use std::time::Duration;
+use thiserror::Error;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// How long one attempt to connect may take.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a broker may stay away, or refuse what was never open, before the command gives up.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long it waits between two looks for a broker that is away: somebody sits in front of it.
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+
+/// Room for one read, bytes.
+const READ_BYTES: usize = 64 * 1024;
+
+/// Why there is no way to the broker.
+#[derive(Debug, Error)]
+pub enum ConnectionError {
+    /// The URL is none.
+    #[error("--url {0}: expected pulsar://host:port, as in pulsar://localhost:6650")]
+    BadUrl(String),
+    /// Not in this version.
+    #[error("--url {0}: this command speaks no TLS yet; use a pulsar:// address")]
+    Tls(String),
+    /// Nobody is there.
+    #[error(
+        "cannot reach the broker at {address}: {reason}; is it running? `hulse standalone` starts one"
+    )]
+    Unreachable {
+        /// Host and port.
+        address: String,
+        /// What the system said.
+        reason: io::Error,
+    },
+    /// It answered, and will not have us.
+    #[error("cannot use the broker at {address}: {reason}")]
+    Rejected {
+        /// Host and port.
+        address: String,
+        /// In its own words, if it had any.
+        reason: String,
+    },
+    /// Somebody else is there.
+    #[error(
+        "what answers at {0} does not speak Pulsar's protocol; is this the web port? pulsar:// needs the brokerServicePort"
+    )]
+    WrongProtocol(String),
+    /// It was there, and did not come back.
+    #[error("the broker at {0} has been away for {RETRY_TIMEOUT:?}; giving up")]
+    ReconnectTimeout(String),
+}
+
+/// A client session with its connection.
+pub struct Connection {
+    address: String,
+    client: Client,
+    clock: OsClock,
+    socket: Option<TcpStream>,
+    inbound: BytesMut,
+    outbound: BytesMut,
+    effects: Vec<ClientEffect>,
+    events: VecDeque<ClientEvent>,
+    wake_at: Option<hulse_model::Instant>,
+    reconnect_at: Option<Instant>,
+    disconnected_since: Option<Instant>,
+    /// A broker that let us in once is waited for.
+    was_ready: bool,
+    /// Why the first connection came to nothing.
+    connect_error: Option<ConnectionError>,
+}
+
+impl Connection {
+    /// Connects. A broker that is not there at first, or lets nobody in, is an error; one that goes away later may come
+    /// back.
+    pub async fn open(url: &str) -> Result<Connection, ConnectionError> {
+        let address = parse_service_url(url)?;
+        let socket = connect(&address)
+            .await
+            .map_err(|reason| ConnectionError::Unreachable {
+                address: address.clone(),
+                reason,
+            })?;
+        let mut connection = Connection {
+            address,
+            client: Client::new(ClientSettings {
+                open_retry_timeout: Some(RETRY_TIMEOUT),
+                follow_lookups: true,
+                backoff_max: BACKOFF_MAX,
+                ..ClientSettings::default()
+            }),
+            clock: OsClock::new(),
+            socket: Some(socket),
+            inbound: BytesMut::new(),
+            outbound: BytesMut::new(),
+            effects: Vec::new(),
+            events: VecDeque::new(),
+            wake_at: None,
+            reconnect_at: None,
+            disconnected_since: None,
+            was_ready: false,
+            connect_error: None,
+        };
+        connection.handle_input(ClientInput::Connected);
+        Ok(connection)
+    }
+
+    /// Asks the session for something; the answer is an event.
+    pub fn request(&mut self, request: ClientRequest) {
+        self.handle_input(ClientInput::Request(request));
+    }
+
+    /// Sends that are not confirmed.
+    pub fn pending_sends(&self) -> usize {
+        self.client.pending_sends()
+    }
+
+    /// The largest message that the broker takes, as it last said.
+    pub fn max_message_size(&self) -> u32 {
+        self.client.max_message_size()
+    }
+
+    /// The next thing that the session has to say. May be dropped and called again.
+    pub async fn next(&mut self) -> Result<ClientEvent, ConnectionError> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Ok(event);
+            }
+            if let Some(error) = self.connect_error.take() {
+                return Err(error);
+            }
+            self.step().await?;
+        }
+    }
+
+    /// Only writes what is to be said, and never ends: for those who want to hear no more now. May be dropped and called again.
+    pub async fn write_only<T>(&mut self) -> T {
+        while let (Some(socket), false) = (&mut self.socket, self.outbound.is_empty()) {
+            if let Err(error) = socket.write_buf(&mut self.outbound).await {
+                self.handle_disconnect(&format!("the connection broke: {error}"));
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Waits for one thing to happen and tells the session.
+    async fn step(&mut self) -> Result<(), ConnectionError> {
+        let timer = self.wake_at.map(|deadline| {
+            let left = deadline.since(hulse_model::Instant(self.clock.monotonic_ns()));
+            Instant::now() + left.min(Duration::from_secs(3600))
+        });
+        let timer = async {
+            match timer {
+                Some(instant) => sleep_until(instant).await,
+                None => std::future::pending().await,
+            }
+        };
+        let Some(socket) = &mut self.socket else {
+            return self.reconnect().await;
+        };
+        let (mut reader, mut writer) = socket.split();
+        self.inbound.reserve(READ_BYTES);
+        let result = tokio::select! {
+            biased;
+            written = writer.write_buf(&mut self.outbound), if !self.outbound.is_empty() => written.map(|_| None),
+            read = reader.read_buf(&mut self.inbound) => read.map(Some),
+            () = timer => {
+                self.wake_at = None;
+                self.handle_input(ClientInput::Timeout);
+                return Ok(());
+            }
+        };
+        match result {
+            Ok(None) => {}
+            Ok(Some(0)) => self.handle_disconnect("it closed the connection"),
+            Err(error) => self.handle_disconnect(&format!("the connection broke: {error}")),
+            Ok(Some(_)) => self.decode(),
+        }
+        Ok(())
+    }
+
+    /// To the broker that we know, or the one that it has sent us to.
+    async fn reconnect(&mut self) -> Result<(), ConnectionError> {
+        if let Some(at) = self.reconnect_at {
+            sleep_until(at).await;
+        }
+        let since = *self.disconnected_since.get_or_insert_with(Instant::now);
+        if since.elapsed() > RETRY_TIMEOUT {
+            return Err(ConnectionError::ReconnectTimeout(self.address.clone()));
+        }
+        self.reconnect_at = None;
+        let address = self
+            .client
+            .target_broker()
+            .unwrap_or(&self.address)
+            .to_owned();
+        match connect(&address).await {
+            Ok(socket) => {
+                self.socket = Some(socket);
+                self.handle_input(ClientInput::Connected);
+            }
+            Err(error) => {
+                tracing::warn!("the broker at {address} is away: {error}");
+                self.handle_input(ClientInput::Disconnected);
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_disconnect(&mut self, reason: &str) {
+        self.report_disconnect(reason);
+        self.drop_connection();
+        self.handle_input(ClientInput::Disconnected);
+    }
+
+    /// Of a broker that never let us in this is the last word.
+    fn report_disconnect(&mut self, reason: &str) {
+        let address = self.address.clone();
+        if self.was_ready {
+            tracing::warn!("lost the broker at {address}, and will look for it again: {reason}");
+        } else if self.connect_error.is_none() {
+            let reason = reason.to_owned();
+            self.connect_error = Some(ConnectionError::Rejected { address, reason });
+        }
+    }
+
+    fn decode(&mut self) {
+        while self.socket.is_some() {
+            match decode_frame(&mut self.inbound, self.client.max_frame_size()) {
+                Ok(Some(frame)) => self.handle_input(ClientInput::Frame(frame)),
+                Ok(None) => return,
+                Err(error) => {
+                    if !self.was_ready {
+                        self.connect_error =
+                            Some(ConnectionError::WrongProtocol(self.address.clone()));
+                    }
+                    return self.handle_input(ClientInput::InvalidFrame(error));
+                }
+            }
+        }
+    }
+
+    fn handle_input(&mut self, input: ClientInput) {
+        let now = Now {
+            instant: hulse_model::Instant(self.clock.monotonic_ns()),
+            wall: WallTime(self.clock.wall_ms()),
+        };
+        self.client.handle(now, input, &mut self.effects);
+        for effect in std::mem::take(&mut self.effects) {
+            match effect {
+                ClientEffect::SendFrame(frame) => write(&frame, &mut self.outbound),
+                ClientEffect::Event(event) => {
+                    if matches!(event, ClientEvent::Ready { .. }) {
+                        self.disconnected_since = None;
+                        self.was_ready = true;
+                    }
+                    self.events.push_back(event);
+                }
+                ClientEffect::WakeAt(deadline) => self.wake_at = Some(deadline),
+                ClientEffect::Close { reason } => {
+                    if !self.client.is_switching_broker() {
+                        self.report_disconnect(&reason);
+                    }
+                    self.drop_connection();
+                }
+                ClientEffect::Reconnect { after } => {
+                    self.reconnect_at = Some(Instant::now() + after)
+                }
+            }
+        }
+    }
+
+    fn drop_connection(&mut self) {
+        self.socket = None;
+        self.inbound.clear();
+        self.outbound.clear();
+    }
+}
+
+fn write(frame: &ClientFrame, into: &mut BytesMut) {
+    match &frame.payload {
+        Some(payload) => {
+            encode_payload_header(&frame.command, payload.len(), into);
+            into.put_slice(payload);
+        }
+        None => encode_command(&frame.command, into),
+    }
+}
+
+/// One connection.
+pub async fn connect(address: &str) -> io::Result<TcpStream> {
+    let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
+        .await
+        .map_err(|_| {
+            io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("no answer within {CONNECT_TIMEOUT:?}"),
+            )
+        })??;
+    socket.set_nodelay(true)?;
+    Ok(socket)
+}

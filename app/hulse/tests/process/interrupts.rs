@@ -1,0 +1,60 @@
+//! What Ctrl-C ends, and what it leaves behind.
+
+use crate::support::{Broker, hulse, send_signal, wait_for_exit, wait_with_timeout};
+use std::io::{BufRead, BufReader};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+/// Reads what a process says up to a line that begins so.
+fn wait_for(child: &mut Child, prefix: &str) {
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let found = lines.any(|line| line.unwrap().starts_with(prefix));
+    assert!(found, "it never said {prefix:?}");
+    std::thread::spawn(move || lines.count());
+}
+
+#[test]
+fn interrupted_bench_cleans_up() {
+    for (signal, code) in [("TERM", 143), ("INT", 130)] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().to_str().unwrap();
+        let mut command = hulse(&[
+            "bench",
+            "--only",
+            "latency",
+            "--seconds",
+            "600",
+            "--dir",
+            path,
+        ]);
+        let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut bench = command.spawn().unwrap();
+        wait_for(&mut bench, "one message at a time");
+        send_signal(signal, bench.id());
+        assert_eq!(wait_for_exit(bench).status.code(), Some(code));
+        assert_eq!(std::fs::read_dir(path).unwrap().count(), 0);
+        let processes = std::fs::read_dir("/proc").unwrap();
+        let commands = processes.filter_map(|one| {
+            let command = std::fs::read(one.ok()?.path().join("cmdline")).ok()?;
+            Some(String::from_utf8_lossy(&command).into_owned())
+        });
+        let left: Vec<String> = commands.filter(|command| command.contains(path)).collect();
+        assert!(left.is_empty(), "{left:?}");
+    }
+}
+
+#[test]
+fn consume_exits_on_interrupt_when_the_broker_hangs() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    broker.produce("t", &["one"]);
+    let mut command = broker.consumer();
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
+    let mut consumer = command.spawn().unwrap();
+    wait_for(&mut consumer, "one");
+    send_signal("STOP", broker.pid());
+    send_signal("INT", consumer.id());
+    // After 30 seconds without an answer it would give the broker up.
+    let end = wait_with_timeout(Duration::from_secs(25), consumer);
+    assert_eq!(end.status.code(), Some(0));
+}

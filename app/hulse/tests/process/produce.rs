@@ -1,0 +1,57 @@
+//! What `hulse produce` says when not everything can be stored.
+
+use crate::support::{Broker, failure, hulse, wait_for_exit};
+use std::io::Write;
+use std::process::{Child, Stdio};
+
+/// The largest entry that a broker takes.
+const MESSAGE_SIZE_MAX: usize = 5 * 1024 * 1024;
+
+fn spawn_producer(broker: &Broker) -> Child {
+    let mut command = hulse(&["produce", "t", "--url", &broker.url]);
+    let command = command.stdin(Stdio::piped()).stdout(Stdio::null());
+    command.stderr(Stdio::piped()).spawn().unwrap()
+}
+
+#[test]
+fn everything_that_was_stored_before_a_failure_is_counted() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let mut producer = spawn_producer(&broker);
+    let mut lines = "small\n".repeat(100);
+    // It fits, but not together with what is said about it.
+    lines.push_str(&"x".repeat(MESSAGE_SIZE_MAX));
+    lines.push_str("\nafter\n");
+    let mut stdin = producer.stdin.take().unwrap();
+    // It may be gone before the last of it.
+    let _ = stdin.write_all(lines.as_bytes());
+    // Whoever writes may have more to say.
+    let (code, output) = failure(wait_for_exit(producer));
+    drop(stdin);
+    assert_eq!(code, Some(1));
+    assert!(
+        output.contains("100 messages were stored, then one failed: "),
+        "{output}"
+    );
+    assert_eq!(broker.consume("t", 100, &["-s", "s"]).len(), 100);
+    assert_eq!(broker.metric("pulsar_subscription_back_log{"), Some(0.0));
+}
+
+#[test]
+fn oversized_line_is_rejected_before_its_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let mut producer = spawn_producer(&broker);
+    let mut stdin = producer.stdin.take().unwrap();
+    stdin.write_all(b"small\n").unwrap();
+    // It may be gone before it has read all of this.
+    let _ = stdin.write_all(&vec![b'x'; MESSAGE_SIZE_MAX + 100_000]);
+    let (code, output) = failure(wait_for_exit(producer));
+    drop(stdin);
+    assert_eq!(code, Some(1));
+    assert!(output.contains("1 messages were stored"), "{output}");
+    assert!(
+        output.contains("line 2 is longer than 5242880 bytes"),
+        "{output}"
+    );
+}

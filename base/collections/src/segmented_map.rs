@@ -1,0 +1,148 @@
+//! A hash map that has to grow moves all that is in it at once: with a hundred thousand topics that takes milliseconds, in
+//! which a desk answers nobody. This is many small ones, each of which grows by itself.
+
+use foldhash::fast::FixedState;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, Hash};
+
+/// With a hundred thousand things, one of them has four hundred. A power of two.
+const SEGMENTS: usize = 256;
+
+/// Up to so many things lie on one shelf.
+const SPLIT_THRESHOLD: usize = 512;
+
+/// Not the shelves' own: all keys of one would have much of their hash in common.
+const SEGMENT_HASHER: FixedState = FixedState::with_seed(1);
+
+/// A map without order that never pauses for long. Its hashes are the same in every run, so it is not for numbers that
+/// peers choose.
+#[derive(Debug)]
+pub struct SegmentedMap<K, V> {
+    /// One, or [`SEGMENTS`].
+    segments: Vec<HashMap<K, V, FixedState>>,
+    len: usize,
+}
+
+impl<K, V> Default for SegmentedMap<K, V> {
+    fn default() -> Self {
+        SegmentedMap {
+            segments: vec![HashMap::default()],
+            len: 0,
+        }
+    }
+}
+
+impl<K: Hash + Eq, V> SegmentedMap<K, V> {
+    /// How many things there are.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there are none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// Whether something lies under this key.
+    pub fn contains_key(&self, key: &K) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// What lies under this key.
+    #[inline]
+    pub fn get(&self, key: &K) -> Option<&V> {
+        self.segments[self.segment_index(key)].get(key)
+    }
+
+    /// The same, to be changed.
+    #[inline]
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let segment_index = self.segment_index(key);
+        self.segments[segment_index].get_mut(key)
+    }
+
+    /// The same, put there first if there is nothing.
+    pub fn get_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        self.split_if_large();
+        let segment_index = self.segment_index(&key);
+        self.segments[segment_index].entry(key).or_insert_with(|| {
+            self.len += 1;
+            V::default()
+        })
+    }
+
+    /// Answers what was there before.
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        self.split_if_large();
+        let segment_index = self.segment_index(&key);
+        let previous = self.segments[segment_index].insert(key, value);
+        self.len += usize::from(previous.is_none());
+        previous
+    }
+
+    /// Answers what was there.
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        let segment_index = self.segment_index(key);
+        let removed = self.segments[segment_index].remove(key);
+        self.len -= usize::from(removed.is_some());
+        removed
+    }
+
+    /// All, in no order: whoever acts on them one by one sorts them first.
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.segments.iter().flatten()
+    }
+
+    /// The same without their keys.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.iter().map(|(_, value)| value)
+    }
+
+    #[inline]
+    fn segment_index(&self, key: &K) -> usize {
+        SEGMENT_HASHER.hash_one(key) as usize & (self.segments.len() - 1)
+    }
+
+    fn split_if_large(&mut self) {
+        if self.len < SPLIT_THRESHOLD || self.segments.len() == SEGMENTS {
+            return;
+        }
+        let many = (0..SEGMENTS).map(|_| HashMap::default()).collect();
+        for (key, value) in std::mem::replace(&mut self.segments, many)
+            .into_iter()
+            .flatten()
+        {
+            let segment_index = self.segment_index(&key);
+            self.segments[segment_index].insert(key, value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SEGMENTS, SegmentedMap};
+
+    #[test]
+    fn all_keys_are_found_and_segments_are_balanced() {
+        let mut all = SegmentedMap::default();
+        for number in 0..100 * SEGMENTS {
+            match number % 2 {
+                0 => *all.get_or_default(number) += number,
+                _ => assert_eq!(all.insert(number, number), None),
+            }
+        }
+        assert!((0..100 * SEGMENTS).all(|number| all.get(&number) == Some(&number)));
+        assert_eq!(all.insert(7, 8), Some(7));
+        assert_eq!(*all.get_or_default(7), 8);
+        assert_eq!(all.remove(&7), Some(8));
+        assert_eq!(all.remove(&7), None);
+        assert_eq!((all.len(), all.iter().count()), (25599, 25599));
+        let fullest = all.segments.iter().map(|segment| segment.len()).max();
+        assert!(fullest < Some(200), "{fullest:?}");
+    }
+}

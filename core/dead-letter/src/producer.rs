@@ -1,0 +1,423 @@
+//! The courier of a shard. To topics it is a session that has a producer for each entry that it carries.
+//!
+//! ```text
+//!   Finding ─▶ Joining ─▶ (ReadingSchema ─▶ BringingSchema) ─▶ Publishing ─▶ Forwarded
+//!      any refusal, any loss of the producer on the way ─────────────────▶ Forwarded with an error
+//! ```
+
+use crate::entry::{DeadLetterEntry, ProducerInfo, build_entries, metadata_of, unbatched_size};
+use crate::session_of;
+use crate::transfer::{Stage, Transfer};
+use bytes::Bytes;
+use hulse_events::{
+    AddProducer, BrokerError, DeadLetterError, DeadLetterRequest, DeadLetterResponse, ErrorCode,
+    Publish, SchemaRequest, SessionEvent, StoredEntry, ToTopic, TopicCommand, VersionedSchema,
+    schema_owner,
+};
+use hulse_model::hash::java_string_hash;
+use hulse_model::{Now, RequestId, ShardId, TopicName};
+use hulse_pulsar_wire::proto::MessageMetadata;
+use std::collections::BTreeMap;
+
+/// Errands at a time. Who comes with more is told to try again.
+const TRANSFERS_MAX: usize = 1000;
+
+/// What they may take together, bytes.
+pub const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// What a courier is told.
+#[derive(Debug)]
+pub enum DeadLetterInput {
+    /// A topic of its shard gives something up.
+    Request(TopicName, DeadLetterRequest),
+    /// A topic of its shard is about to close: what was not sent yet stays there.
+    Cancel(TopicName),
+    /// A topic, or a registry of schemas, wrote to it.
+    Event(SessionEvent),
+}
+
+/// What a courier says.
+#[derive(Debug)]
+pub enum DeadLetterEffect {
+    /// Hand this to the topic's shard.
+    Command(ToTopic),
+    /// Tell the topic that gave something up.
+    Response(TopicName, DeadLetterResponse),
+}
+
+/// All errands of a shard.
+#[derive(Debug)]
+pub struct DeadLetterProducer {
+    shard: ShardId,
+    /// By the id of their producers, which is that of their requests, too.
+    transfers: BTreeMap<RequestId, Transfer>,
+    bytes: usize,
+    last_id: RequestId,
+}
+
+impl DeadLetterProducer {
+    /// Of this shard.
+    #[must_use]
+    pub fn new(shard: ShardId) -> DeadLetterProducer {
+        DeadLetterProducer {
+            shard,
+            transfers: BTreeMap::new(),
+            bytes: 0,
+            last_id: 0,
+        }
+    }
+
+    /// Errands under way, and the bytes they carry. To be asked when nothing is under way; then there are none.
+    #[must_use]
+    pub fn leftover_state(&self) -> usize {
+        self.transfers.len() + self.bytes
+    }
+
+    /// Takes one input; what follows is added to `effects`, in order.
+    pub fn handle(
+        &mut self,
+        now: Now,
+        input: DeadLetterInput,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        match input {
+            DeadLetterInput::Request(source, request) => {
+                self.start_transfer(now, source, request, effects)
+            }
+            DeadLetterInput::Cancel(source) => self.cancel_unsent(&source, effects),
+            DeadLetterInput::Event(event) => self.handle_event(now, event, effects),
+        }
+    }
+
+    fn start_transfer(
+        &mut self,
+        now: Now,
+        source: TopicName,
+        mut request: DeadLetterRequest,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let bytes = memory_estimate(&request, &source);
+        let is_full = self.bytes + bytes > BYTES_MAX && !self.transfers.is_empty();
+        if self.transfers.len() >= TRANSFERS_MAX || is_full {
+            let response = DeadLetterResponse {
+                op_id: request.op_id,
+                result: Err(DeadLetterError::Busy),
+            };
+            return effects.push(DeadLetterEffect::Response(source, response));
+        }
+        // An entry may share its memory with everything that was read with it.
+        request.entry.body = Bytes::copy_from_slice(&request.entry.body);
+        self.last_id += 1;
+        let id = self.last_id;
+        let transfer = Transfer {
+            name: format!("{source}-{}-{}-{id}-DLQ", request.subscription, now.wall.0),
+            target: request.target.clone(),
+            source,
+            request,
+            first_sequence_id: 0,
+            stage: Stage::Lookup,
+            bytes,
+        };
+        let command = TopicCommand::FindTopic {
+            request_id: id,
+            may_create: true,
+        };
+        effects.push(self.command(&transfer.target, command));
+        self.bytes += bytes;
+        self.transfers.insert(id, transfer);
+    }
+
+    fn handle_event(&mut self, now: Now, event: SessionEvent, effects: &mut Vec<DeadLetterEffect>) {
+        match event {
+            SessionEvent::TopicFound {
+                request_id,
+                partitions,
+            } => self.on_topic_found(request_id, partitions, effects),
+            SessionEvent::TopicNeedsCreation {
+                request_id,
+                partitions,
+            } => {
+                let text = format!(
+                    "it does not exist, and its namespace wants it to have {partitions} partitions: create it"
+                );
+                self.finish(request_id, Err(text), effects);
+            }
+            SessionEvent::ProducerReady {
+                request_id,
+                last_sequence_id,
+                ready: true,
+                ..
+            } => self.on_producer_ready(now, request_id, last_sequence_id, effects),
+            SessionEvent::Schema { request_id, result } => {
+                self.on_schema(now, request_id, result, effects);
+            }
+            SessionEvent::Stored { producer_id, .. } => self.on_stored(producer_id, effects),
+            SessionEvent::TopicRejected {
+                request_id: id,
+                error,
+            }
+            | SessionEvent::ProducerRejected {
+                request_id: id,
+                error,
+                ..
+            }
+            | SessionEvent::NotStored {
+                producer_id: id,
+                error,
+                ..
+            } => self.finish(id, Err(error.message), effects),
+            SessionEvent::Dropped { producer_id }
+            | SessionEvent::CloseProducer { producer_id }
+            | SessionEvent::UnloadedProducer { producer_id } => {
+                let text = "it was closed before the message was stored".to_owned();
+                self.finish(producer_id, Err(text), effects);
+            }
+            SessionEvent::CheckLiveness { topic, token } => {
+                effects.push(self.command(&topic, TopicCommand::ConnectionAlive { token }));
+            }
+            // Farewells, and what only those hear who ask for it.
+            _ => {}
+        }
+    }
+
+    /// Of several partitions each gets its share; what belongs together stays together.
+    fn on_topic_found(
+        &mut self,
+        id: RequestId,
+        partitions: u32,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.get_mut(&id) else {
+            return;
+        };
+        if partitions > 0 {
+            let partition = routing_hash(&transfer.request.entry) % partitions;
+            match transfer.target.partition_name(partition) {
+                Ok(target) => transfer.target = target,
+                Err(error) => return self.finish(id, Err(error.to_string()), effects),
+            }
+        }
+        transfer.stage = Stage::AddingProducer;
+        let command = TopicCommand::AddProducer(Box::new(AddProducer {
+            name: Some(transfer.name.clone()),
+            user_provided_name: true,
+            initial_subscription: transfer.request.initial_subscription.clone(),
+            carries_dead_letters: true,
+            client_version: "Hulse".to_owned(),
+            address: "the broker itself".to_owned(),
+            ..AddProducer::with_defaults(id)
+        }));
+        let target = transfer.target.clone();
+        effects.push(self.command(&target, command));
+    }
+
+    fn on_producer_ready(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        last_sequence_id: i64,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.get_mut(&id) else {
+            return;
+        };
+        transfer.first_sequence_id = u64::try_from(last_sequence_id).map_or(0, |last| last + 1);
+        let metadata = metadata_of(&transfer.request.entry.body);
+        let version = metadata.and_then(|metadata| version_of(metadata.schema_version()));
+        let schema_topic = schema_owner(&transfer.source).ok();
+        let Some((version, schema_topic)) = version.zip(schema_topic) else {
+            return self.publish(now, id, None, effects);
+        };
+        transfer.stage = Stage::ReadingSchema;
+        let version = Some(version);
+        effects.push(self.schema_command(id, &schema_topic, SchemaRequest::Get { version }));
+    }
+
+    /// A version means something at one topic only: the target is told the schema, and says which version it is there. Where
+    /// it has another schema already, the message goes without: consumers read it by their own.
+    fn on_schema(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        result: Result<Option<VersionedSchema>, BrokerError>,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.get_mut(&id) else {
+            return;
+        };
+        let found = match result {
+            Ok(found) => found,
+            Err(error) if error.code == ErrorCode::IncompatibleSchema => None,
+            Err(error) => return self.finish(id, Err(error.message), effects),
+        };
+        match (transfer.stage, found, schema_owner(&transfer.target)) {
+            (Stage::ReadingSchema, Some(found), Ok(schema_topic)) => {
+                transfer.stage = Stage::RegisteringSchema;
+                let request = SchemaRequest::Put {
+                    schema: found.schema,
+                    may_register: true,
+                };
+                effects.push(self.schema_command(id, &schema_topic, request));
+            }
+            (Stage::RegisteringSchema, found, _) => {
+                let version =
+                    found.map(|found| Bytes::copy_from_slice(&found.version.to_be_bytes()));
+                self.publish(now, id, version, effects);
+            }
+            (Stage::ReadingSchema, ..) => self.publish(now, id, None, effects),
+            _ => {}
+        }
+    }
+
+    fn publish(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        schema_version: Option<Bytes>,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.get_mut(&id) else {
+            return;
+        };
+        let producer = ProducerInfo {
+            source: &transfer.source,
+            name: &transfer.name,
+            first_sequence_id: transfer.first_sequence_id,
+            schema_version,
+            now: now.wall,
+        };
+        let entries = build_entries(&transfer.request, &producer);
+        if entries.is_empty() {
+            return self.finish(id, Ok(()), effects);
+        }
+        transfer.stage = Stage::Publishing {
+            left: entries.len(),
+        };
+        let target = transfer.target.clone();
+        for DeadLetterEntry {
+            sequence_id,
+            messages,
+            entry,
+        } in entries
+        {
+            let command = TopicCommand::Publish(Publish {
+                producer_id: id,
+                sequence_id,
+                highest_sequence_id: None,
+                messages,
+                entry,
+                // A dead letter waits for nothing any more.
+                deliver_at_ms: None,
+            });
+            effects.push(self.command(&target, command));
+        }
+    }
+
+    fn on_stored(&mut self, id: RequestId, effects: &mut Vec<DeadLetterEffect>) {
+        let Some(transfer) = self.transfers.get_mut(&id) else {
+            return;
+        };
+        match &mut transfer.stage {
+            Stage::Publishing { left } if *left > 1 => *left -= 1,
+            _ => self.finish(id, Ok(()), effects),
+        }
+    }
+
+    /// It has arrived, or will not. Whatever the target still says of it is not for anybody.
+    fn finish(
+        &mut self,
+        id: RequestId,
+        result: Result<(), String>,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.get(&id) else {
+            return;
+        };
+        let target = &transfer.target;
+        let result = result.map_err(|text| DeadLetterError::Rejected(format!("{target}: {text}")));
+        self.respond(id, result, effects);
+    }
+
+    /// Only receipts are waited for now.
+    fn cancel_unsent(&mut self, source: &TopicName, effects: &mut Vec<DeadLetterEffect>) {
+        let predicate =
+            |transfer: &Transfer| transfer.source == *source && !transfer.stage.is_sent();
+        let all = self
+            .transfers
+            .iter()
+            .filter(|(_, transfer)| predicate(transfer));
+        let ids: Vec<RequestId> = all.map(|(id, _)| *id).collect();
+        for id in ids {
+            self.respond(id, Err(DeadLetterError::Busy), effects);
+        }
+    }
+
+    fn respond(
+        &mut self,
+        id: RequestId,
+        result: Result<(), DeadLetterError>,
+        effects: &mut Vec<DeadLetterEffect>,
+    ) {
+        let Some(transfer) = self.transfers.remove(&id) else {
+            return;
+        };
+        self.bytes -= transfer.bytes;
+        if transfer.stage.has_producer() {
+            let command = TopicCommand::CloseProducer {
+                request_id: id,
+                producer_id: id,
+            };
+            effects.push(self.command(&transfer.target, command));
+        }
+        let response = DeadLetterResponse {
+            op_id: transfer.request.op_id,
+            result,
+        };
+        effects.push(DeadLetterEffect::Response(transfer.source, response));
+    }
+
+    fn schema_command(
+        &self,
+        request_id: RequestId,
+        schema_topic: &TopicName,
+        request: SchemaRequest,
+    ) -> DeadLetterEffect {
+        self.command(
+            schema_topic,
+            TopicCommand::Schema {
+                request_id,
+                request,
+            },
+        )
+    }
+
+    fn command(&self, target: &TopicName, command: TopicCommand) -> DeadLetterEffect {
+        DeadLetterEffect::Command(ToTopic {
+            topic: target.clone(),
+            session: session_of(self.shard),
+            command,
+        })
+    }
+}
+
+/// A number by which an entry finds its partition: the chunks of a message the same, and messages of a key.
+fn routing_hash(entry: &StoredEntry) -> u32 {
+    let metadata = metadata_of(&entry.body);
+    let routing_key = |metadata: MessageMetadata| metadata.uuid.or(metadata.partition_key);
+    match metadata.and_then(routing_key) {
+        Some(text) => java_string_hash(&text),
+        None => entry.position.entry as u32,
+    }
+}
+
+/// What an entry takes on its way, bytes: of a batch what is made of it, too.
+fn memory_estimate(request: &DeadLetterRequest, source: &TopicName) -> usize {
+    let metadata = metadata_of(&request.entry.body);
+    let unbatched = metadata.and_then(|metadata| unbatched_size(&metadata, request, source));
+    request.entry.body.len() + unbatched.unwrap_or(0)
+}
+
+/// The version of a schema as messages carry it; others have none that a registry here gave.
+fn version_of(bytes: &[u8]) -> Option<i64> {
+    bytes.try_into().ok().map(i64::from_be_bytes)
+}

@@ -1,0 +1,423 @@
+use crate::entry::metadata_of;
+use crate::{DeadLetterEffect, DeadLetterInput, DeadLetterProducer, session_of, shard_of};
+use bytes::Bytes;
+use hulse_events::{
+    BrokerError, DeadLetterError, DeadLetterRequest, ErrorCode, Publish, SchemaData, SchemaRequest,
+    SessionEvent, StoredEntry, TopicCommand, VersionedSchema,
+};
+use hulse_model::{Now, Position, SessionId, ShardId, TopicName};
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
+use hulse_pulsar_wire::proto::MessageMetadata;
+
+struct Fixture {
+    producer: DeadLetterProducer,
+    /// To whom it wrote, and what.
+    commands: Vec<(String, TopicCommand)>,
+    responses: Vec<(u64, Result<(), DeadLetterError>)>,
+}
+
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture {
+            producer: DeadLetterProducer::new(ShardId(2)),
+            commands: Vec::new(),
+            responses: Vec::new(),
+        }
+    }
+
+    fn handle(&mut self, input: DeadLetterInput) {
+        let mut effects = Vec::new();
+        self.producer
+            .handle(Now::at_millis(1000), input, &mut effects);
+        for effect in effects {
+            match effect {
+                DeadLetterEffect::Command(to) => {
+                    assert_eq!(to.session, session_of(ShardId(2)));
+                    self.commands
+                        .push((to.topic.local().to_owned(), to.command));
+                }
+                DeadLetterEffect::Response(topic, response) => {
+                    assert_eq!(topic.local(), "t");
+                    self.responses.push((response.op_id, response.result));
+                }
+            }
+        }
+    }
+
+    fn send_event(&mut self, event: SessionEvent) {
+        self.handle(DeadLetterInput::Event(event));
+    }
+
+    fn request(&mut self, op_id: u64, entry: Bytes) {
+        let from = TopicName::parse("t").unwrap();
+        self.handle(DeadLetterInput::Request(from, request(op_id, entry)));
+    }
+
+    fn found(&mut self, request_id: u64, partitions: u32) {
+        self.send_event(SessionEvent::TopicFound {
+            request_id,
+            partitions,
+        });
+    }
+
+    fn ready(&mut self, id: u64, last_sequence_id: i64) {
+        self.send_event(SessionEvent::ProducerReady {
+            request_id: id,
+            producer_id: id,
+            name: String::new(),
+            last_sequence_id,
+            topic_epoch: None,
+            ready: true,
+        });
+    }
+
+    fn stored(&mut self, producer_id: u64) {
+        self.send_event(SessionEvent::Stored {
+            producer_id,
+            sequence_id: 0,
+            highest_sequence_id: None,
+            position: Position::new(9, 9),
+        });
+    }
+
+    fn take(&mut self) -> Vec<(String, TopicCommand)> {
+        std::mem::take(&mut self.commands)
+    }
+}
+
+fn request(op_id: u64, entry: Bytes) -> DeadLetterRequest {
+    DeadLetterRequest {
+        op_id,
+        target: TopicName::parse("graves").unwrap(),
+        subscription: "sub".to_owned(),
+        initial_subscription: Some("kept".to_owned()),
+        entry: StoredEntry {
+            position: Position::new(1, op_id as i64),
+            body: entry,
+        },
+        remaining: None,
+    }
+}
+
+fn entry(bytes: usize, schema_version: Option<Vec<u8>>) -> Bytes {
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(1),
+        publish_time: Some(1),
+        schema_version: schema_version.map(Into::into),
+        ..MessageMetadata::default()
+    };
+    encode_entry(&metadata, &vec![b'x'; bytes])
+}
+
+/// The version of the schema that a published entry names.
+fn version(commands: &[(String, TopicCommand)]) -> Option<Vec<u8>> {
+    let [(_, TopicCommand::Publish(Publish { entry, .. }))] = commands else {
+        panic!("{commands:?}");
+    };
+    let headers = EntryHeaders::parse(entry).unwrap();
+    let metadata: MessageMetadata = Message::decode(headers.metadata).unwrap();
+    metadata.schema_version.map(|bytes| bytes.to_vec())
+}
+
+fn schema(version: i64) -> VersionedSchema {
+    VersionedSchema {
+        version,
+        schema: SchemaData::default(),
+        stored_ms: 0,
+    }
+}
+
+#[test]
+fn session_id_is_distinct_from_connections() {
+    assert_eq!(shard_of(session_of(ShardId(7))), Some(ShardId(7)));
+    assert_eq!(shard_of(SessionId(1)), None);
+    assert_eq!(shard_of(SessionId(u64::MAX / 2)), None);
+}
+
+#[test]
+fn source_gets_response_after_entry_is_stored() {
+    let mut fixture = Fixture::new();
+    fixture.request(5, entry(10, None));
+    assert!(matches!(
+        fixture.take()[..],
+        [(
+            _,
+            TopicCommand::FindTopic {
+                may_create: true,
+                ..
+            }
+        )]
+    ));
+    fixture.found(1, 3);
+    let commands = fixture.take();
+    let [(to, TopicCommand::AddProducer(add))] = &commands[..] else {
+        panic!("{commands:?}");
+    };
+    assert_eq!(to, "graves-partition-2", "its share");
+    let name = add.name.as_deref().unwrap();
+    assert!(
+        name.starts_with("persistent://public/default/t-sub-"),
+        "{name}"
+    );
+    assert_eq!(add.initial_subscription.as_deref(), Some("kept"));
+    fixture.ready(1, -1);
+    assert!(matches!(
+        &fixture.take()[..],
+        [(_, TopicCommand::Publish(_))]
+    ));
+    assert_eq!(fixture.responses, []);
+    fixture.stored(1);
+    assert_eq!(fixture.responses, [(5, Ok(()))]);
+    assert!(matches!(
+        fixture.take()[..],
+        [(_, TopicCommand::CloseProducer { .. })]
+    ));
+    fixture.stored(1);
+    assert_eq!(fixture.responses.len(), 1, "nobody hears of it twice");
+}
+
+/// Somebody went back, and it was given up again: its first copy may be consumed long since.
+#[test]
+fn repeated_dead_letter_is_not_deduplicated() {
+    let mut fixture = Fixture::new();
+    let mut names = Vec::new();
+    for id in 1..=2 {
+        fixture.request(5, entry(10, None));
+        fixture.found(id, 0);
+        let commands = fixture.take();
+        let Some((_, TopicCommand::AddProducer(add))) = commands.last() else {
+            panic!("{commands:?}");
+        };
+        names.push(add.name.clone());
+        fixture.ready(id, -1);
+        let commands = fixture.take();
+        assert!(matches!(&commands[..], [(_, TopicCommand::Publish(_))]));
+        fixture.stored(id);
+        fixture.take();
+    }
+    assert_ne!(names[0], names[1], "a topic that deduplicates takes both");
+}
+
+/// The clock was put back, and an errand has the name of one of an earlier process.
+#[test]
+fn reused_producer_name_continues_sequence_ids() {
+    let mut fixture = Fixture::new();
+    fixture.request(5, entry(10, None));
+    fixture.found(1, 0);
+    fixture.take();
+    fixture.ready(1, 7);
+    let commands = fixture.take();
+    let [(_, TopicCommand::Publish(publish))] = &commands[..] else {
+        panic!("{commands:?}");
+    };
+    assert_eq!(publish.sequence_id, 8);
+    let metadata = metadata_of(&publish.entry).unwrap();
+    assert_eq!(metadata.sequence_id, Some(8));
+}
+
+/// The chunks of a message are put together by whoever reads all of them.
+#[test]
+fn same_key_or_chunk_uuid_uses_same_partition() {
+    let partition = |entry_id: u64, change: fn(&mut MessageMetadata)| {
+        let mut metadata = MessageMetadata {
+            producer_name: Some("p".to_owned()),
+            sequence_id: Some(1),
+            publish_time: Some(1),
+            ..MessageMetadata::default()
+        };
+        change(&mut metadata);
+        let mut fixture = Fixture::new();
+        fixture.request(entry_id, encode_entry(&metadata, b"x"));
+        fixture.found(1, 1000);
+        fixture.take().pop().map(|(to, _)| to)
+    };
+    let chunk = |metadata: &mut MessageMetadata| metadata.uuid = Some("one".to_owned());
+    let keyed = |metadata: &mut MessageMetadata| metadata.partition_key = Some("k".to_owned());
+    assert_eq!(partition(1, chunk), partition(2, chunk));
+    assert_eq!(partition(1, keyed), partition(2, keyed));
+    assert_ne!(partition(1, |_| {}), partition(2, |_| {}));
+}
+
+#[test]
+fn every_failure_produces_a_response() {
+    let error = || BrokerError::new(ErrorCode::PersistenceError, "no");
+    let (request_id, producer_id) = (1, 1);
+    let events = [
+        (
+            0,
+            SessionEvent::TopicRejected {
+                request_id,
+                error: error(),
+            },
+        ),
+        (
+            0,
+            SessionEvent::TopicNeedsCreation {
+                request_id,
+                partitions: 4,
+            },
+        ),
+        (
+            1,
+            SessionEvent::ProducerRejected {
+                request_id,
+                producer_id,
+                error: error(),
+            },
+        ),
+        (
+            2,
+            SessionEvent::NotStored {
+                producer_id,
+                sequence_id: 0,
+                highest_sequence_id: None,
+                error: error(),
+            },
+        ),
+        (2, SessionEvent::Dropped { producer_id }),
+        (2, SessionEvent::CloseProducer { producer_id }),
+        (2, SessionEvent::UnloadedProducer { producer_id }),
+    ];
+    for (stage, event) in events {
+        let mut fixture = Fixture::new();
+        fixture.request(5, entry(10, None));
+        if stage > 0 {
+            fixture.found(1, 0);
+        }
+        if stage > 1 {
+            fixture.ready(1, -1);
+        }
+        fixture.send_event(event.clone());
+        let [(5, Err(DeadLetterError::Rejected(text)))] = &fixture.responses[..] else {
+            panic!("{event:?}: {:?}", fixture.responses);
+        };
+        assert!(
+            text.starts_with("persistent://public/default/graves: "),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn schema_is_registered_with_target() {
+    let published_version = |at_target: Result<Option<VersionedSchema>, BrokerError>| {
+        let mut fixture = Fixture::new();
+        fixture.request(5, entry(10, Some(vec![0, 0, 0, 0, 0, 0, 0, 7])));
+        fixture.found(1, 0);
+        fixture.take();
+        fixture.ready(1, -1);
+        let commands = fixture.take();
+        let [(home, TopicCommand::Schema { request, .. })] = &commands[..] else {
+            panic!("{commands:?}");
+        };
+        assert_eq!(
+            (home.as_str(), request),
+            ("t", &SchemaRequest::Get { version: Some(7) })
+        );
+        fixture.send_event(SessionEvent::Schema {
+            request_id: 1,
+            result: Ok(Some(schema(7))),
+        });
+        let commands = fixture.take();
+        let [
+            (
+                home,
+                TopicCommand::Schema {
+                    request: SchemaRequest::Put { .. },
+                    ..
+                },
+            ),
+        ] = &commands[..]
+        else {
+            panic!("{commands:?}");
+        };
+        assert_eq!(home, "graves");
+        fixture.send_event(SessionEvent::Schema {
+            request_id: 1,
+            result: at_target,
+        });
+        version(&fixture.take())
+    };
+    assert_eq!(
+        published_version(Ok(Some(schema(2)))),
+        Some(vec![0, 0, 0, 0, 0, 0, 0, 2])
+    );
+    let other = BrokerError::new(ErrorCode::IncompatibleSchema, "another");
+    assert_eq!(
+        published_version(Err(other)),
+        None,
+        "consumers read it by their own"
+    );
+}
+
+#[test]
+fn transfers_are_limited_by_count_and_bytes() {
+    let mut fixture = Fixture::new();
+    for op_id in 0..20 {
+        fixture.request(op_id, entry(5_000_000, None));
+    }
+    let rejected = fixture.responses.len();
+    assert_eq!(rejected, 7, "64 MB hold 13 of them");
+    let busy = |(_, result)| result == Err(DeadLetterError::Busy);
+    assert!(fixture.responses.iter().cloned().all(busy));
+    for id in 1..=13 {
+        fixture.send_event(SessionEvent::TopicNeedsCreation {
+            request_id: id,
+            partitions: 1,
+        });
+    }
+    fixture.request(99, entry(5_000_000, None));
+    assert_eq!(fixture.responses.len(), 20, "there is room again");
+    for op_id in 100..2000 {
+        fixture.request(op_id, entry(1, None));
+    }
+    assert_eq!(fixture.responses.len(), 20 + 901, "a thousand at a time");
+}
+
+#[test]
+fn cancel_affects_only_unsent_transfers() {
+    let mut fixture = Fixture::new();
+    for op_id in 1..=3 {
+        fixture.request(op_id, entry(1, None));
+    }
+    fixture.found(1, 0);
+    fixture.ready(1, -1);
+    fixture.found(2, 0);
+    fixture.handle(DeadLetterInput::Cancel(TopicName::parse("other").unwrap()));
+    assert_eq!(fixture.responses, []);
+    fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
+    let busy = Err(DeadLetterError::Busy);
+    assert_eq!(fixture.responses, [(2, busy.clone()), (3, busy)]);
+    // Who was let in too late is not heard any more.
+    fixture.commands.clear();
+    fixture.ready(2, -1);
+    assert!(fixture.commands.is_empty(), "{:?}", fixture.commands);
+    fixture.stored(1);
+    assert_eq!(fixture.responses.last(), Some(&(1, Ok(()))));
+    assert_eq!(fixture.producer.leftover_state(), 0);
+}
+
+#[test]
+fn batch_memory_estimate_includes_names() {
+    let rejected = |subscription: &str| {
+        let mut fixture = Fixture::new();
+        let metadata = MessageMetadata {
+            producer_name: Some("p".to_owned()),
+            sequence_id: Some(1),
+            publish_time: Some(1),
+            num_messages_in_batch: Some(1000),
+            ..MessageMetadata::default()
+        };
+        for op_id in 0..20 {
+            let mut request = request(op_id, encode_entry(&metadata, b""));
+            request.subscription = subscription.to_owned();
+            let from = TopicName::parse("t").unwrap();
+            fixture.handle(DeadLetterInput::Request(from, request));
+        }
+        fixture.responses.len()
+    };
+    assert_eq!(rejected("sub"), 0);
+    assert_eq!(rejected(&"s".repeat(4000)), 13, "8.6 MB each");
+}

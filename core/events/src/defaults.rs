@@ -1,0 +1,61 @@
+//! Producers and consumers that ask for nothing in particular: what differs is written over it.
+
+use crate::to_topic::{
+    AccessMode, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy, SubscriptionType,
+};
+use hulse_model::{ConsumerId, ProducerId};
+
+impl AddProducer {
+    /// One that is named by the broker and publishes beside others. Its request has its own number.
+    #[must_use]
+    pub fn with_defaults(producer_id: ProducerId) -> AddProducer {
+        AddProducer {
+            request_id: producer_id,
+            producer_id,
+            name: None,
+            user_provided_name: false,
+            epoch: 0,
+            access_mode: AccessMode::Shared,
+            topic_epoch: None,
+            encrypted: false,
+            metadata: Vec::new(),
+            initial_subscription: None,
+            carries_dead_letters: false,
+            client_version: String::new(),
+            address: String::new(),
+        }
+    }
+}
+
+impl AddConsumer {
+    /// One without a name, of a durable subscription that begins at the first message. Its request has its own number.
+    #[must_use]
+    pub fn with_defaults(
+        consumer_id: ConsumerId,
+        subscription: &str,
+        kind: SubscriptionType,
+    ) -> AddConsumer {
+        AddConsumer {
+            request_id: consumer_id,
+            consumer_id,
+            subscription: subscription.to_owned(),
+            subscription_type: kind,
+            keys: KeySharedPolicy::default(),
+            name: String::new(),
+            priority_level: 0,
+            durable: true,
+            initial_position: InitialPosition::Earliest,
+            start: None,
+            start_rollback_seconds: None,
+            force_topic_creation: true,
+            epoch: None,
+            metadata: Vec::new(),
+            properties: Vec::new(),
+            filter: None,
+            read_compacted: false,
+            uses_auto_consume: false,
+            client_version: String::new(),
+            address: String::new(),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Closing a log: what is under way is finished, then everything is sealed and the list says so, so that
+//! the next opening has nothing to recover.
+
+use crate::context::{Context, Effect};
+use crate::cursor_writer::{CursorOp, WriterStatus};
+use crate::state_machine::{ManagedLedger, Phase};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
+use std::sync::Arc;
+
+impl ManagedLedger {
+    /// Seals everything, once what is under way is done.
+    pub(crate) fn close(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        match self.phase {
+            Phase::Open => {}
+            Phase::Closing => return,
+            Phase::Opening(_) => {
+                let error = LogError::Io(format!(
+                    "the log of {} was closed while it was being opened",
+                    self.topic
+                ));
+                self.phase = Phase::Closed;
+                effects.push(Effect::Reply(LogReply::OpenFailed { error }));
+                return effects.push(Effect::Reply(LogReply::Closed { due: None }));
+            }
+            Phase::Deleting(_) => return,
+            Phase::Closed => return effects.push(Effect::Reply(LogReply::Closed { due: None })),
+        }
+        self.phase = Phase::Closing;
+        self.fail_bucket_ops(&self.not_open_error(), effects);
+        let names: Vec<Arc<str>> = self.cursors.keys().cloned().collect();
+        for name in names {
+            let Some(writer) = self.cursors.get_mut(&name) else {
+                continue;
+            };
+            match writer.submit(
+                &mut Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                },
+                CursorOp::Close,
+            ) {
+                WriterStatus::Active => {}
+                WriterStatus::Finished => drop(self.cursors.remove(&name)),
+                WriterStatus::Fenced => return self.on_fenced(now, effects),
+            }
+        }
+        self.advance(now, effects);
+    }
+
+    pub(crate) fn abort_close(&mut self, now: Now, error: &LogError, effects: &mut Vec<Effect>) {
+        self.phase = Phase::Closed;
+        self.fail_trims(error, effects);
+        self.reject_late_appends(effects);
+        self.fail_termination(error, effects);
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        for writer in self.cursors.values_mut() {
+            writer.fail_pending(&mut ctx, error);
+        }
+        self.cursors.clear();
+        ctx.reply(match self.delete_requested {
+            true => LogReply::Deleted {
+                result: Err(error.clone()),
+            },
+            false => LogReply::Closed {
+                due: self.trim_again_at,
+            },
+        });
+    }
+}

@@ -1,0 +1,334 @@
+//! Finding a cursor's saved state: its node; if that names a cursor ledger, the last entry there,
+//! which names the entry where the newest snapshot begins; from there on everything.
+
+use crate::context::{Caller, Context, TRIES_MAX};
+use crate::formats::cursor_node::CursorNode;
+use crate::record::{self, Kind, Part, State};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use bytes::Bytes;
+use hulse_events::LogError;
+
+/// How much of a cursor ledger is read at a time.
+const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// One cursor being restored.
+#[derive(Debug)]
+pub(crate) struct CursorRecovery {
+    caller: Caller,
+    path: String,
+    step: Step,
+    pending_call: CallId,
+    tries: u32,
+    version: i64,
+    ledger: i64,
+    /// The ledger named by the node at this version was not there.
+    missing_at: Option<i64>,
+    /// What the node has for the case that the ledger cannot be read.
+    fallback: Bytes,
+    /// Ledgers before that one.
+    previous: Vec<i64>,
+}
+
+/// Why a cursor cannot be restored as it was.
+#[derive(Debug)]
+enum RecoveryError {
+    /// Its ledger, or what is in it, is gone: what the node remembers must do. Older is safe: messages come twice.
+    Lost(String),
+    /// What is there is not understood; perhaps a newer version wrote it. Nothing is touched.
+    Unrecognized(String),
+}
+
+#[derive(Debug)]
+enum Step {
+    ReadNode,
+    Recover,
+    /// Reading this one entry, up to which the ledger counts.
+    ReadLast(i64),
+    /// Reading from the snapshot on.
+    ReadRecords {
+        base: i64,
+        last: i64,
+        entries: Vec<Bytes>,
+    },
+}
+
+/// What was found.
+#[derive(Debug, PartialEq)]
+pub(crate) struct RecoveredCursor {
+    pub(crate) state: State,
+    /// The node's version.
+    pub(crate) version: i64,
+    /// The cursor ledger, if there is one.
+    pub(crate) ledger: Option<i64>,
+    /// Others that nobody needs, and that may be there yet.
+    pub(crate) previous: Vec<i64>,
+    /// The ledger cannot be read, and why: the state is an older one, or empty.
+    pub(crate) lost: Option<String>,
+}
+
+/// How far it is.
+#[derive(Debug, PartialEq)]
+pub(crate) enum RecoveryProgress {
+    /// Not there yet.
+    Pending,
+    /// The state.
+    Found(RecoveredCursor),
+    /// The cursor is gone.
+    Absent,
+    /// So it is, but these ledgers of it may be there yet, which its node names at this version.
+    Removed { version: i64, ledgers: Vec<i64> },
+    /// It cannot be restored.
+    Failed(LogError),
+}
+
+impl CursorRecovery {
+    /// Begins with reading the node.
+    pub(crate) fn begin(ctx: &mut Context, caller: Caller, path: String) -> CursorRecovery {
+        let mut recovery = CursorRecovery {
+            caller,
+            path,
+            step: Step::ReadNode,
+            pending_call: 0,
+            tries: 0,
+            version: 0,
+            ledger: -1,
+            missing_at: None,
+            fallback: Bytes::new(),
+            previous: Vec::new(),
+        };
+        recovery.send_call(ctx);
+        recovery
+    }
+
+    /// The cursor's node.
+    pub(crate) fn into_path(self) -> String {
+        self.path
+    }
+
+    /// Takes the answer to the call it waits for.
+    pub(crate) fn handle_reply(
+        &mut self,
+        ctx: &mut Context,
+        reply: StorageReply,
+    ) -> RecoveryProgress {
+        if reply.call_id() != Some(self.pending_call) {
+            return RecoveryProgress::Pending;
+        }
+        let next = match reply {
+            StorageReply::Got { result, .. } => result.map(|found| self.on_node_read(found)),
+            StorageReply::Recovered { result, .. } => {
+                result.map(|(last, _)| self.on_recovered(last))
+            }
+            StorageReply::Read { result, .. } => {
+                result.map(|entries| self.on_entries_read(entries))
+            }
+            _ => return RecoveryProgress::Pending,
+        };
+        match next {
+            Ok(Ok(None)) => {
+                self.tries = 0;
+                self.send_call(ctx);
+                RecoveryProgress::Pending
+            }
+            Ok(Ok(Some(restored))) => restored,
+            Ok(Err(RecoveryError::Lost(text))) => self.use_fallback(text),
+            Ok(Err(RecoveryError::Unrecognized(text))) => {
+                RecoveryProgress::Failed(self.damaged(&text))
+            }
+            Err(error) => self.on_error(ctx, &error),
+        }
+    }
+
+    fn send_call(&mut self, ctx: &mut Context) {
+        let (ledger, bytes_max) = (self.ledger, READ_BYTES_MAX);
+        self.pending_call = ctx.call(&self.caller, |call_id| match &self.step {
+            Step::ReadNode => StorageCall::GetNode {
+                call_id,
+                path: self.path.clone(),
+            },
+            Step::Recover => StorageCall::RecoverLedger { call_id, ledger },
+            Step::ReadLast(entry) => StorageCall::ReadLedger {
+                call_id,
+                ledger,
+                first: *entry,
+                last: *entry,
+                bytes_max,
+            },
+            Step::ReadRecords {
+                base,
+                last,
+                entries,
+            } => StorageCall::ReadLedger {
+                call_id,
+                ledger,
+                first: base + entries.len() as i64,
+                last: *last,
+                bytes_max,
+            },
+        });
+    }
+
+    fn on_node_read(
+        &mut self,
+        found: Option<(Bytes, i64)>,
+    ) -> Result<Option<RecoveryProgress>, RecoveryError> {
+        let Some((value, version)) = found else {
+            return Ok(Some(RecoveryProgress::Absent));
+        };
+        if self.missing_at == Some(version) {
+            let text = format!("its cursor ledger {} does not exist", self.ledger);
+            return Err(RecoveryError::Lost(text));
+        }
+        self.version = version;
+        match CursorNode::decode(&value)
+            .map_err(|error| RecoveryError::Unrecognized(error.to_string()))?
+        {
+            CursorNode::Inline(snapshot) => {
+                let state = State {
+                    snapshot,
+                    deltas: Vec::new(),
+                };
+                Ok(Some(RecoveryProgress::Found(RecoveredCursor {
+                    state,
+                    version,
+                    ledger: None,
+                    previous: Vec::new(),
+                    lost: None,
+                })))
+            }
+            CursorNode::Removed { ledgers } => {
+                Ok(Some(RecoveryProgress::Removed { version, ledgers }))
+            }
+            CursorNode::InLedger {
+                ledger,
+                fallback,
+                previous,
+            } => {
+                self.ledger = ledger;
+                self.previous = previous;
+                self.fallback = fallback.unwrap_or_default();
+                self.step = Step::Recover;
+                Ok(None)
+            }
+        }
+    }
+
+    fn on_recovered(&mut self, last: i64) -> Result<Option<RecoveryProgress>, RecoveryError> {
+        if last < 0 {
+            return Err(RecoveryError::Lost(self.with_ledger_id("it is empty")));
+        }
+        self.step = Step::ReadLast(last);
+        Ok(None)
+    }
+
+    fn on_entries_read(
+        &mut self,
+        bodies: Vec<Bytes>,
+    ) -> Result<Option<RecoveryProgress>, RecoveryError> {
+        match &mut self.step {
+            Step::ReadLast(last) => {
+                let last = *last;
+                let body = bodies.into_iter().next();
+                let body = body.ok_or_else(|| {
+                    RecoveryError::Unrecognized("storage gave no entry".to_owned())
+                })?;
+                let part = Part::decode(last, body).map_err(|text| {
+                    RecoveryError::Unrecognized(format!("cursor ledger {}: {text}", self.ledger))
+                })?;
+                self.step = match part.kind {
+                    // The newest snapshot was never completed: what came before it counts.
+                    Kind::Snapshot if part.has_more_parts() && part.base == 0 => {
+                        return Err(RecoveryError::Lost(
+                            self.with_ledger_id("its only snapshot is incomplete"),
+                        ));
+                    }
+                    Kind::Snapshot if part.has_more_parts() => Step::ReadLast(part.base - 1),
+                    _ => Step::ReadRecords {
+                        base: part.base,
+                        last,
+                        entries: Vec::new(),
+                    },
+                };
+                Ok(None)
+            }
+            Step::ReadRecords {
+                base,
+                last,
+                entries,
+            } => {
+                if bodies.is_empty() {
+                    return Err(RecoveryError::Unrecognized(
+                        self.with_ledger_id("storage gave no entry"),
+                    ));
+                }
+                entries.extend(bodies);
+                let (base, count) = (*base, *last - *base + 1);
+                if (entries.len() as i64) < count {
+                    return Ok(None);
+                }
+                entries.truncate(count as usize);
+                let state = record::assemble(base, std::mem::take(entries))
+                    .map_err(|text| RecoveryError::Unrecognized(self.with_ledger_id(&text)))?;
+                Ok(Some(RecoveryProgress::Found(RecoveredCursor {
+                    state,
+                    version: self.version,
+                    ledger: Some(self.ledger),
+                    previous: std::mem::take(&mut self.previous),
+                    lost: None,
+                })))
+            }
+            Step::ReadNode | Step::Recover => Ok(None),
+        }
+    }
+
+    fn on_error(&mut self, ctx: &mut Context, error: &StorageError) -> RecoveryProgress {
+        match error {
+            // A former owner may have moved the cursor to another ledger since the node was read.
+            StorageError::NotFound(_) if !matches!(self.step, Step::ReadNode) => {
+                self.missing_at = Some(self.version);
+                self.step = Step::ReadNode;
+            }
+            StorageError::Corrupt(text) if !matches!(self.step, Step::ReadNode) => {
+                let text = self.with_ledger_id(text);
+                return self.use_fallback(text);
+            }
+            StorageError::NotFound(text)
+            | StorageError::Corrupt(text)
+            | StorageError::Rejected(text) => {
+                let text = self.with_ledger_id(text);
+                return RecoveryProgress::Failed(self.damaged(&text));
+            }
+            StorageError::Fenced(_)
+            | StorageError::Full(_)
+            | StorageError::Timeout(_)
+            | StorageError::Io(_) => {}
+        }
+        self.tries += 1;
+        if self.tries >= TRIES_MAX {
+            return RecoveryProgress::Failed(error.to_log_error(&self.path));
+        }
+        self.send_call(ctx);
+        RecoveryProgress::Pending
+    }
+
+    fn use_fallback(&mut self, reason: String) -> RecoveryProgress {
+        RecoveryProgress::Found(RecoveredCursor {
+            state: State {
+                snapshot: std::mem::take(&mut self.fallback),
+                deltas: Vec::new(),
+            },
+            version: self.version,
+            ledger: Some(self.ledger),
+            previous: std::mem::take(&mut self.previous),
+            lost: Some(reason),
+        })
+    }
+
+    fn with_ledger_id(&self, text: &str) -> String {
+        format!("cursor ledger {}: {text}", self.ledger)
+    }
+
+    fn damaged(&self, text: &str) -> LogError {
+        LogError::Damaged(format!("{}: {text}", self.path))
+    }
+}

@@ -1,0 +1,206 @@
+//! A cursor that nobody wants any more, and what it leaves behind.
+//!
+//! One that never had a ledger of its own is its node: that is removed, and it is gone. For any other the node first says
+//! that the cursor is gone and which ledgers are left of it, and with that the asker has its answer. Then the ledgers go, and
+//! the node last: a process that dies in between leaves the rest to the next opening of the log.
+
+use super::{CursorWriter, Fenced, Step};
+use crate::context::{Context, TRIES_MAX};
+use crate::formats::cursor_node::CursorNode;
+use crate::node_write::{NodeWrite, Progress};
+use crate::storage::{StorageCall, StorageError, StorageReply};
+use hulse_events::log::OpId;
+
+impl CursorWriter {
+    /// What an earlier process left of a cursor that was removed.
+    pub(crate) fn removed(mut self, version: i64, ledgers: Vec<i64>) -> CursorWriter {
+        self.version = Some(version);
+        self.stale_ledgers = ledgers;
+        self.is_removed = true;
+        self
+    }
+
+    /// Goes on with the removal that [`CursorWriter::removed`] found half done.
+    pub(crate) fn resume_deletion(&mut self, ctx: &mut Context) {
+        if self.is_removed && matches!(self.step, Step::Idle) {
+            self.delete_next_ledger(ctx, 0);
+        }
+    }
+
+    pub(super) fn remove(&mut self, ctx: &mut Context, op_id: OpId) {
+        if self.is_removed && self.unconfirmed_writes.is_empty() {
+            self.reply_deleted(ctx, op_id, Ok(()));
+            return self.delete_next_ledger(ctx, 0);
+        }
+        let ledgers = self.own_ledgers();
+        if ledgers.is_empty() {
+            return self.start_node_deletion(ctx, Some(op_id), 0);
+        }
+        let write = self.write_node(ctx, &CursorNode::Removed { ledgers });
+        self.step = Step::WritingTombstone { write, op_id };
+    }
+
+    /// All that there may be.
+    fn own_ledgers(&self) -> Vec<i64> {
+        let open = self.open.as_ref().map(|open| open.ledger);
+        let open = open.filter(|open| Some(*open) != self.stored_ledger);
+        let doubtful = self.stale_ledgers.iter().copied();
+        doubtful.chain(self.stored_ledger).chain(open).collect()
+    }
+
+    pub(super) fn handle_tombstone_reply(
+        &mut self,
+        ctx: &mut Context,
+        reply: StorageReply,
+        mut write: NodeWrite,
+        op_id: OpId,
+    ) -> Result<(), Fenced> {
+        match write.handle_reply(ctx, reply) {
+            Progress::Pending => self.step = Step::WritingTombstone { write, op_id },
+            Progress::Done(version) => {
+                self.stale_ledgers = self.own_ledgers();
+                self.version = Some(version);
+                self.is_removed = true;
+                (self.stored_ledger, self.open, self.base_state) = (None, None, None);
+                self.needs_snapshot = false;
+                self.reply_deleted(ctx, op_id, Ok(()));
+                self.delete_next_ledger(ctx, 0);
+            }
+            Progress::Conflict(_) => {
+                self.step = Step::WritingTombstone { write, op_id };
+                return Err(Fenced);
+            }
+            Progress::Stalled(error) => {
+                (self.version, self.unconfirmed_writes) = write.into_known();
+                self.abandon_ledger();
+                self.reply_deleted(ctx, op_id, Err(error.to_log_error(&self.path)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The node says that the cursor is gone: its ledgers go, one after the other, then the node.
+    fn delete_next_ledger(&mut self, ctx: &mut Context, tries: u32) {
+        match self.stale_ledgers.last() {
+            Some(ledger) => {
+                let pending_call = ctx.delete_ledger(&self.caller, *ledger);
+                self.step = Step::DeletingLedgers {
+                    pending_call,
+                    tries,
+                };
+            }
+            None => self.start_node_deletion(ctx, None, 0),
+        }
+    }
+
+    pub(super) fn on_ledger_deleted(
+        &mut self,
+        ctx: &mut Context,
+        reply: &StorageReply,
+        tries: u32,
+    ) {
+        match reply {
+            StorageReply::Deleted {
+                result: Ok(()) | Err(StorageError::NotFound(_)),
+                ..
+            } => {
+                self.stale_ledgers.pop();
+                self.delete_next_ledger(ctx, 0);
+            }
+            // The node goes on naming them, for the next opening of the log or a cursor of this name.
+            _ if tries + 1 >= TRIES_MAX => {
+                let left = self.stale_ledgers.iter();
+                left.for_each(|ledger| ctx.delete_in_background(*ledger, 0));
+            }
+            _ => self.delete_next_ledger(ctx, tries + 1),
+        }
+    }
+
+    /// `ticket`: who hears of it, if it is not known yet that the cursor is gone.
+    fn start_node_deletion(&mut self, ctx: &mut Context, op_id: Option<OpId>, tries: u32) {
+        let path = self.path.clone();
+        let pending_call = ctx.call(&self.caller, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
+        self.step = Step::DeletingNode {
+            pending_call,
+            tries,
+            op_id,
+        };
+    }
+
+    /// Removing a node is: read; absent, so done; there as we left it, so delete at that version; and when
+    /// the answer to that is unclear, read again.
+    pub(super) fn handle_node_deletion_reply(
+        &mut self,
+        ctx: &mut Context,
+        reply: StorageReply,
+        tries: u32,
+        op_id: Option<OpId>,
+    ) -> Result<(), Fenced> {
+        match reply {
+            StorageReply::Got {
+                result: Ok(None), ..
+            }
+            | StorageReply::NodeDeleted { result: Ok(()), .. } => {
+                self.version = None;
+                self.unconfirmed_writes.clear();
+                self.base_state = None;
+                self.is_removed = false;
+                if let Some(op_id) = op_id {
+                    self.reply_deleted(ctx, op_id, Ok(()));
+                }
+            }
+            StorageReply::Got {
+                result: Ok(Some((value, expect))),
+                ..
+            } => {
+                if Some(expect) != self.version && !self.unconfirmed_writes.contains(&Some(value)) {
+                    self.step = Step::DeletingNode {
+                        pending_call: 0,
+                        tries,
+                        op_id,
+                    };
+                    return Err(Fenced);
+                }
+                let path = self.path.clone();
+                let pending_call = ctx.call(&self.caller, |call_id| StorageCall::DeleteNode {
+                    call_id,
+                    path,
+                    expect,
+                });
+                self.step = Step::DeletingNode {
+                    pending_call,
+                    tries,
+                    op_id,
+                };
+            }
+            StorageReply::Got {
+                result: Err(error), ..
+            }
+            | StorageReply::NodeDeleted {
+                result: Err(error), ..
+            } => {
+                if tries + 1 < TRIES_MAX {
+                    self.start_node_deletion(ctx, op_id, tries + 1);
+                    return Ok(());
+                }
+                // Perhaps there is no node any more that names the ledger, so nothing in it would count.
+                self.unconfirmed_writes.push(None);
+                self.abandon_ledger();
+                if let Some(op_id) = op_id {
+                    self.reply_deleted(ctx, op_id, Err(error.to_log_error(&self.path)));
+                }
+            }
+            _ => {
+                self.step = Step::DeletingNode {
+                    pending_call: 0,
+                    tries,
+                    op_id,
+                }
+            }
+        }
+        Ok(())
+    }
+}

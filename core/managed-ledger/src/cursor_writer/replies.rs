@@ -1,0 +1,226 @@
+//! What storage answered a keeper.
+
+use super::{CursorWriter, Fenced, Records, Step};
+use crate::context::{Context, TRIES_MAX};
+use crate::cursor_ledger::CursorLedger;
+use crate::formats::cursor_node::CursorNode;
+use crate::node_write::Progress;
+use crate::storage::{StorageError, StorageReply};
+use bytes::Bytes;
+use hulse_events::log::OpId;
+
+impl CursorWriter {
+    pub(super) fn handle_step_reply(
+        &mut self,
+        ctx: &mut Context,
+        reply: StorageReply,
+    ) -> Result<(), Fenced> {
+        let call_id = reply.call_id();
+        match std::mem::replace(&mut self.step, Step::Idle) {
+            Step::WritingInline {
+                mut write,
+                op_id,
+                state,
+            } => match write.handle_reply(ctx, reply) {
+                Progress::Pending => {
+                    self.step = Step::WritingInline {
+                        write,
+                        op_id,
+                        state,
+                    }
+                }
+                Progress::Done(version) => {
+                    self.version = Some(version);
+                    self.base_state = Some(state);
+                    self.is_removed = false;
+                    self.needs_snapshot = false;
+                    ctx.reply_cursor_saved(op_id, &self.name, Ok(()));
+                }
+                Progress::Conflict(_) => {
+                    self.step = Step::WritingInline {
+                        write,
+                        op_id,
+                        state,
+                    };
+                    return Err(Fenced);
+                }
+                Progress::Stalled(error) => {
+                    (self.version, self.unconfirmed_writes) = write.into_known();
+                    ctx.reply_cursor_saved(op_id, &self.name, Err(error.to_log_error(&self.path)));
+                }
+            },
+            Step::CreatingLedger {
+                pending_call,
+                tries,
+                op_id,
+                records,
+            } if call_id == Some(pending_call) => {
+                if let StorageReply::Created { result, .. } = reply {
+                    self.on_created(ctx, result, tries, op_id, records);
+                }
+            }
+            Step::SwitchingLedger {
+                mut write,
+                ledger,
+                op_id,
+            } => match write.handle_reply(ctx, reply) {
+                Progress::Pending => {
+                    self.step = Step::SwitchingLedger {
+                        write,
+                        ledger,
+                        op_id,
+                    }
+                }
+                Progress::Done(version) => self.on_switched(ctx, version, ledger, op_id),
+                Progress::Conflict(_) => {
+                    self.step = Step::SwitchingLedger {
+                        write,
+                        ledger,
+                        op_id,
+                    };
+                    return Err(Fenced);
+                }
+                Progress::Stalled(error) => {
+                    (self.version, self.unconfirmed_writes) = write.into_known();
+                    self.stale_ledgers.push(ledger.ledger);
+                    self.fail(ctx, op_id, &error);
+                }
+            },
+            Step::DeletingNode {
+                pending_call,
+                tries,
+                op_id,
+            } if call_id == Some(pending_call) => {
+                return self.handle_node_deletion_reply(ctx, reply, tries, op_id);
+            }
+            Step::WritingTombstone { write, op_id } => {
+                return self.handle_tombstone_reply(ctx, reply, write, op_id);
+            }
+            Step::DeletingLedgers {
+                pending_call,
+                tries,
+            } if call_id == Some(pending_call) => {
+                self.on_ledger_deleted(ctx, &reply, tries);
+            }
+            Step::Sealing { pending_call } if call_id == Some(pending_call) => {
+                self.step = Step::Finished
+            }
+            other => self.step = other,
+        }
+        Ok(())
+    }
+
+    fn on_created(
+        &mut self,
+        ctx: &mut Context,
+        result: Result<i64, StorageError>,
+        tries: u32,
+        op_id: OpId,
+        records: Records,
+    ) {
+        match result {
+            Ok(id) => {
+                let mut ledger = CursorLedger::new(id);
+                let fallback = self.fallback_of(&records);
+                for (kind, body) in records {
+                    ledger.write(ctx, &self.caller, &self.settings, kind, &body, None);
+                }
+                self.step = Step::InitializingLedger {
+                    ledger,
+                    fallback,
+                    op_id,
+                };
+            }
+            Err(_) if tries + 1 < TRIES_MAX => self.create_ledger(ctx, op_id, records, tries + 1),
+            Err(error) => self.fail(ctx, op_id, &error),
+        }
+    }
+
+    fn fallback_of(&self, records: &Records) -> Option<Bytes> {
+        let (_, first) = records.first()?;
+        (first.len() <= self.settings.node_snapshot_bytes_max).then(|| first.clone())
+    }
+
+    pub(super) fn on_appended(
+        &mut self,
+        ctx: &mut Context,
+        ledger: i64,
+        entry: i64,
+        result: Result<(), StorageError>,
+    ) -> Result<(), Fenced> {
+        if matches!(result, Err(StorageError::Fenced(_))) {
+            return Err(Fenced);
+        }
+        if let Some(open) = self.open.as_mut().filter(|open| open.ledger == ledger) {
+            let (op_ids, outcome) = match open.handle_reply(entry, result) {
+                Ok(stored) => (stored, Ok(())),
+                Err((failed, error)) => (failed, Err(error.to_log_error(&self.path))),
+            };
+            for op_id in op_ids {
+                ctx.reply_cursor_saved(op_id, &self.name, outcome.clone());
+            }
+            return Ok(());
+        }
+        match std::mem::replace(&mut self.step, Step::Idle) {
+            Step::InitializingLedger {
+                ledger: mut new_ledger,
+                fallback,
+                op_id,
+            } if new_ledger.ledger == ledger => match new_ledger.handle_reply(entry, result) {
+                Ok(_) if new_ledger.is_busy() => {
+                    self.step = Step::InitializingLedger {
+                        ledger: new_ledger,
+                        fallback,
+                        op_id,
+                    }
+                }
+                Ok(_) => {
+                    let previous = self.stale_ledgers.iter().copied().chain(self.stored_ledger);
+                    let node = CursorNode::InLedger {
+                        ledger,
+                        fallback,
+                        previous: previous.collect(),
+                    };
+                    let write = self.write_node(ctx, &node);
+                    self.step = Step::SwitchingLedger {
+                        write,
+                        ledger: new_ledger,
+                        op_id,
+                    };
+                }
+                Err((_, error)) => {
+                    ctx.delete_in_background(ledger, 0);
+                    self.fail(ctx, op_id, &error);
+                }
+            },
+            // An answer of a ledger that was given up.
+            other => self.step = other,
+        }
+        Ok(())
+    }
+
+    fn on_switched(&mut self, ctx: &mut Context, version: i64, ledger: CursorLedger, op_id: OpId) {
+        self.version = Some(version);
+        let previous = self.stored_ledger.replace(ledger.ledger);
+        for old in self.stale_ledgers.drain(..).chain(previous) {
+            ctx.delete_in_background(old, 0);
+        }
+        self.open = Some(ledger);
+        self.base_state = None;
+        self.is_removed = false;
+        self.needs_snapshot = false;
+        ctx.reply_cursor_saved(op_id, &self.name, Ok(()));
+    }
+
+    fn fail(&mut self, ctx: &mut Context, op_id: OpId, error: &StorageError) {
+        self.abandon_ledger();
+        ctx.reply_cursor_saved(op_id, &self.name, Err(error.to_log_error(&self.path)));
+    }
+
+    /// Only a snapshot helps now, and it begins a ledger of its own.
+    pub(super) fn abandon_ledger(&mut self) {
+        self.needs_snapshot = true;
+        self.base_state = None;
+        self.open = None;
+    }
+}

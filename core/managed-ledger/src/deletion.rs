@@ -1,0 +1,381 @@
+//! Deleting a log for good.
+//!
+//! It is closed first, so that nothing is under way. Then the list is marked by compare-and-set: from here on there is no
+//! way back, and whoever opens the log finishes the work. Then the cursors go, each with its ledger, then the ledgers,
+//! and the node with the list last: so at any moment everything that is still there is named by something.
+
+use crate::buckets::Buckets;
+use crate::context::{Caller, Context, Effect, TRIES_MAX};
+use crate::dropped_ledgers;
+use crate::formats::cursor_node::CursorNode;
+use crate::formats::ledger_list::LedgerList;
+use crate::node_write::{NodeWrite, Progress};
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
+
+/// The property of a list whose log is being deleted.
+pub(crate) const PROPERTY: &str = "hulse.deleting";
+
+/// How far a deletion is.
+#[derive(Debug)]
+pub(crate) struct Deletion {
+    /// It was begun by an earlier owner and found when the log was opened: whether the log is to be made anew.
+    reopen: Option<bool>,
+    step: Step,
+    tries: u32,
+    /// Names of cursors' nodes that are still there.
+    cursors: Vec<String>,
+    /// Ledgers that are still there.
+    ledgers: Vec<i64>,
+}
+
+#[derive(Debug)]
+enum Step {
+    Marking(NodeWrite),
+    /// Cursors' names are being read.
+    ListingCursors(CallId),
+    /// The last cursor's node is being read.
+    ReadingCursor(CallId),
+    /// A ledger of the last cursor is being deleted; the node's version, and what else it names.
+    DeletingCursorLedger(CallId, i64, Vec<i64>),
+    /// The last cursor's node is being removed.
+    DeletingCursorNode(CallId),
+    /// The last ledger is being deleted.
+    DeletingLedger(CallId),
+    /// The list's node is being removed.
+    DeletingListNode(CallId),
+    /// It was not clear whether the list's node is gone.
+    CheckingListNode(CallId),
+}
+
+/// Whether a stored list says that its log is being deleted.
+pub(crate) fn is_marked_deleted(list: &LedgerList) -> bool {
+    list.properties.iter().any(|(key, _)| key == PROPERTY)
+}
+
+impl ManagedLedger {
+    /// The topic wants its log deleted.
+    pub(crate) fn delete(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !matches!(self.phase, Phase::Open) {
+            let error = LogError::Io(format!("the log of {} is not open", self.topic));
+            return effects.push(Effect::Reply(LogReply::Deleted { result: Err(error) }));
+        }
+        self.delete_requested = true;
+        self.close(now, effects);
+    }
+
+    /// Everything is closed: the list is marked.
+    pub(crate) fn start_deletion(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.list
+            .properties
+            .push((PROPERTY.to_owned(), String::new()));
+        self.dropped.record_in(&mut self.list);
+        let (path, value) = (self.path.clone(), self.list.encode());
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let expect = Some(self.version);
+        let write = NodeWrite::new(Caller::Log, path, value, expect).begin(&mut ctx);
+        self.enter_deletion(Step::Marking(write), None);
+    }
+
+    /// The list that was found is marked: what somebody began is finished. `opening`: whether the log is to be made anew then.
+    pub(crate) fn resume_deletion(
+        &mut self,
+        now: Now,
+        reopen: Option<bool>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.enter_deletion(Step::ListingCursors(0), reopen);
+        self.list_cursors_to_delete(now, effects);
+    }
+
+    fn enter_deletion(&mut self, step: Step, reopen: Option<bool>) {
+        self.phase = Phase::Deleting(Deletion {
+            reopen,
+            step,
+            tries: 0,
+            cursors: Vec::new(),
+            ledgers: self
+                .list
+                .ledgers
+                .iter()
+                .map(|one| one.ledger)
+                .chain(Buckets::from_list(&self.list).ledgers())
+                .chain(dropped_ledgers::listed_in(&self.list))
+                .collect(),
+        });
+    }
+
+    /// Storage answered a call of the deletion.
+    pub(crate) fn handle_deletion_reply(
+        &mut self,
+        now: Now,
+        reply: StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Phase::Deleting(deletion) = &mut self.phase else {
+            return;
+        };
+        let call_id = reply.call_id();
+        let error = match (&mut deletion.step, reply) {
+            (Step::Marking(write), reply) => {
+                let mut ctx = Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                };
+                match write.handle_reply(&mut ctx, reply) {
+                    Progress::Pending => return,
+                    Progress::Done(version) => {
+                        self.version = version;
+                        return self.list_cursors_to_delete(now, effects);
+                    }
+                    Progress::Conflict(text) => {
+                        return self.fail_deletion(LogError::Fenced(text), effects);
+                    }
+                    Progress::Stalled(error) => {
+                        let error = error.to_log_error(self.topic.as_str());
+                        return self.fail_deletion(error, effects);
+                    }
+                }
+            }
+            (Step::ListingCursors(pending_call), StorageReply::Listed { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(names) => {
+                        deletion.cursors = names;
+                        return self.delete_next(now, effects);
+                    }
+                    Err(error) => error,
+                }
+            }
+            (Step::ReadingCursor(pending_call), StorageReply::Got { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(None) => {
+                        deletion.cursors.pop();
+                        return self.delete_next(now, effects);
+                    }
+                    Ok(Some((value, version))) => {
+                        // One that cannot be understood names no ledger that we could delete.
+                        let ledgers = match CursorNode::decode(&value) {
+                            Ok(CursorNode::InLedger {
+                                ledger,
+                                previous: before,
+                                ..
+                            }) => before.into_iter().chain([ledger]).collect(),
+                            Ok(CursorNode::Removed { ledgers }) => ledgers,
+                            _ => Vec::new(),
+                        };
+                        return self.delete_cursor_at(now, version, ledgers, effects);
+                    }
+                    Err(error) => error,
+                }
+            }
+            (
+                Step::DeletingCursorLedger(pending_call, version, rest),
+                StorageReply::Deleted { result, .. },
+            ) if call_id == Some(*pending_call) => {
+                let (version, rest) = (*version, std::mem::take(rest));
+                match result {
+                    Ok(()) | Err(StorageError::NotFound(_)) => {
+                        return self.delete_cursor_at(now, version, rest, effects);
+                    }
+                    Err(error) => error,
+                }
+            }
+            (Step::DeletingCursorNode(pending_call), StorageReply::NodeDeleted { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(()) => {
+                        deletion.cursors.pop();
+                        return self.delete_next(now, effects);
+                    }
+                    // It is read again: gone, or at another version after a call that happened late.
+                    Err(error) => error,
+                }
+            }
+            (Step::DeletingLedger(pending_call), StorageReply::Deleted { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(()) | Err(StorageError::NotFound(_)) => {
+                        deletion.ledgers.pop();
+                        return self.delete_next(now, effects);
+                    }
+                    Err(error) => error,
+                }
+            }
+            (Step::DeletingListNode(pending_call), StorageReply::NodeDeleted { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(()) => return self.on_deleted(now, effects),
+                    Err(error) => error,
+                }
+            }
+            (Step::CheckingListNode(pending_call), StorageReply::Got { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                match result {
+                    Ok(None) => return self.on_deleted(now, effects),
+                    Ok(Some((_, version))) if version == self.version => {
+                        return self.delete_list_node(now, effects);
+                    }
+                    Ok(Some((_, version))) => {
+                        let text = format!("{} is at version {version}", self.path);
+                        return self.fail_deletion(LogError::Fenced(text), effects);
+                    }
+                    Err(error) => error,
+                }
+            }
+            _ => return,
+        };
+        self.retry_deletion(now, &error, effects);
+    }
+
+    /// A step failed: it is tried again some times, from a read where it is not clear what happened.
+    fn retry_deletion(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
+        let Phase::Deleting(deletion) = &mut self.phase else {
+            return;
+        };
+        deletion.tries += 1;
+        if deletion.tries >= TRIES_MAX {
+            let error = error.to_log_error(self.topic.as_str());
+            return self.fail_deletion(error, effects);
+        }
+        match deletion.step {
+            Step::ListingCursors(_) => self.list_cursors_to_delete(now, effects),
+            Step::DeletingListNode(_) | Step::CheckingListNode(_) => {
+                let path = self.path.clone();
+                let call_id = self.call(now, &Caller::Log, effects, |call_id| {
+                    StorageCall::GetNode { call_id, path }
+                });
+                self.set_deletion_step(Step::CheckingListNode(call_id));
+            }
+            _ => self.delete_step(now, effects),
+        }
+    }
+
+    fn list_cursors_to_delete(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let path = self.path.clone();
+        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
+            StorageCall::ListNodes { call_id, path }
+        });
+        self.set_deletion_step(Step::ListingCursors(call_id));
+    }
+
+    /// A step is done.
+    fn delete_next(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Phase::Deleting(deletion) = &mut self.phase {
+            deletion.tries = 0;
+        }
+        self.delete_step(now, effects);
+    }
+
+    fn delete_step(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let Phase::Deleting(deletion) = &self.phase else {
+            return;
+        };
+        if let Some(name) = deletion.cursors.last() {
+            let path = format!("{}/{name}", self.path);
+            let call_id = self.call(now, &Caller::Log, effects, |call_id| StorageCall::GetNode {
+                call_id,
+                path,
+            });
+            self.set_deletion_step(Step::ReadingCursor(call_id));
+        } else if let Some(ledger) = deletion.ledgers.last().copied() {
+            let call_id = self.call(now, &Caller::Log, effects, |call_id| {
+                StorageCall::DeleteLedger { call_id, ledger }
+            });
+            self.set_deletion_step(Step::DeletingLedger(call_id));
+        } else {
+            self.delete_list_node(now, effects);
+        }
+    }
+
+    /// The last cursor: first its ledgers, if it has any, then its node.
+    fn delete_cursor_at(
+        &mut self,
+        now: Now,
+        version: i64,
+        mut ledgers: Vec<i64>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Phase::Deleting(deletion) = &self.phase else {
+            return;
+        };
+        let name = deletion.cursors.last().cloned().unwrap_or_default();
+        let path = format!("{}/{name}", self.path);
+        let step = match ledgers.pop() {
+            Some(ledger) => {
+                let call = |call_id| StorageCall::DeleteLedger { call_id, ledger };
+                let call_id = self.call(now, &Caller::Log, effects, call);
+                Step::DeletingCursorLedger(call_id, version, ledgers)
+            }
+            None => {
+                let expect = version;
+                let call = |call_id| StorageCall::DeleteNode {
+                    call_id,
+                    path,
+                    expect,
+                };
+                Step::DeletingCursorNode(self.call(now, &Caller::Log, effects, call))
+            }
+        };
+        self.set_deletion_step(step);
+    }
+
+    fn delete_list_node(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let (path, expect) = (self.path.clone(), self.version);
+        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
+            StorageCall::DeleteNode {
+                call_id,
+                path,
+                expect,
+            }
+        });
+        self.set_deletion_step(Step::DeletingListNode(call_id));
+    }
+
+    fn set_deletion_step(&mut self, step: Step) {
+        if let Phase::Deleting(deletion) = &mut self.phase {
+            deletion.step = step;
+        }
+    }
+
+    fn on_deleted(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let reopen = match &self.phase {
+            Phase::Deleting(deletion) => deletion.reopen,
+            _ => None,
+        };
+        match reopen {
+            None => {
+                self.phase = Phase::Closed;
+                self.reject_late_appends(effects);
+                effects.push(Effect::Reply(LogReply::Deleted { result: Ok(()) }));
+            }
+            Some(create) => self.reopen(now, create, effects),
+        }
+    }
+
+    /// It cannot go on. What is left is found by the next opening.
+    fn fail_deletion(&mut self, error: LogError, effects: &mut Vec<Effect>) {
+        let was_opening =
+            matches!(&self.phase, Phase::Deleting(deletion) if deletion.reopen.is_some());
+        self.phase = Phase::Closed;
+        self.reject_late_appends(effects);
+        effects.push(Effect::Reply(match was_opening {
+            true => LogReply::OpenFailed { error },
+            false => LogReply::Deleted { result: Err(error) },
+        }));
+    }
+}

@@ -1,0 +1,200 @@
+//! The list of a managed ledger's ledgers: the value of `/managed-ledgers/<persistence name>`,
+//! Pulsar's `ManagedLedgerInfo`.
+
+use super::proto::managed_ledger_info::LedgerInfo;
+use super::proto::{KeyValue, ManagedLedgerInfo, NestedPositionInfo};
+use super::{FormatError, compressed};
+use crate::properties::is_reserved;
+use bytes::Bytes;
+use hulse_model::Position;
+use prost::Message;
+
+/// The property of a ledger that says how many messages its entries hold. Pulsar keeps what it does not know.
+const MESSAGES: &str = "hulse.messages";
+
+/// The same with the latest time that one of them names, milliseconds since 1970.
+const DELAYED_UNTIL: &str = "hulse.delayed-until";
+
+/// One ledger of the list.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListedLedger {
+    /// Its id.
+    pub ledger: i64,
+    /// Number of entries; 0 while it is open.
+    pub entries: i64,
+    /// Sum of body bytes; 0 while it is open.
+    pub size: i64,
+    /// When it was sealed, milliseconds since 1970; 0 while it is open.
+    pub closed_at_ms: i64,
+    /// Sum of the messages of its entries, a property of ours; `None`: nobody was there to count when it ended.
+    pub messages: Option<u64>,
+    /// The latest time that one of its entries names, also a property of ours; `None`: none does, or nobody was there.
+    pub delayed_until_ms: Option<u64>,
+    /// What the stored form says beside that (offload context, properties), kept as it was.
+    rest: LedgerInfo,
+}
+
+/// The list with what else its node holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LedgerList {
+    /// In order; ids grow.
+    pub ledgers: Vec<ListedLedger>,
+    /// Set when the topic was terminated: its last position.
+    pub terminated: Option<Position>,
+    /// Properties of the topic.
+    pub properties: Vec<(String, String)>,
+}
+
+impl ListedLedger {
+    /// A ledger that was just made.
+    #[must_use]
+    pub fn open(ledger: i64) -> ListedLedger {
+        ListedLedger {
+            ledger,
+            entries: 0,
+            size: 0,
+            closed_at_ms: 0,
+            messages: None,
+            delayed_until_ms: None,
+            rest: LedgerInfo::default(),
+        }
+    }
+
+    /// The number of its last entry, -1 if it has none.
+    #[must_use]
+    pub fn last_entry(&self) -> i64 {
+        self.entries - 1
+    }
+}
+
+impl LedgerList {
+    /// Reads a stored list.
+    pub fn decode(value: &Bytes) -> Result<LedgerList, FormatError> {
+        let body = compressed::body(value)?;
+        let info = ManagedLedgerInfo::decode(body)
+            .map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?;
+        let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
+        for listed in info.ledger_info {
+            let ledger = read_ledger(listed)?;
+            if ledgers
+                .last()
+                .is_some_and(|before| before.ledger >= ledger.ledger)
+            {
+                return invalid(format!(
+                    "ledger {} does not come in growing order",
+                    ledger.ledger
+                ));
+            }
+            ledgers.push(ledger);
+        }
+        let terminated = info.terminated_position.map(read_position).transpose()?;
+        let properties = info
+            .properties
+            .into_iter()
+            .map(read_property)
+            .collect::<Result<_, _>>()?;
+        Ok(LedgerList {
+            ledgers,
+            terminated,
+            properties,
+        })
+    }
+
+    /// Whether it knows of any ledger, be it one that was to go.
+    #[must_use]
+    pub fn references_ledgers(&self) -> bool {
+        let mut own = self.properties.iter().map(|(key, _)| key);
+        !self.ledgers.is_empty() || own.any(|key| is_reserved(key))
+    }
+
+    /// Writes it as Pulsar does, uncompressed.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let info = ManagedLedgerInfo {
+            ledger_info: self.ledgers.iter().map(write_ledger).collect(),
+            terminated_position: self.terminated.map(|position| NestedPositionInfo {
+                ledger_id: Some(position.ledger),
+                entry_id: Some(position.entry),
+            }),
+            properties: self.properties.iter().map(write_property).collect(),
+        };
+        info.encode_to_vec().into()
+    }
+}
+
+fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
+    let Some(ledger) = info.ledger_id else {
+        return invalid("a ledger without an id is listed".to_owned());
+    };
+    let (entries, size) = (info.entries.unwrap_or(0), info.size.unwrap_or(0));
+    let closed_at_ms = info.timestamp.unwrap_or(0);
+    if ledger < 0 || entries < 0 || size < 0 {
+        return invalid(format!(
+            "ledger {ledger} is listed with {entries} entries and {size} bytes"
+        ));
+    }
+    let messages = take_number(&mut info.properties, MESSAGES);
+    let delayed_until_ms = take_number(&mut info.properties, DELAYED_UNTIL);
+    Ok(ListedLedger {
+        ledger,
+        entries,
+        size,
+        closed_at_ms,
+        messages,
+        delayed_until_ms,
+        rest: info,
+    })
+}
+
+/// The value of a property of ours, which is none of the others any more.
+fn take_number(properties: &mut Vec<KeyValue>, name: &str) -> Option<u64> {
+    let has_name = |pair: &KeyValue| pair.key.as_deref() == Some(name);
+    let found = properties.iter().position(has_name)?;
+    properties.remove(found).value?.parse().ok()
+}
+
+/// An open ledger is written with its id and a zero time of closing only, as Pulsar does.
+fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
+    let mut properties = listed.rest.properties.clone();
+    let own = [
+        (MESSAGES, listed.messages),
+        (DELAYED_UNTIL, listed.delayed_until_ms),
+    ];
+    for (name, value) in own {
+        let value = value.map(|value| write_property(&(name.to_owned(), value.to_string())));
+        properties.extend(value);
+    }
+    LedgerInfo {
+        properties,
+        ledger_id: Some(listed.ledger),
+        entries: (listed.entries > 0).then_some(listed.entries),
+        size: (listed.entries > 0).then_some(listed.size),
+        timestamp: Some(listed.closed_at_ms),
+        ..listed.rest.clone()
+    }
+}
+
+fn read_position(info: NestedPositionInfo) -> Result<Position, FormatError> {
+    match (info.ledger_id, info.entry_id) {
+        (Some(ledger), Some(entry)) => Ok(Position::new(ledger, entry)),
+        _ => invalid("the position of termination is incomplete".to_owned()),
+    }
+}
+
+fn read_property(pair: KeyValue) -> Result<(String, String), FormatError> {
+    match (pair.key, pair.value) {
+        (Some(key), Some(value)) => Ok((key, value)),
+        _ => invalid("a property lacks its key or value".to_owned()),
+    }
+}
+
+fn write_property((key, value): &(String, String)) -> KeyValue {
+    KeyValue {
+        key: Some(key.clone()),
+        value: Some(value.clone()),
+    }
+}
+
+fn invalid<T>(text: String) -> Result<T, FormatError> {
+    Err(FormatError::Invalid(text))
+}

@@ -1,0 +1,494 @@
+//! What is done to the list of ledgers, one step at a time: rolling, trimming, closing.
+//!
+//! The order of a roll keeps BookKeeper's invariant of chained ledgers: seal the last one, make the
+//! next one, write the list by compare-and-set, and only then write entries. The list goes first
+//! also when ledgers are dropped (`dropping.rs`).
+
+use crate::context::{Caller, Context, Effect, TRIES_MAX};
+use crate::formats::ledger_list::ListedLedger;
+use crate::node_write::{NodeWrite, Progress};
+use crate::rollover::CurrentLedger;
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Now, Position};
+
+/// The step under way.
+#[derive(Debug)]
+pub(crate) enum Step {
+    Idle,
+    /// The current ledger is being sealed.
+    Sealing {
+        pending_call: CallId,
+        tries: u32,
+    },
+    /// The store did not like our sealing: somebody may have sealed the ledger, or an earlier try of ours did.
+    Recovering {
+        pending_call: CallId,
+        tries: u32,
+    },
+    /// The next ledger is being made.
+    Creating {
+        pending_call: CallId,
+        tries: u32,
+    },
+    /// The list is being written.
+    Writing {
+        write: NodeWrite,
+        next: Option<i64>,
+        trimmed: bool,
+    },
+}
+
+impl ManagedLedger {
+    /// Begins the next step, if one is due and none is under way.
+    pub(crate) fn advance(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !matches!(self.phase, Phase::Open | Phase::Closing) || self.is_paused(now) {
+            return;
+        }
+        match &mut self.step {
+            Step::Idle => {}
+            Step::Writing { write, .. } if self.paused_until.is_some() => {
+                self.paused_until = None;
+                return write.retry(&mut Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                });
+            }
+            _ => return,
+        }
+        self.paused_until = None;
+        let closing = matches!(self.phase, Phase::Closing);
+        if let Some(current) = &mut self.current {
+            if (closing || self.termination.is_requested) && self.queued_appends.is_empty() {
+                current.start_closing();
+            }
+            if !current.is_closing() {
+                return self.flush_and_trim(now, effects);
+            }
+            if !current.is_drained() {
+                return;
+            }
+            return match current.confirmed() {
+                (-1, _) => self.drop_current(now, effects),
+                (last_entry, length) => self.seal(
+                    now,
+                    current_id(&self.current),
+                    last_entry,
+                    length,
+                    0,
+                    effects,
+                ),
+            };
+        }
+        self.flush_and_trim(now, effects);
+    }
+
+    /// Paused, and nothing has come that wants an answer before the pause is over.
+    fn is_paused(&self, now: Now) -> bool {
+        let closing = matches!(self.phase, Phase::Closing);
+        self.paused_until.is_some_and(|until| now.instant < until)
+            && self.queued_appends.is_empty()
+            && !self.properties.has_queued()
+            && !self.termination.is_awaited
+            && self.trims.is_empty()
+            && !closing
+    }
+
+    /// The rest of [`advance`](ManagedLedger::advance) when the current ledger is fine or there is none.
+    fn flush_and_trim(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.current.is_some() {
+            while self
+                .current
+                .as_ref()
+                .is_some_and(|current| !current.is_closing())
+                && let Some(add) = self.queued_appends.pop_front()
+            {
+                self.add_to_current(now, add, effects);
+            }
+        } else if !self.queued_appends.is_empty() {
+            return self.create(now, 0, effects);
+        } else {
+            self.terminate_if_requested(effects);
+        }
+        let trim = self.trim(now);
+        if trim.count > 0 || self.list_dirty || self.properties.has_queued() {
+            for trimmed in self.list.ledgers.drain(..trim.count) {
+                self.dropped.push(trimmed.ledger);
+                self.counters.trims += 1;
+            }
+            return self.write_list(now, None, trim.count > 0, effects);
+        }
+        self.complete_trim_request(now, effects);
+        if matches!(self.phase, Phase::Closing)
+            && self.current.is_none()
+            && self.queued_appends.is_empty()
+            && self.cursors.is_empty()
+        {
+            if self.delete_requested {
+                return self.start_deletion(now, effects);
+            }
+            self.phase = Phase::Closed;
+            self.reject_late_appends(effects);
+            let due = self.trim_again_at;
+            effects.push(Effect::Reply(LogReply::Closed { due }));
+        }
+    }
+
+    fn seal(
+        &mut self,
+        now: Now,
+        ledger: i64,
+        last_entry: i64,
+        length: u64,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.seal(&Caller::Log, ledger, last_entry, length);
+        self.step = Step::Sealing {
+            pending_call,
+            tries,
+        };
+    }
+
+    fn recover(&mut self, now: Now, ledger: i64, tries: u32, effects: &mut Vec<Effect>) {
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
+            call_id,
+            ledger,
+        });
+        self.step = Step::Recovering {
+            pending_call,
+            tries,
+        };
+    }
+
+    fn create(&mut self, now: Now, tries: u32, effects: &mut Vec<Effect>) {
+        let custom = vec![
+            ("application".to_owned(), b"pulsar".to_vec()),
+            ("component".to_owned(), b"managed-ledger".to_vec()),
+            (
+                "pulsar/managed-ledger".to_owned(),
+                self.topic.persistence_name().into_bytes(),
+            ),
+        ];
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::CreateLedger {
+            call_id,
+            custom,
+        });
+        self.step = Step::Creating {
+            pending_call,
+            tries,
+        };
+    }
+
+    fn write_list(
+        &mut self,
+        now: Now,
+        next: Option<i64>,
+        trimmed: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.dropped.record_in(&mut self.list);
+        let (path, value) = (self.path.clone(), self.list.encode());
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let write = NodeWrite::new(Caller::Log, path, value, Some(self.version)).begin(&mut ctx);
+        self.list_dirty = false;
+        self.properties.on_write_started();
+        self.buckets.on_write_started();
+        self.step = Step::Writing {
+            write,
+            next,
+            trimmed,
+        };
+    }
+
+    /// A ledger of which no entry was confirmed is not kept.
+    fn drop_current(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Some(current) = self.current.take() {
+            self.list
+                .ledgers
+                .retain(|listed| listed.ledger != current.ledger);
+            self.dropped.push(current.ledger);
+            self.list_dirty = true;
+            self.counters.rollovers += 1;
+        }
+        self.advance(now, effects);
+    }
+
+    /// Storage answered the call of the step under way.
+    pub(crate) fn handle_step_reply(
+        &mut self,
+        now: Now,
+        reply: StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let call_id = reply.call_id();
+        match (std::mem::replace(&mut self.step, Step::Idle), reply) {
+            (
+                Step::Sealing {
+                    pending_call,
+                    tries,
+                },
+                StorageReply::Sealed { result, .. },
+            ) if call_id == Some(pending_call) => {
+                self.on_sealed(now, result, tries, effects);
+            }
+            (
+                Step::Recovering {
+                    pending_call,
+                    tries,
+                },
+                StorageReply::Recovered { result, .. },
+            ) if call_id == Some(pending_call) => {
+                self.on_recovered(now, result, tries, effects);
+            }
+            (
+                Step::Creating {
+                    pending_call,
+                    tries,
+                },
+                StorageReply::Created { result, .. },
+            ) if call_id == Some(pending_call) => {
+                self.on_created(now, result, tries, effects);
+            }
+            (
+                Step::Writing {
+                    mut write,
+                    next,
+                    trimmed,
+                },
+                reply,
+            ) => {
+                let progress = write.handle_reply(
+                    &mut Context {
+                        now,
+                        calls: &mut self.calls,
+                        effects,
+                    },
+                    reply,
+                );
+                match progress {
+                    Progress::Pending => {
+                        self.step = Step::Writing {
+                            write,
+                            next,
+                            trimmed,
+                        }
+                    }
+                    Progress::Done(version) => {
+                        self.on_list_written(now, version, next, trimmed, effects)
+                    }
+                    Progress::Conflict(_) => self.on_fenced(now, effects),
+                    Progress::Stalled(error) => {
+                        self.step = Step::Writing {
+                            write,
+                            next,
+                            trimmed,
+                        };
+                        self.pause(now, &error, effects);
+                    }
+                }
+            }
+            (step, _) => self.step = step,
+        }
+    }
+
+    fn on_sealed(
+        &mut self,
+        now: Now,
+        result: Result<(), StorageError>,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(current) = &self.current else { return };
+        let (ledger, (last_entry, length)) = (current.ledger, current.confirmed());
+        match result {
+            Ok(()) => self.record_sealed(now, effects),
+            Err(StorageError::Rejected(_) | StorageError::Fenced(_)) => {
+                self.recover(now, ledger, 0, effects)
+            }
+            Err(StorageError::NotFound(text) | StorageError::Corrupt(text)) => {
+                self.fail_log(now, LogError::Damaged(text), effects)
+            }
+            Err(_) if tries + 1 < TRIES_MAX => {
+                self.seal(now, ledger, last_entry, length, tries + 1, effects)
+            }
+            Err(error) => self.pause(now, &error, effects),
+        }
+    }
+
+    fn on_recovered(
+        &mut self,
+        now: Now,
+        result: Result<(i64, u64), StorageError>,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(current) = &self.current else { return };
+        let (ledger, (confirmed, _)) = (current.ledger, current.confirmed());
+        match result {
+            Ok((last, _)) if last >= confirmed => self.record_sealed(now, effects),
+            Ok((last, _)) => {
+                let text = format!(
+                    "ledger {ledger} ends at entry {last}, but entry {confirmed} was confirmed"
+                );
+                self.fail_log(now, LogError::Damaged(text), effects);
+            }
+            Err(StorageError::NotFound(text) | StorageError::Corrupt(text)) => {
+                self.fail_log(now, LogError::Damaged(text), effects)
+            }
+            Err(_) if tries + 1 < TRIES_MAX => self.recover(now, ledger, tries + 1, effects),
+            Err(error) => self.pause(now, &error, effects),
+        }
+    }
+
+    /// The list counts what was confirmed, also if the ledger holds more: entries that somebody was
+    /// told are not stored must not come up later.
+    fn record_sealed(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Some(current) = self.current.take() {
+            let (last_entry, length) = current.confirmed();
+            if let Some(listed) = self
+                .list
+                .ledgers
+                .iter_mut()
+                .rfind(|listed| listed.ledger == current.ledger)
+            {
+                listed.entries = last_entry + 1;
+                listed.size = i64::try_from(length).unwrap_or(i64::MAX);
+                listed.messages = Some(current.messages());
+                listed.delayed_until_ms = current.delayed_until_ms();
+                listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
+            }
+            self.list_dirty = true;
+            self.counters.rollovers += 1;
+        }
+        self.advance(now, effects);
+    }
+
+    fn on_created(
+        &mut self,
+        now: Now,
+        result: Result<i64, StorageError>,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        let last = self.list.ledgers.last().map_or(-1, |listed| listed.ledger);
+        match result {
+            Ok(ledger) if ledger > last => {
+                if self.list.ledgers.is_empty() {
+                    // Most topics have one ledger, and a list would make room for four.
+                    self.list.ledgers.reserve_exact(1);
+                }
+                self.list.ledgers.push(ListedLedger::open(ledger));
+                self.write_list(now, Some(ledger), false, effects);
+            }
+            Ok(ledger) => {
+                // Positions are ordered by ledger id, so a smaller id is of no use.
+                Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                }
+                .delete_in_background(ledger, 0);
+                let error = StorageError::Io(format!(
+                    "storage gave ledger id {ledger}, which is not above {last}"
+                ));
+                self.retry_create(now, error, tries, effects);
+            }
+            Err(error) => self.retry_create(now, error, tries, effects),
+        }
+    }
+
+    fn retry_create(
+        &mut self,
+        now: Now,
+        error: StorageError,
+        tries: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        if tries + 1 < TRIES_MAX {
+            self.create(now, tries + 1, effects);
+        } else {
+            self.pause(now, &error, effects);
+        }
+    }
+
+    fn on_list_written(
+        &mut self,
+        now: Now,
+        version: i64,
+        next: Option<i64>,
+        trimmed: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.version = version;
+        self.on_properties_stored(effects);
+        self.on_termination_stored(effects);
+        let highest_dropped = self.dropped.highest();
+        self.delete_dropped(now, effects);
+        if trimmed {
+            let after_dropped = highest_dropped.map_or(0, |ledger| ledger.saturating_add(1));
+            let first = self
+                .list
+                .ledgers
+                .first()
+                .map_or(after_dropped, |listed| listed.ledger);
+            let first = Position::new(first, 0);
+            effects.push(Effect::Reply(LogReply::Trimmed { first }));
+        }
+        if let Some(ledger) = next {
+            self.current = Some(CurrentLedger::new(ledger, now.instant, &self.settings));
+        }
+        self.on_buckets_stored(now, effects);
+        self.advance(now, effects);
+    }
+
+    /// Storage failed too often in a row: what waits is told (unless earlier appends have to be
+    /// answered first), and the step rests for a while or until the next append. A log that closes
+    /// does not wait: opening it again mends everything.
+    fn pause(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
+        self.paused_until = Some(now.instant.after(self.settings.retry_pause));
+        let error = error.to_log_error(self.topic.as_str());
+        self.fail_properties(&error, effects);
+        self.fail_trims(&error, effects);
+        self.fail_termination(&error, effects);
+        if self
+            .current
+            .as_ref()
+            .is_some_and(|current| !current.is_drained())
+        {
+            return;
+        }
+        self.fail_queued_appends(&error, effects);
+        if self.is_terminated() {
+            self.reject_late_appends(effects);
+        }
+        if matches!(self.phase, Phase::Closing) {
+            self.abort_close(now, &error, effects);
+        }
+    }
+}
+
+fn current_id(current: &Option<CurrentLedger>) -> i64 {
+    current.as_ref().map_or(-1, |current| current.ledger)
+}

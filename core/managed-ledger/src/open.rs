@@ -1,0 +1,456 @@
+//! Opening a log.
+//!
+//! Read the node; recover the ledgers that no writer sealed, which fences that writer; write the list
+//! back, which claims the log: a former owner's next write of the list finds another version and it
+//! knows that it has lost. Then the cursors. If somebody else writes in between, begin again.
+
+mod bucket_recovery;
+mod cursors;
+mod ledgers;
+
+use crate::buckets::Buckets;
+use crate::context::{Caller, Context, Effect, TRIES_MAX};
+use crate::cursor_recovery::CursorRecovery;
+use crate::deletion::is_marked_deleted;
+use crate::dropped_ledgers::DroppedLedgers;
+use crate::formats::ledger_list::LedgerList;
+use crate::node_write::{NodeWrite, Progress};
+use crate::properties::is_reserved;
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use bytes::Bytes;
+use hulse_events::log::{SavedBucket, SavedCursor};
+use hulse_events::{LogError, LogReply};
+use hulse_model::Now;
+use hulse_model::name::url_encode;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How often opening begins again because somebody else wrote the node.
+const RESTARTS_MAX: u32 = 10;
+
+/// How far opening is.
+#[derive(Debug)]
+pub(crate) struct Opening {
+    create: bool,
+    step: OpeningStep,
+    tries: u32,
+    restarts: u32,
+    /// The log was made just now, so it has no cursors.
+    is_new: bool,
+    /// What was read because the log is to be made, by path, with its version: it must be so still when that happens. Otherwise
+    /// its namespace could be deleted in between, or a topic of its name made with partitions.
+    preconditions: Vec<(String, Option<i64>)>,
+    cursors: Vec<SavedCursor>,
+    buckets: Vec<SavedBucket>,
+}
+
+#[derive(Debug)]
+enum OpeningStep {
+    /// Reading the list.
+    List(CallId),
+    /// Looking whether the namespace exists.
+    Namespace(CallId),
+    /// Looking whether a topic of this name has partitions.
+    Partitions(CallId),
+    /// Recovering ledgers, and deleting those that were to go, by the number of the call.
+    Ledgers(BTreeMap<CallId, i64>),
+    Claim(NodeWrite),
+    CursorNames(CallId),
+    Cursors(BTreeMap<Arc<str>, CursorRecovery>),
+    /// Reading the last blocks of buckets, by the number of the call.
+    Buckets(BTreeMap<CallId, (i64, u32)>),
+}
+
+impl Opening {
+    pub(crate) fn begin(ctx: &mut Context, path: String, create: bool) -> Opening {
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
+        Opening {
+            create,
+            step: OpeningStep::List(pending_call),
+            tries: 0,
+            restarts: 0,
+            is_new: false,
+            preconditions: Vec::new(),
+            cursors: Vec::new(),
+            buckets: Vec::new(),
+        }
+    }
+}
+
+impl ManagedLedger {
+    pub(crate) fn handle_open_reply(
+        &mut self,
+        now: Now,
+        caller: &Caller,
+        reply: StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Phase::Opening(opening) = &mut self.phase else {
+            return;
+        };
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let call_id = reply.call_id();
+        match (&mut opening.step, reply) {
+            (OpeningStep::List(pending_call), StorageReply::Got { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                self.on_list_read(now, result, effects);
+            }
+            (OpeningStep::Namespace(pending_call), StorageReply::Got { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                self.on_namespace_read(now, result, effects);
+            }
+            (OpeningStep::Partitions(pending_call), StorageReply::Got { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                self.on_partitions_read(now, result, effects);
+            }
+            (OpeningStep::Ledgers(pending), StorageReply::Recovered { result, .. }) => {
+                if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
+                    self.on_ledger_recovered(now, ledger, result, effects);
+                }
+            }
+            (OpeningStep::Ledgers(pending), StorageReply::Deleted { result, .. }) => {
+                if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
+                    if !matches!(result, Ok(()) | Err(StorageError::NotFound(_))) {
+                        self.dropped.push(ledger);
+                    }
+                    self.claim_if_recovered(now, effects);
+                }
+            }
+            (OpeningStep::Claim(write), reply) => {
+                let progress = write.handle_reply(&mut ctx, reply);
+                self.on_claim_progress(now, progress, effects);
+            }
+            (OpeningStep::CursorNames(pending_call), StorageReply::Listed { result, .. })
+                if call_id == Some(*pending_call) =>
+            {
+                self.on_cursors_listed(now, result, effects);
+            }
+            (OpeningStep::Cursors(recoveries), reply) => {
+                if let Caller::Cursor(name) = caller
+                    && let Some(recovery) = recoveries.get_mut(name)
+                {
+                    let restored = recovery.handle_reply(&mut ctx, reply);
+                    self.on_cursor_progress(now, name, restored, effects);
+                }
+            }
+            (OpeningStep::Buckets(pending), StorageReply::Read { result, .. }) => {
+                if let Some(bucket) = call_id.and_then(|call_id| pending.remove(&call_id)) {
+                    self.on_bucket_read(now, bucket, result, effects);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// What stood in the way is deleted.
+    pub(crate) fn reopen(&mut self, now: Now, create: bool, effects: &mut Vec<Effect>) {
+        self.list = LedgerList::default();
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let opening = Opening::begin(&mut ctx, self.path.clone(), create);
+        self.phase = Phase::Opening(opening);
+    }
+
+    fn set_opening_step(&mut self, step: OpeningStep) {
+        if let Phase::Opening(opening) = &mut self.phase {
+            opening.step = step;
+        }
+    }
+
+    fn read_list(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let path = self.path.clone();
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
+        self.set_opening_step(OpeningStep::List(pending_call));
+    }
+
+    fn on_list_read(
+        &mut self,
+        now: Now,
+        result: Result<Option<(Bytes, i64)>, StorageError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let create = matches!(&self.phase, Phase::Opening(opening) if opening.create);
+        match result {
+            Ok(Some((value, version))) => {
+                let list = match LedgerList::decode(&value) {
+                    Ok(list) => list,
+                    // Who wants it gone need not know what it said. The space of what it named stays taken.
+                    Err(_) if self.delete_requested => LedgerList::default(),
+                    Err(error) => {
+                        let error = LogError::Damaged(format!("{}: {error}", self.path));
+                        return self.fail_to_open(error, effects);
+                    }
+                };
+                self.buckets = Buckets::from_list(&list);
+                self.list = list;
+                self.version = version;
+                match (is_marked_deleted(&self.list), self.delete_requested) {
+                    (true, true) => self.resume_deletion(now, None, effects),
+                    (true, false) => self.resume_deletion(now, Some(create), effects),
+                    (false, true) => self.start_deletion(now, effects),
+                    (false, false) => self.recover_ledgers(now, effects),
+                }
+            }
+            Ok(None) if create => self.read_namespace(now, effects),
+            Ok(None) => self.fail_to_open(LogError::NoSuchTopic(self.topic.to_string()), effects),
+            Err(_) if self.may_retry() => self.read_list(now, effects),
+            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
+        }
+    }
+
+    fn read_namespace(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let path = self.namespace_path();
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
+        self.set_opening_step(OpeningStep::Namespace(pending_call));
+    }
+
+    fn namespace_path(&self) -> String {
+        format!("/admin/policies/{}", self.topic.namespace())
+    }
+
+    /// Something that the making of the log depends on.
+    fn add_precondition(&mut self, path: String, version: Option<i64>) {
+        if let Phase::Opening(opening) = &mut self.phase {
+            opening.preconditions.push((path, version));
+        }
+    }
+
+    fn on_namespace_read(
+        &mut self,
+        now: Now,
+        result: Result<Option<(Bytes, i64)>, StorageError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        match result {
+            Ok(Some((_, version))) => {
+                self.add_precondition(self.namespace_path(), Some(version));
+                match self.topic.partition() {
+                    // What a partition belongs to was looked at before.
+                    Some(_) => self.create_log(now, effects),
+                    None => self.read_partitions(now, effects),
+                }
+            }
+            Ok(None) => {
+                self.fail_to_open(
+                    LogError::NoSuchNamespace(self.topic.namespace().to_string()),
+                    effects,
+                );
+            }
+            Err(_) if self.may_retry() => self.read_namespace(now, effects),
+            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
+        }
+    }
+
+    /// A client that asked before the topic had partitions would use it without: what it sends would reach nobody.
+    fn read_partitions(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let path = self.partitions_path();
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
+            call_id,
+            path,
+        });
+        self.set_opening_step(OpeningStep::Partitions(pending_call));
+    }
+
+    fn partitions_path(&self) -> String {
+        let (namespace, domain) = (self.topic.namespace(), self.topic.domain().as_str());
+        let local = url_encode(self.topic.local());
+        format!("/admin/partitioned-topics/{namespace}/{domain}/{local}")
+    }
+
+    fn on_partitions_read(
+        &mut self,
+        now: Now,
+        result: Result<Option<(Bytes, i64)>, StorageError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        match result {
+            Ok(None) => {
+                self.add_precondition(self.partitions_path(), None);
+                self.create_log(now, effects);
+            }
+            // Also while it is being deleted: what comes now would lose what belongs to it with the others.
+            Ok(Some(_)) => {
+                self.fail_to_open(LogError::IsPartitioned(self.topic.to_string()), effects);
+            }
+            Err(_) if self.may_retry() => self.read_partitions(now, effects),
+            Err(error) => self.fail_to_open(error.to_log_error(self.topic.as_str()), effects),
+        }
+    }
+
+    fn create_log(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Phase::Opening(opening) = &mut self.phase {
+            opening.is_new = true;
+        }
+        self.claim(now, None, effects);
+    }
+
+    fn claim(&mut self, now: Now, expect: Option<i64>, effects: &mut Vec<Effect>) {
+        self.dropped.record_in(&mut self.list);
+        let (path, value) = (self.path.clone(), self.list.encode());
+        let only_if = match &mut self.phase {
+            Phase::Opening(opening) => std::mem::take(&mut opening.preconditions),
+            _ => Vec::new(),
+        };
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let write = NodeWrite::new(Caller::Log, path, value, expect);
+        let write = write.only_if(only_if).begin(&mut ctx);
+        self.set_opening_step(OpeningStep::Claim(write));
+    }
+
+    fn on_claim_progress(&mut self, now: Now, progress: Progress, effects: &mut Vec<Effect>) {
+        let Phase::Opening(opening) = &mut self.phase else {
+            return;
+        };
+        match progress {
+            Progress::Pending => {}
+            Progress::Conflict(text) => {
+                opening.restarts += 1;
+                opening.is_new = false;
+                opening.tries = 0;
+                self.dropped = DroppedLedgers::default();
+                self.list = LedgerList::default();
+                if opening.restarts > RESTARTS_MAX {
+                    return self.fail_to_open(
+                        LogError::Io(format!("others keep writing it: {text}")),
+                        effects,
+                    );
+                }
+                self.read_list(now, effects);
+            }
+            Progress::Stalled(error) => {
+                self.fail_to_open(error.to_log_error(self.topic.as_str()), effects)
+            }
+            Progress::Done(version) => {
+                self.version = version;
+                opening.tries = 0;
+                let is_new = opening.is_new;
+                self.delete_dropped(now, effects);
+                let mut ctx = Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                };
+                for ledger in self.buckets.incomplete() {
+                    ctx.delete_in_background(ledger, 0);
+                }
+                if is_new {
+                    self.finish_open(now, effects)
+                } else {
+                    self.list_cursors(now, effects)
+                }
+            }
+        }
+    }
+
+    fn finish_open(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let Phase::Opening(opening) = &mut self.phase else {
+            return;
+        };
+        let mut cursors = std::mem::take(&mut opening.cursors);
+        cursors.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut buckets = std::mem::take(&mut opening.buckets);
+        buckets.sort_by_key(|found| found.bucket);
+        self.phase = Phase::Open;
+        let entry_ranges = self
+            .list
+            .ledgers
+            .iter()
+            .map(|listed| (listed.ledger, listed.last_entry()))
+            .collect();
+        let bytes = self
+            .list
+            .ledgers
+            .iter()
+            .map(|listed| (listed.ledger, listed.size.max(0).unsigned_abs()))
+            .collect();
+        let listed = self.list.ledgers.iter();
+        let messages = listed
+            .filter_map(|listed| Some((listed.ledger, listed.messages?)))
+            .collect();
+        let listed = self.list.ledgers.iter();
+        let delayed = listed
+            .filter_map(|listed| Some((listed.ledger, listed.delayed_until_ms?)))
+            .collect();
+        let listed = self.list.ledgers.iter();
+        let sealed = listed
+            .filter_map(|listed| Some((listed.ledger, u64::try_from(listed.closed_at_ms).ok()?)))
+            .collect();
+        let mut properties = self.list.properties.clone();
+        properties.retain(|(key, _)| !is_reserved(key));
+        effects.push(Effect::Reply(LogReply::Opened {
+            entry_ranges,
+            bytes,
+            messages,
+            delayed,
+            sealed,
+            cursors,
+            buckets,
+            properties,
+            terminated: self.list.terminated,
+        }));
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        for writer in self.cursors.values_mut() {
+            writer.resume_deletion(&mut ctx);
+        }
+    }
+
+    fn fail_to_open(&mut self, error: LogError, effects: &mut Vec<Effect>) {
+        self.phase = Phase::Closed;
+        self.cursors.clear();
+        effects.push(Effect::Reply(match self.delete_requested {
+            true => LogReply::Deleted { result: Err(error) },
+            false => LogReply::OpenFailed { error },
+        }));
+    }
+
+    fn may_retry(&mut self) -> bool {
+        let Phase::Opening(opening) = &mut self.phase else {
+            return false;
+        };
+        opening.tries += 1;
+        opening.tries < TRIES_MAX
+    }
+}

@@ -1,0 +1,80 @@
+//! The end of opening a log: what lies in its buckets. `crate::buckets` writes them.
+
+use super::{Opening, OpeningStep};
+use crate::context::{Caller, Effect};
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{StorageCall, StorageError};
+use bytes::Bytes;
+use hulse_events::log::SavedBucket;
+use hulse_model::Now;
+use std::collections::BTreeMap;
+
+impl ManagedLedger {
+    /// The cursors are there; then the last block of each bucket, which says what is in it.
+    pub(super) fn recover_buckets(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let complete: Vec<(i64, u32)> = self.buckets.complete().collect();
+        if complete.is_empty() {
+            return self.finish_open(now, effects);
+        }
+        self.set_opening_step(OpeningStep::Buckets(BTreeMap::new()));
+        for bucket in complete {
+            self.recover_bucket(now, bucket, effects);
+        }
+    }
+
+    fn recover_bucket(&mut self, now: Now, bucket: (i64, u32), effects: &mut Vec<Effect>) {
+        let last = i64::from(bucket.1) - 1;
+        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
+            StorageCall::ReadLedger {
+                call_id,
+                ledger: bucket.0,
+                first: last,
+                last,
+                bytes_max: 1,
+            }
+        });
+        if let Phase::Opening(Opening {
+            step: OpeningStep::Buckets(pending),
+            ..
+        }) = &mut self.phase
+        {
+            pending.insert(call_id, bucket);
+        }
+    }
+
+    /// One that is damaged is given up: what it knew can be found out again.
+    pub(super) fn on_bucket_read(
+        &mut self,
+        now: Now,
+        bucket: (i64, u32),
+        result: Result<Vec<Bytes>, StorageError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let last = match result {
+            Ok(blocks) => blocks.into_iter().next(),
+            Err(StorageError::NotFound(_) | StorageError::Corrupt(_)) => None,
+            Err(_) if self.may_retry() => return self.recover_bucket(now, bucket, effects),
+            // The disk cannot read it, now or ever: the messages count, not what is known of them.
+            Err(StorageError::Timeout(_) | StorageError::Io(_)) => None,
+            Err(error) => {
+                return self.fail_to_open(error.to_log_error(self.topic.as_str()), effects);
+            }
+        };
+        let Phase::Opening(opening) = &mut self.phase else {
+            return;
+        };
+        let (bucket, blocks) = bucket;
+        let is_last = matches!(&opening.step, OpeningStep::Buckets(pending) if pending.is_empty());
+        match last {
+            Some(last) => opening.buckets.push(SavedBucket {
+                bucket,
+                blocks,
+                last,
+            }),
+            None => self.discard_bucket(bucket),
+        }
+        if is_last {
+            self.finish_open(now, effects);
+        }
+    }
+}

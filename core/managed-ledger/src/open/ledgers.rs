@@ -1,0 +1,110 @@
+//! What became of the ledgers that the list names: the last writer's are sealed, those that were to go are deleted.
+
+use super::{Opening, OpeningStep};
+use crate::context::{Caller, Context, Effect};
+use crate::dropped_ledgers;
+use crate::state_machine::{ManagedLedger, Phase};
+use crate::storage::{StorageCall, StorageError};
+use hulse_events::LogError;
+use hulse_model::Now;
+use std::collections::BTreeMap;
+
+impl ManagedLedger {
+    /// Ledgers without a number of entries were left open. Others were to be deleted, and may be there yet.
+    pub(super) fn recover_ledgers(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let open: Vec<i64> = self
+            .list
+            .ledgers
+            .iter()
+            .filter(|listed| listed.entries == 0)
+            .map(|l| l.ledger)
+            .collect();
+        let dropped = dropped_ledgers::listed_in(&self.list);
+        if open.is_empty() && dropped.is_empty() {
+            return self.claim(now, Some(self.version), effects);
+        }
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        let mut pending = BTreeMap::new();
+        for ledger in open {
+            let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
+                call_id,
+                ledger,
+            });
+            pending.insert(call_id, ledger);
+        }
+        for ledger in dropped {
+            let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::DeleteLedger {
+                call_id,
+                ledger,
+            });
+            pending.insert(call_id, ledger);
+        }
+        self.set_opening_step(OpeningStep::Ledgers(pending));
+    }
+
+    pub(super) fn on_ledger_recovered(
+        &mut self,
+        now: Now,
+        ledger: i64,
+        result: Result<(i64, u64), StorageError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        match result {
+            // Certain: it holds nothing, or is not there at all.
+            Ok((-1, _)) | Err(StorageError::NotFound(_)) => {
+                self.list.ledgers.retain(|listed| listed.ledger != ledger);
+                self.dropped.push(ledger);
+            }
+            Ok((last, length)) => {
+                if let Some(listed) = self
+                    .list
+                    .ledgers
+                    .iter_mut()
+                    .find(|listed| listed.ledger == ledger)
+                {
+                    listed.entries = last.saturating_add(1);
+                    listed.size = i64::try_from(length).unwrap_or(i64::MAX);
+                    listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
+                }
+            }
+            Err(StorageError::Corrupt(text)) => {
+                return self.fail_to_open(LogError::Damaged(text), effects);
+            }
+            Err(_) if self.may_retry() => {
+                let mut ctx = Context {
+                    now,
+                    calls: &mut self.calls,
+                    effects,
+                };
+                let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
+                    call_id,
+                    ledger,
+                });
+                if let Phase::Opening(Opening {
+                    step: OpeningStep::Ledgers(pending),
+                    ..
+                }) = &mut self.phase
+                {
+                    pending.insert(call_id, ledger);
+                }
+                return;
+            }
+            Err(error) => {
+                return self.fail_to_open(error.to_log_error(self.topic.as_str()), effects);
+            }
+        }
+        self.claim_if_recovered(now, effects);
+    }
+
+    /// Claims the log when nothing more is to be known of its ledgers.
+    pub(super) fn claim_if_recovered(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let done = matches!(&self.phase, Phase::Opening(Opening { step: OpeningStep::Ledgers(pending), .. }) if pending.is_empty());
+        if done {
+            self.claim(now, Some(self.version), effects);
+        }
+    }
+}

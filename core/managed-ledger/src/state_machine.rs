@@ -1,0 +1,493 @@
+//! One managed ledger: an endless log made of ledgers, of which the last one takes entries.
+//!
+//! A log that is never written to makes no ledger: opening costs one read and one write of its node,
+//! the first append makes the first ledger. (Pulsar makes one at once; a client cannot tell.)
+
+use crate::buckets::Buckets;
+use crate::context::{Caller, Context, Effect, PendingCalls, TRIES_MAX};
+use crate::cursor_writer::{CursorOp, CursorWriter};
+use crate::deletion::Deletion;
+use crate::dropped_ledgers::DroppedLedgers;
+use crate::formats::ledger_list::LedgerList;
+use crate::list_update::Step;
+use crate::open::Opening;
+use crate::properties::PropertyWrites;
+use crate::range::{self, LedgerRange};
+use crate::rollover::{CurrentLedger, PendingAdd};
+use crate::settings::Settings;
+use crate::storage::{StorageError, StorageReply};
+use crate::termination::Termination;
+use crate::trimming::TrimRequest;
+use bytes::Bytes;
+use hulse_collections::{SmallMap, prefetch};
+use hulse_events::log::{BucketId, CursorRecord, OpId};
+use hulse_events::{LogError, LogReply};
+use hulse_model::{Instant, Now, Position, TopicName};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// What a topic asks of its log; the text of [`hulse_events::LogRequest`] says how it is answered.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(
+    missing_docs,
+    reason = "named after the requests of the topic-log seam"
+)]
+pub enum Input {
+    Append {
+        op_id: OpId,
+        messages: u32,
+        /// When it may be delivered, milliseconds since 1970, if it names a time.
+        deliver_at_ms: Option<u64>,
+        body: Bytes,
+    },
+    CreateCursor {
+        op_id: OpId,
+        name: String,
+        snapshot: Bytes,
+    },
+    SaveCursor {
+        op_id: OpId,
+        name: String,
+        record: CursorRecord,
+    },
+    DeleteCursor {
+        op_id: OpId,
+        name: String,
+    },
+    SetProperties {
+        op_id: OpId,
+        changes: Vec<(String, Option<String>)>,
+    },
+    WriteBucket {
+        op_id: OpId,
+        blocks: Vec<Bytes>,
+    },
+    ReadBlock {
+        op_id: OpId,
+        bucket: BucketId,
+        block: u32,
+    },
+    DeleteBuckets {
+        buckets: Vec<BucketId>,
+    },
+    Trim {
+        up_to: Position,
+        no_subscription: bool,
+    },
+    TrimNow {
+        op_id: OpId,
+        up_to: Position,
+        ignore_retention: bool,
+        include_open_ledger: bool,
+    },
+    Terminate,
+    Delete,
+    Close,
+}
+
+/// The machine.
+#[derive(Debug)]
+pub struct ManagedLedger {
+    pub(crate) topic: TopicName,
+    pub(crate) path: String,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) calls: PendingCalls,
+    pub(crate) phase: Phase,
+    /// The list as it should be; as it is stored unless `unlisted` or a write is under way.
+    pub(crate) list: LedgerList,
+    /// The version of the list's node.
+    pub(crate) version: i64,
+    /// The stored list is behind.
+    pub(crate) list_dirty: bool,
+    pub(crate) current: Option<CurrentLedger>,
+    pub(crate) step: Step,
+    /// Storage failed repeatedly in this step: leave it alone until then.
+    pub(crate) paused_until: Option<Instant>,
+    /// A ledger is kept by its age alone until then.
+    pub(crate) trim_again_at: Option<Instant>,
+    /// Appends for which there is no ledger at the moment.
+    pub(crate) queued_appends: VecDeque<PendingAdd>,
+    /// Appends that came after `Close`, while earlier ones still wait: refused in their turn.
+    pub(crate) late_appends: Vec<OpId>,
+    pub(crate) properties: PropertyWrites,
+    pub(crate) termination: Termination,
+    /// Trims that somebody waits for; the first one is under way.
+    pub(crate) trims: VecDeque<TrimRequest>,
+    /// Ledgers that are no longer in the list.
+    pub(crate) dropped: DroppedLedgers,
+    /// Nobody needs anything up to here.
+    pub(crate) consumed: Option<Position>,
+    /// That is so because nobody has subscribed yet.
+    pub(crate) no_subscription: bool,
+    /// Boxed: a tree makes room for eleven at once, and most logs have few.
+    pub(crate) cursors: SmallMap<Arc<str>, Box<CursorWriter>>,
+    pub(crate) buckets: Buckets,
+    pub(crate) counters: Counters,
+    /// It is closed in order to be deleted.
+    pub(crate) delete_requested: bool,
+}
+
+/// How a log lives.
+#[derive(Debug)]
+pub(crate) enum Phase {
+    Opening(Opening),
+    Open,
+    Closing,
+    Deleting(Deletion),
+    /// Closed, lost, or never opened: nothing is done any more.
+    Closed,
+}
+
+/// What happened so far.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// Ledgers left for a new one.
+    pub rollovers: u64,
+    /// Ledgers removed because everything in them was consumed.
+    pub trims: u64,
+}
+
+impl ManagedLedger {
+    /// Deletes a log without opening it. What it held may be beyond reading; only its list has to be there.
+    #[must_use]
+    pub fn delete_unopened(
+        now: Now,
+        topic: &TopicName,
+        settings: Arc<Settings>,
+        effects: &mut Vec<Effect>,
+    ) -> ManagedLedger {
+        ManagedLedger {
+            delete_requested: true,
+            ..ManagedLedger::open(now, topic, false, settings, effects)
+        }
+    }
+
+    /// Begins to open the log of a topic; creates it if `create` and its namespace exists. Ends in
+    /// the reply `Opened` or `OpenFailed`.
+    #[must_use]
+    pub fn open(
+        now: Now,
+        topic: &TopicName,
+        create: bool,
+        settings: Arc<Settings>,
+        effects: &mut Vec<Effect>,
+    ) -> ManagedLedger {
+        let mut calls = PendingCalls::default();
+        let path = ManagedLedger::path_of(topic);
+        let mut ctx = Context {
+            now,
+            calls: &mut calls,
+            effects,
+        };
+        let opening = Opening::begin(&mut ctx, path.clone(), create);
+        ManagedLedger {
+            topic: topic.clone(),
+            path,
+            settings,
+            calls,
+            phase: Phase::Opening(opening),
+            list: LedgerList::default(),
+            version: 0,
+            list_dirty: false,
+            current: None,
+            step: Step::Idle,
+            paused_until: None,
+            trim_again_at: None,
+            queued_appends: VecDeque::new(),
+            late_appends: Vec::new(),
+            properties: PropertyWrites::default(),
+            termination: Termination::default(),
+            trims: VecDeque::new(),
+            dropped: DroppedLedgers::default(),
+            consumed: None,
+            no_subscription: false,
+            cursors: SmallMap::default(),
+            buckets: Buckets::default(),
+            counters: Counters::default(),
+            delete_requested: false,
+        }
+    }
+
+    /// The metadata path of a topic's list of ledgers.
+    #[must_use]
+    pub fn path_of(topic: &TopicName) -> String {
+        format!("/managed-ledgers/{}", topic.persistence_name())
+    }
+
+    /// Nothing more will come of it: closed, lost, or not opened.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        matches!(self.phase, Phase::Closed)
+    }
+
+    /// `Opened` was said and nothing has ended it: entries can be read.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Open | Phase::Closing)
+    }
+
+    /// What happened so far.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
+
+    /// The ledger that takes entries, if there is one.
+    #[must_use]
+    pub fn open_ledger(&self) -> Option<i64> {
+        self.current.as_ref().map(|current| current.ledger)
+    }
+
+    /// The first run of confirmed entries at or after `from` and not after `until`.
+    #[must_use]
+    pub fn next_range(&self, from: Position, until: Position) -> Option<LedgerRange> {
+        if !matches!(self.phase, Phase::Open | Phase::Closing) {
+            return None;
+        }
+        let open = self
+            .current
+            .as_ref()
+            .map(|current| (current.ledger, current.confirmed().0));
+        range::next_range(&self.list.ledgers, open, from, until)
+    }
+
+    /// From now on other settings hold. What is consumed may go, or has to stay longer, by these.
+    pub fn change_settings(
+        &mut self,
+        now: Now,
+        settings: Arc<Settings>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.settings = settings;
+        if self.is_open() {
+            self.handle_timeout(now, effects);
+        }
+    }
+
+    /// Takes what the topic asks.
+    pub fn handle(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
+        match input {
+            Input::Append {
+                op_id,
+                messages,
+                deliver_at_ms,
+                body,
+            } => {
+                let add = PendingAdd {
+                    op_id,
+                    messages,
+                    deliver_at_ms,
+                    body,
+                };
+                self.append(now, add, effects);
+            }
+            Input::CreateCursor {
+                op_id,
+                name,
+                snapshot,
+            } => {
+                self.submit_cursor_op(now, &name, CursorOp::Create { op_id, snapshot }, effects);
+            }
+            Input::SaveCursor {
+                op_id,
+                name,
+                record,
+            } => self.submit_cursor_op(now, &name, CursorOp::Save { op_id, record }, effects),
+            Input::DeleteCursor { op_id, name } => {
+                self.submit_cursor_op(now, &name, CursorOp::Delete { op_id }, effects)
+            }
+            Input::SetProperties { op_id, changes } => {
+                self.set_properties(now, op_id, changes, effects)
+            }
+            Input::WriteBucket { op_id, blocks } => self.write_bucket(now, op_id, blocks, effects),
+            Input::ReadBlock {
+                op_id,
+                bucket,
+                block,
+            } => self.read_block(now, op_id, (bucket, block), effects),
+            Input::DeleteBuckets { buckets } => self.delete_buckets(now, &buckets, effects),
+            Input::Trim {
+                up_to,
+                no_subscription,
+            } => {
+                self.consumed = Some(up_to);
+                self.no_subscription = no_subscription;
+                self.advance(now, effects);
+            }
+            Input::TrimNow {
+                op_id,
+                up_to,
+                ignore_retention,
+                include_open_ledger,
+            } => {
+                if include_open_ledger {
+                    self.close_consumed_ledger(up_to);
+                }
+                let request = TrimRequest {
+                    op_id,
+                    up_to,
+                    ignore_retention,
+                };
+                self.trim_now(now, request, effects);
+            }
+            Input::Terminate => self.terminate(now, effects),
+            Input::Delete => self.delete(now, effects),
+            Input::Close => self.close(now, effects),
+        }
+    }
+
+    /// Takes an answer of storage.
+    pub fn handle_reply(&mut self, now: Now, reply: StorageReply, effects: &mut Vec<Effect>) {
+        let caller = match (&reply, reply.call_id()) {
+            (_, Some(call_id)) => self.calls.take(call_id),
+            // Nearly all answers are of this kind, and the ledger is looked at in any case.
+            (StorageReply::Appended { ledger, .. }, None) if self.is_current(*ledger) => {
+                Some(Caller::Log)
+            }
+            (StorageReply::Appended { ledger, .. }, None) => self.calls.writer(*ledger).cloned(),
+            _ => None,
+        };
+        match caller {
+            None => {}
+            Some(Caller::Cleanup { ledger, tries }) => {
+                self.on_cleanup_reply(now, ledger, tries, &reply, effects)
+            }
+            _ if self.is_closed() => self.delete_orphan(now, &reply, effects),
+            Some(caller) if matches!(self.phase, Phase::Opening(_)) => {
+                self.handle_open_reply(now, &caller, reply, effects)
+            }
+            Some(Caller::Log) if matches!(self.phase, Phase::Deleting(_)) => {
+                self.handle_deletion_reply(now, reply, effects)
+            }
+            Some(Caller::Log) => match reply {
+                StorageReply::Appended {
+                    ledger,
+                    entry,
+                    result,
+                } => self.on_appended(now, ledger, entry, result, effects),
+                reply => self.handle_step_reply(now, reply, effects),
+            },
+            Some(Caller::Cursor(name)) => self.handle_cursor_reply(now, &name, reply, effects),
+            Some(Caller::Bucket) => self.handle_bucket_reply(now, reply, effects),
+            Some(Caller::Block(op_id)) => self.handle_block_reply(op_id, reply, effects),
+        }
+    }
+
+    /// An append to this ledger will be answered soon; see [`shelving::prefetch()`].
+    pub fn prefetch_for_reply(&self, ledger: i64) {
+        self.list.ledgers.last().into_iter().for_each(prefetch);
+        if !self.is_current(ledger)
+            && let Some((name, writer)) = self.cursors.first_key_value()
+        {
+            prefetch(&**name);
+            prefetch(&**writer);
+        }
+    }
+
+    fn is_current(&self, ledger: i64) -> bool {
+        self.open_ledger() == Some(ledger)
+    }
+
+    /// When it wants to be told the time, as things are now.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Instant> {
+        if self.is_closed() {
+            return None;
+        }
+        let roll = self.current.as_ref().and_then(CurrentLedger::rollover_at);
+        Instant::earliest(&[roll, self.paused_until, self.trim_again_at])
+    }
+
+    /// The time that [`next_deadline`](ManagedLedger::wake_at) named has come, or any other.
+    pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Some(current) = &mut self.current
+            && current.rollover_at().is_some_and(|at| now.instant >= at)
+        {
+            current.start_closing();
+        }
+        self.trim_again_at = None;
+        self.advance(now, effects);
+    }
+
+    /// The log closes or has ended. If this is a ledger that was being made, nothing will ever name it.
+    pub(crate) fn delete_orphan(
+        &mut self,
+        now: Now,
+        reply: &StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        if let StorageReply::Created {
+            result: Ok(ledger), ..
+        } = reply
+        {
+            let mut ctx = Context {
+                now,
+                calls: &mut self.calls,
+                effects,
+            };
+            ctx.delete_in_background(*ledger, 0);
+        }
+    }
+
+    fn on_cleanup_reply(
+        &mut self,
+        now: Now,
+        ledger: i64,
+        tries: u32,
+        reply: &StorageReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let failed = matches!(reply, StorageReply::Deleted { result: Err(error), .. } if !matches!(error, StorageError::NotFound(_)));
+        if failed && tries + 1 < TRIES_MAX {
+            let mut ctx = Context {
+                now,
+                calls: &mut self.calls,
+                effects,
+            };
+            return ctx.delete_in_background(ledger, tries + 1);
+        }
+        self.dropped.on_delete_finished(ledger, !failed);
+        if !failed {
+            self.on_bucket_deleted(ledger);
+        }
+    }
+
+    /// Somebody else has the log now.
+    pub(crate) fn on_fenced(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let error = LogError::Fenced(self.topic.to_string());
+        self.fail_log(now, error, effects);
+    }
+
+    /// Ends everything: what waits fails, and the topic is told.
+    pub(crate) fn fail_log(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
+        self.phase = Phase::Closed;
+        self.step = Step::Idle;
+        for op_id in self
+            .current
+            .take()
+            .map(|mut current| current.abort())
+            .unwrap_or_default()
+        {
+            effects.push(Effect::Reply(LogReply::NotStored {
+                op_id,
+                error: error.clone(),
+            }));
+        }
+        self.fail_queued_appends(&error, effects);
+        self.fail_properties(&error, effects);
+        self.fail_bucket_ops(&error, effects);
+        self.fail_trims(&error, effects);
+        self.reject_late_appends(effects);
+        self.fail_termination(&error, effects);
+        let mut ctx = Context {
+            now,
+            calls: &mut self.calls,
+            effects,
+        };
+        for writer in self.cursors.values_mut() {
+            writer.fail_pending(&mut ctx, &error);
+        }
+        self.cursors.clear();
+        ctx.reply(LogReply::Lost { error });
+    }
+}

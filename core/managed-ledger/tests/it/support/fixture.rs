@@ -1,0 +1,165 @@
+//! A log (or two that fight over one) on a storage, driven until a condition or until quiet.
+
+use super::{OwnerId, Rng, Storage};
+use bytes::Bytes;
+use hulse_events::LogReply;
+use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_managed_ledger::{Effect, Input, ManagedLedger, Settings};
+use hulse_model::{Now, Position, TopicName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub struct Fixture {
+    pub topic: TopicName,
+    pub rng: Rng,
+    pub now_ms: u64,
+    pub storage: Storage,
+    pub settings: Arc<Settings>,
+    pub owners: BTreeMap<OwnerId, ManagedLedger>,
+    pub replies: Vec<(OwnerId, LogReply)>,
+    next_owner: OwnerId,
+}
+
+impl Fixture {
+    pub fn new(seed: u64, settings: Settings) -> Fixture {
+        let mut storage = Storage::default();
+        storage.nodes.insert(
+            "/admin/policies/public/default".to_owned(),
+            (Bytes::from_static(b"{}"), 0),
+        );
+        Fixture {
+            topic: TopicName::parse("orders").expect("a name"),
+            rng: Rng(seed),
+            now_ms: 1_000_000,
+            storage,
+            settings: Arc::new(settings),
+            owners: BTreeMap::new(),
+            replies: Vec::new(),
+            next_owner: 1,
+        }
+    }
+
+    pub fn now(&self) -> Now {
+        Now::at_millis(self.now_ms)
+    }
+
+    pub fn open(&mut self) -> OwnerId {
+        self.begin(|now, topic, settings, out| ManagedLedger::open(now, topic, true, settings, out))
+    }
+
+    pub fn delete_unopened(&mut self) -> OwnerId {
+        self.begin(ManagedLedger::delete_unopened)
+    }
+
+    fn begin(
+        &mut self,
+        begin: impl FnOnce(Now, &TopicName, Arc<Settings>, &mut Vec<Effect>) -> ManagedLedger,
+    ) -> OwnerId {
+        let owner = self.next_owner;
+        self.next_owner += 1;
+        let mut effects = Vec::new();
+        let log = begin(self.now(), &self.topic, self.settings.clone(), &mut effects);
+        self.owners.insert(owner, log);
+        self.execute(owner, effects);
+        owner
+    }
+
+    pub fn send(&mut self, owner: OwnerId, input: Input) {
+        let now = self.now();
+        let mut effects = Vec::new();
+        if let Some(log) = self.owners.get_mut(&owner) {
+            log.handle(now, input, &mut effects);
+        }
+        self.execute(owner, effects);
+    }
+
+    /// The process of this owner dies: what it asked and storage did not get to is lost.
+    pub fn crash(&mut self, owner: OwnerId) {
+        self.owners.remove(&owner);
+        self.storage.drop_calls_of(owner);
+    }
+
+    /// One answer of storage, if there is one to give.
+    pub fn step(&mut self) -> bool {
+        let mut rng = self.rng.clone();
+        let completed = self.storage.step(&mut rng);
+        self.rng = rng;
+        let Some((owner, reply)) = completed else {
+            return false;
+        };
+        let now = self.now();
+        let mut effects = Vec::new();
+        if let Some(log) = self.owners.get_mut(&owner) {
+            log.handle_reply(now, reply, &mut effects);
+        }
+        self.execute(owner, effects);
+        true
+    }
+
+    pub fn advance_time(&mut self, millis: u64) {
+        self.now_ms += millis;
+        let now = self.now();
+        let owners: Vec<OwnerId> = self.owners.keys().copied().collect();
+        for owner in owners {
+            let mut effects = Vec::new();
+            if let Some(log) = self.owners.get_mut(&owner) {
+                log.handle_timeout(now, &mut effects);
+            }
+            self.execute(owner, effects);
+        }
+    }
+
+    pub fn settle(&mut self) {
+        for _ in 0..100_000 {
+            if !self.step() {
+                return;
+            }
+        }
+        panic!("storage never gets quiet");
+    }
+
+    pub fn take_replies(&mut self) -> Vec<(OwnerId, LogReply)> {
+        std::mem::take(&mut self.replies)
+    }
+
+    /// The list as it is stored.
+    pub fn stored_list(&self) -> Option<LedgerList> {
+        let (value, _) = self
+            .storage
+            .nodes
+            .get("/managed-ledgers/public/default/persistent/orders")?;
+        Some(LedgerList::decode(value).expect("the stored list can be read"))
+    }
+
+    /// Every entry this owner can read.
+    pub fn entries(&self, owner: OwnerId) -> Vec<(Position, Bytes)> {
+        let log = self.owners.get(&owner).expect("the owner is there");
+        let mut found = Vec::new();
+        let mut from = Position::EARLIEST;
+        while let Some(range) = log.next_range(from, Position::LATEST) {
+            let ledger = self
+                .storage
+                .ledgers
+                .get(&range.ledger)
+                .expect("a listed ledger is there");
+            for entry in range.first..=range.last {
+                let body = ledger
+                    .entries
+                    .get(entry as usize)
+                    .expect("an entry that counts is there");
+                found.push((Position::new(range.ledger, entry), body.clone()));
+            }
+            from = Position::new(range.ledger, range.last).after();
+        }
+        found
+    }
+
+    fn execute(&mut self, owner: OwnerId, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Call(call) => self.storage.submit(owner, call),
+                Effect::Reply(reply) => self.replies.push((owner, reply)),
+            }
+        }
+    }
+}

@@ -1,0 +1,495 @@
+//! The schemas of one topic, while somebody asks about them.
+//!
+//! A new version is written entry first: make a ledger, append, seal it, and only then name it in the locator, by
+//! compare-and-set. A crash in between leaves a ledger lying that nothing names.
+
+use crate::equality::are_equal;
+use crate::formats::{Locator, StoredSchema, VersionLocation};
+use crate::registry::Context;
+use crate::schema_type::kind_name;
+use bytes::Bytes;
+use hulse_events::{BrokerError, ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
+use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
+use hulse_model::{RequestId, SessionId};
+use std::collections::VecDeque;
+
+/// How often storage may fail in a row before those who ask hear of it.
+const TRIES_MAX: u32 = 3;
+
+/// A question and who asked it.
+#[derive(Debug)]
+pub(crate) struct PendingRequest {
+    pub session: SessionId,
+    pub request_id: RequestId,
+    pub request: SchemaRequest,
+}
+
+#[derive(Debug)]
+pub(crate) struct SchemaHistory {
+    id: String,
+    waiting: VecDeque<PendingRequest>,
+    step: Step,
+    tries: u32,
+    locator: Locator,
+    /// Of the locator's node; `None`: there is none.
+    node_version: Option<i64>,
+    /// As far as they are read, in the order of the locator.
+    stored: Vec<StoredSchema>,
+    /// A ledger of ours of which it is not known whether the locator names it.
+    unconfirmed_ledger: Option<i64>,
+}
+
+#[derive(Debug)]
+enum Step {
+    /// Reading the locator.
+    ReadingLocator,
+    /// Reading the next version.
+    Reading,
+    /// A new version: making its ledger.
+    Creating,
+    Appending(i64),
+    Sealing(i64),
+    /// Naming it in the locator.
+    WritingLocator(VersionLocation, StoredSchema),
+    /// Everything goes.
+    Purging,
+    Done,
+}
+
+enum Decision {
+    Found(i64),
+    Register,
+    Reject(String),
+}
+
+impl SchemaHistory {
+    pub fn open(id: String, pending: PendingRequest, ctx: &mut Context<'_>) -> SchemaHistory {
+        let mut history = SchemaHistory {
+            id,
+            waiting: VecDeque::from([pending]),
+            step: Step::ReadingLocator,
+            tries: 0,
+            locator: Locator::default(),
+            node_version: None,
+            stored: Vec::new(),
+            unconfirmed_ledger: None,
+        };
+        history.read_locator(ctx);
+        history
+    }
+
+    pub fn enqueue(&mut self, pending: PendingRequest) {
+        self.waiting.push_back(pending);
+    }
+
+    pub fn is_done(&self) -> bool {
+        matches!(self.step, Step::Done)
+    }
+
+    fn path(&self) -> String {
+        format!("/schemas/{}", self.id)
+    }
+
+    pub fn handle_reply(&mut self, reply: StorageReply, ctx: &mut Context<'_>) {
+        match (std::mem::replace(&mut self.step, Step::Done), reply) {
+            (Step::ReadingLocator, StorageReply::Got { result, .. }) => {
+                self.on_locator_read(result, ctx)
+            }
+            (Step::Reading, StorageReply::Read { result, .. }) => self.on_version_read(result, ctx),
+            (Step::Creating, StorageReply::Created { result, .. }) => match result {
+                Ok(ledger) => self.append(ledger, ctx),
+                Err(error) => self.on_write_failed(None, &error, ctx),
+            },
+            (Step::Appending(ledger), StorageReply::Appended { result, .. }) => match result {
+                Ok(()) => self.seal(ledger, ctx),
+                Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
+            },
+            (Step::Sealing(ledger), StorageReply::Sealed { result, .. }) => match result {
+                Ok(()) => self.write_locator(ledger, ctx),
+                Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
+            },
+            (Step::WritingLocator(location, stored), StorageReply::Put { result, .. }) => {
+                match result {
+                    Ok(version) => {
+                        self.tries = 0;
+                        self.node_version = Some(version);
+                        let version = location.version;
+                        self.locator.locations.push(location);
+                        self.stored.push(stored);
+                        self.confirm_delete(version, ctx);
+                        self.process_queue(ctx);
+                    }
+                    // Somebody else was faster, or it is not known whether it happened: read again and decide again.
+                    Err(error) => {
+                        self.unconfirmed_ledger = Some(location.ledger);
+                        self.retry_or_fail(
+                            ErrorCode::MetadataError,
+                            &error,
+                            ctx,
+                            SchemaHistory::read_locator,
+                        );
+                    }
+                }
+            }
+            (Step::Purging, StorageReply::NodeDeleted { result, .. }) => match result {
+                Ok(()) => self.on_purged(ctx),
+                Err(error) => {
+                    self.retry_or_fail(
+                        ErrorCode::MetadataError,
+                        &error,
+                        ctx,
+                        SchemaHistory::read_locator,
+                    );
+                }
+            },
+            (step, _) => self.step = step,
+        }
+    }
+
+    fn read_locator(&mut self, ctx: &mut Context<'_>) {
+        self.step = Step::ReadingLocator;
+        let path = self.path();
+        ctx.call(&self.id, |call_id| StorageCall::GetNode { call_id, path });
+    }
+
+    fn on_locator_read(
+        &mut self,
+        result: Result<Option<(Bytes, i64)>, StorageError>,
+        ctx: &mut Context<'_>,
+    ) {
+        self.stored.clear();
+        match result {
+            Err(error) => {
+                return self.retry_or_fail(
+                    ErrorCode::MetadataError,
+                    &error,
+                    ctx,
+                    SchemaHistory::read_locator,
+                );
+            }
+            Ok(None) => {
+                self.locator = Locator::default();
+                self.node_version = None;
+            }
+            Ok(Some((value, version))) => match Locator::decode(&value) {
+                Ok(locator) => {
+                    self.locator = locator;
+                    self.node_version = Some(version);
+                }
+                Err(error) => {
+                    let text = format!("{}: {error}", self.path());
+                    return self.fail(ErrorCode::MetadataError, &text, ctx);
+                }
+            },
+        }
+        let locations = &self.locator.locations;
+        if let Some(ours) = self.unconfirmed_ledger.take()
+            && !locations.iter().any(|location| location.ledger == ours)
+        {
+            ctx.delete_in_background(ours);
+        }
+        if !self.start_queued_purge(ctx) {
+            self.read_next(ctx);
+        }
+    }
+
+    /// Whoever wants all of it gone goes first: he needs nothing that is stored, and perhaps it cannot be read.
+    fn start_queued_purge(&mut self, ctx: &mut Context<'_>) -> bool {
+        let is_purge =
+            |pending: &PendingRequest| pending.request == SchemaRequest::Delete { force: true };
+        let Some(expect) = self.node_version else {
+            return false;
+        };
+        let found = self.waiting.iter().position(is_purge);
+        let Some(pending) = found.and_then(|at| self.waiting.remove(at)) else {
+            return false;
+        };
+        self.waiting.push_front(pending);
+        self.purge(expect, ctx);
+        true
+    }
+
+    fn read_next(&mut self, ctx: &mut Context<'_>) {
+        let Some(location) = self.locator.locations.get(self.stored.len()) else {
+            return self.process_queue(ctx);
+        };
+        self.step = Step::Reading;
+        let (ledger, entry) = (location.ledger, location.entry);
+        ctx.call(&self.id, |call_id| StorageCall::ReadLedger {
+            call_id,
+            ledger,
+            first: entry,
+            last: entry,
+            bytes_max: usize::MAX,
+        });
+    }
+
+    fn on_version_read(&mut self, result: Result<Vec<Bytes>, StorageError>, ctx: &mut Context<'_>) {
+        let code = ErrorCode::PersistenceError;
+        let body = match result {
+            Ok(bodies) => bodies.into_iter().next().unwrap_or_default(),
+            Err(_) if self.start_queued_purge(ctx) => return,
+            Err(error) => return self.retry_or_fail(code, &error, ctx, SchemaHistory::read_next),
+        };
+        match StoredSchema::decode(&body) {
+            Ok(stored) => {
+                self.tries = 0;
+                self.stored.push(stored);
+                self.read_next(ctx);
+            }
+            Err(_) if self.start_queued_purge(ctx) => {}
+            Err(error) => {
+                let text = format!("a schema of {} is damaged: {error}", self.id);
+                self.fail(code, &text, ctx);
+            }
+        }
+    }
+
+    /// Answers who waits, in order, until one needs a new version.
+    fn process_queue(&mut self, ctx: &mut Context<'_>) {
+        while let Some(pending) = self.waiting.pop_front() {
+            let result = match &pending.request {
+                SchemaRequest::Get { version } => Ok(self.get(*version)),
+                SchemaRequest::All => {
+                    let all = self
+                        .live()
+                        .filter_map(|(version, stored)| stored.to_versioned(version));
+                    let all = all.collect();
+                    ctx.respond_all(&pending, all);
+                    continue;
+                }
+                SchemaRequest::Delete { force: false } => {
+                    self.waiting.push_front(pending);
+                    return self.create(ctx);
+                }
+                SchemaRequest::Delete { force: true } => match self.node_version {
+                    None => Ok(None),
+                    Some(expect) => {
+                        self.waiting.push_front(pending);
+                        return self.purge(expect, ctx);
+                    }
+                },
+                SchemaRequest::Put {
+                    schema,
+                    may_register,
+                } => match self.check_compatibility(schema, *may_register) {
+                    Decision::Found(version) => Ok(self.get(Some(version))),
+                    Decision::Reject(text) => {
+                        Err(BrokerError::new(ErrorCode::IncompatibleSchema, text))
+                    }
+                    Decision::Register => {
+                        self.waiting.push_front(pending);
+                        return self.create(ctx);
+                    }
+                },
+            };
+            ctx.respond(&pending, result);
+        }
+        self.step = Step::Done;
+    }
+
+    /// The versions that count: those after the last deletion, oldest first.
+    fn live(&self) -> impl DoubleEndedIterator<Item = (i64, &StoredSchema)> {
+        let deleted = self
+            .stored
+            .iter()
+            .rposition(|stored| stored.schema.is_none());
+        let versions = self
+            .locator
+            .locations
+            .iter()
+            .map(|location| location.version);
+        versions
+            .zip(&self.stored)
+            .skip(deleted.map_or(0, |at| at + 1))
+    }
+
+    fn get(&self, version: Option<i64>) -> Option<VersionedSchema> {
+        let mut live = self.live();
+        let (version, stored) = match version {
+            None => live.next_back()?,
+            Some(version) => live.find(|(of, _)| *of == version)?,
+        };
+        stored.to_versioned(version)
+    }
+
+    fn check_compatibility(&self, schema: &SchemaData, may_register: bool) -> Decision {
+        let mut live = self
+            .live()
+            .filter_map(|(version, stored)| Some((version, stored.schema.as_ref()?)));
+        if let Some((version, _)) = live.find(|(_, known)| are_equal(known, schema)) {
+            return Decision::Found(version);
+        }
+        let newest = self
+            .live()
+            .next_back()
+            .and_then(|(_, stored)| stored.schema.as_ref());
+        let kind = kind_name(schema.kind);
+        match newest {
+            None if may_register => Decision::Register,
+            None => Decision::Reject(format!(
+                "Failed to add schema to an active topic with empty(BYTES) schema: new schema type {kind}"
+            )),
+            Some(known) if known.kind != schema.kind => Decision::Reject(format!(
+                "Incompatible schema: exists schema type {}, new schema type {kind}",
+                kind_name(known.kind)
+            )),
+            Some(_) => Decision::Reject(format!(
+                "Incompatible schema: the {kind} schema differs from the one that {} has, \
+                 and whether it can follow it is not judged by this broker yet",
+                self.id
+            )),
+        }
+    }
+
+    fn create(&mut self, ctx: &mut Context<'_>) {
+        self.step = Step::Creating;
+        let custom = vec![
+            ("application".to_owned(), b"pulsar".to_vec()),
+            ("component".to_owned(), b"schema".to_vec()),
+            ("pulsar/schemaId".to_owned(), self.id.clone().into_bytes()),
+        ];
+        ctx.call(&self.id, |call_id| StorageCall::CreateLedger {
+            call_id,
+            custom,
+        });
+    }
+
+    /// Who waits first for a version that says that nothing counts hears that it is there.
+    fn confirm_delete(&mut self, version: i64, ctx: &mut Context<'_>) {
+        let is_delete =
+            |pending: &mut PendingRequest| matches!(pending.request, SchemaRequest::Delete { .. });
+        if let Some(pending) = self.waiting.pop_front_if(is_delete) {
+            let found = VersionedSchema {
+                version,
+                schema: SchemaData::default(),
+                stored_ms: i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX),
+            };
+            ctx.respond(&pending, Ok(Some(found)));
+        }
+    }
+
+    fn purge(&mut self, expect: i64, ctx: &mut Context<'_>) {
+        self.step = Step::Purging;
+        let path = self.path();
+        ctx.call(&self.id, |call_id| StorageCall::DeleteNode {
+            call_id,
+            path,
+            expect,
+        });
+    }
+
+    /// The locator is gone; then nothing names the ledgers.
+    fn on_purged(&mut self, ctx: &mut Context<'_>) {
+        self.tries = 0;
+        self.node_version = None;
+        self.stored.clear();
+        for location in std::mem::take(&mut self.locator.locations) {
+            ctx.delete_in_background(location.ledger);
+        }
+        if let Some(pending) = self.waiting.pop_front() {
+            ctx.respond(&pending, Ok(None));
+        }
+        self.process_queue(ctx);
+    }
+
+    /// What the first who waits wants to be stored: a schema, or that there is none (`None`).
+    fn schema_to_store(&self) -> Option<Option<&SchemaData>> {
+        match &self.waiting.front()?.request {
+            SchemaRequest::Put { schema, .. } => Some(Some(schema)),
+            SchemaRequest::Delete { .. } => Some(None),
+            SchemaRequest::Get { .. } | SchemaRequest::All => None,
+        }
+    }
+
+    fn body(&self, ctx: &Context<'_>) -> Option<Bytes> {
+        let schema = self.schema_to_store()?;
+        Some(StoredSchema::encode(
+            &self.id,
+            schema,
+            ctx.now.wall.0,
+            &self.locator,
+        ))
+    }
+
+    fn append(&mut self, ledger: i64, ctx: &mut Context<'_>) {
+        let Some(body) = self.body(ctx) else {
+            return self.process_queue(ctx);
+        };
+        self.step = Step::Appending(ledger);
+        ctx.append(&self.id, ledger, body);
+    }
+
+    fn seal(&mut self, ledger: i64, ctx: &mut Context<'_>) {
+        let length = self.body(ctx).map_or(0, |body| body.len() as u64);
+        self.step = Step::Sealing(ledger);
+        ctx.call(&self.id, |call_id| StorageCall::SealLedger {
+            call_id,
+            ledger,
+            last_entry: 0,
+            length,
+        });
+    }
+
+    fn write_locator(&mut self, ledger: i64, ctx: &mut Context<'_>) {
+        let Some(schema) = self.schema_to_store().map(Option::<&SchemaData>::cloned) else {
+            return self.process_queue(ctx);
+        };
+        let hashed = schema.clone().unwrap_or_default();
+        let location = VersionLocation::new(self.locator.next_version(), ledger, &hashed);
+        let mut locator = self.locator.clone();
+        locator.locations.push(location.clone());
+        let stored_ms = i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX);
+        self.step = Step::WritingLocator(location, StoredSchema { schema, stored_ms });
+        let (path, value, expect) = (self.path(), locator.encode(), self.node_version);
+        ctx.call(&self.id, |call_id| StorageCall::PutNode {
+            call_id,
+            path,
+            value,
+            expect,
+            only_if: Vec::new(),
+        });
+    }
+
+    fn on_write_failed(
+        &mut self,
+        ledger: Option<i64>,
+        error: &StorageError,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(ledger) = ledger {
+            ctx.delete_in_background(ledger);
+        }
+        self.retry_or_fail(
+            ErrorCode::PersistenceError,
+            error,
+            ctx,
+            SchemaHistory::create,
+        );
+    }
+
+    fn retry_or_fail(
+        &mut self,
+        code: ErrorCode,
+        error: &StorageError,
+        ctx: &mut Context<'_>,
+        retry: impl FnOnce(&mut SchemaHistory, &mut Context<'_>),
+    ) {
+        self.tries += 1;
+        if self.tries < TRIES_MAX {
+            return retry(self, ctx);
+        }
+        let text = format!(
+            "the schemas of {} cannot be read or stored: {error}",
+            self.id
+        );
+        self.fail(code, &text, ctx);
+    }
+
+    fn fail(&mut self, code: ErrorCode, text: &str, ctx: &mut Context<'_>) {
+        for pending in std::mem::take(&mut self.waiting) {
+            ctx.respond(&pending, Err(BrokerError::new(code, text)));
+        }
+        self.step = Step::Done;
+    }
+}

@@ -1,0 +1,95 @@
+//! How much of the peer's work is under way, and when it has to wait: reading pauses above a gauge's
+//! number and resumes when every gauge is at or below half of its own.
+
+use crate::settings::SessionSettings;
+
+#[derive(Debug)]
+pub(crate) struct Backpressure {
+    pub publishes: Gauge,
+    pub publish_bytes: Gauge,
+    pub requests: Gauge,
+    pub large_requests: Gauge,
+    pub response_bytes: Gauge,
+    paused: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Gauge {
+    level: u64,
+    max: u64,
+}
+
+/// What became of reading.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Pause,
+    Resume,
+}
+
+impl Gauge {
+    fn with_max(max: u64) -> Gauge {
+        Gauge { level: 0, max }
+    }
+
+    pub fn level(&self) -> u64 {
+        self.level
+    }
+
+    pub fn increase(&mut self, by: u64) {
+        self.level = self.level.saturating_add(by);
+    }
+
+    pub fn decrease(&mut self, by: u64) {
+        // What was never counted (a topic's stray letter) must not make room for more.
+        self.level = self.level.saturating_sub(by);
+    }
+}
+
+impl Backpressure {
+    pub fn new(settings: &SessionSettings) -> Backpressure {
+        Backpressure {
+            publishes: Gauge::with_max(settings.pending_publishes_max),
+            publish_bytes: Gauge::with_max(settings.pending_publish_bytes_max),
+            requests: Gauge::with_max(settings.pending_requests_max),
+            large_requests: Gauge::with_max(settings.pending_large_requests_max),
+            response_bytes: Gauge::with_max(settings.unwritten_response_bytes_max),
+            paused: false,
+        }
+    }
+
+    /// Each gauge: what it counts, how much there is, and above how much reading pauses.
+    pub fn levels(&self) -> [(&'static str, u64, u64); 5] {
+        let level = |name, gauge: &Gauge| (name, gauge.level, gauge.max);
+        [
+            level("publishes", &self.publishes),
+            level("bytes of publishes", &self.publish_bytes),
+            level("requests", &self.requests),
+            level("large requests", &self.large_requests),
+            level("bytes of answers", &self.response_bytes),
+        ]
+    }
+
+    pub fn paused(&self) -> bool {
+        self.paused
+    }
+
+    /// To be asked once per turn.
+    pub fn update(&mut self) -> Option<Change> {
+        let gauges = [
+            &self.publishes,
+            &self.publish_bytes,
+            &self.requests,
+            &self.large_requests,
+            &self.response_bytes,
+        ];
+        if !self.paused && gauges.iter().any(|gauge| gauge.level > gauge.max) {
+            self.paused = true;
+            return Some(Change::Pause);
+        }
+        if self.paused && gauges.iter().all(|gauge| gauge.level <= gauge.max / 2) {
+            self.paused = false;
+            return Some(Change::Resume);
+        }
+        None
+    }
+}

@@ -1,0 +1,202 @@
+//! What is too old to wait any longer: for the time that messages live, or for the backlog quota.
+//!
+//! Producers say when they published, and some of their clocks are wrong. One such entry must not take everybody's backlog
+//! along: as in Pulsar each subscription is judged by what it has before it, and there the oldest comes first. What the
+//! topic has stored since the time in question is not old, whatever it says. An entry that says a time to come is as old as its
+//! ledger; where that is too coarse, those behind it tell.
+
+use crate::Topic;
+use crate::context::{Context, PendingOp};
+use crate::subscription::Subscription;
+use crate::time_search::{Age, Step, TimeSearch, publish_time};
+use hulse_events::{LogError, LogRequest, StoredEntry};
+use hulse_model::{Position, WallTime};
+use std::collections::BTreeMap;
+use std::ops::RangeBounds;
+use std::sync::Arc;
+
+/// Clocks of producers may be ahead by so much, and nobody minds.
+const CLOCK_SKEW_MS_MAX: u64 = 60_000;
+
+/// Why entries are too old to wait any longer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AgeLimit {
+    /// The backlog quota says so.
+    BacklogQuota,
+    /// They have lived as long as messages may.
+    Ttl,
+}
+
+/// A look for them under way.
+#[derive(Debug)]
+pub(crate) struct AgeSearch {
+    reason: AgeLimit,
+    /// Those published before are.
+    time_ms: u64,
+    /// Entries from here on are not.
+    until: Position,
+    /// Behind these is still to be looked, one after the other: subscriptions with the same mark are judged together.
+    by_mark_delete: BTreeMap<Position, Vec<Arc<str>>>,
+    /// Behind the first of them.
+    search: Option<TimeSearch>,
+}
+
+impl Topic {
+    /// Looks for entries that were published before a time, to take them as acknowledged.
+    pub(crate) fn start_age_search(
+        &mut self,
+        time_ms: u64,
+        reason: AgeLimit,
+        ctx: &mut Context<'_>,
+    ) {
+        let until = self.age_search_bound(time_ms);
+        let mut by_mark_delete: BTreeMap<Position, Vec<Arc<str>>> = BTreeMap::new();
+        for subscription in self
+            .advanceable_subscriptions()
+            .filter(|subscription| subscription.cursor.mark_delete() < until)
+        {
+            let same = by_mark_delete
+                .entry(subscription.cursor.mark_delete())
+                .or_default();
+            same.push(Arc::clone(&subscription.name));
+        }
+        if let Some(mark_delete) = self
+            .dead_letters_retained_after()
+            .filter(|mark_delete| *mark_delete < until)
+        {
+            by_mark_delete.entry(mark_delete).or_default();
+        }
+        let search = AgeSearch {
+            reason,
+            time_ms,
+            until,
+            by_mark_delete,
+            search: None,
+        };
+        self.continue_age_search(Box::new(search), ctx);
+    }
+
+    /// The first entry that was stored too late to be older than this; the one after the last where that is not known.
+    pub(crate) fn age_search_bound(&self, time_ms: u64) -> Position {
+        let newer = self.message_counts.stored_since(time_ms);
+        newer.unwrap_or_else(|| self.entry_ranges.end().after())
+    }
+
+    /// Whether an entry is older than a time.
+    pub(crate) fn age_of(&self, entry: &StoredEntry, time_ms: u64, now: WallTime) -> Age {
+        let Some(published_ms) = publish_time(&entry.body) else {
+            return Age::Newer;
+        };
+        match self.store_time_if_skewed(entry.position, published_ms, now) {
+            Some(stored_ms) if stored_ms < time_ms => Age::Older,
+            Some(_) => Age::Unknown,
+            None if published_ms < time_ms => Age::Older,
+            None => Age::Newer,
+        }
+    }
+
+    /// By when an entry was stored, milliseconds since 1970 (now, if nobody knows), if it says that it was published at a time that
+    /// is still to come.
+    pub(crate) fn store_time_if_skewed(
+        &self,
+        position: Position,
+        published_ms: u64,
+        now: WallTime,
+    ) -> Option<u64> {
+        if published_ms <= now.0.saturating_add(CLOCK_SKEW_MS_MAX) {
+            return None;
+        }
+        let mut sealed = self.sealed.iter();
+        let sealed = sealed.find(|(ledger, _)| *ledger == position.ledger);
+        let stored = self.message_counts.stored_by(position);
+        Some(stored.or(sealed.map(|(_, at)| *at)).unwrap_or(now.0))
+    }
+
+    fn continue_age_search(&mut self, mut age_search: Box<AgeSearch>, ctx: &mut Context<'_>) {
+        while let Some(first) = age_search.by_mark_delete.first_entry() {
+            let mark_delete = *first.key();
+            let begin = || TimeSearch::between(age_search.time_ms, mark_delete, age_search.until);
+            match age_search
+                .search
+                .get_or_insert_with(begin)
+                .step(&self.entry_ranges)
+            {
+                Step::Read(positions) => {
+                    let op_id = ctx.next_op_id();
+                    ctx.shared
+                        .pending_ops
+                        .insert(op_id, PendingOp::AgeSearch(age_search));
+                    return ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+                }
+                Step::Found(up_to) => {
+                    let names = first.remove();
+                    age_search.search = None;
+                    if mark_delete < up_to {
+                        self.discard_old_entries(
+                            (mark_delete, names),
+                            up_to,
+                            age_search.reason,
+                            ctx,
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    /// Entries that the search asked for. One that fails is left for the next look.
+    pub(crate) fn on_age_search_read(
+        &mut self,
+        mut age_search: Box<AgeSearch>,
+        result: Result<Vec<StoredEntry>, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let (Ok(entries), Some(search)) = (result, &mut age_search.search) {
+            let (time_ms, now) = (age_search.time_ms, ctx.now.wall);
+            search.advance(&entries, |entry| self.age_of(entry, time_ms, now));
+            self.continue_age_search(age_search, ctx);
+        }
+    }
+
+    /// Everything up to an entry is too old, for these subscriptions, which had this mark when the search began. They may have
+    /// come further since; one that went back will be judged anew.
+    fn discard_old_entries(
+        &mut self,
+        (mark_delete, mut names): (Position, Vec<Arc<str>>),
+        up_to: Position,
+        reason: AgeLimit,
+        ctx: &mut Context<'_>,
+    ) {
+        names.sort_unstable();
+        let mut affected = self.subscriptions_in_range(mark_delete..up_to);
+        affected.retain(|name| names.binary_search(name).is_ok());
+        match reason {
+            AgeLimit::BacklogQuota => self.finish_age_eviction(affected, up_to, ctx),
+            AgeLimit::Ttl => self.expire_to(affected, up_to, ctx),
+        }
+    }
+
+    /// Durable subscriptions whose marks can be moved now.
+    fn advanceable_subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        let all = self
+            .subscriptions
+            .values()
+            .map(|subscription| &**subscription);
+        all.filter(|subscription| {
+            subscription.cursor.is_durable() && subscription.is_ready() && !subscription.is_halted()
+        })
+    }
+
+    /// Those with such marks.
+    pub(crate) fn subscriptions_in_range(
+        &self,
+        range: impl RangeBounds<Position>,
+    ) -> Vec<Arc<str>> {
+        let affected = self.advanceable_subscriptions();
+        let affected =
+            affected.filter(|subscription| range.contains(&subscription.cursor.mark_delete()));
+        affected
+            .map(|subscription| subscription.name.clone())
+            .collect()
+    }
+}

@@ -1,0 +1,96 @@
+//! Reads the entries that the last snapshot does not count.
+
+use super::sequences::Sequences;
+use super::{Deduplication, EntryKind, State, highest, kind_of};
+use crate::Topic;
+use crate::context::{Context, PendingOp};
+use hulse_events::{LogError, LogRequest, SavedCursor, StoredEntry};
+use hulse_model::{Instant, Position};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+
+const READ_ENTRIES_MAX: u32 = 1000;
+const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
+
+impl Topic {
+    /// A snapshot that cannot be read counts nothing: then every entry is read.
+    pub(super) fn recover_deduplication(&mut self, saved: &SavedCursor, ctx: &mut Context<'_>) {
+        let now = ctx.now.instant;
+        let found = Sequences::decode(&saved.snapshot, now);
+        let (up_to, sequences) = found.unwrap_or_else(|error| {
+            ctx.report(format!(
+                "{}: deduplication: {error}; all entries are read instead",
+                self.name
+            ));
+            (self.entry_ranges.start(), Sequences::default())
+        });
+        self.deduplication.sequences = sequences;
+        self.deduplication.snapshots.on_restored(up_to);
+        self.replay_sequences_after(up_to, ctx);
+    }
+
+    pub(super) fn replay_sequences_after(&mut self, up_to: Position, ctx: &mut Context<'_>) {
+        let next = self
+            .entry_ranges
+            .next_valid(up_to)
+            .zip(self.entry_ranges.last());
+        let Some((from, until)) = next.filter(|(from, until)| from <= until) else {
+            return self.on_deduplication_ready(ctx);
+        };
+        self.deduplication.state = State::Replaying(up_to);
+        let op_id = ctx.next_op_id();
+        ctx.shared
+            .pending_ops
+            .insert(op_id, PendingOp::DeduplicationReplay);
+        ctx.send_log_request(LogRequest::Read {
+            op_id,
+            from,
+            until,
+            entries_max: READ_ENTRIES_MAX,
+            bytes_max: READ_BYTES_MAX,
+        });
+    }
+
+    /// Some of them. A damaged one is as if it had not been sent.
+    pub(crate) fn on_sequences_read(
+        &mut self,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        let State::Replaying(up_to) = self.deduplication.state else {
+            return;
+        };
+        let entries = match result {
+            Ok(entries) => entries,
+            Err(error) => {
+                let text = format!("entries cannot be read: {error}");
+                return self.on_deduplication_failed(&text, ctx);
+            }
+        };
+        for entry in &entries {
+            self.deduplication.record_entry(entry, ctx.now.instant);
+        }
+        let read = entries.iter().map(|entry| entry.position);
+        let last = read.chain(damaged.iter().copied()).max();
+        match last.filter(|last| *last > up_to) {
+            Some(last) => self.replay_sequences_after(last, ctx),
+            None => self.on_deduplication_ready(ctx),
+        }
+    }
+}
+
+impl Deduplication {
+    fn record_entry(&mut self, entry: &StoredEntry, now: Instant) {
+        self.snapshots.record_entry(entry.position);
+        let headers = EntryHeaders::parse(&entry.body).ok();
+        let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
+        if let Some(metadata) =
+            metadata.filter(|_| matches!(kind_of(&entry.body), EntryKind::Complete))
+        {
+            let highest = highest(metadata.sequence_id, metadata.highest_sequence_id);
+            let name = metadata.producer_name.into();
+            self.sequences.record_persisted(&name, highest, now);
+        }
+    }
+}

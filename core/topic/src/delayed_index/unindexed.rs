@@ -1,0 +1,163 @@
+//! Delayed messages from before the topic was loaded that are in no bucket: their log knows which ledgers have some, and until
+//! when. Consumers find them when they read; whoever asks for lag has them looked for.
+
+use crate::Topic;
+use crate::context::Context;
+use hulse_cursor::{EntryRanges, Run};
+use hulse_events::StoredEntry;
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+use std::cmp::Ordering;
+use std::ops::Range;
+
+/// Ledgers that were not looked through yet.
+#[derive(Debug, Default)]
+pub(crate) struct UnindexedLedgers {
+    ledgers: Vec<Ledger>,
+}
+
+#[derive(Debug)]
+struct Ledger {
+    id: i64,
+    /// Nothing in it waits for longer, milliseconds since 1970.
+    until_ms: u64,
+    /// What was looked through last, in one piece.
+    scanned: Range<i64>,
+}
+
+impl UnindexedLedgers {
+    pub fn new(delayed: Vec<(i64, u64)>) -> UnindexedLedgers {
+        let ledgers = delayed.into_iter().map(|(id, until_ms)| Ledger {
+            id,
+            until_ms,
+            scanned: 0..0,
+        });
+        UnindexedLedgers {
+            ledgers: ledgers.collect(),
+        }
+    }
+
+    /// Entries after a position among which some may wait for a later time than this.
+    pub fn runs(&self, after: Position, entry_ranges: &EntryRanges, due_until: u64) -> Vec<Run> {
+        let mut runs = Vec::new();
+        for info in self.ledgers.iter().filter(|info| info.until_ms > due_until) {
+            let (ledger, last) = (info.id, entry_ranges.last_of(info.id).unwrap_or(-1));
+            let first = match ledger.cmp(&after.ledger) {
+                Ordering::Less => continue,
+                Ordering::Equal => after.entry + 1,
+                Ordering::Greater => 0,
+            };
+            let pieces = [
+                (first, last.min(info.scanned.start - 1)),
+                (first.max(info.scanned.end), last),
+            ];
+            let pieces = pieces.into_iter().filter(|(first, last)| first <= last);
+            runs.extend(pieces.map(|(first, last)| Run {
+                ledger,
+                first,
+                last,
+            }));
+        }
+        runs
+    }
+
+    /// These were looked through.
+    fn mark_scanned(&mut self, run: Run, entry_ranges: &EntryRanges) {
+        self.ledgers
+            .retain(|info| entry_ranges.last_of(info.id).is_some());
+        let Some(info) = self.ledgers.iter_mut().find(|info| info.id == run.ledger) else {
+            return;
+        };
+        let (start, end) = (run.first, run.last + 1);
+        let touches = start <= info.scanned.end && end >= info.scanned.start;
+        info.scanned = match touches && !info.scanned.is_empty() {
+            true => info.scanned.start.min(start)..info.scanned.end.max(end),
+            false => start..end,
+        };
+    }
+}
+
+impl Topic {
+    /// Entries were read for somebody who wants to know how many wait for their time.
+    pub(crate) fn index_scanned_entries(
+        &mut self,
+        run: Run,
+        entries: &[StoredEntry],
+        ctx: &mut Context<'_>,
+    ) {
+        let all_single_active = self
+            .subscriptions
+            .values()
+            .all(|subscription| subscription.is_single_active());
+        // They are looked for again when there is room, or somebody who would wait for them.
+        if all_single_active || !self.is_open() || self.is_mutable_bucket_full() {
+            return;
+        }
+        let later: Vec<(u64, &StoredEntry)> = entries
+            .iter()
+            .filter_map(|entry| Some((due_ms(&entry.body)?, entry)))
+            .filter(|(due_ms, _)| *due_ms > self.polled_until)
+            .collect();
+        if !later.is_empty() {
+            // Nobody may read on between these two: what he then set aside would be noted a second time.
+            self.index_tracked_entries(ctx);
+            for (due_ms, entry) in later {
+                let known = self
+                    .delayed_index
+                    .as_ref()
+                    .map(|delayed_index| delayed_index.positions());
+                if known.is_none_or(|known| !known.contains(entry.position)) {
+                    self.index_delayed_entry(due_ms, entry.position, entry.body.len() as u64);
+                }
+            }
+            // Whoever is here wants to be woken for them.
+            self.drive_subscriptions(ctx);
+        }
+        if !self.is_mutable_bucket_full() {
+            self.unindexed.mark_scanned(run, &self.entry_ranges);
+        }
+    }
+}
+
+fn due_ms(entry: &[u8]) -> Option<u64> {
+    let headers = EntryHeaders::parse(entry).ok()?;
+    let metadata = peek(headers.metadata).ok()?;
+    u64::try_from(metadata.deliver_at_time_ms?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::UnindexedLedgers;
+    use hulse_cursor::{EntryRanges, Run};
+    use hulse_model::Position;
+
+    fn run(first: i64, last: i64) -> Run {
+        let ledger = 5;
+        Run {
+            ledger,
+            first,
+            last,
+        }
+    }
+
+    #[test]
+    fn range_skipped_by_one_scan_remains_for_the_next() {
+        let entry_ranges = EntryRanges::new(vec![(5, 99)]);
+        let mut unindexed = UnindexedLedgers::new(vec![(5, 1000)]);
+        let all =
+            |unindexed: &UnindexedLedgers| unindexed.runs(Position::EARLIEST, &entry_ranges, 0);
+        let rest =
+            |unindexed: &UnindexedLedgers| unindexed.runs(Position::new(5, 50), &entry_ranges, 0);
+        assert_eq!(all(&unindexed), [run(0, 99)]);
+        assert_eq!(rest(&unindexed), [run(51, 99)]);
+        assert_eq!(unindexed.runs(Position::EARLIEST, &entry_ranges, 1000), []);
+
+        unindexed.mark_scanned(run(51, 70), &entry_ranges);
+        unindexed.mark_scanned(run(71, 99), &entry_ranges);
+        assert_eq!(rest(&unindexed), []);
+        assert_eq!(all(&unindexed), [run(0, 50)]);
+        unindexed.mark_scanned(run(0, 50), &entry_ranges);
+        assert_eq!(all(&unindexed), []);
+    }
+}

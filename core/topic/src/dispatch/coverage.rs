@@ -1,0 +1,72 @@
+//! Which ways delivery takes at this moment, for tests that have to know what they met. Worked out from the state that delivery
+//! works with, as `why` is: nothing is counted while messages flow.
+
+use crate::Topic;
+use crate::subscription::{Subscription, TopicView};
+use std::collections::BTreeSet;
+
+/// A way, and whether it is taken.
+pub(in crate::dispatch) type PathStatus = (&'static str, bool);
+
+impl Topic {
+    /// The ways that any of its subscriptions is on.
+    #[must_use]
+    pub fn active_paths(&self) -> BTreeSet<&'static str> {
+        let view = self.view();
+        let all = self.subscriptions.values();
+        let paths = all.flat_map(|subscription| subscription.active_paths(&view));
+        paths
+            .filter_map(|(path, is_active)| is_active.then_some(path))
+            .collect()
+    }
+}
+
+impl Subscription {
+    fn active_paths(&self, view: &TopicView<'_>) -> Vec<PathStatus> {
+        let reading = self.reader.in_flight.as_ref();
+        let mut active_paths = vec![
+            (
+                "an answer that nobody wants",
+                reading.is_some_and(|reading| reading.stale),
+            ),
+            (
+                "chunks parked for their consumer",
+                self.chunks.parked_count() > 0,
+            ),
+            ("delayed in memory", !self.delayed.is_empty()),
+            (
+                "delayed ones due ahead of the reader",
+                self.delayed.is_ahead_of_reader(),
+            ),
+            ("replayed", !self.replay.is_empty()),
+            ("stopped for unacked messages", self.unacked_limit_reached),
+            (
+                "stopped by what waits aside",
+                self.has_too_many_deferred(view.settings),
+            ),
+        ];
+        if let Some(index) = view.delayed_index.filter(|_| self.is_individual_ack_mode()) {
+            active_paths.push(("delayed in buckets", index.buckets().next().is_some()));
+        }
+        if let Some(keys) = &self.key_shared {
+            let mut held = keys.pending_hashes.iter();
+            let (packed, late) = keys.waiting.packed_counts();
+            active_paths.extend([
+                ("read ahead of a busy key", keys.waiting.len() > 0),
+                (
+                    "read ahead as far as may be",
+                    self.look_ahead_remaining(view.settings) == 0,
+                ),
+                ("packed far behind a busy key", packed > 0),
+                ("come late among the packed", late > 0),
+                ("slots that drain", held.any(|(_, held)| held.is_draining)),
+            ]);
+        }
+        active_paths.extend(
+            self.retries
+                .iter()
+                .flat_map(|retries| retries.active_paths()),
+        );
+        active_paths
+    }
+}

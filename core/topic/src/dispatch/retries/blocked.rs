@@ -1,0 +1,160 @@
+//! Entries that rest only because one of their slot before them does. A key whose message rests for minutes may have very many of
+//! them, and they hold up nobody else: so they are packed, as those are that wait for a stuck consumer.
+
+use crate::consumer::PendingAck;
+use crate::dispatch::key_shared::packed_queue::PackedQueue;
+use crate::dispatch::key_shared::waiting::{EntrySize, PACKING_RATIO};
+use hulse_model::Position;
+use std::collections::BTreeMap;
+
+/// More than it takes when thousands come back among new ones in turns. What fits into none is not packed.
+const RUNS_MAX: usize = 8;
+
+/// By slot, in the order of the topic.
+#[derive(Debug, Default)]
+pub(super) struct BlockedEntries {
+    by_hash: BTreeMap<u16, HashQueue>,
+    len: usize,
+    /// Of all of them, as they came.
+    messages: u64,
+    /// Some may be acknowledged.
+    may_have_acked: bool,
+}
+
+/// Of one slot. Most came in the order of the topic. Those that had gone on, or were with a consumer, come back among newer ones:
+/// so there are several runs, each in order, none of them empty. `Invariant:` an earlier run ends after a later one.
+#[derive(Debug, Default)]
+struct HashQueue {
+    runs: Vec<PackedQueue>,
+}
+
+impl HashQueue {
+    fn first(&self) -> Option<Position> {
+        self.runs.iter().filter_map(PackedQueue::first).min()
+    }
+
+    fn push(&mut self, position: Position, size: EntrySize) -> bool {
+        let fitting = self.runs.iter().position(|run| run.ends_before(position));
+        let at = fitting.unwrap_or(self.runs.len());
+        if at == RUNS_MAX {
+            return false;
+        }
+        if at == self.runs.len() {
+            self.runs.push(PackedQueue::default());
+        }
+        self.runs[at].push(position, size);
+        true
+    }
+
+    fn pop(&mut self) -> Option<(Position, EntrySize)> {
+        let runs = self.runs.iter().enumerate();
+        let (at, _) = runs.min_by_key(|(_, run)| run.first())?;
+        let first = self.runs[at].pop();
+        if self.runs[at].len() == 0 {
+            self.runs.remove(at);
+        }
+        first
+    }
+
+    fn contains(&self, position: Position) -> bool {
+        self.runs.iter().any(|run| run.contains(position))
+    }
+}
+
+impl BlockedEntries {
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// How much room they take, in entries that are not packed.
+    pub fn weight(&self) -> usize {
+        self.len / PACKING_RATIO
+    }
+
+    /// False: it comes before others that are here, and has to wait elsewhere.
+    pub fn push(&mut self, position: Position, pending: PendingAck) -> bool {
+        let size = EntrySize {
+            bytes: pending.bytes,
+            messages: pending.remaining,
+        };
+        let fits = self
+            .by_hash
+            .entry(pending.hash)
+            .or_default()
+            .push(position, size);
+        if fits {
+            self.len += 1;
+            self.messages += u64::from(size.messages);
+        }
+        fits
+    }
+
+    /// One was acknowledged that nobody held: it may have been here, and its turn will show it.
+    pub fn on_untracked_ack(&mut self) {
+        self.may_have_acked |= self.len > 0;
+    }
+
+    /// Messages of all that are here, if none of them can be acknowledged.
+    pub fn messages(&self) -> Option<u64> {
+        (!self.may_have_acked).then_some(self.messages)
+    }
+
+    /// The first one of a slot.
+    pub fn first(&self, hash: u16) -> Option<Position> {
+        self.by_hash.get(&hash)?.first()
+    }
+
+    pub fn contains(&self, hash: u16, position: Position) -> bool {
+        let queue = self.by_hash.get(&hash);
+        queue.is_some_and(|queue| queue.contains(position))
+    }
+
+    /// Where it rests. May look at all.
+    pub fn hash_of(&self, position: Position) -> Option<u16> {
+        let mut hashes = self.by_hash.iter();
+        let found = hashes.find(|(_, queue)| queue.contains(position))?;
+        Some(*found.0)
+    }
+
+    pub fn positions(&self) -> impl Iterator<Item = Position> + '_ {
+        let queues = self.by_hash.values();
+        let all = queues.flat_map(|queue| queue.runs.iter().flat_map(PackedQueue::iter));
+        all.map(|(position, _)| position)
+    }
+
+    /// Takes out those of a slot before this position, no more than `most`.
+    pub fn take(&mut self, hash: u16, before: Position, max: usize) -> Vec<(Position, PendingAck)> {
+        let mut taken = Vec::new();
+        let Some(queue) = self.by_hash.get_mut(&hash) else {
+            return taken;
+        };
+        while taken.len() < max
+            && queue.first().is_some_and(|first| first < before)
+            && let Some((position, size)) = queue.pop()
+        {
+            self.messages -= u64::from(size.messages);
+            // What comes back is asked for its bytes and what is left of it, no more.
+            let pending = PendingAck {
+                batch_size: size.messages,
+                remaining: size.messages,
+                bytes: size.bytes,
+                hash,
+            };
+            taken.push((position, pending));
+        }
+        self.len -= taken.len();
+        if queue.first().is_none() {
+            self.by_hash.remove(&hash);
+        }
+        self.may_have_acked &= self.len > 0;
+        taken
+    }
+
+    /// Everything up to here was acknowledged.
+    pub fn on_mark_delete(&mut self, mark_delete: Position) {
+        let hashes: Vec<u16> = self.by_hash.keys().copied().collect();
+        for hash in hashes {
+            drop(self.take(hash, mark_delete.after(), usize::MAX));
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! What must hold after every input, and what must hold when nothing is under way any more.
+
+use crate::Topic;
+use crate::subscription::{Subscription, TopicView};
+use hulse_events::SubscriptionType;
+use std::collections::BTreeSet;
+
+impl Topic {
+    /// Asserts everything that must hold between two inputs. Costs as much as the topic holds: for tests and
+    /// simulations; the cheap parts are asserted where they happen, always.
+    ///
+    /// # Panics
+    /// If anything does not hold.
+    pub fn check(&self) {
+        self.producers.check();
+        let free = self.producers.exclusive.owner().is_none()
+            && self.producers.is_empty()
+            && !self.producers.fenced
+            && self.disk_full_error().is_none();
+        // Invariant: who waits for exclusive access waits for somebody, or for room on the disk.
+        assert!(
+            !free || !self.admission_queue.has_exclusive_waiter(),
+            "{}: somebody waits for exclusive access, and nobody has it",
+            self.name
+        );
+        for (client_key, name) in self.consumers.iter() {
+            let subscription = self.subscriptions.get(name);
+            // Invariant: each consumer sits in its subscription.
+            assert!(
+                subscription
+                    .is_some_and(|subscription| subscription.index_of(*client_key).is_some()),
+                "{client_key:?} sits nowhere"
+            );
+        }
+        let attached: usize = self
+            .subscriptions
+            .values()
+            .map(|subscription| subscription.consumers.len())
+            .sum();
+        // Invariant: nobody sits in a subscription that the topic does not know.
+        assert!(
+            attached == self.consumers.len(),
+            "{attached} consumers sit, {} are known",
+            self.consumers.len()
+        );
+        for subscription in self.subscriptions.values() {
+            subscription.check();
+        }
+        let timers: BTreeSet<_> = self
+            .subscriptions
+            .values()
+            .filter_map(|subscription| Some((subscription.timer?, subscription.name.clone())))
+            .collect();
+        // Invariant: every subscription that wants to be woken will be.
+        assert!(self.timers.equals(&timers), "timers differ");
+    }
+
+    /// Says which entry could be delivered to whom and is not, though no answer and no moment is waited for. To be
+    /// asked when nothing is under way; then it must find nothing.
+    #[must_use]
+    pub fn find_stalled(&self) -> Option<String> {
+        let view = self.view();
+        self.subscriptions
+            .values()
+            .find_map(|subscription| subscription.find_stalled(&view))
+    }
+}
+
+impl Subscription {
+    fn check(&self) {
+        for consumer in self.consumers.iter() {
+            consumer.check();
+            for (position, pending) in consumer.pending_acks.iter() {
+                // Invariant: what is acknowledged is held by nobody.
+                assert!(
+                    !self.cursor.is_acked(*position),
+                    "'{}': {position} is acknowledged and pending",
+                    self.name
+                );
+                // Invariant: an entry is pending or waits for replay, never both.
+                let waits = self.replay.contains(*position) || self.chunks.is_parked(*position);
+                let waits = waits || self.delayed.positions().any(|at| at == *position);
+                let waits = waits || self.retries.iter().any(|all| all.contains(*position));
+                let keys = self.key_shared.as_ref();
+                let waits = waits
+                    || keys.is_some_and(|keys| keys.waiting.contains(pending.hash, *position));
+                assert!(
+                    !waits,
+                    "'{}': {position} is pending and waits for replay",
+                    self.name
+                );
+            }
+        }
+        let unacked: u64 = self.consumers.iter().map(|consumer| consumer.unacked).sum();
+        // Invariant: the subscription's unacked count is its consumers'.
+        assert!(
+            unacked == self.unacked,
+            "'{}': unacked {}, consumers hold {unacked}",
+            self.name,
+            self.unacked
+        );
+        let pending: usize = self
+            .consumers
+            .iter()
+            .map(|consumer| consumer.pending_acks.len())
+            .sum();
+        let distinct: BTreeSet<_> = self
+            .consumers
+            .iter()
+            .flat_map(|consumer| consumer.pending_acks.keys())
+            .collect();
+        // Invariant: an entry is held by one consumer.
+        assert!(
+            distinct.len() == pending,
+            "'{}': an entry is held by two consumers",
+            self.name
+        );
+        let sorted = self
+            .consumers
+            .is_sorted_by_key(|consumer| consumer.priority_level);
+        // Invariant: better levels come first.
+        assert!(sorted, "'{}': consumers are not in order", self.name);
+        match self.kind {
+            Some(SubscriptionType::Shared | SubscriptionType::KeyShared) => {}
+            // Invariant: only Shared and Key_Shared consumers hold entries and replay.
+            _ => assert!(
+                self.unacked == 0
+                    && self.replay.is_empty()
+                    && self.chunks.parked_count() == 0
+                    && self.delayed.is_empty(),
+                "'{}' holds entries",
+                self.name
+            ),
+        }
+        let by_key = self.kind == Some(SubscriptionType::KeyShared) && !self.consumers.is_empty();
+        // Invariant: keys are shared out where consumers share them.
+        assert!(by_key == self.key_shared.is_some(), "'{}': keys", self.name);
+        if let Some(keys) = &self.key_shared {
+            keys.check(&self.consumers);
+        }
+        if self.is_single_active() && self.is_ready() {
+            // Invariant: whoever is active sits here; where somebody sits, somebody is active.
+            let is_connected = self
+                .active
+                .client_key
+                .is_some_and(|client_key| self.index_of(client_key).is_some());
+            assert!(
+                is_connected != self.consumers.is_empty(),
+                "'{}': active {:?}",
+                self.name,
+                self.active
+            );
+        }
+        // Invariant: an Exclusive subscription has one consumer.
+        let exclusive = self.kind == Some(SubscriptionType::Exclusive);
+        assert!(
+            !exclusive || self.consumers.len() <= 1,
+            "'{}' is exclusive to several",
+            self.name
+        );
+        // Invariant: a subscription in memory has a consumer, or waits for it to come back from its seek.
+        assert!(
+            self.cursor.is_durable()
+                || !self.consumers.is_empty()
+                || self.seek.is_some()
+                || self.reconnect_deadline.is_some(),
+            "'{}' should have vanished",
+            self.name
+        );
+        // Invariant: nothing that was not stored is marked on disk.
+        assert!(
+            self.persistence.persisted_mark_delete <= self.cursor.mark_delete(),
+            "'{}': the durable mark is ahead",
+            self.name
+        );
+    }
+
+    fn find_stalled(&self, view: &TopicView<'_>) -> Option<String> {
+        let waits = self.reader.in_flight.is_some()
+            || self.reader.retry_at.is_some()
+            || self.delayed.is_reading()
+            || self.throttled_until.is_some()
+            || self.is_filter_deferred();
+        if !self.is_ready() || self.is_halted() || !self.has_available_consumer() || waits {
+            return None;
+        }
+        if let Some(keys) = &self.key_shared
+            && keys.has_stalled(&self.consumers)
+        {
+            return Some(format!(
+                "'{}': an entry waits though the consumer of its key has permits",
+                self.name
+            ));
+        }
+        if self.has_stalled_chunk() {
+            return Some(format!(
+                "'{}': a chunk waits though its consumer has permits",
+                self.name
+            ));
+        }
+        // They are read after those that were read already, whose first may be too large for now.
+        if self.replay.buffer.is_empty() && self.replay.has_unread() {
+            return Some(format!(
+                "'{}': replays wait while somebody has permits",
+                self.name
+            ));
+        }
+        let head = self.replay.buffer.front().or(self
+            .reader
+            .buffer
+            .front()
+            .filter(|_| !self.unacked_limit_reached && !self.has_too_many_deferred(view.settings)));
+        if let Some(entry) = head {
+            let bytes = entry.body.len();
+            let recipient = match self.is_single_active() {
+                true => self
+                    .active_consumer()
+                    .is_some_and(|consumer| consumer.has_capacity_for(bytes)),
+                false => self
+                    .consumers
+                    .iter()
+                    .any(|consumer| consumer.has_capacity_for(bytes)),
+            };
+            return recipient.then(|| {
+                format!(
+                    "'{}': {} waits while somebody has permits",
+                    self.name, entry.position
+                )
+            });
+        }
+        let stopped = self.unacked_limit_reached || self.has_too_many_deferred(view.settings);
+        let stopped = stopped || self.look_ahead_remaining(view.settings) == 0;
+        let has_delayed = self.is_individual_ack_mode() && self.delayed.has_any(view);
+        if !stopped && has_delayed && self.delayed.deadline.is_none() {
+            return Some(format!(
+                "'{}': delayed messages wait for no moment while somebody has permits",
+                self.name
+            ));
+        }
+        let stopped = stopped || self.delayed.is_full(view.settings);
+        let next = self.next_to_read(view).filter(|_| !stopped);
+        next.map(|(from, _)| {
+            format!(
+                "'{}': {from} is not read while somebody has permits",
+                self.name
+            )
+        })
+    }
+}

@@ -1,0 +1,210 @@
+//! GET_LAST_MESSAGE_ID: the last entry that a consumer can get. Markers for servers at the end are skipped, and so are
+//! entries that cannot be read: who waits for one of those would wait for ever.
+
+use crate::Topic;
+use crate::admin::NO_CONSUMER;
+use crate::context::{Caller, Context, PendingOp};
+use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry};
+use hulse_model::Position;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+
+/// Entries looked at in one read, after the first.
+const READ_ENTRIES_MAX: usize = 100;
+
+/// Who wants to know, and what is known.
+#[derive(Debug, Default)]
+pub(crate) struct LastMessageLookup {
+    cached: Option<CachedResult>,
+    search: Option<Search>,
+    /// With the last entry at the time of asking.
+    waiting: Vec<(Caller, Position)>,
+}
+
+/// The last message among the entries up to `up_to`.
+#[derive(Clone, Copy, Debug)]
+struct CachedResult {
+    up_to: Position,
+    message: Option<LastMessage>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LastMessage {
+    position: Position,
+    batch_index: Option<u32>,
+}
+
+#[derive(Debug)]
+struct Search {
+    op_id: u64,
+    up_to: Position,
+    /// The first of the entries asked for.
+    from: Position,
+}
+
+impl LastMessageLookup {
+    /// The log is gone.
+    pub fn fail_all(&mut self, reason: &str, ctx: &mut Context<'_>) {
+        for (caller, _) in std::mem::take(self).waiting {
+            caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
+        }
+    }
+}
+
+impl Topic {
+    /// GET_LAST_MESSAGE_ID came.
+    pub(crate) fn get_last_message_id(&mut self, caller: Caller, ctx: &mut Context<'_>) {
+        match self.last_readable() {
+            Some(last) => {
+                self.last_message_lookup.waiting.push((caller, last));
+                self.continue_last_message_lookup(ctx);
+            }
+            None => self.send_last_message_id(caller, None, ctx),
+        }
+    }
+
+    fn last_readable(&self) -> Option<Position> {
+        let last = self.entry_ranges.last()?;
+        self.entry_ranges
+            .at_or_before(last.min(self.max_read_position))
+    }
+
+    /// Answers who can be answered and looks further for the others.
+    fn continue_last_message_lookup(&mut self, ctx: &mut Context<'_>) {
+        if self.last_message_lookup.search.is_some() {
+            return;
+        }
+        if let Some(cached) = self.last_message_lookup.cached {
+            let waiting = std::mem::take(&mut self.last_message_lookup.waiting);
+            for (caller, last) in waiting {
+                match last <= cached.up_to {
+                    true => self.send_last_message_id(caller, cached.message, ctx),
+                    false => self.last_message_lookup.waiting.push((caller, last)),
+                }
+            }
+        }
+        if !self.last_message_lookup.waiting.is_empty() {
+            match self.last_readable() {
+                Some(last) => self.read_last_entries(last, vec![last], ctx),
+                None => {
+                    for (caller, _) in std::mem::take(&mut self.last_message_lookup.waiting) {
+                        self.send_last_message_id(caller, None, ctx);
+                    }
+                }
+            }
+        }
+    }
+
+    fn read_last_entries(
+        &mut self,
+        up_to: Position,
+        positions: Vec<Position>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(from) = positions.first().copied() else {
+            return;
+        };
+        let op_id = ctx.next_op_id();
+        ctx.shared
+            .pending_ops
+            .insert(op_id, PendingOp::LastMessageId);
+        self.last_message_lookup.search = Some(Search { op_id, up_to, from });
+        ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+    }
+
+    /// A read that was asked for here was answered.
+    pub(crate) fn on_last_entries_read(
+        &mut self,
+        op_id: u64,
+        result: Result<Vec<StoredEntry>, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(search) = self
+            .last_message_lookup
+            .search
+            .take_if(|search| search.op_id == op_id)
+        else {
+            return;
+        };
+        let entries = match result {
+            Ok(entries) => entries,
+            Err(error) => {
+                for (caller, _) in std::mem::take(&mut self.last_message_lookup.waiting) {
+                    let text = format!("Failed to get batch size for entry {error}");
+                    caller.reject(ErrorCode::MetadataError, text, ctx);
+                }
+                return;
+            }
+        };
+        let before = self.last_message_lookup.cached;
+        let mut message = entries.iter().rev().find_map(last_message);
+        if message.is_none() {
+            let cached_to = before.map_or(Position::EARLIEST, |cached| cached.up_to);
+            let positions = self.entries_between(cached_to, search.from);
+            if !positions.is_empty() {
+                return self.read_last_entries(search.up_to, positions, ctx);
+            }
+            message = before.and_then(|cached| cached.message);
+        }
+        self.last_message_lookup.cached = Some(CachedResult {
+            up_to: search.up_to,
+            message,
+        });
+        self.continue_last_message_lookup(ctx);
+    }
+
+    /// The last entries after the one and before the other, in order.
+    fn entries_between(&self, after: Position, before: Position) -> Vec<Position> {
+        let earlier = |at: &Position| self.entry_ranges.last_before(*at).filter(|at| *at > after);
+        let mut positions: Vec<Position> = std::iter::successors(earlier(&before), earlier)
+            .take(READ_ENTRIES_MAX)
+            .collect();
+        positions.reverse();
+        positions
+    }
+
+    fn send_last_message_id(
+        &mut self,
+        caller: Caller,
+        message: Option<LastMessage>,
+        ctx: &mut Context<'_>,
+    ) {
+        let (session, consumer_id) = caller.client_key;
+        let subscription = self
+            .consumers
+            .get(&caller.client_key)
+            .and_then(|name| self.subscriptions.get(name));
+        let mark_delete = match subscription {
+            Some(subscription) => subscription.cursor.mark_delete(),
+            None if consumer_id == NO_CONSUMER => Position::EARLIEST,
+            None => return caller.reject_unknown_consumer(ctx),
+        };
+        // What was found may have been trimmed since; then nothing is left before it either.
+        let message = message.filter(|found| self.entry_ranges.contains(found.position));
+        ctx.send_event(
+            session,
+            SessionEvent::LastMessageId {
+                request_id: caller.request_id,
+                consumer_id,
+                position: message.map_or(Position::EARLIEST, |found| found.position),
+                batch_index: message.and_then(|found| found.batch_index),
+                // Before the first entry there is no such thing as "nothing yet": a mark of (-1, -1) would not be said.
+                mark_delete: mark_delete.max(self.entry_ranges.start()),
+            },
+        );
+    }
+}
+
+/// The last message of an entry, unless it is a marker.
+fn last_message(entry: &StoredEntry) -> Option<LastMessage> {
+    let headers = EntryHeaders::parse(&entry.body).ok();
+    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
+    if metadata.is_some_and(|metadata| metadata.marker_type.is_some()) {
+        return None;
+    }
+    let count = metadata.and_then(|metadata| metadata.num_messages_in_batch);
+    Some(LastMessage {
+        position: entry.position,
+        batch_index: count.and_then(|count| u32::try_from(count).ok()?.checked_sub(1)),
+    })
+}

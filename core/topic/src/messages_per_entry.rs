@@ -1,0 +1,54 @@
+//! How many messages an entry has on average, as Pulsar reckons it (`avgMessagesPerEntry`): whatever a consumer is given
+//! together counts a tenth, what came before it the rest.
+
+use hulse_model::Instant;
+
+/// Of one consumer.
+#[derive(Debug, Default)]
+pub(crate) struct MessagesPerEntry {
+    previous: f64,
+    /// What it was given last, all at one moment: entries and messages.
+    last: (Instant, u32, u32),
+}
+
+impl MessagesPerEntry {
+    pub fn add(&mut self, messages: u32, now: Instant) {
+        if self.last.0 != now {
+            self.previous = self.average();
+            self.last = (now, 0, 0);
+        }
+        self.last.1 += 1;
+        self.last.2 = self.last.2.saturating_add(messages);
+    }
+
+    /// 0: nothing was given yet.
+    pub fn average(&self) -> f64 {
+        let (_, entries, messages) = self.last;
+        let last = f64::from(messages) / f64::from(entries.max(1));
+        match (entries, self.previous < 1.0) {
+            (0, _) => self.previous,
+            (_, true) => last,
+            (_, false) => 0.9 * self.previous + 0.1 * last,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_dispatch_has_a_weight_of_one_tenth() {
+        let mut per_entry = MessagesPerEntry::default();
+        assert_eq!(per_entry.average(), 0.0);
+        per_entry.add(4, Instant(5));
+        per_entry.add(6, Instant(5));
+        assert_eq!(per_entry.average(), 5.0);
+        per_entry.add(25, Instant(6));
+        assert_eq!(per_entry.average(), 7.0);
+        per_entry.add(35, Instant(6));
+        assert_eq!(per_entry.average(), 7.5);
+        per_entry.add(7, Instant(7));
+        assert!((per_entry.average() - 7.45).abs() < 1e-9);
+    }
+}

@@ -1,0 +1,205 @@
+//! Counts the messages that lag can only guess: somebody wants to know, so their entries are read once more. With them comes to
+//! light which of them wait for a time that they name.
+//!
+//! What is read is what lag looks at and nobody remembers one by one: mostly the end of a ledger that a dead process left open,
+//! and ledgers that are acknowledged in part. It is read in pieces, between which everything else goes on.
+
+use crate::Topic;
+use crate::context::{Caller, Context, PendingOp};
+use crate::lag::HOLES_MAX;
+use crate::message_counts::MessageCounts;
+use crate::subscription::Subscription;
+use hulse_cursor::{EntryRanges, Run};
+use hulse_events::{AdminResult, LogError, LogRequest, StoredEntry};
+use hulse_model::{Instant, Position, WallTime};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+const READ_ENTRIES_MAX: u32 = 1000;
+const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
+
+/// Somebody waits for it. What is read by then is known when he asks again.
+const TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A count under way.
+#[derive(Debug)]
+pub(crate) struct Recount {
+    /// Whoever asks meanwhile waits for the same.
+    pub callers: Vec<Caller>,
+    deadline: Instant,
+    /// What has to be read. The first one is.
+    runs: VecDeque<Run>,
+}
+
+impl Topic {
+    /// Reads what is guessed, then says that it is done.
+    pub(crate) fn start_recount(&mut self, caller: Caller, ctx: &mut Context<'_>) {
+        let mut pending_ops = ctx.shared.pending_ops.values_mut();
+        let in_flight = pending_ops.find_map(|op| match op {
+            PendingOp::Recount(recount) => Some(recount),
+            _ => None,
+        });
+        if let Some(recount) = in_flight {
+            return recount.callers.push(caller);
+        }
+        let recount = Recount {
+            callers: vec![caller],
+            deadline: ctx.now.instant.after(TIME_MAX),
+            runs: self.runs_to_count(ctx.now.wall),
+        };
+        Topic::continue_recount(Box::new(recount), ctx);
+    }
+
+    fn continue_recount(recount: Box<Recount>, ctx: &mut Context<'_>) {
+        let next = recount.runs.front();
+        let Some(run) = next.filter(|_| ctx.now.instant < recount.deadline) else {
+            for caller in recount.callers {
+                caller.respond(Ok(AdminResult::Done), ctx);
+            }
+            return;
+        };
+        let op_id = ctx.next_op_id();
+        ctx.send_log_request(LogRequest::Read {
+            op_id,
+            from: Position::new(run.ledger, run.first),
+            until: Position::new(run.ledger, run.last),
+            entries_max: READ_ENTRIES_MAX,
+            bytes_max: READ_BYTES_MAX,
+        });
+        ctx.shared
+            .pending_ops
+            .insert(op_id, PendingOp::Recount(recount));
+    }
+
+    /// Some of them. What cannot be read counts as one message, as it does for those who skip it.
+    pub(crate) fn on_recount_read(
+        &mut self,
+        mut recount: Box<Recount>,
+        result: Result<Vec<StoredEntry>, LogError>,
+        damaged: &[Position],
+        ctx: &mut Context<'_>,
+    ) {
+        let entries = result.unwrap_or_default();
+        let mut read = None;
+        let found = entries.iter().map(|entry| entry.position);
+        let last = found.chain(damaged.iter().copied()).max();
+        if let Some(run) = recount.runs.pop_front()
+            // Otherwise its ledger has gone meanwhile, or the disk does not answer.
+            && let Some(last) = last.filter(|last| last.ledger == run.ledger && last.entry >= run.first)
+        {
+            let mut batch_sizes = vec![1; (last.entry - run.first) as usize + 1];
+            for entry in &entries {
+                let at = usize::try_from(entry.position.entry - run.first);
+                if let Some(size) = at.ok().and_then(|at| batch_sizes.get_mut(at)) {
+                    *size = message_count(&entry.body);
+                }
+            }
+            self.message_counts
+                .record_batch_sizes(Position::new(run.ledger, run.first), batch_sizes);
+            read = Some(Run {
+                last: last.entry,
+                ..run
+            });
+            if last.entry < run.last {
+                let first = last.entry + 1;
+                recount.runs.push_front(Run { first, ..run });
+            }
+        }
+        if let Some(read) = read {
+            self.index_scanned_entries(read, &entries, ctx);
+        }
+        Topic::continue_recount(recount, ctx);
+    }
+
+    /// What is guessed, and what may wait for its time without anybody knowing.
+    fn runs_to_count(&self, now: WallTime) -> VecDeque<Run> {
+        let mut runs = self.estimated_runs();
+        let all = self.subscriptions.values();
+        let waiting = all.filter(|subscription| !subscription.is_single_active());
+        let Some(mark_delete) = waiting
+            .map(|subscription| subscription.cursor.mark_delete())
+            .min()
+        else {
+            return runs;
+        };
+        let due_until = self.settings.delivery_cutoff(now);
+        let mut later = self
+            .unindexed
+            .runs(mark_delete, &self.entry_ranges, due_until);
+        let is_within = |run: &Run, all: &Run| {
+            run.ledger == all.ledger && run.first >= all.first && run.last <= all.last
+        };
+        runs.retain(|run| !later.iter().any(|all| is_within(run, all)));
+        later.retain(|run| !runs.iter().any(|all| is_within(run, all)));
+        runs.extend(later);
+        runs
+    }
+
+    /// The entries of which some subscription's lag has only a guess, and what lies between them where that is little: one
+    /// read for many, and one place to remember them.
+    fn estimated_runs(&self) -> VecDeque<Run> {
+        let all = self.subscriptions.values();
+        let mut found: Vec<Run> = all
+            .flat_map(|subscription| {
+                subscription.estimated_runs(&self.entry_ranges, &self.message_counts)
+            })
+            .collect();
+        found.sort_unstable();
+        found.dedup();
+        let mut runs: VecDeque<Run> = VecDeque::new();
+        for run in found {
+            match runs.back_mut() {
+                Some(before) if self.should_merge_runs(*before, run) => {
+                    before.last = before.last.max(run.last);
+                }
+                _ => runs.push_back(run),
+            }
+        }
+        runs
+    }
+
+    fn should_merge_runs(&self, before: Run, next: Run) -> bool {
+        let both = Run {
+            last: before.last.max(next.last),
+            ..before
+        };
+        before.ledger == next.ledger
+            && next.first - before.last <= i64::from(READ_ENTRIES_MAX)
+            && self.message_counts.first_estimated_run(both) == Some(both)
+    }
+}
+
+impl Subscription {
+    fn estimated_runs<'a>(
+        &'a self,
+        entry_ranges: &'a EntryRanges,
+        message_counts: &'a MessageCounts,
+    ) -> impl Iterator<Item = Run> + 'a {
+        let holes = |after| self.cursor.holes_after(entry_ranges, after).take(HOLES_MAX);
+        let mark_delete = self.cursor.mark_delete();
+        // Where one consumer has it all, lag tells what he has from what he has not.
+        let held =
+            (!self.is_individual_ack_mode()).then(|| holes(self.delivered_to().max(mark_delete)));
+        let partly = self.cursor.partially_acked(mark_delete).take(HOLES_MAX);
+        let retried = self.retries.iter().flat_map(|found| found.positions().0);
+        let retried = retried.filter(|position| !self.cursor.is_acked(*position));
+        let single = partly.map(|(position, _)| position);
+        let single = single.chain(retried.take(HOLES_MAX)).map(|position| Run {
+            ledger: position.ledger,
+            first: position.entry,
+            last: position.entry,
+        });
+        let all = holes(mark_delete)
+            .chain(held.into_iter().flatten())
+            .chain(single);
+        all.flat_map(|run| message_counts.estimated_runs(run))
+    }
+}
+
+fn message_count(entry: &[u8]) -> u32 {
+    let headers = EntryHeaders::parse(entry).ok();
+    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
+    metadata.map_or(1, |metadata| metadata.message_count())
+}

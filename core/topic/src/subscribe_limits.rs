@@ -1,0 +1,64 @@
+//! How a topic lets consumers subscribe: which types, and how often each consumer.
+
+use crate::Topic;
+use crate::rate_limiter::RateLimiter;
+use hulse_events::{AddConsumer, SubscriptionType};
+use hulse_model::{ConsumerId, Instant};
+use std::collections::BTreeMap;
+
+/// Consumers that are remembered; those that have rested are forgotten first, then any.
+const TRACKED_MAX: usize = 10_000;
+
+/// How often each consumer has subscribed, by its host, its name and its id, as Pulsar tells them apart.
+#[derive(Debug, Default)]
+pub(crate) struct SubscribeRateLimiter {
+    by_consumer: BTreeMap<(String, String, ConsumerId), RateLimiter>,
+}
+
+impl Topic {
+    /// Whether a consumer may subscribe now, or why not.
+    pub(crate) fn check_subscribe_limits(
+        &mut self,
+        add: &AddConsumer,
+        now: Instant,
+    ) -> Result<(), String> {
+        let kind = add.subscription_type;
+        if !self.settings.subscription_types.contains(&kind) {
+            let name = kind.name();
+            return Err(format!(
+                "Topic[{}] doesn't support {name} sub type!",
+                self.name
+            ));
+        }
+        if kind == SubscriptionType::KeyShared && !self.settings.key_shared.is_enabled {
+            return Err("Key_Shared subscription is disabled by broker.".to_owned());
+        }
+        let rate = self.settings.subscribe_rate;
+        if rate.messages == 0 {
+            return Ok(());
+        }
+        // Since the clock may begin with the process: who is new has rested for a period.
+        let now = now.after(rate.period);
+        let by_consumer = &mut self.subscribe_limiter.by_consumer;
+        if by_consumer.len() >= TRACKED_MAX {
+            by_consumer.retain(|_, throttle| !throttle.is_replenished(now));
+        }
+        if by_consumer.len() >= TRACKED_MAX {
+            by_consumer.pop_first();
+        }
+        let host = add.address.rsplit_once(':').map_or("", |(host, _)| host);
+        let consumer = (host.to_owned(), add.name.clone(), add.consumer_id);
+        let throttle = by_consumer
+            .entry(consumer)
+            .or_insert_with(|| RateLimiter::new(rate));
+        throttle.set_rate(rate);
+        // A rate that is paid off afterwards lets one more through: as many as it says are meant here.
+        let mut after = throttle.clone();
+        after.consume(1, 0, now);
+        if after.blocked_until(now).is_some() {
+            return Err("Subscribe limited by subscribe rate limit per consumer.".to_owned());
+        }
+        *throttle = after;
+        Ok(())
+    }
+}

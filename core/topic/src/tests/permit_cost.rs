@@ -1,0 +1,88 @@
+//! What an entry costs.
+
+use super::fixture::{bits, chunk_entry, entry, keyed_entry, marker};
+use crate::dispatch::key_shared::selector::KeyHasher;
+use crate::dispatch::permits::{self, Disposition, PermitCost};
+use hulse_model::AckSet;
+
+/// Where keys do not matter.
+fn compute_cost(entry: &[u8], left: Option<AckSet>) -> Disposition {
+    permits::compute_cost(entry, left, None)
+}
+
+fn cost(permits: u32, batch_size: u32, ack_set: Option<AckSet>) -> Disposition {
+    Disposition::Deliver(PermitCost {
+        permits,
+        batch_size,
+        ack_set,
+        chunk: None,
+        due_ms: None,
+        hash: 0,
+    })
+}
+
+#[test]
+fn entry_costs_its_unacked_messages() {
+    assert_eq!(compute_cost(&entry(0, 1), None), cost(1, 1, None));
+    assert_eq!(compute_cost(&entry(0, 10), None), cost(10, 10, None));
+    assert_eq!(
+        compute_cost(&entry(0, 10), Some(bits(&[1, 9]))),
+        cost(2, 10, Some(bits(&[1, 9])))
+    );
+    assert_eq!(
+        compute_cost(&entry(0, 10), Some(bits(&[1, 30]))),
+        cost(1, 10, Some(bits(&[1]))),
+        "a set tells of no more than the batch has"
+    );
+    assert_eq!(
+        compute_cost(&entry(0, 10), Some(bits(&[30]))),
+        Disposition::FullyAcked
+    );
+}
+
+#[test]
+fn malformed_entry_costs_one_permit() {
+    assert_eq!(compute_cost(b"", None), cost(1, 1, None));
+    assert_eq!(
+        compute_cost(b"\x00\x00\x00\x01\xff", None),
+        cost(1, 1, None)
+    );
+}
+
+#[test]
+fn a_marker_costs_nothing() {
+    assert_eq!(compute_cost(&marker(), None), Disposition::Marker);
+}
+
+#[test]
+fn chunks_report_their_message_and_last_chunk() {
+    let chunk = |of, id, count| match compute_cost(&chunk_entry(of, id, count), None) {
+        Disposition::Deliver(cost) => cost.chunk.map(|chunk| (chunk.message, chunk.is_last)),
+        other => panic!("{other:?}"),
+    };
+    let (message, is_last) = chunk("m", 0, 3).unwrap();
+    assert!(!is_last);
+    assert_eq!(chunk("m", 2, 3), Some((message, true)));
+    assert_ne!(chunk("n", 0, 3), Some((message, false)));
+    assert_eq!(chunk("m", 0, 1), None);
+}
+
+#[test]
+fn sticky_key_hash_is_computed_with_cost() {
+    let hash = |entry: &[u8], scheme| match permits::compute_cost(entry, None, Some(scheme)) {
+        Disposition::Deliver(cost) => cost.hash,
+        other => panic!("{other:?}"),
+    };
+    let keyed = keyed_entry(0, 3, "key-1");
+    assert_eq!(hash(&keyed, KeyHasher::ConsistentHash), 11858);
+    assert_eq!(hash(&keyed, KeyHasher::Range), 5536);
+    // Without metadata everything has the same key; without a key nothing has.
+    assert_eq!(
+        hash(b"", KeyHasher::ConsistentHash),
+        hash(b"\x00", KeyHasher::ConsistentHash)
+    );
+    assert_ne!(
+        hash(&entry(0, 1), KeyHasher::ConsistentHash),
+        hash(&entry(1, 1), KeyHasher::ConsistentHash)
+    );
+}

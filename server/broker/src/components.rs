@@ -1,0 +1,104 @@
+//! From the broker's settings to those of each room.
+
+use crate::BrokerSettings;
+use hulse_bookie::{BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_events::Retention;
+use hulse_model::ShardId;
+use hulse_session::{Listeners, SessionSettings};
+use hulse_shard::{Shard, ShardSettings};
+use hulse_topic::{ProducerNameGenerator, TopicSettings};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The bookie's name in the metadata of ledgers. It is the only one there is and has no address.
+const BOOKIE_ID: &str = "hulse-standalone";
+
+/// Pulsar's load manager that tells clients where a topic is when it unloads it.
+const EXTENSIBLE_LOAD_MANAGER: &str =
+    "org.apache.pulsar.broker.loadbalance.extensions.ExtensibleLoadManagerImpl";
+
+/// For sessions that are reached so.
+pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> SessionSettings {
+    SessionSettings {
+        max_message_size: settings.message_size_max,
+        keepalive_interval: settings.keep_alive_interval,
+        liveness_probe_timeout: settings.liveness_timeout,
+        pending_publishes_max: u64::from(settings.pending_publishes_max),
+        non_persistent_publishes_max: settings.non_persistent_publishes_max as usize,
+        consumer_metadata_bytes_max: settings.consumer_metadata_bytes_max,
+        topics_pattern_length_max: settings.topics_pattern_length_max,
+        pattern_evaluation_enabled: settings.topics_patterns_evaluated,
+        topic_watchers_enabled: settings.topic_watchers_enabled,
+        send_assigned_broker_url: settings.load_manager == EXTENSIBLE_LOAD_MANAGER
+            && settings.multi_phase_unload,
+        schema_updates_allowed: settings.schema_updates_allowed,
+        schema_validation_enforced: settings.schema_validation_enforced,
+        message_permits_enabled: settings.message_permits,
+        listeners,
+        ..SessionSettings::with_service_urls(String::new(), None)
+    }
+}
+
+/// For topics, where their namespace says nothing else.
+pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
+    let quota = &settings.backlog_quota;
+    let retention = Retention {
+        age: settings.ledgers.retention_age,
+        bytes: settings.ledgers.retention_bytes,
+    };
+    TopicSettings {
+        auto_partitions: match settings.auto_topics_are_partitioned {
+            true => settings.auto_partitions,
+            false => 0,
+        },
+        backlog_bytes: quota.size_quota(),
+        backlog_age: quota.age_quota(),
+        backlog_check_interval: match quota.check_enabled {
+            true => quota.check_interval,
+            false => Duration::ZERO,
+        },
+        idle_timeout_after_write: settings.ledgers.rollover_age_max,
+        has_retention: retention.is_enabled(),
+        entry_filter_locked: settings.topics.entry_filter.is_some()
+            && !settings.allow_filter_override,
+        ..settings.topics.clone()
+    }
+}
+
+/// Shard `number` of `settings.shards`, and what it asks of the bookie before anything else. `instance` is a number that
+/// no earlier start had. `collects`: entries of ledgers that nobody knows may go.
+pub fn new_shard(
+    settings: &BrokerSettings,
+    index: usize,
+    instance: u64,
+    collect_garbage: bool,
+) -> (Shard, Vec<BookieRequest>) {
+    let shards = u64::from(settings.shards.max(1));
+    let prefix = format!("{}-{instance}", settings.cluster);
+    let shard_settings = ShardSettings {
+        shard_index: (ShardId(index as u32), settings.shards.max(1) as usize),
+        topic: Arc::new(topic_settings(settings)),
+        names: Arc::new(ProducerNameGenerator::new(prefix, index as u64, shards)),
+        log: hulse_topic_log::Settings {
+            managed_ledger: hulse_managed_ledger::Settings {
+                // What the log takes at most is a quarter of a segment.
+                cursor_part_bytes_max: (settings.ledgers.cursor_part_bytes_max)
+                    .min(settings.segment_bytes as usize / 8),
+                ..settings.ledgers.clone()
+            },
+            cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),
+        },
+    };
+    let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
+    let mut effects = Vec::new();
+    if index == 0 && collect_garbage {
+        // Entries of deleted ledgers are looked for once in the process.
+        ledgers.start(&mut effects);
+    }
+    let requests = effects.into_iter().filter_map(|effect| match effect {
+        LocalEffect::Bookie(request) => Some(request),
+        // The collection begins at the bookie; it asks for keys when that has answered.
+        LocalEffect::Metadata(_) | LocalEffect::Reply(_) => None,
+    });
+    (Shard::new(shard_settings, ledgers), requests.collect())
+}

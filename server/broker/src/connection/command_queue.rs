@@ -1,0 +1,133 @@
+//! Letters of one session on their way to desks: a batch for each, handed in when there is credit.
+
+use crate::context::BrokerContext;
+use crate::threads::shard_inbox::{Credit, ShardClosed, ShardInbox};
+use hulse_events::{AckId, ToTopic, TopicCommand};
+use hulse_shard::ShardInput;
+use std::collections::VecDeque;
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// A place in the line for credit.
+type CreditFuture = Pin<Box<dyn Future<Output = Result<Credit, ShardClosed>> + Send>>;
+
+/// Letters in the order in which they were written, cut into batches by desk.
+#[derive(Default)]
+pub struct CommandQueue {
+    open: Vec<CommandBatch>,
+    waiting: VecDeque<CommandBatch>,
+    credit: Option<CreditFuture>,
+}
+
+/// A batch for one desk.
+struct CommandBatch {
+    shard: usize,
+    commands: Vec<ShardInput>,
+    /// See [`heap_bytes`].
+    bytes: usize,
+}
+
+/// What a letter holds beside itself, bytes: an entry, or a list, which a peer may make as long as a command.
+pub fn heap_bytes(command: &TopicCommand) -> usize {
+    let id_bytes = |id: &AckId| {
+        let words = id
+            .remaining
+            .as_ref()
+            .map_or(0, |set| size_of_val(set.words()));
+        size_of::<AckId>() + words
+    };
+    match command {
+        TopicCommand::Publish(publish) => publish.entry.len(),
+        TopicCommand::Ack { ids, .. } => ids.iter().map(id_bytes).sum(),
+        TopicCommand::Redeliver { positions, .. } => size_of_val(positions.as_slice()),
+        TopicCommand::AddProducer(add) => {
+            let names = [&add.name, &add.initial_subscription];
+            let names = names.into_iter().flatten().map(String::len);
+            names.sum::<usize>() + bytes_of_pairs(&add.metadata)
+        }
+        TopicCommand::AddConsumer(add) => {
+            add.subscription.len() + add.name.len() + bytes_of_pairs(&add.metadata)
+        }
+        _ => 0,
+    }
+}
+
+fn bytes_of_pairs(pairs: &[(String, String)]) -> usize {
+    let texts = pairs.iter().map(|(key, value)| key.len() + value.len());
+    size_of_val(pairs) + texts.sum::<usize>()
+}
+
+impl CommandQueue {
+    /// Adds a letter. Those for one desk keep their order, which is all that anybody relies on.
+    pub fn add(&mut self, broker: &BrokerContext, command: ToTopic) {
+        let shard = broker.shard_of(&command.topic);
+        let bytes = heap_bytes(&command.command);
+        let batch = match self.open.iter_mut().find(|batch| batch.shard == shard) {
+            Some(batch) => batch,
+            None => {
+                self.open.push(CommandBatch {
+                    shard,
+                    commands: Vec::new(),
+                    bytes: 0,
+                });
+                let Some(batch) = self.open.last_mut() else {
+                    return;
+                };
+                batch
+            }
+        };
+        batch.bytes += bytes;
+        batch.commands.push(ShardInput::Command(command));
+    }
+
+    /// True if all letters are handed in.
+    pub fn is_empty(&self) -> bool {
+        self.open.is_empty() && self.waiting.is_empty()
+    }
+
+    /// True if letters wait for credit.
+    pub fn is_waiting(&self) -> bool {
+        self.credit.is_some()
+    }
+
+    /// Hands in all that there is credit for right now.
+    pub fn submit_ready(&mut self, broker: &BrokerContext) -> Result<(), ShardClosed> {
+        self.waiting.extend(self.open.drain(..));
+        while self.credit.is_none() {
+            let Some(batch) = self.waiting.pop_front() else {
+                break;
+            };
+            let inbox = broker.inboxes.get(batch.shard).ok_or(ShardClosed)?;
+            match inbox.try_credit(batch.cost()) {
+                Some(credit) => inbox.submit(batch.commands, credit)?,
+                None => {
+                    self.credit = Some(Box::pin(Arc::clone(inbox).credit(batch.cost())));
+                    self.waiting.push_front(batch);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for credit for the first batch and hands it in; waits for good if nothing waits. May be dropped and called
+    /// again without losing its place.
+    pub async fn submit_next(&mut self, broker: &BrokerContext) -> Result<(), ShardClosed> {
+        let Some(waiting) = self.credit.as_mut() else {
+            return std::future::pending().await;
+        };
+        let credit = waiting.await;
+        self.credit = None;
+        let Some(batch) = self.waiting.pop_front() else {
+            return Ok(());
+        };
+        let inbox = broker.inboxes.get(batch.shard).ok_or(ShardClosed)?;
+        inbox.submit(batch.commands, credit?)
+    }
+}
+
+impl CommandBatch {
+    fn cost(&self) -> u32 {
+        ShardInbox::cost(self.commands.len(), self.bytes)
+    }
+}

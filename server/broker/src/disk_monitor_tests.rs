@@ -1,0 +1,128 @@
+use super::{DiskMonitor, reserve_sizes};
+use crate::threads::shard_inbox::ShardInbox;
+use hulse_disk_log::{DiskLog, LogSettings, Spares};
+use hulse_io::{Disk, Preallocation};
+use hulse_reserve::Reserve;
+use hulse_shard::ShardInput;
+use hulse_sim_io::SimDisk;
+use std::sync::Arc;
+
+const SEGMENT: u64 = 1000;
+
+fn monitor(disk: &SimDisk) -> DiskMonitor {
+    monitor_with_inboxes(disk, Vec::new())
+}
+
+fn monitor_with_inboxes(disk: &SimDisk, inboxes: Vec<Arc<ShardInbox>>) -> DiskMonitor {
+    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    let reserve = Reserve::open(Arc::clone(&disk), "reserve", reserve_sizes(SEGMENT)).unwrap();
+    DiskMonitor::new(disk, reserve, spares(), SEGMENT, inboxes, Arc::default())
+}
+
+/// They lie elsewhere, so that they take no room here.
+fn spares() -> Spares {
+    let settings = LogSettings {
+        segment_bytes: 8 * 1024,
+        ..LogSettings::new("", [7; 16])
+    };
+    let (log, _) = DiskLog::open(Arc::new(SimDisk::new()), settings).unwrap();
+    log.spares()
+}
+
+/// With the smallest room that is allowed they are what is missing when everything was consumed.
+#[test]
+fn preallocated_segments_count_as_available() {
+    let disk = SimDisk::new();
+    let monitor = monitor(&disk);
+    let is_full_with = |bytes: u64| {
+        disk.limit_bytes(Some(bytes));
+        monitor.check_and_refill();
+        *monitor.is_full.lock().unwrap()
+    };
+    assert!(is_full_with(5999));
+    assert!(is_full_with(6000));
+    monitor.spares.prepare(Preallocation::ZeroFill).unwrap();
+    assert!(!is_full_with(6000));
+    assert!(!is_full_with(5000));
+    assert!(is_full_with(4999));
+}
+
+#[test]
+fn disk_is_full_below_six_segments_and_recovers_at_seven() {
+    let disk = SimDisk::new();
+    let monitor = monitor(&disk);
+    let is_full_with = |bytes: u64| {
+        disk.limit_bytes(Some(bytes));
+        monitor.check_and_refill();
+        *monitor.is_full.lock().unwrap()
+    };
+    assert!(!is_full_with(6000));
+    assert!(is_full_with(5999));
+    assert!(
+        is_full_with(6999),
+        "as soon as it is said, it would be full again"
+    );
+    assert!(!is_full_with(7000));
+    assert!(!is_full_with(6000));
+}
+
+#[test]
+fn reserve_counts_as_available_and_is_protected() {
+    let disk = SimDisk::new();
+    disk.limit_bytes(Some(6000));
+    let monitor = monitor(&disk);
+    monitor.check_and_refill();
+    assert_eq!(monitor.reserve.held(), 2500);
+    assert!(!*monitor.is_full.lock().unwrap());
+    monitor.check_and_refill();
+    assert!(
+        !*monitor.is_full.lock().unwrap(),
+        "as much is left as before"
+    );
+    disk.preallocate("others", 1500, Preallocation::Fallocate)
+        .unwrap();
+    monitor.check_and_refill();
+    assert!(*monitor.is_full.lock().unwrap());
+    assert_eq!(monitor.reserve.held(), 2500);
+}
+
+#[test]
+fn reclaim_is_requested_before_the_disk_is_full() {
+    let disk = SimDisk::new();
+    let inbox = Arc::new(ShardInbox::default());
+    let monitor = monitor_with_inboxes(&disk, vec![Arc::clone(&inbox)]);
+    let requests_reclaim_with = |segments: u64| {
+        disk.limit_bytes(Some((6 + segments) * SEGMENT));
+        monitor.check_and_refill();
+        let mut inputs = Vec::new();
+        inbox.take(&mut inputs, false);
+        assert!(
+            inputs
+                .iter()
+                .all(|one| matches!(one, ShardInput::ReclaimSpace))
+        );
+        !inputs.is_empty()
+    };
+    assert!(!requests_reclaim_with(25));
+    assert!(requests_reclaim_with(24));
+    assert!(!requests_reclaim_with(21), "they were asked already");
+    assert!(requests_reclaim_with(20));
+    assert!(!requests_reclaim_with(22), "they have made some");
+    assert!(requests_reclaim_with(18));
+}
+
+#[test]
+fn space_is_low_within_eight_segments_of_full() {
+    let disk = SimDisk::new();
+    let monitor = monitor(&disk);
+    let is_low = monitor.is_low();
+    let is_low_with = |segments: u64| {
+        disk.limit_bytes(Some((6 + segments) * SEGMENT));
+        monitor.check_and_refill();
+        is_low.load(std::sync::atomic::Ordering::Relaxed)
+    };
+    assert!(!is_low_with(9));
+    assert!(is_low_with(8));
+    assert!(is_low_with(0));
+    assert!(!is_low_with(9));
+}

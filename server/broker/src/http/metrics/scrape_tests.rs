@@ -1,0 +1,172 @@
+use super::samples::{MetricType, Samples};
+use super::text::MetricsText;
+use super::topics::ShardRates;
+use axum::body::HttpBody;
+use hulse_model::{Now, Position, TopicName, WallTime};
+use hulse_shard::TopicStatsEntry;
+use hulse_topic::{FilterTotals, Lag, SubscriptionStats, TopicStats};
+use std::collections::BTreeSet;
+
+const TRAILER: &str = "# TYPE turns histogram\n";
+
+/// All of it; its length is as promised.
+fn text(body: MetricsText) -> String {
+    let declared = HttpBody::size_hint(&body).exact();
+    let all: Vec<u8> = body.flatten().collect();
+    assert_eq!(declared, Some(all.len() as u64));
+    String::from_utf8(all).unwrap()
+}
+
+#[test]
+fn samples_are_grouped_by_metric_and_labels_are_escaped() {
+    let mut collected = Samples::new("standalone");
+    let topic = TopicName::parse("a\"b\\c").unwrap();
+    collected.begin_topic(&topic, true);
+    collected.add("pulsar_b", MetricType::Counter, 1_u64);
+    collected.begin_subscription("d\ne");
+    collected.add_labeled(
+        "pulsar_b",
+        Some(("state", "old")),
+        MetricType::Counter,
+        0.25,
+    );
+    collected.begin_shard(7);
+    collected.add("pulsar_c", MetricType::Gauge, 0_u64);
+    collected.begin_broker();
+    collected.add("pulsar_a", MetricType::Gauge, 2.5);
+    collected.add("pulsar_b", MetricType::Counter, 3.0);
+    let about = "namespace=\"public/default\",topic=\"persistent://public/default/a\\\"b\\\\c\"";
+    let expected = format!(
+        "# TYPE pulsar_a gauge\n\
+         pulsar_a{{cluster=\"standalone\"}} 2.5\n\
+         # TYPE pulsar_b counter\n\
+         pulsar_b{{cluster=\"standalone\",{about}}} 1\n\
+         pulsar_b{{cluster=\"standalone\"}} 3\n\
+         pulsar_b{{cluster=\"standalone\",{about},subscription=\"d\\ne\",state=\"old\"}} 0.25\n\
+         # TYPE pulsar_c gauge\n\
+         pulsar_c{{cluster=\"standalone\",shard=\"7\"}} 0\n{TRAILER}"
+    );
+    assert_eq!(text(collected.finish(TRAILER.to_owned())), expected);
+}
+
+/// A topic with one message that nobody has consumed.
+fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
+    let topic = TopicName::parse(&format!("orders-of-customer-{number}")).unwrap();
+    let lag = Lag {
+        deliverable: 1,
+        oldest: Some((Position::EARLIEST, Some(number as u64))),
+        ..Lag::default()
+    };
+    let subscription = SubscriptionStats {
+        name: "accounting".to_owned(),
+        is_durable: true,
+        kind: None,
+        mark_delete: Position::EARLIEST,
+        persisted_mark_delete: Position::EARLIEST,
+        expired: (0, WallTime(0)),
+        backlog_entries: 1,
+        lag,
+        individually_acked_entries: 0,
+        unacked_messages: 0,
+        blocked_on_unacked: false,
+        replay_entries: 0,
+        retried_entries: 0,
+        dead_letters: 0,
+        delayed_entries: 0,
+        delayed_index_bytes: 0,
+        messages_out: 0,
+        bytes_out: 0,
+        last_flow_at: WallTime(0),
+        mark_delete_advanced_at: WallTime(0),
+        messages_dropped: 0,
+        acks_ignored: 0,
+        acked_by_broker: 0,
+        filtered: FilterTotals::default(),
+        damaged_entries_seen: 0,
+        cursor_saves: 1,
+        cursor_save_failures: 0,
+        active: None,
+        key_shared: None,
+        consumers: Vec::new(),
+    };
+    let stats = TopicStats {
+        messages_in: 1,
+        bytes_in: 1200,
+        subscriptions: vec![subscription],
+        ..TopicStats::default()
+    };
+    TopicStatsEntry {
+        topic,
+        is_loaded,
+        stats,
+    }
+}
+
+fn render(
+    all: impl Iterator<Item = TopicStatsEntry>,
+    rates: &mut ShardRates,
+    now: Now,
+) -> MetricsText {
+    let mut collected = Samples::new("standalone");
+    let mut scrape = rates.begin_scrape(now.instant);
+    for snapshot in all {
+        scrape.write(&snapshot, now.wall, &mut collected);
+    }
+    scrape.finish();
+    collected.finish(TRAILER.to_owned())
+}
+
+#[test]
+fn each_metric_appears_once_with_valid_samples() {
+    let all = (100..400).map(|number| with_a_backlog(number, number % 3 == 0));
+    let body = text(render(
+        all,
+        &mut ShardRates::default(),
+        Now::at_millis(5000),
+    ));
+    let (mut names, mut current, mut samples) = (BTreeSet::new(), "", 0);
+    for line in body.lines() {
+        if let Some(line) = line.strip_prefix("# TYPE ") {
+            current = line.split_once(' ').unwrap().0;
+            assert!(names.insert(current), "{current} twice");
+            continue;
+        }
+        let (name, rest) = line.split_once('{').unwrap();
+        assert_eq!(name, current);
+        let (labels, value) = rest.rsplit_once("} ").unwrap();
+        assert!(labels.starts_with("cluster=\"standalone\",namespace=\"public/default\",topic="));
+        value.parse::<f64>().unwrap();
+        samples += 1;
+    }
+    assert!(samples > 300 * 10, "{samples}");
+    let backlog = "pulsar_msg_backlog{cluster=\"standalone\",namespace=\"public/default\",\
+                   topic=\"persistent://public/default/orders-of-customer-398\"} 1\n";
+    assert!(body.contains(backlog), "{body}");
+}
+
+/// The promise for a hundred thousand topics leaves some twenty megabytes for those who look at them: two at a time.
+#[test]
+fn scraping_many_unloaded_topics_uses_little_memory() {
+    const TOPICS: usize = 20_000;
+    // Names are shared with the desk.
+    let names: Vec<TopicStatsEntry> = (0..TOPICS)
+        .map(|number| with_a_backlog(100_000 + number, false))
+        .collect();
+    let mut rates = ShardRates::default();
+    let mut length = 0;
+    for scrape in 1..=2 {
+        let now = Now::at_millis(scrape * 60_000);
+        let used = allocation_counter::measure(|| {
+            let body = render(names.iter().cloned(), &mut rates, now);
+            length = body.map(|piece| piece.len()).sum();
+        });
+        let each = used.bytes_max as usize / TOPICS;
+        assert!(each < 125, "look {scrape}: {each} bytes for each topic");
+        let kept = used.bytes_current.max(0) as usize / TOPICS;
+        assert!(
+            kept < 20,
+            "look {scrape}: {kept} bytes for each topic are kept"
+        );
+    }
+    assert!(length / TOPICS > 1000, "{length}");
+}

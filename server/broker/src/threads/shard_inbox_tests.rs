@@ -1,0 +1,130 @@
+//! Who does the turn: somebody always does.
+
+use super::shard_inbox::{INLINE_INPUTS_MAX, InlineExecutor, READ_BYTES_MAX, ShardInbox};
+use hulse_shard::{ShardInput, ShardRequest};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak, mpsc};
+use std::time::{Duration, Instant};
+
+/// Takes nothing; counts how often it was asked to.
+#[derive(Default)]
+struct MockExecutor {
+    calls: AtomicUsize,
+    is_busy: AtomicBool,
+}
+
+impl InlineExecutor for MockExecutor {
+    fn try_run_inline(&self) -> bool {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        !self.is_busy.load(Ordering::Relaxed)
+    }
+}
+
+fn inbox() -> (Arc<ShardInbox>, Arc<MockExecutor>) {
+    let (inbox, mock) = (Arc::new(ShardInbox::default()), Arc::default());
+    let executor: Weak<MockExecutor> = Arc::downgrade(&mock);
+    inbox.set_inline_executor(executor);
+    (inbox, mock)
+}
+
+fn inputs(count: usize) -> Vec<ShardInput> {
+    let ping = |id| ShardInput::Request(ShardRequest::Ping { id });
+    (0..count as u64).map(ping).collect()
+}
+
+fn submit(inbox: &ShardInbox, count: usize) {
+    let credit = inbox.try_credit(1).unwrap();
+    inbox.submit(inputs(count), credit).unwrap();
+}
+
+/// Far longer than a busy machine keeps a thread waiting.
+const LONG: Duration = Duration::from_secs(30);
+
+/// Whether the desk's thread looks before this time is over; it wants no letters, so that only a call wakes it.
+fn is_woken_within(inbox: &ShardInbox, time: Duration) -> bool {
+    let deadline = Instant::now() + time;
+    inbox.set_deadline(Some(deadline));
+    inbox.wait(|| false);
+    Instant::now() < deadline
+}
+
+#[test]
+fn small_batch_runs_inline_without_a_wakeup() {
+    let (inbox, mock) = inbox();
+    submit(&inbox, INLINE_INPUTS_MAX);
+    assert_eq!(mock.calls.load(Ordering::Relaxed), 1);
+    assert!(!is_woken_within(&inbox, Duration::from_millis(20)));
+}
+
+#[test]
+fn large_batch_wakes_the_shard_thread() {
+    let (inbox, mock) = inbox();
+    submit(&inbox, INLINE_INPUTS_MAX + 1);
+    assert_eq!(mock.calls.load(Ordering::Relaxed), 0);
+    assert!(is_woken_within(&inbox, LONG));
+}
+
+/// The journal would decide about all of them while others wait to be written.
+#[test]
+fn reply_does_not_run_inline_with_many_queued_commands() {
+    let (inbox, mock) = inbox();
+    submit(&inbox, INLINE_INPUTS_MAX + 1);
+    inbox.push_inline(inputs(1));
+    assert_eq!(mock.calls.load(Ordering::Relaxed), 0);
+    inbox.take(&mut Vec::new(), true);
+    inbox.push_inline(inputs(1));
+    assert_eq!(mock.calls.load(Ordering::Relaxed), 1);
+}
+
+/// Whoever is at the desk may have taken what waits before this came.
+#[test]
+fn busy_shard_falls_back_to_a_wakeup() {
+    let (inbox, mock) = inbox();
+    mock.is_busy.store(true, Ordering::Relaxed);
+    submit(&inbox, 1);
+    assert!(is_woken_within(&inbox, LONG));
+    inbox.push_inline(inputs(1));
+    inbox.take(&mut Vec::new(), false);
+    assert!(is_woken_within(&inbox, LONG));
+}
+
+#[test]
+fn leftover_input_or_earlier_deadline_requires_a_wakeup() {
+    let (inbox, _mock) = inbox();
+    assert!(!inbox.set_deadline(None));
+    submit(&inbox, 1);
+    assert!(inbox.set_deadline(None));
+    inbox.take(&mut Vec::new(), true);
+    assert!(!inbox.set_deadline(None));
+    let waiter = Arc::clone(&inbox);
+    let thread = std::thread::spawn(move || waiter.wait(|| true));
+    // Until it sleeps, there is nobody who must hear of it.
+    let mut deadline = Instant::now() + Duration::from_secs(3600);
+    while !inbox.set_deadline(Some(deadline)) {
+        deadline -= Duration::from_millis(1);
+        std::thread::yield_now();
+    }
+    inbox.wake();
+    thread.join().unwrap();
+}
+
+/// A thousand subscriptions may have asked for a read each.
+#[test]
+fn readers_block_at_the_read_limit() {
+    let (inbox, _) = inbox();
+    inbox.push_read(inputs(1), READ_BYTES_MAX);
+    let (done, is_done) = mpsc::channel();
+    let reader = Arc::clone(&inbox);
+    let thread = std::thread::spawn(move || {
+        reader.push_read(inputs(1), 1);
+        done.send(()).unwrap();
+    });
+    let waits = is_done.recv_timeout(Duration::from_millis(20));
+    assert_eq!(waits, Err(mpsc::RecvTimeoutError::Timeout));
+    let mut taken = Vec::new();
+    inbox.take(&mut taken, false);
+    assert_eq!(taken.len(), 1);
+    thread.join().unwrap();
+    inbox.take(&mut taken, false);
+    assert_eq!(taken.len(), 2);
+}

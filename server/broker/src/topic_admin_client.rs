@@ -1,0 +1,277 @@
+//! Asks topics whether they exist, which schemas they have, to end themselves or to do a task, on behalf of a page: a
+//! session without a connection.
+
+use crate::context::BrokerContext;
+use crate::registry::Mailbox;
+use crate::threads::shard_inbox::ShardInbox;
+use hulse_events::{
+    AdminOp, AdminResult, BrokerError, ErrorCode, SchemaRequest, SessionEvent, ToTopic,
+    TopicCommand, VersionedSchema, schema_owner,
+};
+use hulse_model::{Position, RequestId, SessionId, TopicName};
+use hulse_shard::ShardInput;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+/// How long a page waits for a topic's answer.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A question's outcome.
+enum TopicResponse {
+    /// The number of partitions, 0 if it is not partitioned.
+    Topic(Result<u32, BrokerError>),
+    /// There is none, and so many partitions are to be made.
+    NeedsAutoCreate(u32),
+    Schema(Result<Option<VersionedSchema>, BrokerError>),
+    Schemas(Result<Vec<VersionedSchema>, BrokerError>),
+    Admin(Result<AdminResult, BrokerError>),
+    LastMessage(LastMessage),
+}
+
+/// The last message of a topic.
+#[derive(Clone, Copy, Debug)]
+pub struct LastMessage {
+    /// Its entry; (-1, -1) if there is none.
+    pub position: Position,
+    /// Its index, if the entry is a batch.
+    pub batch_index: Option<u32>,
+}
+
+/// The session that pages ask with.
+pub struct TopicAdminClient {
+    broker: Arc<BrokerContext>,
+    session: SessionId,
+    pending: Mutex<PendingRequests>,
+}
+
+#[derive(Default)]
+struct PendingRequests {
+    last_id: RequestId,
+    senders: BTreeMap<RequestId, oneshot::Sender<TopicResponse>>,
+}
+
+impl TopicAdminClient {
+    /// Opens the session; a task hands its letters to those who wait.
+    pub fn start(broker: Arc<BrokerContext>) -> Arc<TopicAdminClient> {
+        let (session, mailbox) = broker.registry.register_internal();
+        let client = Arc::new(TopicAdminClient {
+            broker,
+            session,
+            pending: Mutex::default(),
+        });
+        tokio::spawn(Arc::clone(&client).dispatch_responses(mailbox));
+        client
+    }
+
+    /// Whether a topic exists (or may be created on use), and its number of partitions.
+    pub async fn find(&self, topic: TopicName, may_create: bool) -> Result<u32, BrokerError> {
+        let command = |request_id| TopicCommand::FindTopic {
+            request_id,
+            may_create,
+        };
+        match self.request(topic.clone(), command).await {
+            Some(TopicResponse::Topic(response)) => response,
+            Some(TopicResponse::NeedsAutoCreate(partitions)) => {
+                self.broker.auto_create_partitioned(topic, partitions).await
+            }
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// The same for a page that only asks: one that would be made on use is not made for it.
+    pub async fn lookup(&self, topic: TopicName) -> Result<u32, BrokerError> {
+        let command = |request_id| TopicCommand::FindTopic {
+            request_id,
+            may_create: true,
+        };
+        match self.request(topic, command).await {
+            Some(TopicResponse::Topic(response)) => response,
+            Some(TopicResponse::NeedsAutoCreate(partitions)) => Ok(partitions),
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// Deletes a topic with all it holds; one that has producers or consumers only with `force`.
+    pub async fn delete(&self, topic: TopicName, force: bool) -> Result<(), BrokerError> {
+        let command = |request_id| TopicCommand::DeleteTopic { request_id, force };
+        match self.request(topic, command).await {
+            Some(TopicResponse::Topic(response)) => response.map(drop),
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// Does something to a topic that exists.
+    pub async fn execute(
+        &self,
+        topic: &TopicName,
+        op: AdminOp,
+    ) -> Result<AdminResult, BrokerError> {
+        let op = Box::new(op);
+        let command = |request_id| TopicCommand::Admin { request_id, op };
+        match self.request(topic.clone(), command).await {
+            Some(TopicResponse::Admin(result)) => result,
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// The last message of a topic that exists.
+    pub async fn last_message(&self, topic: &TopicName) -> Result<LastMessage, BrokerError> {
+        let op = Box::new(AdminOp::LastMessage);
+        let command = |request_id| TopicCommand::Admin { request_id, op };
+        match self.request(topic.clone(), command).await {
+            Some(TopicResponse::LastMessage(last)) => Ok(last),
+            Some(TopicResponse::Admin(Err(error))) => Err(error),
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// What the registry says of a topic's schemas.
+    pub async fn schema(
+        &self,
+        topic: &TopicName,
+        request: SchemaRequest,
+    ) -> Result<Option<VersionedSchema>, BrokerError> {
+        match self.request_schema(topic, request).await? {
+            Some(TopicResponse::Schema(response)) => response,
+            _ => Err(timeout_error()),
+        }
+    }
+
+    /// All versions of a topic's schema that count, oldest first.
+    pub async fn schemas(&self, topic: &TopicName) -> Result<Vec<VersionedSchema>, BrokerError> {
+        match self.request_schema(topic, SchemaRequest::All).await? {
+            Some(TopicResponse::Schemas(response)) => response,
+            _ => Err(timeout_error()),
+        }
+    }
+
+    async fn request_schema(
+        &self,
+        topic: &TopicName,
+        request: SchemaRequest,
+    ) -> Result<Option<TopicResponse>, BrokerError> {
+        let schema_topic = schema_owner(topic)
+            .map_err(|error| BrokerError::new(ErrorCode::InvalidTopicName, error.to_string()))?;
+        let command = |request_id| TopicCommand::Schema {
+            request_id,
+            request,
+        };
+        Ok(self.request(schema_topic, command).await)
+    }
+
+    async fn request(
+        &self,
+        topic: TopicName,
+        command: impl FnOnce(RequestId) -> TopicCommand,
+    ) -> Option<TopicResponse> {
+        let (sender, receiver) = oneshot::channel();
+        let request_id = {
+            let mut pending = self.lock();
+            pending.last_id += 1;
+            let id = pending.last_id;
+            pending.senders.insert(id, sender);
+            id
+        };
+        let round_trip = self.send(topic, command(request_id), receiver);
+        let response = timeout(RESPONSE_TIMEOUT, round_trip).await.ok().flatten();
+        self.lock().senders.remove(&request_id);
+        response
+    }
+
+    async fn send(
+        &self,
+        topic: TopicName,
+        command: TopicCommand,
+        receiver: oneshot::Receiver<TopicResponse>,
+    ) -> Option<TopicResponse> {
+        let inbox = self.broker.inboxes.get(self.broker.shard_of(&topic))?;
+        let command = ToTopic {
+            topic,
+            session: self.session,
+            command,
+        };
+        let credit = Arc::clone(inbox)
+            .credit(ShardInbox::cost(1, 0))
+            .await
+            .ok()?;
+        inbox
+            .submit(vec![ShardInput::Command(command)], credit)
+            .ok()?;
+        receiver.await.ok()
+    }
+
+    async fn dispatch_responses(self: Arc<Self>, mut mailbox: Mailbox) {
+        while let Some(batch) = mailbox.recv().await {
+            for event in batch.events {
+                let (request_id, response) = match event {
+                    SessionEvent::TopicFound {
+                        request_id,
+                        partitions,
+                    } => (request_id, TopicResponse::Topic(Ok(partitions))),
+                    SessionEvent::TopicNeedsCreation {
+                        request_id,
+                        partitions,
+                    } => (request_id, TopicResponse::NeedsAutoCreate(partitions)),
+                    SessionEvent::TopicDeleted { request_id } => {
+                        (request_id, TopicResponse::Topic(Ok(0)))
+                    }
+                    SessionEvent::TopicRejected { request_id, error } => {
+                        (request_id, TopicResponse::Topic(Err(error)))
+                    }
+                    SessionEvent::Schema { request_id, result } => {
+                        (request_id, TopicResponse::Schema(result))
+                    }
+                    SessionEvent::Schemas { request_id, result } => {
+                        (request_id, TopicResponse::Schemas(result))
+                    }
+                    SessionEvent::AdminDone { request_id, result } => {
+                        (request_id, TopicResponse::Admin(result))
+                    }
+                    SessionEvent::Unsubscribed { request_id, .. }
+                    | SessionEvent::SeekDone { request_id, .. } => {
+                        (request_id, TopicResponse::Admin(Ok(AdminResult::Done)))
+                    }
+                    SessionEvent::AckDone {
+                        request_id, error, ..
+                    } => {
+                        let result = error.map_or(Ok(AdminResult::Done), Err);
+                        (request_id, TopicResponse::Admin(result))
+                    }
+                    SessionEvent::RequestRejected { request_id, error } => {
+                        (request_id, TopicResponse::Admin(Err(error)))
+                    }
+                    SessionEvent::LastMessageId {
+                        request_id,
+                        position,
+                        batch_index,
+                        ..
+                    } => {
+                        let last = LastMessage {
+                            position,
+                            batch_index,
+                        };
+                        (request_id, TopicResponse::LastMessage(last))
+                    }
+                    // Nothing else was asked for.
+                    _ => continue,
+                };
+                if let Some(sender) = self.lock().senders.remove(&request_id) {
+                    drop(sender.send(response));
+                }
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, PendingRequests> {
+        // Nothing that can panic runs under this lock.
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn timeout_error() -> BrokerError {
+    let text = "the topic did not answer in time; try again";
+    BrokerError::new(ErrorCode::ServiceNotReady, text)
+}

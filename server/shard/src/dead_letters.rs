@@ -1,0 +1,56 @@
+//! The courier beside the desk: its letters go to topics of any shard, and topics answer it like a session.
+
+use crate::{Shard, ShardInput, ShardOutputs, Work};
+use hulse_dead_letter::{DeadLetterEffect, DeadLetterInput, shard_of};
+use hulse_events::ToSession;
+use hulse_model::{Now, ShardId};
+use hulse_topic_manager::ManagerInput;
+use std::collections::VecDeque;
+
+impl Shard {
+    pub(crate) fn handle_dead_letter_input(
+        &mut self,
+        now: Now,
+        input: DeadLetterInput,
+        outputs: &mut ShardOutputs,
+    ) {
+        let mut effects = Vec::new();
+        self.dead_letters.handle(now, input, &mut effects);
+        for effect in effects {
+            match effect {
+                DeadLetterEffect::Response(topic, response) => {
+                    let response = ManagerInput::DeadLetterResponse { topic, response };
+                    self.work.push_back(Work::Manager(response));
+                }
+                DeadLetterEffect::Command(command) => {
+                    let (own, shards) = self.shard_index;
+                    let to = ShardId::for_topic(&command.topic, shards);
+                    match to == own {
+                        true => self.handle_command(now, command, outputs),
+                        false => outputs.cross_shard.push((to, ShardInput::Command(command))),
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A letter to a session leaves the shard, unless it is for its own courier.
+pub(crate) fn route_event(
+    (own, _): (ShardId, usize),
+    event: ToSession,
+    work: &mut VecDeque<Work>,
+    outputs: &mut ShardOutputs,
+) {
+    match shard_of(event.session) {
+        None => outputs.events.push(event),
+        Some(shard) if shard == own => {
+            let event = DeadLetterInput::Event(event.event);
+            work.push_back(Work::DeadLetter(event));
+        }
+        Some(shard) => {
+            let event = ShardInput::DeadLetterEvent(event.event);
+            outputs.cross_shard.push((shard, event));
+        }
+    }
+}

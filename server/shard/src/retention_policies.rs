@@ -1,0 +1,37 @@
+//! How long something is kept, as namespaces and topics say it. When that changes, those who sleep have to look again.
+
+use hulse_events::{BacklogQuota, Policies, Retention};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// What was said last, by the name of the namespace or topic; of those who say something.
+#[derive(Debug, Default)]
+pub(crate) struct RetentionTracker(BTreeMap<String, RetentionPolicies>);
+
+#[derive(Debug, Default, PartialEq)]
+struct RetentionPolicies {
+    message_ttl: Option<Duration>,
+    retention: Option<Retention>,
+    backlog_bytes: Option<BacklogQuota>,
+    backlog_age: Option<BacklogQuota>,
+}
+
+impl RetentionTracker {
+    /// These policies hold now. Whether they say something else than before of how long something is kept.
+    pub(crate) fn update(&mut self, scope: &str, policies: &Policies) -> bool {
+        let current = RetentionPolicies {
+            message_ttl: policies.message_ttl,
+            retention: policies.retention,
+            backlog_bytes: policies.backlog_bytes,
+            backlog_age: policies.backlog_age,
+        };
+        if current == RetentionPolicies::default() {
+            return self.0.remove(scope).is_some();
+        }
+        let changed = self.0.get(scope) != Some(&current);
+        if changed {
+            self.0.insert(scope.to_owned(), current);
+        }
+        changed
+    }
+}

@@ -1,0 +1,105 @@
+//! What a topic keeps for a while goes when the while is over, whoever is awake then.
+
+use super::Fixture;
+use crate::{ShardInput, ShardOutputs};
+use hulse_bookie::{BookieReply, BookieRequest};
+use hulse_events::TopicCommand;
+use hulse_model::{Instant, Now};
+
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+
+impl Fixture {
+    /// Time passes; the shard is woken when it wants to be.
+    pub(super) fn advance(&mut self, millis: u64) {
+        let end = self.millis + millis;
+        loop {
+            self.run_until_idle();
+            // A turn without inputs only says when the next one is due.
+            let mut outputs = ShardOutputs::default();
+            let now = Now::at_millis(self.millis);
+            self.shard.step(now, &mut self.inputs, &mut outputs);
+            let due = outputs
+                .next_deadline
+                .map_or(u64::MAX, |Instant(at)| at.div_ceil(1_000_000));
+            if due > end {
+                break;
+            }
+            self.millis = self.millis.max(due);
+            self.inputs.push(ShardInput::Timeout);
+        }
+        self.millis = self.millis.max(end);
+    }
+
+    fn ledgers(&mut self) -> usize {
+        let replies = self.bookie.turn(vec![BookieRequest::Ledgers { ticket: 0 }]);
+        let ledgers = replies.into_iter().find_map(|reply| match reply {
+            BookieReply::Ledgers { ledgers, .. } => Some(ledgers.len()),
+            _ => None,
+        });
+        ledgers.expect("an answer")
+    }
+
+    /// Somebody publishes to a topic that nobody subscribes to, and leaves.
+    fn with_unloaded_topic() -> Fixture {
+        let mut fixture = Fixture::new();
+        fixture.producer();
+        fixture.publish(0);
+        fixture.send(TopicCommand::SessionClosed);
+        fixture.advance(2 * MINUTE);
+        assert!(fixture.shard.is_idle(), "the topic sleeps");
+        assert_eq!(fixture.ledgers(), 1, "for those who subscribe later");
+        fixture
+    }
+}
+
+#[test]
+fn unloaded_topic_trims_expired_data() {
+    let mut fixture = Fixture::with_unloaded_topic();
+    fixture.advance(3 * HOUR);
+    assert_eq!(fixture.ledgers(), 1);
+    fixture.advance(HOUR);
+    assert_eq!(fixture.ledgers(), 0);
+    assert!(fixture.shard.is_idle(), "it sleeps again");
+}
+
+#[test]
+fn unloaded_topic_is_trimmed_after_restart() {
+    let mut fixture = Fixture::with_unloaded_topic();
+    fixture.restart();
+    fixture.advance(3 * HOUR);
+    assert_eq!(fixture.ledgers(), 1);
+    fixture.advance(HOUR);
+    assert_eq!(fixture.ledgers(), 0);
+}
+
+#[test]
+fn full_disk_trims_unloaded_topics() {
+    let mut fixture = Fixture::with_unloaded_topic();
+    fixture
+        .inputs
+        .push(ShardInput::DiskChanged { is_full: true });
+    fixture.advance(MINUTE);
+    assert_eq!(fixture.ledgers(), 0);
+}
+
+/// Somebody who only asks where the topic is does not open its log.
+#[test]
+fn lookup_does_not_cancel_scheduled_trim() {
+    let lookup = || TopicCommand::FindTopic {
+        request_id: 1,
+        may_create: false,
+    };
+    let mut fixture = Fixture::with_unloaded_topic();
+    fixture.send(lookup());
+    assert!(fixture.shard.is_idle());
+    fixture.advance(4 * HOUR);
+    assert_eq!(fixture.ledgers(), 0);
+
+    // The same while a start looks which topics have anything.
+    let mut fixture = Fixture::with_unloaded_topic();
+    fixture.restart();
+    fixture.send(lookup());
+    fixture.advance(4 * HOUR);
+    assert_eq!(fixture.ledgers(), 0);
+}

@@ -1,0 +1,694 @@
+//! The broker without its sockets and threads: shards, one bookie, a metadata store, a session for each connection.
+
+use bytes::Bytes;
+use hulse_bookie::{Bookie, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_disk_log::LogSettings;
+use hulse_events::{
+    AdminOp, AdminResult, BrokerError, ClusterUrl, Policies, SessionEvent, ToTopic, TopicCommand,
+    TopicListRequest,
+};
+use hulse_io::Disk;
+use hulse_metadata_store::memory::MemoryStore;
+use hulse_metadata_store::{Expect, KeyKind, MetadataRequest};
+use hulse_model::{
+    Instant, NamespaceName, Now, RequestId, SessionId, ShardId, TopicName, WallTime,
+};
+use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_resources::pattern::TopicPattern;
+use hulse_resources::{ResourceOp, ResourceRequest, Step};
+use hulse_session::{
+    AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WriteToken, WrittenFrames,
+};
+use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardSettings};
+use hulse_sim_io::{OpKind, SimDice, SimDisk};
+use hulse_topic::{ProducerNameGenerator, Topic, TopicSettings};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What reached a client.
+pub enum ClientEvent {
+    Frame(Box<BaseCommand>, Option<Bytes>),
+    /// The broker closed the connection.
+    Closed(String),
+}
+
+/// Whether a connection's client takes what the broker writes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Socket {
+    Read,
+    /// What is written waits in the socket.
+    Full,
+    /// What is written gets lost, and the broker does not know.
+    Lost,
+}
+
+struct Connection {
+    session: Session,
+    socket: Socket,
+    waiting: Vec<(BaseCommand, Option<Bytes>, WriteToken)>,
+    received: Vec<ClientEvent>,
+    closed: bool,
+}
+
+struct ShardState {
+    shard: Shard,
+    inputs: Vec<ShardInput>,
+    next_deadline: Option<Instant>,
+}
+
+/// A broker's life is from `open` to `kill`; disk and metadata outlive it.
+pub struct TestBroker {
+    shard_count: usize,
+    pub topic_settings: TopicSettings,
+    pub session_settings: SessionSettings,
+    disk: SimDisk,
+    rng: SimDice,
+    metadata: MemoryStore,
+    instant: Instant,
+    start_count: u32,
+    shards: Vec<ShardState>,
+    bookie: Option<Bookie>,
+    bookie_inbox: Vec<(usize, BookieRequest)>,
+    pub disk_stalls: bool,
+    connections: BTreeMap<SessionId, Connection>,
+    last_session: u64,
+    /// Answers to tasks.
+    responses: Vec<(RequestId, AdminResponse)>,
+    reports: Vec<String>,
+    /// Where the cluster's topics are, if not here; said to the desks whenever the broker starts.
+    migrated_to: Option<String>,
+}
+
+/// What became of a task.
+pub type AdminResponse = Result<AdminResult, BrokerError>;
+
+/// Who gives tasks, and is not connected.
+const ADMIN_SESSION: SessionId = SessionId(0);
+
+/// Turns without a time passing, after which somebody must be talking to himself.
+const STEPS_MAX: usize = 10_000;
+
+impl TestBroker {
+    pub fn new(shard_count: usize) -> TestBroker {
+        let mut metadata = MemoryStore::well_behaved();
+        let mut rng = SimDice::new(1);
+        metadata.submit(vec![MetadataRequest::Put {
+            ticket: 0,
+            path: "/admin/policies/public/default".to_owned(),
+            value: Bytes::from_static(b"{}"),
+            expect: Expect::Absent,
+            kind: KeyKind::Persistent,
+        }]);
+        metadata.turn(&mut rng);
+        let url = "pulsar://localhost:6650".to_owned();
+        TestBroker {
+            shard_count,
+            topic_settings: TopicSettings::default(),
+            session_settings: SessionSettings::with_service_urls(url, None),
+            disk: SimDisk::new(),
+            rng,
+            metadata,
+            instant: Instant(1_000_000_000),
+            start_count: 0,
+            shards: Vec::new(),
+            bookie: None,
+            bookie_inbox: Vec::new(),
+            disk_stalls: false,
+            connections: BTreeMap::new(),
+            last_session: 0,
+            responses: Vec::new(),
+            reports: Vec::new(),
+            migrated_to: None,
+        }
+    }
+
+    pub fn is_open(&self) -> bool {
+        self.bookie.is_some()
+    }
+
+    pub fn open(&mut self) {
+        let settings = LogSettings {
+            segment_bytes: 1024 * 1024,
+            ..LogSettings::new("log", [7; 16])
+        };
+        let bookie = Bookie::open(Arc::new(self.disk.clone()), settings);
+        self.bookie = Some(bookie.expect("the log opens"));
+        self.start_count += 1;
+        for number in 0..self.shard_count {
+            let prefix = format!("here-{}", self.start_count);
+            let settings = ShardSettings {
+                shard_index: (ShardId(number as u32), self.shard_count),
+                topic: Arc::new(self.topic_settings.clone()),
+                names: Arc::new(ProducerNameGenerator::new(
+                    prefix,
+                    number as u64,
+                    self.shard_count as u64,
+                )),
+                log: hulse_topic_log::Settings::default(),
+            };
+            let mut ledgers = LocalLedgerStore::new("here:3181");
+            let mut effects = Vec::new();
+            if number == 0 {
+                ledgers.start(&mut effects);
+            }
+            for effect in effects {
+                if let LocalEffect::Bookie(request) = effect {
+                    self.bookie_inbox.push((number, request));
+                }
+            }
+            self.shards.push(ShardState {
+                shard: Shard::new(settings, ledgers),
+                inputs: Vec::new(),
+                next_deadline: None,
+            });
+        }
+        self.migrate(self.migrated_to.clone());
+    }
+
+    /// The cluster's topics are there now, or here.
+    pub fn migrate(&mut self, to: Option<String>) {
+        let policies = Policies {
+            migrated_to: to.clone().map(|url| ClusterUrl {
+                broker: Some(url),
+                broker_tls: None,
+            }),
+            ..Policies::default()
+        };
+        self.migrated_to = to;
+        self.change_policies(&policies);
+    }
+
+    /// In this namespace messages are acknowledged after so many seconds, whoever has them.
+    pub fn set_message_ttl(&mut self, seconds: u64) {
+        self.change_policies(&Policies {
+            message_ttl: Some(Duration::from_secs(seconds)),
+            ..Policies::default()
+        });
+    }
+
+    fn change_policies(&mut self, policies: &Policies) {
+        for state in &mut self.shards {
+            state.inputs.push(ShardInput::PoliciesChanged {
+                namespace: NamespaceName::new("public", "default").expect("a namespace"),
+                policies: Box::new(policies.clone()),
+            });
+        }
+        self.run_until_idle();
+    }
+
+    /// Memory is gone with all connections; what was written but not synced is in doubt only if the power went, too.
+    pub fn kill(&mut self, power_loss: bool) {
+        self.shards.clear();
+        self.bookie = None;
+        self.bookie_inbox.clear();
+        self.connections.clear();
+        self.disk_stalls = false;
+        match power_loss {
+            true => self.disk.restart(&mut self.rng),
+            false => self.disk.kill(),
+        }
+    }
+
+    /// As a broker stops: sessions take leave, then desks save what is unsaved, then the log is closed.
+    pub fn shut_down(&mut self) {
+        let ids: Vec<SessionId> = self.connections.keys().copied().collect();
+        for id in ids {
+            self.handle_session_input(id, SessionInput::Shutdown);
+        }
+        self.run_until_idle();
+        for state in &mut self.shards {
+            state
+                .inputs
+                .push(ShardInput::Request(ShardRequest::Shutdown));
+        }
+        self.run_until_idle();
+    }
+
+    /// Tells the desks how it stands with the disk.
+    pub fn change_disk(&mut self, is_full: bool) {
+        for state in &mut self.shards {
+            state.inputs.push(ShardInput::DiskChanged { is_full });
+        }
+    }
+
+    /// Whether nothing in memory is unsaved.
+    pub fn is_idle(&self) -> bool {
+        self.shards.iter().all(|state| state.shard.is_idle())
+    }
+
+    /// The last thing a broker does.
+    pub fn close_log(&mut self) {
+        if let Some(bookie) = &mut self.bookie {
+            bookie.close().expect("a disk that works");
+        }
+    }
+
+    pub fn connect(&mut self) -> SessionId {
+        self.last_session += 1;
+        let id = SessionId(self.last_session);
+        let settings = Arc::new(self.session_settings.clone());
+        let address = format!("client:{}", id.0);
+        let connection = Connection {
+            session: Session::new(id, settings, Arc::new(AllowAll), address, self.now()),
+            socket: Socket::Read,
+            waiting: Vec::new(),
+            received: Vec::new(),
+            closed: false,
+        };
+        self.connections.insert(id, connection);
+        id
+    }
+
+    pub fn send(&mut self, id: SessionId, command: Cmd, payload: Option<Bytes>) {
+        let command = BaseCommand::new(command);
+        command.validate().expect("clients send whole commands");
+        self.handle_session_input(id, SessionInput::Frame(Frame { command, payload }));
+    }
+
+    pub fn disconnect(&mut self, id: SessionId) {
+        self.handle_session_input(id, SessionInput::Disconnected);
+        self.connections.remove(&id);
+    }
+
+    /// What waited is written if the client reads again.
+    pub fn set_socket(&mut self, id: SessionId, socket: Socket) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        connection.socket = socket;
+        for (command, payload, token) in std::mem::take(&mut connection.waiting) {
+            self.write(id, command, payload, token);
+        }
+    }
+
+    /// What the broker has written and the client has not read.
+    pub fn waiting_in_socket(&self, id: SessionId) -> Vec<(BaseCommand, Bytes)> {
+        let waiting = self
+            .connections
+            .get(&id)
+            .map(|connection| &connection.waiting);
+        let messages = waiting.into_iter().flatten();
+        messages
+            .filter_map(|(command, payload, _)| Some((command.clone(), payload.clone()?)))
+            .collect()
+    }
+
+    pub fn take_received(&mut self) -> Vec<(SessionId, ClientEvent)> {
+        let mut received = Vec::new();
+        for (id, connection) in &mut self.connections {
+            received.extend(connection.received.drain(..).map(|event| (*id, event)));
+        }
+        received
+    }
+
+    pub fn take_admin_responses(&mut self) -> Vec<(RequestId, AdminResponse)> {
+        std::mem::take(&mut self.responses)
+    }
+
+    pub fn take_reports(&mut self) -> Vec<String> {
+        let mut reports = std::mem::take(&mut self.reports);
+        reports.sort();
+        reports
+    }
+
+    /// Turns until nobody has anything to say.
+    pub fn run_until_idle(&mut self) {
+        for _ in 0..STEPS_MAX {
+            if !self.step() {
+                return;
+            }
+        }
+        panic!("somebody talks without end");
+    }
+
+    /// Somebody who is not connected wants something done.
+    pub fn submit_admin_op(&mut self, request_id: RequestId, topic: TopicName, op: AdminOp) {
+        let shard = self.shard_of(&topic);
+        let op = Box::new(op);
+        let message = ToTopic {
+            topic,
+            session: ADMIN_SESSION,
+            command: TopicCommand::Admin { request_id, op },
+        };
+        if let Some(state) = self.shards.get_mut(shard) {
+            state.inputs.push(ShardInput::Command(message));
+        }
+        self.run_until_idle();
+    }
+
+    /// When somebody next wants to be told the time.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let shards = self.shards.iter().filter_map(|state| state.next_deadline);
+        let open = self
+            .connections
+            .values()
+            .filter(|connection| !connection.closed);
+        shards
+            .chain(open.map(|connection| connection.session.next_deadline()))
+            .min()
+    }
+
+    pub fn instant(&self) -> Instant {
+        self.instant
+    }
+
+    /// The time is this; whoever waited for it is told.
+    pub fn advance_to(&mut self, instant: Instant) {
+        self.instant = instant.max(self.instant);
+        let due = |connection: &Connection| {
+            !connection.closed && connection.session.next_deadline() <= self.instant
+        };
+        let ids: Vec<SessionId> = self
+            .connections
+            .iter()
+            .filter(|(_, connection)| due(connection))
+            .map(|(id, _)| *id)
+            .collect();
+        for id in ids {
+            self.handle_session_input(id, SessionInput::Timeout);
+        }
+        self.run_until_idle();
+    }
+
+    pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
+        self.shards
+            .get(self.shard_of(name))?
+            .shard
+            .manager()
+            .topic(name)
+    }
+
+    /// Non-persistent topics in use.
+    fn non_persistent_topics(&self, namespace: &NamespaceName) -> Vec<String> {
+        let shards = self.shards.iter();
+        let topics = shards.flat_map(|state| state.shard.manager().topics());
+        let mut names: Vec<String> = topics
+            .filter(|topic| topic.is_live_non_persistent() && topic.name().namespace() == namespace)
+            .map(|topic| topic.name().to_string())
+            .collect();
+        names.sort();
+        names
+    }
+
+    pub fn check(&self) {
+        let topics = self
+            .shards
+            .iter()
+            .flat_map(|state| state.shard.manager().topics());
+        for topic in topics {
+            topic.check();
+            assert_eq!(topic.find_stalled(), None, "{} stalls", topic.name());
+            let unexplained = topic.find_unexplained(self.now());
+            assert_eq!(unexplained, None, "{}: nobody knows why", topic.name());
+        }
+    }
+
+    /// As the broker's threads and the simulator share out topics.
+    pub fn shard_of(&self, topic: &TopicName) -> usize {
+        ShardId::for_topic(topic, self.shard_count).index()
+    }
+
+    pub fn shard_count(&self) -> usize {
+        self.shard_count
+    }
+
+    /// A byte of what was written goes bad; false: nothing like it is on the disk.
+    pub fn corrupt(&self, text: &[u8]) -> bool {
+        let found = self.find_on_disk(text);
+        found.is_some_and(|(path, at)| {
+            self.disk.flip(&path, at, 1);
+            true
+        })
+    }
+
+    /// Reads of the file in which this lies fail from now on; false: nothing like it is on the disk.
+    pub fn fail_reads(&self, text: &[u8]) -> bool {
+        let found = self.find_on_disk(text);
+        found.is_some_and(|(bad, _)| {
+            self.disk.inject(Box::new(move |operation| {
+                let hits = operation.kind == OpKind::Read && operation.path == bad;
+                hits.then(|| std::io::Error::other("bad sector"))
+            }));
+            true
+        })
+    }
+
+    /// The disk is well again.
+    pub fn heal_disk(&self) {
+        self.disk.heal();
+    }
+
+    fn find_on_disk(&self, text: &[u8]) -> Option<(String, u64)> {
+        let names = self
+            .disk
+            .list("log/segments")
+            .or_else(|_| self.disk.list("log"));
+        let names = names.expect("the log's directory").into_iter();
+        let mut paths =
+            names.flat_map(|name| [format!("log/segments/{name}"), format!("log/{name}")]);
+        paths.find_map(|path| {
+            let bytes = self.disk.bytes_of(&path).unwrap_or_default();
+            let at = bytes
+                .windows(text.len())
+                .position(|window| window == text)?;
+            Some((path, at as u64))
+        })
+    }
+
+    /// Somebody else writes into the metadata store.
+    pub fn overwrite_metadata(&mut self, path: &str, value: &'static [u8]) {
+        let value = Some(Bytes::from_static(value));
+        self.metadata.interfere(path, value).expect("a path");
+    }
+
+    pub fn now(&self) -> Now {
+        Now {
+            instant: self.instant,
+            wall: WallTime(self.instant.0 / 1_000_000),
+        }
+    }
+
+    /// One turn of everybody who has something to do; false if nobody had.
+    fn step(&mut self) -> bool {
+        let mut progressed = false;
+        for number in 0..self.shards.len() {
+            progressed |= self.step_shard(number);
+        }
+        if !self.disk_stalls && !self.bookie_inbox.is_empty() {
+            progressed = true;
+            self.step_bookie();
+        }
+        progressed
+    }
+
+    fn step_shard(&mut self, number: usize) -> bool {
+        let now = self.now();
+        let Some(state) = self.shards.get_mut(number) else {
+            return false;
+        };
+        if state
+            .next_deadline
+            .is_some_and(|instant| instant <= now.instant)
+        {
+            state.inputs.push(ShardInput::Timeout);
+        }
+        if state.inputs.is_empty() {
+            return false;
+        }
+        let mut outputs = ShardOutputs::default();
+        state.shard.step(now, &mut state.inputs, &mut outputs);
+        state.next_deadline = outputs.next_deadline;
+        let requests = outputs.bookie.into_iter().map(|request| (number, request));
+        self.bookie_inbox.extend(requests);
+        self.metadata.tell_time(now.wall);
+        self.metadata.submit(outputs.metadata);
+        let replies = self.metadata.turn(&mut self.rng);
+        state
+            .inputs
+            .extend(replies.into_iter().map(ShardInput::Metadata));
+        let reports = outputs.reports.into_iter();
+        self.reports.extend(reports.map(|(_, text)| text));
+        for (shard, input) in outputs.cross_shard {
+            if let Some(state) = self.shards.get_mut(shard.index()) {
+                state.inputs.push(input);
+            }
+        }
+        for message in outputs.events {
+            match message.event {
+                SessionEvent::AdminDone { request_id, result } => {
+                    self.responses.push((request_id, result));
+                }
+                other => self.handle_session_input(message.session, SessionInput::Event(other)),
+            }
+        }
+        true
+    }
+
+    fn step_bookie(&mut self) {
+        let Some(bookie) = &mut self.bookie else {
+            return self.bookie_inbox.clear();
+        };
+        // The bookie answers all appends in their order, then all others in theirs.
+        let (appends, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.bookie_inbox)
+            .into_iter()
+            .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
+        let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
+            appends.into_iter().chain(others).unzip();
+        let replies = bookie.turn(requests);
+        bookie.rewrite_now();
+        assert_eq!(replies.len(), callers.len(), "replies of the bookie");
+        for (caller, reply) in callers.into_iter().zip(replies) {
+            if let Some(state) = self.shards.get_mut(caller) {
+                state.inputs.push(ShardInput::Bookie(reply));
+            }
+        }
+    }
+
+    fn handle_session_input(&mut self, id: SessionId, input: SessionInput) {
+        let now = self.now();
+        let Some(connection) = self.connections.get_mut(&id) else {
+            // A letter to a session that is gone is dropped.
+            return;
+        };
+        let mut effects = Vec::new();
+        connection.session.handle(now, input, &mut effects);
+        for effect in effects {
+            match effect {
+                SessionEffect::SendFrame(frame) => {
+                    frame
+                        .command
+                        .validate()
+                        .expect("the broker sends whole commands");
+                    self.write(id, frame.command, frame.payload, frame.token);
+                }
+                SessionEffect::Command(message) => self.route_command(message),
+                SessionEffect::ListTopics(request) => self.list_topics(id, request),
+                SessionEffect::CreatePartitionedTopic {
+                    request_id,
+                    topic,
+                    partitions,
+                } => {
+                    let request = ResourceRequest::AutoCreatePartitioned {
+                        topic,
+                        partitions,
+                        limit: 0,
+                    };
+                    let count = self
+                        .run_resource_request(request)
+                        .as_u64()
+                        .expect("a number");
+                    let message = SessionEvent::TopicFound {
+                        request_id,
+                        partitions: u32::try_from(count).expect("a small number"),
+                    };
+                    self.handle_session_input(id, SessionInput::Event(message));
+                }
+                SessionEffect::EndWatch { .. }
+                | SessionEffect::WakeAt(_)
+                | SessionEffect::PauseReading
+                | SessionEffect::ResumeReading => {}
+                SessionEffect::Close { reason } => self.close_connection(id, &reason.to_string()),
+            }
+        }
+    }
+
+    /// As the broker's clerk does it.
+    fn list_topics(&mut self, id: SessionId, request: TopicListRequest) {
+        let non_persistent_topics = match request.non_persistent {
+            true => self.non_persistent_topics(&request.namespace),
+            false => Vec::new(),
+        };
+        let response = self.run_resource_request(ResourceRequest::Topics {
+            namespace: request.namespace,
+            with_system_topics: false,
+            must_exist: false,
+        });
+        let pattern = request
+            .pattern
+            .and_then(|pattern| TopicPattern::parse(&pattern).ok());
+        let names = response
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|name| name.as_str())
+            .filter(|_| request.persistent);
+        let names = non_persistent_topics
+            .iter()
+            .map(String::as_str)
+            .chain(names);
+        let wanted = names.filter(|name| {
+            let topic = TopicName::parse(name).expect("a topic's name");
+            pattern
+                .as_ref()
+                .is_none_or(|pattern| pattern.matches(&topic))
+        });
+        let message = SessionEvent::TopicsListed {
+            request_id: request.request_id,
+            is_filtered: pattern.is_some(),
+            result: Ok(wanted.map(str::to_owned).collect()),
+        };
+        self.handle_session_input(id, SessionInput::Event(message));
+    }
+
+    /// Asks the directory, as a page of the HTTP door does.
+    pub fn run_resource_request(&mut self, request: ResourceRequest) -> serde_json::Value {
+        let mut operation = ResourceOp::new(request);
+        let mut replies = Vec::new();
+        loop {
+            match operation.advance(replies) {
+                Step::Send(requests) => {
+                    self.metadata.submit(requests);
+                    replies = self.metadata.turn(&mut self.rng);
+                }
+                Step::Done(response) => return response.expect("an answer"),
+            }
+        }
+    }
+
+    fn route_command(&mut self, message: ToTopic) {
+        let number = self.shard_of(&message.topic);
+        if let Some(state) = self.shards.get_mut(number) {
+            state.inputs.push(ShardInput::Command(message));
+        }
+    }
+
+    fn close_connection(&mut self, id: SessionId, reason: &str) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.closed = true;
+            connection
+                .received
+                .push(ClientEvent::Closed(reason.to_owned()));
+        }
+    }
+
+    fn write(
+        &mut self,
+        id: SessionId,
+        command: BaseCommand,
+        payload: Option<Bytes>,
+        token: WriteToken,
+    ) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        if connection.socket == Socket::Full {
+            return connection.waiting.push((command, payload, token));
+        }
+        if connection.socket == Socket::Read {
+            connection
+                .received
+                .push(ClientEvent::Frame(Box::new(command), payload));
+        }
+        let mut written = WrittenFrames::new();
+        written.add(token);
+        self.handle_session_input(id, SessionInput::FramesWritten(written));
+    }
+}
+
+/// For settings.
+pub fn millis(number: u64) -> Duration {
+    Duration::from_millis(number)
+}

@@ -1,0 +1,329 @@
+//! The whole standalone in one thread: shards, the bookie, the metadata store, and a session for each connection, as
+//! the real program composes them. It has no clock and no chance: what it wants done later it says in [`BrokerEffect`]s.
+
+mod admin;
+mod inspection;
+mod memory;
+mod model_checks;
+mod orphans;
+mod sessions;
+mod startup;
+
+pub use orphans::FaultHistory;
+pub use startup::{DELAY_TICK, FAILOVER_DELAY};
+
+use crate::checks::shard_checker::ShardChecker;
+use crate::checks::stalls::CheckContext;
+use crate::counts::Counts;
+use crate::history::History;
+use crate::plan::Plan;
+use crate::violation::Violation;
+use hulse_bookie::{Bookie, BookieReader, BookieReply, BookieRequest};
+use hulse_events::SessionEvent;
+use hulse_io::Preallocation;
+use hulse_ledger_store::LedgerError;
+use hulse_metadata_store::{EmbeddedStore, MetadataReply, MetadataRequest};
+use hulse_model::{Instant, Now, SessionId, ShardId, TopicName};
+use hulse_session::SessionSettings;
+use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest};
+use sessions::Connection;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// What the house wants done, sooner or later.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BrokerEffect {
+    /// Call [`SimBroker::step_shard`].
+    ShardStep(usize),
+    /// Call [`SimBroker::step_shard`] at that moment.
+    ShardWake(usize, Instant),
+    /// Call [`SimBroker::step_bookie`].
+    BookieStep,
+    /// Call [`SimBroker::step_reader`].
+    ReaderStep,
+    /// Call [`SimBroker::step_metadata`].
+    MetadataStep,
+    /// Call [`SimBroker::handle_session_events`].
+    SessionEvents(SessionId),
+    /// Call [`SimBroker::handle_timeout`] at that moment.
+    SessionWake(SessionId, Instant),
+    /// Close the connection, after everything written.
+    Close(SessionId, String),
+    /// Tell people.
+    Report(String),
+}
+
+/// The standalone, from opening to death.
+pub struct SimBroker {
+    shards: Vec<SimShard>,
+    bookie: Bookie,
+    bookie_inbox: Vec<(usize, BookieRequest)>,
+    reader: BookieReader,
+    reads: VecDeque<(usize, BookieRequest)>,
+    metadata: EmbeddedStore,
+    metadata_inbox: Vec<(usize, MetadataRequest)>,
+    connections: BTreeMap<SessionId, Connection>,
+    /// Perhaps one of them has something to write.
+    has_frames: bool,
+    session_settings: Arc<SessionSettings>,
+    shutting_down: bool,
+    segments_scanned: u32,
+    disk_is_full: bool,
+    last_admin_request_id: u64,
+    /// For sessions without connections.
+    mailboxes: BTreeMap<SessionId, Vec<SessionEvent>>,
+    /// Turns of all desks.
+    steps: u64,
+    effects: Vec<BrokerEffect>,
+}
+
+struct SimShard {
+    shard: Shard,
+    inbox: Vec<ShardInput>,
+    outputs: ShardOutputs,
+    /// A turn is wanted and has not been taken.
+    step_scheduled: bool,
+    wake_at: Option<Instant>,
+    /// Since somebody looked what it keeps waiting.
+    steps_since_check: u64,
+}
+
+impl SimBroker {
+    /// What it wants since the last call.
+    pub fn take_effects(&mut self) -> Vec<BrokerEffect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// One turn of a desk, with everything that waits for it.
+    ///
+    /// # Errors
+    /// A letter breaks a promise.
+    pub fn step_shard(
+        &mut self,
+        number: usize,
+        now: Now,
+        plan: &Plan,
+        checker: &mut ShardChecker,
+        history: &mut History,
+        counts: &mut Counts,
+    ) -> Result<(), Violation> {
+        let Some(sim_shard) = self.shards.get_mut(number) else {
+            return Ok(());
+        };
+        checker.model.set_time(now.instant);
+        sim_shard.step_scheduled = false;
+        let mut inputs = std::mem::take(&mut sim_shard.inbox);
+        if sim_shard
+            .wake_at
+            .is_some_and(|instant| instant <= now.instant)
+        {
+            inputs.push(ShardInput::Timeout);
+            sim_shard.wake_at = None;
+        }
+        // One by one, so that the door sees what led to what.
+        for input in inputs {
+            if let ShardInput::Command(message) = &input
+                && let Some(topic) = plan.topic_index(&message.topic)
+            {
+                checker.on_command(topic, message);
+            }
+            let before = sim_shard.outputs.events.len();
+            sim_shard
+                .shard
+                .step(now, &mut vec![input], &mut sim_shard.outputs);
+            for message in sim_shard.outputs.events.get(before..).unwrap_or_default() {
+                checker.on_event(message)?;
+            }
+            checker.after_step()?;
+        }
+        self.route_outputs(number);
+        let check_ctx = CheckContext {
+            now,
+            clock_was_set: history.clock_was_set,
+            plan,
+        };
+        self.maybe_check_stalls(number, &checker.model, &check_ctx, counts)?;
+        self.run_periodic_checks(number, &check_ctx, &mut checker.model, history, counts)
+    }
+
+    /// One turn of the bookie with everything that waits for it: one commit for all desks.
+    pub fn step_bookie(&mut self) {
+        let waiting = std::mem::take(&mut self.bookie_inbox);
+        let (appends, others): (Vec<_>, Vec<_>) = waiting
+            .into_iter()
+            .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
+        // The bookie answers all appends in their order, then all others in theirs.
+        let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
+            appends.into_iter().chain(others).unzip();
+        let replies = self.bookie.turn(requests);
+        self.bookie.rewrite_now();
+        // Invariant: one reply for each request, or a desk would wait for good.
+        assert_eq!(replies.len(), callers.len(), "replies of the bookie");
+        for (caller, reply) in callers.into_iter().zip(replies) {
+            self.send_to_shard(caller, ShardInput::Bookie(reply));
+        }
+    }
+
+    /// A reader answers one read that waits, if any.
+    ///
+    /// # Errors
+    /// An entry is damaged, though nothing damages this disk.
+    pub fn step_reader(&mut self) -> Result<(), Violation> {
+        let Some((caller, request)) = self.reads.pop_front() else {
+            return Ok(());
+        };
+        let Some(reply) = self.reader.answer(&request) else {
+            return Ok(());
+        };
+        if let BookieReply::Read {
+            result: Err(error @ LedgerError::Corrupt(..)),
+            ..
+        } = &reply
+        {
+            return Err(Violation::new("entries are whole", error.to_string()));
+        }
+        self.send_to_shard(caller, ShardInput::Bookie(reply));
+        Ok(())
+    }
+
+    /// Why the process must end, if it must: a disk that failed once is trusted no more.
+    #[must_use]
+    pub fn poison(&self) -> Option<String> {
+        self.bookie
+            .poison()
+            .or(self.metadata.poisoned())
+            .map(str::to_owned)
+    }
+
+    /// Makes a file for the next segment ahead of time, as a thread of the real program does. Fails as the disk does.
+    pub fn prepare_segment(&mut self) {
+        if let Err(error) = self.bookie.spares().prepare(Preallocation::ZeroFill) {
+            self.effects
+                .push(BrokerEffect::Report(format!("no spare segment: {error}")));
+        }
+    }
+
+    /// One turn of the metadata store with everything that waits for it: one commit.
+    pub fn step_metadata(&mut self, now: Now) {
+        let waiting = std::mem::take(&mut self.metadata_inbox);
+        let (callers, requests): (Vec<usize>, Vec<MetadataRequest>) = waiting.into_iter().unzip();
+        let replies: Vec<MetadataReply> = self.metadata.turn(now.wall, requests);
+        for (caller, reply) in callers.into_iter().zip(replies) {
+            self.send_to_shard(caller, ShardInput::Metadata(reply));
+        }
+    }
+
+    /// Desks tell everyone, save everything and let go of their topics.
+    pub fn shut_down_shards(&mut self) {
+        self.shutting_down = true;
+        for number in 0..self.shards.len() {
+            self.send_to_shard(number, ShardInput::Request(ShardRequest::Shutdown));
+        }
+    }
+
+    /// Whether the house is shutting down and nothing is in memory that is not saved.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.shutting_down
+            && self
+                .shards
+                .iter()
+                .all(|sim_shard| sim_shard.inbox.is_empty() && sim_shard.shard.is_idle())
+    }
+
+    /// The last thing a process does.
+    ///
+    /// # Errors
+    /// The disk said no.
+    pub fn close_log(&mut self) -> Result<(), String> {
+        self.bookie
+            .close()
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    /// How many segments its opening had to read through.
+    #[must_use]
+    pub fn segments_scanned(&self) -> u32 {
+        self.segments_scanned
+    }
+
+    /// Sees how much room the disk has, and tells the desks when it becomes short and when it is no more: by the rule of the
+    /// program (`broker::disk_room`). `None`: nothing is known to limit it.
+    pub fn check_disk_space(&mut self, free_bytes: Option<u64>, segment_bytes: u64) {
+        /// Segments' worth of room that publishing leaves alone.
+        const RESERVED_SEGMENTS: u64 = 4;
+        let reserved = (RESERVED_SEGMENTS + u64::from(self.disk_is_full)) * segment_bytes;
+        let spares = self.bookie.spares().ready() as u64 * segment_bytes;
+        let is_full = free_bytes.is_some_and(|free| free + spares < reserved);
+        if is_full == self.disk_is_full {
+            return;
+        }
+        self.disk_is_full = is_full;
+        for number in 0..self.shards.len() {
+            self.send_to_shard(number, ShardInput::DiskChanged { is_full });
+        }
+    }
+
+    fn shard_of(&self, topic: &TopicName) -> usize {
+        ShardId::for_topic(topic, self.shards.len()).index()
+    }
+
+    fn send_to_shard(&mut self, number: usize, input: ShardInput) {
+        let Some(sim_shard) = self.shards.get_mut(number) else {
+            return;
+        };
+        sim_shard.inbox.push(input);
+        if !sim_shard.step_scheduled {
+            sim_shard.step_scheduled = true;
+            self.effects.push(BrokerEffect::ShardStep(number));
+        }
+    }
+
+    fn send_to_bookie(&mut self, caller: usize, request: BookieRequest) {
+        if request.is_read() {
+            self.effects.push(BrokerEffect::ReaderStep);
+            self.reads.push_back((caller, request));
+            return;
+        }
+        if self.bookie_inbox.is_empty() {
+            self.effects.push(BrokerEffect::BookieStep);
+        }
+        self.bookie_inbox.push((caller, request));
+    }
+
+    fn route_outputs(&mut self, number: usize) {
+        let Some(sim_shard) = self.shards.get_mut(number) else {
+            return;
+        };
+        let mut outputs = std::mem::take(&mut sim_shard.outputs);
+        if let Some(instant) = outputs.next_deadline.take()
+            && sim_shard.wake_at != Some(instant)
+        {
+            sim_shard.wake_at = Some(instant);
+            self.effects.push(BrokerEffect::ShardWake(number, instant));
+        }
+        for (topic, text) in outputs.reports.drain(..) {
+            self.effects
+                .push(BrokerEffect::Report(format!("{topic}: {text}")));
+        }
+        if !outputs.bookie.is_empty() {
+            for request in outputs.bookie.drain(..) {
+                self.send_to_bookie(number, request);
+            }
+        }
+        if !outputs.metadata.is_empty() {
+            if self.metadata_inbox.is_empty() {
+                self.effects.push(BrokerEffect::MetadataStep);
+            }
+            self.metadata_inbox
+                .extend(outputs.metadata.drain(..).map(|request| (number, request)));
+        }
+        for (shard, input) in outputs.cross_shard.drain(..) {
+            self.send_to_shard(shard.index(), input);
+        }
+        for message in outputs.events.drain(..) {
+            self.route_event(message);
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Memory is bounded: what is under way stays within its budget at any time, and when nothing is, nothing is left of it.
+
+use super::SimBroker;
+use super::inspection::leak_violation;
+use crate::plan::Plan;
+use crate::violation::Violation;
+use hulse_pulsar_wire::frame::max_frame_size;
+use hulse_topic::TopicStats;
+
+impl SimBroker {
+    /// To be asked at any time.
+    ///
+    /// # Errors
+    /// Something has grown beyond its budget.
+    pub(super) fn check_memory_limits(&self, number: usize, plan: &Plan) -> Result<(), Violation> {
+        // Each stops when its limit is passed: one more may have been let in.
+        let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
+        for (id, connection) in &self.connections {
+            for (what, level, max) in connection.session.backpressure_levels() {
+                let slack = if what.starts_with("bytes") { slack } else { 1 };
+                check_limit(
+                    &format!("connection {} has {what}", id.0),
+                    level,
+                    max + slack,
+                )?;
+            }
+        }
+        let Some(sim_shard) = self.shards.get(number) else {
+            return Ok(());
+        };
+        let cached = sim_shard.shard.logs().stats().cache_bytes;
+        check_limit("the cache has bytes", cached, plan.cache_bytes as u64)?;
+        Ok(())
+    }
+
+    /// The same for what is on its way to each consumer.
+    pub(super) fn check_unwritten_bytes(
+        &self,
+        stats: &TopicStats,
+        plan: &Plan,
+    ) -> Result<(), Violation> {
+        let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
+        let max = plan.limits.unwritten_bytes_max;
+        let subscriptions = stats.subscriptions.iter();
+        let mut consumers = subscriptions.flat_map(|slack| &slack.consumers);
+        consumers.try_for_each(|consumer| {
+            let what = "a consumer has unwritten bytes";
+            check_limit(what, consumer.unwritten_bytes, max + slack)
+        })
+    }
+
+    /// Whether nothing is under way, not even what the house does of its own accord.
+    #[must_use]
+    pub fn is_quiescent(&self) -> bool {
+        self.check_no_leaks().is_ok()
+    }
+
+    /// To be asked when everything is done.
+    pub(super) fn check_no_leaks(&self) -> Result<(), Violation> {
+        for (number, sim_shard) in self.shards.iter().enumerate() {
+            if let Some((what, count)) = sim_shard.shard.leftover_state() {
+                return Err(leak_violation(
+                    &format!("shard {number}"),
+                    what,
+                    count as u64,
+                ));
+            }
+        }
+        for (id, connection) in &self.connections {
+            let owner = format!("connection {}", id.0);
+            let requests = connection.session.pending_requests() as u64;
+            let in_flight = connection.session.backpressure_levels();
+            let levels = in_flight.into_iter().map(|(what, level, _)| (what, level));
+            let mut kept = levels.chain([("requests without an answer", requests)]);
+            if let Some((what, count)) = kept.find(|(_, count)| *count > 0) {
+                return Err(leak_violation(&owner, what, count));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_limit(what: &str, actual: u64, max: u64) -> Result<(), Violation> {
+    if actual <= max {
+        return Ok(());
+    }
+    let text = format!("{what}: {actual}, and {max} at most are allowed");
+    Err(Violation::new("memory is bounded", text))
+}

@@ -1,0 +1,209 @@
+//! The house's side of connections: bytes to frames to sessions, and back.
+
+use super::{BrokerEffect, SimBroker};
+use crate::exclusive_producers::is_exclusive_session;
+use bytes::{Bytes, BytesMut};
+use hulse_events::{SessionEvent, ToSession};
+use hulse_model::{Now, SessionId};
+use hulse_pulsar_wire::frame::{
+    decode_frame, encode_command, encode_payload_header, max_frame_size,
+};
+use hulse_session::{
+    AllowAll, OutFrame, Session, SessionEffect, SessionInput, WriteToken, WrittenFrames,
+};
+use hulse_shard::ShardInput;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+/// A connection's session and what lies around it.
+pub(super) struct Connection {
+    pub session: Session,
+    inbound: BytesMut,
+    outbox: VecDeque<(Bytes, WriteToken)>,
+    written: WrittenFrames,
+    mailbox: Vec<SessionEvent>,
+    reading_paused: bool,
+    closing: bool,
+}
+
+impl SimBroker {
+    /// A connection was opened.
+    pub fn handle_connect(&mut self, id: SessionId, now: Now) {
+        let settings = Arc::clone(&self.session_settings);
+        let session = Session::new(
+            id,
+            settings,
+            Arc::new(AllowAll),
+            format!("client-{}", id.0),
+            now,
+        );
+        self.effects
+            .push(BrokerEffect::SessionWake(id, session.next_deadline()));
+        let connection = Connection {
+            session,
+            inbound: BytesMut::new(),
+            outbox: VecDeque::new(),
+            written: WrittenFrames::new(),
+            mailbox: Vec::new(),
+            reading_paused: false,
+            closing: false,
+        };
+        self.connections.insert(id, connection);
+    }
+
+    /// Bytes came from a client.
+    pub fn handle_bytes(&mut self, id: SessionId, bytes: &[u8], now: Now) {
+        if let Some(connection) = self.connections.get_mut(&id) {
+            connection.inbound.extend_from_slice(bytes);
+            self.decode(id, now);
+        }
+    }
+
+    /// A client's end of the connection is gone.
+    pub fn handle_disconnect(&mut self, id: SessionId, now: Now) {
+        self.step_session(id, SessionInput::Disconnected, now);
+        self.connections.remove(&id);
+    }
+
+    /// The process is told to stop: sessions take leave of their topics and clients.
+    pub fn begin_shutdown(&mut self, now: Now) {
+        let ids: Vec<SessionId> = self.connections.keys().copied().collect();
+        ids.into_iter()
+            .for_each(|id| self.step_session(id, SessionInput::Shutdown, now));
+    }
+
+    /// Letters of desks are handed to their session.
+    pub fn handle_session_events(&mut self, id: SessionId, now: Now) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        for event in std::mem::take(&mut connection.mailbox) {
+            self.step_session(id, SessionInput::Event(event), now);
+        }
+        self.decode(id, now);
+    }
+
+    /// A moment that a session asked for.
+    pub fn handle_timeout(&mut self, id: SessionId, now: Now) {
+        self.step_session(id, SessionInput::Timeout, now);
+        self.decode(id, now);
+    }
+
+    /// Connections with something to write.
+    pub fn writers(&mut self) -> Vec<SessionId> {
+        if !self.has_frames {
+            return Vec::new();
+        }
+        let writers = self.connections.iter();
+        let writers = writers.filter(|(_, connection)| !connection.outbox.is_empty());
+        let writers: Vec<SessionId> = writers.map(|(id, _)| *id).collect();
+        self.has_frames = !writers.is_empty();
+        writers
+    }
+
+    /// The next frame to write; its bytes are on their way from now on.
+    pub fn take_frame(&mut self, id: SessionId) -> Option<Bytes> {
+        let connection = self.connections.get_mut(&id)?;
+        let (bytes, token) = connection.outbox.pop_front()?;
+        connection.written.add(token);
+        Some(bytes)
+    }
+
+    /// Tells the session what was written since the last call.
+    pub fn frames_written(&mut self, id: SessionId, now: Now) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        let written = std::mem::take(&mut connection.written);
+        if !written.is_empty() {
+            self.step_session(id, SessionInput::FramesWritten(written), now);
+            self.decode(id, now);
+        }
+    }
+
+    pub(super) fn route_event(&mut self, event: ToSession) {
+        if is_exclusive_session(event.session) {
+            self.mailboxes
+                .entry(event.session)
+                .or_default()
+                .push(event.event);
+            return;
+        }
+        // A letter to a session that is gone is dropped.
+        let Some(connection) = self.connections.get_mut(&event.session) else {
+            return;
+        };
+        if connection.mailbox.is_empty() {
+            self.effects
+                .push(BrokerEffect::SessionEvents(event.session));
+        }
+        connection.mailbox.push(event.event);
+    }
+
+    fn decode(&mut self, id: SessionId, now: Now) {
+        let frame_bytes_max = max_frame_size(self.session_settings.max_message_size);
+        while let Some(connection) = self.connections.get_mut(&id)
+            && !connection.reading_paused
+            && !connection.closing
+        {
+            let input = match decode_frame(&mut connection.inbound, frame_bytes_max) {
+                Ok(Some(frame)) => SessionInput::Frame(frame),
+                Ok(None) => return,
+                Err(error) => SessionInput::InvalidFrame(error),
+            };
+            self.step_session(id, input, now);
+        }
+    }
+
+    fn step_session(&mut self, id: SessionId, input: SessionInput, now: Now) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        if connection.closing {
+            return;
+        }
+        let mut effects = Vec::new();
+        connection.session.handle(now, input, &mut effects);
+        let mut commands = Vec::new();
+        for effect in effects {
+            match effect {
+                SessionEffect::SendFrame(frame) => {
+                    let token = frame.token;
+                    connection.outbox.push_back((encode(&frame), token));
+                    self.has_frames = true;
+                }
+                SessionEffect::Command(command) => commands.push(command),
+                // No seat of the city asks for lists.
+                SessionEffect::ListTopics(_)
+                | SessionEffect::CreatePartitionedTopic { .. }
+                | SessionEffect::EndWatch { .. } => {}
+                SessionEffect::WakeAt(instant) => {
+                    self.effects.push(BrokerEffect::SessionWake(id, instant))
+                }
+                SessionEffect::PauseReading => connection.reading_paused = true,
+                SessionEffect::ResumeReading => connection.reading_paused = false,
+                SessionEffect::Close { reason } => {
+                    connection.closing = true;
+                    self.effects
+                        .push(BrokerEffect::Close(id, reason.to_string()));
+                }
+            }
+        }
+        for command in commands {
+            let shard_index = self.shard_of(&command.topic);
+            self.send_to_shard(shard_index, ShardInput::Command(command));
+        }
+    }
+}
+
+fn encode(frame: &OutFrame) -> Bytes {
+    let mut bytes = BytesMut::new();
+    match &frame.payload {
+        None => encode_command(&frame.command, &mut bytes),
+        Some(payload) => {
+            encode_payload_header(&frame.command, payload.len(), &mut bytes);
+            bytes.extend_from_slice(payload);
+        }
+    }
+    bytes.freeze()
+}

@@ -1,0 +1,188 @@
+//! The house is opened on whatever the disk holds: nothing, everything, or what a power cut left.
+
+use super::{SimBroker, SimShard};
+use crate::bootstrap;
+use crate::plan::Plan;
+use hulse_bookie::{Bookie, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_disk_log::LogSettings;
+use hulse_disk_log::manifest::Manifest;
+use hulse_events::DelayedDelivery;
+use hulse_metadata_store::EmbeddedStore;
+use hulse_model::{Now, ShardId};
+use hulse_session::SessionSettings;
+use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardSettings};
+use hulse_sim_io::SimDisk;
+use hulse_topic::{DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Memory for pages of the metadata store, bytes.
+const METADATA_CACHE_BYTES: usize = 64 * 1024;
+
+/// A delayed message may come early by so much.
+pub const DELAY_TICK: Duration = Duration::from_millis(20);
+
+/// Who becomes the active consumer waits so long for acks of the one before.
+pub const FAILOVER_DELAY: Duration = Duration::from_millis(20);
+
+/// Where the log lies.
+const LOG_DIRECTORY: &str = "log";
+
+/// The name under which ledgers are kept.
+const BOOKIE_ID: &str = "standalone";
+
+impl SimBroker {
+    /// Opens it: metadata first, then the log, then desks.
+    ///
+    /// # Errors
+    /// What the disk, or a room that does not like what it finds there, said.
+    pub fn open(
+        disk: &SimDisk,
+        plan: &Plan,
+        generation: u32,
+        now: Now,
+    ) -> Result<SimBroker, String> {
+        let log = log_settings(plan);
+        let settings = hulse_metadata_store::embedded::Settings {
+            // As in the program: beside a log, a missing metadata file is a loss.
+            must_exist: !matches!(Manifest::load(disk, &log), Ok(None)),
+            cache_bytes: METADATA_CACHE_BYTES,
+            ..hulse_metadata_store::embedded::Settings::default()
+        };
+        let mut metadata =
+            EmbeddedStore::open(disk, &settings).map_err(|error| error.to_string())?;
+        bootstrap::prepare(&mut metadata, now.wall).map_err(|error| error.to_string())?;
+        let bookie =
+            Bookie::open(Arc::new(disk.clone()), log).map_err(|error| error.to_string())?;
+        let report = bookie.report();
+        if report.damaged + report.damaged_headers > 0 {
+            return Err(format!("the log misses what it had synced: {report:?}"));
+        }
+        let mut broker = SimBroker {
+            shards: Vec::new(),
+            reader: bookie.reader(),
+            bookie,
+            bookie_inbox: Vec::new(),
+            reads: VecDeque::new(),
+            metadata,
+            metadata_inbox: Vec::new(),
+            connections: BTreeMap::new(),
+            has_frames: false,
+            session_settings: Arc::new(session_settings(plan)),
+            shutting_down: false,
+            segments_scanned: report.scanned,
+            disk_is_full: false,
+            last_admin_request_id: 0,
+            mailboxes: BTreeMap::new(),
+            steps: 0,
+            effects: Vec::new(),
+        };
+        for number in 0..plan.shards {
+            let (shard, requests) = shard(plan, number, generation);
+            broker.shards.push(SimShard {
+                shard,
+                inbox: Vec::new(),
+                outputs: ShardOutputs::default(),
+                step_scheduled: false,
+                wake_at: None,
+                steps_since_check: 0,
+            });
+            requests
+                .into_iter()
+                .for_each(|request| broker.send_to_bookie(number, request));
+            broker.send_to_shard(number, ShardInput::Timeout);
+        }
+        Ok(broker)
+    }
+}
+
+fn log_settings(plan: &Plan) -> LogSettings {
+    LogSettings {
+        segment_bytes: plan.segment_bytes,
+        ..LogSettings::new(LOG_DIRECTORY, *b"the city's store")
+    }
+}
+
+fn session_settings(plan: &Plan) -> SessionSettings {
+    SessionSettings {
+        // A segment takes no larger entry.
+        max_message_size: plan.segment_bytes / 4,
+        liveness_probe_timeout: Duration::from_millis(200),
+        pending_publishes_max: 4,
+        ..SessionSettings::with_service_urls("pulsar://localhost:6650".to_owned(), None)
+    }
+}
+
+/// One desk, and what it asks of the bookie before anything else.
+fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieRequest>) {
+    let limits = &plan.limits;
+    let topic = TopicSettings {
+        read_entries_max: 7,
+        round_robin_entries_max: 3,
+        failover_delay: FAILOVER_DELAY,
+        ack_save_delay: Duration::from_millis(100),
+        idle_timeout: Duration::from_millis(150),
+        idle_timeout_after_write: Duration::from_millis(300),
+        unacked_per_consumer_max: plan.unacked_per_consumer_max,
+        unacked_per_subscription_max: plan.unacked_per_subscription_max,
+        key_shared: KeySharedSettings {
+            use_consistent_hashing: plan.consistent_hashing,
+            look_ahead_per_consumer_max: limits.look_ahead_per_consumer_max,
+            unpacked_max: limits.unpacked_max,
+            ..KeySharedSettings::default()
+        },
+        delayed_bucket_entries: limits.delayed_bucket_entries,
+        delayed_buckets_max: limits.delayed_buckets_max,
+        delayed_max: limits.delayed_max,
+        deferred_max: limits.backoff_entries_max,
+        unwritten_bytes_max: limits.unwritten_bytes_max,
+        subscription_dispatch_rate: limits.dispatch_rate,
+        deduplication: DeduplicationSettings {
+            is_enabled: plan.deduplicates,
+            snapshot_entries: 50,
+            ..DeduplicationSettings::default()
+        },
+        delayed_delivery: DelayedDelivery {
+            is_active: true,
+            tick: DELAY_TICK,
+            delay_max: Duration::ZERO,
+        },
+        message_ttl: plan.message_ttl,
+        expiry_check_interval: Duration::from_millis(100),
+        backlog_check_interval: Duration::from_millis(20),
+        ..TopicSettings::default()
+    };
+    let managed_ledger = hulse_managed_ledger::Settings {
+        ledger_entries_max: plan.ledger_entries_max,
+        rollover_age_min: Duration::ZERO,
+        cursor_ledger_entries_max: plan.cursor_ledger_entries_max,
+        node_snapshot_bytes_max: plan.node_snapshot_bytes_max,
+        retry_pause: Duration::from_millis(50),
+        ..hulse_managed_ledger::Settings::default()
+    };
+    let settings = ShardSettings {
+        shard_index: (ShardId(number as u32), plan.shards),
+        topic: Arc::new(topic),
+        names: Arc::new(ProducerNameGenerator::new(
+            format!("city-{generation}"),
+            number as u64,
+            plan.shards as u64,
+        )),
+        log: hulse_topic_log::Settings {
+            managed_ledger,
+            cache_bytes: plan.cache_bytes,
+        },
+    };
+    let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
+    let mut effects = Vec::new();
+    if number == 0 {
+        // Entries of deleted ledgers are looked for once in the process.
+        ledgers.start(&mut effects);
+    }
+    let requests = effects.into_iter().filter_map(|effect| match effect {
+        LocalEffect::Bookie(request) => Some(request),
+        LocalEffect::Metadata(_) | LocalEffect::Reply(_) => None,
+    });
+    (Shard::new(settings, ledgers), requests.collect())
+}

@@ -1,0 +1,235 @@
+//! What a consumer's application has and has not acknowledged. A message in chunks is put together here, and stays together.
+
+use crate::checks::{MessageLocation, MessageName};
+use hulse_client_core::MessageId;
+use hulse_model::Position;
+use std::collections::BTreeMap;
+
+/// Messages at hand, oldest first, and those of which some chunks are missing.
+#[derive(Debug, Default)]
+pub(super) struct UnackedMessages {
+    messages: Vec<MessageId>,
+    /// Of chunks that were put together: the one that completed the message.
+    reassembled: BTreeMap<Position, Position>,
+    /// By the id that chunks of a message share.
+    partial: BTreeMap<String, PartialMessage>,
+}
+
+/// A message of which some chunks are missing.
+#[derive(Debug)]
+struct PartialMessage {
+    message: MessageName,
+    /// The chunk that would go on with it.
+    next: i32,
+    /// Every chunk that came, also those that came twice.
+    ids: Vec<MessageId>,
+}
+
+/// Which chunk of which message.
+#[derive(Clone, Debug)]
+pub(super) struct Chunk<'a> {
+    pub uuid: &'a str,
+    pub index: i32,
+    pub count: i32,
+    pub message: MessageName,
+}
+
+impl UnackedMessages {
+    pub fn len(&self) -> usize {
+        self.messages.len()
+    }
+
+    /// Whether nothing can be acknowledged.
+    pub fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    /// Whether no chunk waits for others.
+    pub fn has_no_partial(&self) -> bool {
+        self.partial.is_empty()
+    }
+
+    pub fn clear(&mut self) {
+        *self = UnackedMessages::default();
+    }
+
+    /// Everything comes again. What is on its way still comes before that, and may complete a message.
+    pub fn clear_complete(&mut self) {
+        self.messages.clear();
+        self.reassembled.clear();
+    }
+
+    /// A message came.
+    pub fn add(&mut self, id: MessageId) {
+        // Delivered again while it was held: it is held once.
+        if self.messages.last().is_some_and(|last| *last >= id) {
+            self.messages.retain(|held| *held != id);
+        }
+        self.messages.push(id);
+    }
+
+    /// A chunk came. Answers whether its message is whole now. A client sends chunks again whose receipts it missed, so some
+    /// come twice, and some alone.
+    pub fn add_chunk(&mut self, id: MessageId, chunk: &Chunk<'_>) -> bool {
+        let uuid = chunk.uuid.to_owned();
+        let partial = self.partial.entry(uuid).or_insert_with(|| PartialMessage {
+            message: chunk.message,
+            next: 0,
+            ids: Vec::new(),
+        });
+        if !partial.ids.contains(&id) {
+            partial.ids.push(id);
+        }
+        if chunk.index == 0 {
+            partial.next = 0;
+        }
+        if chunk.index == partial.next {
+            partial.next += 1;
+        }
+        if partial.next < chunk.count {
+            return false;
+        }
+        let ids = self.partial.remove(chunk.uuid).map(|partial| partial.ids);
+        for part in ids.unwrap_or_default() {
+            self.add(part);
+            self.reassembled.insert(part.position, id.position);
+        }
+        true
+    }
+
+    /// Chunks of messages that will never be whole are done one by one. `is_over` hears whether the first chunk is there.
+    pub fn abandon_partial(&mut self, is_settled: impl Fn(MessageName, bool) -> bool) {
+        let is_settled = |partial: &PartialMessage| is_settled(partial.message, partial.next > 0);
+        let settled = self
+            .partial
+            .extract_if(.., |_, partial| is_settled(partial));
+        let settled: Vec<MessageId> = settled.flat_map(|(_, partial)| partial.ids).collect();
+        settled.into_iter().for_each(|id| self.add(id));
+    }
+
+    /// The first entry of all.
+    pub fn first(&self) -> Option<Position> {
+        let partial = self.partial.values().flat_map(|partial| &partial.ids);
+        let all = self.messages.iter().chain(partial);
+        all.map(|id| id.position).min()
+    }
+
+    pub fn get(&self, at: u64) -> Option<MessageId> {
+        self.messages.get(at as usize).copied()
+    }
+
+    pub fn latest(&self) -> Option<MessageId> {
+        self.messages.iter().copied().max_by_key(|id| location(*id))
+    }
+
+    /// Up to where all may be acknowledged, at most up to this one: no message is cut in two.
+    pub fn cumulative_ack_limit(&self, wanted: MessageId) -> Option<MessageId> {
+        let mut limit = wanted;
+        while let Some(first) = self.first_split_by(limit.position) {
+            let before = self.messages.iter().filter(|id| id.position < first);
+            limit = *before.max_by_key(|id| location(**id))?;
+        }
+        Some(limit)
+    }
+
+    fn first_split_by(&self, cut: Position) -> Option<Position> {
+        let reassembled = self.reassembled.iter().filter(|(_, last)| **last > cut);
+        let reassembled = reassembled.map(|(position, _)| *position);
+        let partial = self.partial.values().flat_map(|partial| &partial.ids);
+        let all = reassembled.chain(partial.map(|id| id.position));
+        all.filter(|position| *position <= cut).min()
+    }
+
+    /// Takes some out, and with a chunk all of its message.
+    pub fn take(&mut self, predicate: impl FnMut(&MessageId) -> bool) -> Vec<MessageId> {
+        if self.reassembled.is_empty() {
+            let mut predicate = predicate;
+            return self.messages.extract_if(.., |id| predicate(id)).collect();
+        }
+        let chosen: Vec<bool> = self.messages.iter().map(predicate).collect();
+        let chosen_chunked = self.messages.iter().zip(&chosen);
+        let chosen_chunked = chosen_chunked.filter(|(_, is_chosen)| **is_chosen);
+        let chosen_chunked: Vec<Position> = chosen_chunked
+            .filter_map(|(id, _)| self.reassembled.get(&id.position).copied())
+            .collect();
+        let (mut taken, mut kept) = (Vec::new(), Vec::new());
+        for (id, is_chosen) in std::mem::take(&mut self.messages).into_iter().zip(chosen) {
+            let last = self.reassembled.get(&id.position);
+            if is_chosen || last.is_some_and(|last| chosen_chunked.contains(last)) {
+                self.reassembled.remove(&id.position);
+                taken.push(id);
+            } else {
+                kept.push(id);
+            }
+        }
+        self.messages = kept;
+        taken
+    }
+}
+
+pub(super) fn location(id: MessageId) -> MessageLocation {
+    MessageLocation {
+        position: id.position,
+        index: id.batch.map_or(0, |(index, _)| index),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(entry: i64) -> MessageId {
+        let position = Position::new(1, entry);
+        MessageId {
+            position,
+            batch: None,
+        }
+    }
+
+    fn add_chunk(unacked: &mut UnackedMessages, entry: i64, index: i32) -> bool {
+        let message = MessageName {
+            producer: 0,
+            number: 0,
+        };
+        let chunk = Chunk {
+            uuid: "m",
+            index,
+            count: 3,
+            message,
+        };
+        unacked.add_chunk(id(entry), &chunk)
+    }
+
+    #[test]
+    fn chunks_are_reassembled_and_acked_together() {
+        let mut unacked = UnackedMessages::default();
+        let chunks = [(0, 1), (1, 0), (2, 1), (4, 1)];
+        for (entry, index) in chunks {
+            assert!(!add_chunk(&mut unacked, entry, index), "{entry}");
+        }
+        unacked.add(id(3));
+        assert_eq!(unacked.first(), Some(Position::new(1, 0)));
+        assert_eq!(
+            unacked.cumulative_ack_limit(id(3)),
+            None,
+            "it would cut the message"
+        );
+        assert!(add_chunk(&mut unacked, 5, 2));
+        assert!(unacked.has_no_partial());
+        assert_eq!(unacked.cumulative_ack_limit(id(3)), None);
+        assert_eq!(unacked.cumulative_ack_limit(id(5)), Some(id(5)));
+        let taken = unacked.take(|item| *item == id(2));
+        assert_eq!(taken, [id(0), id(1), id(2), id(4), id(5)]);
+        assert_eq!(unacked.get(0), Some(id(3)));
+    }
+
+    #[test]
+    fn abandoned_chunks_are_acked_individually() {
+        let mut unacked = UnackedMessages::default();
+        add_chunk(&mut unacked, 0, 0);
+        unacked.abandon_partial(|_, has_begun| !has_begun);
+        assert!(!unacked.has_no_partial());
+        unacked.abandon_partial(|_, has_begun| has_begun);
+        assert_eq!(unacked.take(|_| true), [id(0)]);
+    }
+}

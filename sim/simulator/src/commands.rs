@@ -1,0 +1,15 @@
+//! What the command line calls: power cuts, syncs left out, the city's own life.
+
+pub mod arguments;
+mod coverage;
+mod cuts;
+mod progress;
+mod run;
+mod scenario;
+mod syncs;
+mod threads;
+
+pub use cuts::{cuts, cuts_one};
+pub use run::{SeedRange, run, run_one};
+pub use scenario::{CUTS_PER_SEED, Outcome, Scenario, run_scenario, run_scenario_with};
+pub use syncs::syncs;

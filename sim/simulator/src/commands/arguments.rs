@@ -1,0 +1,197 @@
+//! The command line: `city cuts --count N`, `city cuts --seed S [--trace] [--without SYNC]`, `city syncs [--seeds N]`, `city run --seeds N [--from S] [--threads N] [--state FILE] | --seed S [--trace]`.
+
+use super::run::SeedRange;
+
+/// Threads, if nothing is said.
+const THREADS: usize = 2;
+
+/// What is to be done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Cut the power so often, over seeds from 1.
+    Cuts {
+        /// Power cuts in all.
+        count: u64,
+    },
+    /// Cut the power some times, from one seed.
+    CutsOne {
+        /// Which.
+        seed: u64,
+        /// Print every event.
+        trace: bool,
+        /// Leave out every sync of this name.
+        without: Option<String>,
+    },
+    /// Leave out each sync in turn.
+    Syncs {
+        /// Seeds to try for each.
+        seeds: u64,
+    },
+    /// Live some seeds.
+    Run(SeedRange),
+    /// Live one seed.
+    RunOne {
+        /// Which.
+        seed: u64,
+        /// Print every event.
+        trace: bool,
+    },
+}
+
+/// How it is used.
+pub const USAGE: &str = "usage: city cuts --count N
+       city cuts --seed S [--trace] [--without SYNC]
+       city syncs [--seeds N]
+       city run --seeds N [--from S] [--threads N] [--state FILE]
+       city run --seed S [--trace]";
+
+/// Reads the arguments after the program's name.
+///
+/// # Errors
+/// What is wrong with them, for people.
+pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, String> {
+    let mut arguments = arguments.into_iter();
+    let command = arguments.next().ok_or("say what to do")?;
+    let mut count = None;
+    let mut seed = None;
+    let mut seeds = None;
+    let mut from = None;
+    let mut threads = None;
+    let mut state = None;
+    let mut trace = false;
+    let mut without = None;
+    while let Some(name) = arguments.next() {
+        let slot = match name.as_str() {
+            "--count" => &mut count,
+            "--seed" => &mut seed,
+            "--seeds" => &mut seeds,
+            "--from" => &mut from,
+            "--threads" => &mut threads,
+            "--state" => {
+                state = Some(arguments.next().ok_or("--state wants a file")?.into());
+                continue;
+            }
+            "--trace" => {
+                trace = true;
+                continue;
+            }
+            "--without" => {
+                without = Some(
+                    arguments
+                        .next()
+                        .ok_or("--without wants the name of a sync")?,
+                );
+                continue;
+            }
+            other => return Err(format!("{other} is no option")),
+        };
+        let value = arguments
+            .next()
+            .ok_or_else(|| format!("{name} wants a number"))?;
+        *slot = Some(
+            value
+                .parse::<u64>()
+                .map_err(|_| format!("{name} wants a number, not {value}"))?,
+        );
+    }
+    match (command.as_str(), seed, seeds) {
+        ("cuts", Some(seed), None) => Ok(Command::CutsOne {
+            seed,
+            trace,
+            without,
+        }),
+        ("cuts", None, None) => Ok(Command::Cuts {
+            count: count.unwrap_or(1000),
+        }),
+        ("syncs", None, _) => Ok(Command::Syncs {
+            seeds: seeds.unwrap_or(4000),
+        }),
+        ("run", Some(seed), None) => Ok(Command::RunOne { seed, trace }),
+        ("run", None, Some(seeds)) => Ok(Command::Run(SeedRange {
+            from: from.unwrap_or(1),
+            seeds,
+            threads: threads.map_or(THREADS, |threads| threads as usize),
+            state,
+        })),
+        ("run", ..) => Err("run wants --seeds N or --seed S".to_owned()),
+        (other, ..) => Err(format!("{other} is no command, or not with these options")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse_words(words: &str) -> Result<Command, String> {
+        parse(words.split_whitespace().map(str::to_owned))
+    }
+
+    #[test]
+    fn documented_arguments_are_parsed() {
+        assert_eq!(
+            parse_words("cuts --count 20"),
+            Ok(Command::Cuts { count: 20 })
+        );
+        let item = Command::CutsOne {
+            seed: 7,
+            trace: true,
+            without: None,
+        };
+        assert_eq!(parse_words("cuts --seed 7 --trace"), Ok(item.clone()));
+        // As the runner of all checks says it.
+        assert_eq!(parse_words("cuts --count 20 --seed 7 --trace"), Ok(item));
+        assert_eq!(parse_words("syncs"), Ok(Command::Syncs { seeds: 4000 }));
+        let mut range = SeedRange {
+            from: 1,
+            seeds: 9,
+            threads: THREADS,
+            state: None,
+        };
+        assert_eq!(
+            parse_words("run --seeds 9"),
+            Ok(Command::Run(range.clone()))
+        );
+        range.from = 5;
+        range.threads = 1;
+        range.state = Some("so far".into());
+        assert_eq!(
+            parse(
+                [
+                    "run",
+                    "--seeds",
+                    "9",
+                    "--from",
+                    "5",
+                    "--threads",
+                    "1",
+                    "--state",
+                    "so far"
+                ]
+                .map(str::to_owned)
+            ),
+            Ok(Command::Run(range))
+        );
+        assert_eq!(
+            parse_words("run --seed 9 --trace"),
+            Ok(Command::RunOne {
+                seed: 9,
+                trace: true
+            })
+        );
+    }
+
+    #[test]
+    fn invalid_arguments_are_rejected() {
+        for words in [
+            "",
+            "dance",
+            "run",
+            "run --seeds",
+            "run --seeds many",
+            "cuts --what 1",
+            "run --seed 1 --seeds 2",
+        ] {
+            assert!(parse_words(words).is_err(), "{words}");
+        }
+    }
+}

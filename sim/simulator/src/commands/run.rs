@@ -1,0 +1,147 @@
+//! The city's life, over many seeds.
+
+use super::coverage::{SEEDS_FOR_FULL_COVERAGE, uncovered};
+use super::progress::Progress;
+use super::scenario::{Outcome, Scenario, run_scenario, run_scenario_with};
+use super::threads::run_parallel;
+use crate::counts::Counts;
+use crate::trace::TraceMode;
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// Every so many seeds, one is lived again, twice, with its transcript.
+const DETERMINISM_CHECK_INTERVAL: u64 = 200;
+
+/// Seeds between two lines of progress.
+const SEEDS_PER_LINE: u64 = 200;
+
+/// Which seeds, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeedRange {
+    /// The first.
+    pub from: u64,
+    /// How many.
+    pub seeds: u64,
+    /// Threads.
+    pub threads: usize,
+    /// Where it is written down how far it came; a run goes on from there.
+    pub state: Option<PathBuf>,
+}
+
+/// Lives these seeds. Says whether every promise was kept and everything met that has to be.
+#[must_use]
+pub fn run(range: &SeedRange) -> bool {
+    match run_range(range) {
+        Ok(passed) => passed,
+        Err(error) => {
+            println!("{error}");
+            false
+        }
+    }
+}
+
+fn run_range(range: &SeedRange) -> Result<bool, String> {
+    let started = Instant::now();
+    let end = range.from + range.seeds;
+    let known = range.state.as_deref().map(Progress::load).transpose()?;
+    let mut progress = known.flatten().unwrap_or_else(|| Progress {
+        next: range.from,
+        totals: Counts::default(),
+    });
+    let first = progress.next;
+    let mut save_error = None;
+    let passed = run_parallel(first..end, range.threads, run_seed, |outcome| {
+        progress.totals.merge(&outcome.counts);
+        if !check_outcome(&outcome) {
+            return false;
+        }
+        progress.next = outcome.seed + 1;
+        if progress.next.is_multiple_of(SEEDS_PER_LINE) || progress.next == end {
+            let seconds = started.elapsed().as_secs_f64();
+            println!("up to seed {} in {seconds:.0} s", outcome.seed);
+            let saved = range.state.as_deref().map(|path| progress.save(path));
+            save_error = saved.transpose().err();
+        }
+        save_error.is_none()
+    });
+    if let Some(save_error) = save_error {
+        return Err(save_error);
+    }
+    println!("\nin all");
+    for (name, count) in progress.totals.iter() {
+        println!("{count:>10}  {name}");
+    }
+    let completed = progress.next - first;
+    println!(
+        "{completed} seeds in {:.1} s{}; go on with --from {}",
+        started.elapsed().as_secs_f64(),
+        cpu_time(completed),
+        progress.next
+    );
+    if !passed {
+        return Ok(false);
+    }
+    println!("every promise kept");
+    let uncovered = uncovered(&progress.totals);
+    if !uncovered.is_empty() {
+        println!("not met: {}", uncovered.join(", "));
+    }
+    Ok(uncovered.is_empty() || range.seeds < SEEDS_FOR_FULL_COVERAGE)
+}
+
+/// Lives one seed.
+#[must_use]
+pub fn run_one(seed: u64, trace: bool) -> bool {
+    let sink = trace.then(|| Box::new(|line: &str| println!("{line}")) as _);
+    let outcome = run_scenario(seed, None, &Scenario::Full, sink);
+    for (name, count) in outcome.counts.iter() {
+        println!("{count:>10}  {name}");
+    }
+    check_outcome(&outcome)
+}
+
+fn run_seed(seed: u64) -> Outcome {
+    let mut outcome = run_scenario(seed, None, &Scenario::Full, None);
+    if !seed.is_multiple_of(DETERMINISM_CHECK_INTERVAL) || outcome.failure.is_some() {
+        return outcome;
+    }
+    let rerun = || run_scenario_with(seed, None, &Scenario::Full, TraceMode::Summary);
+    let (first, second) = (rerun(), rerun());
+    if (first.trace_hash, first.lines) == (second.trace_hash, second.lines)
+        && first.counts == outcome.counts
+    {
+        outcome.counts.add("seeds lived twice with the same bytes");
+        return outcome;
+    }
+    println!(
+        "seed {seed} lived twice gave two different transcripts: compare two `city run --seed {seed} --trace`"
+    );
+    outcome.is_nondeterministic = true;
+    outcome
+}
+
+fn check_outcome(outcome: &Outcome) -> bool {
+    match outcome.report(&format!("city run --seed {} --trace", outcome.seed)) {
+        None => !outcome.is_nondeterministic,
+        Some(report) => {
+            println!("{report}");
+            false
+        }
+    }
+}
+
+/// For people: what a seed took of the processors, where the system says it.
+fn cpu_time(seeds: u64) -> String {
+    /// `USER_HZ`, which Linux never changes.
+    const TICKS_PER_SECOND: u64 = 100;
+    let ticks = std::fs::read_to_string("/proc/self/stat").ok();
+    let ticks = ticks.and_then(|text| {
+        let fields = text.rsplit_once(')')?.1.split_whitespace();
+        let mut used = fields.skip(11).take(2).map(str::parse::<u64>);
+        Some(used.next()?.ok()? + used.next()?.ok()?)
+    });
+    ticks.map_or_else(String::new, |ticks| {
+        let each = ticks * 1000 / TICKS_PER_SECOND / seeds.max(1);
+        format!(", {each} ms of processor time each")
+    })
+}

@@ -1,0 +1,123 @@
+//! Time as a heap of events: the next one that is due is what happens next, and it sets the clock.
+
+use hulse_model::{Instant, Now, WallTime};
+use std::cmp::Ordering;
+use std::collections::BinaryHeap;
+use std::time::Duration;
+
+/// The wall clock at moment zero, milliseconds since 1970.
+const WALL_AT_START_MS: u64 = 1_750_000_000_000;
+
+/// What will happen, in order; events of one moment happen in the order in which they were put in.
+#[derive(Debug)]
+pub struct EventQueue<Event> {
+    events: BinaryHeap<Scheduled<Event>>,
+    sequence: u64,
+    now: Instant,
+    /// The wall clock is so much ahead of the truth.
+    wall_offset_ms: i64,
+}
+
+/// When an event happens, and after which others of the same moment.
+#[derive(Debug)]
+struct Scheduled<Event> {
+    at: (Instant, u64),
+    event: Event,
+}
+
+/// The earliest is the greatest: a heap gives out that one.
+impl<Event> Ord for Scheduled<Event> {
+    fn cmp(&self, other: &Scheduled<Event>) -> Ordering {
+        other.at.cmp(&self.at)
+    }
+}
+
+impl<Event> PartialOrd for Scheduled<Event> {
+    fn partial_cmp(&self, other: &Scheduled<Event>) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<Event> PartialEq for Scheduled<Event> {
+    fn eq(&self, other: &Scheduled<Event>) -> bool {
+        self.at == other.at
+    }
+}
+
+impl<Event> Eq for Scheduled<Event> {}
+
+impl<Event> Default for EventQueue<Event> {
+    fn default() -> EventQueue<Event> {
+        EventQueue {
+            events: BinaryHeap::new(),
+            sequence: 0,
+            now: Instant(0),
+            wall_offset_ms: 0,
+        }
+    }
+}
+
+impl<Event> EventQueue<Event> {
+    /// Both clocks.
+    #[must_use]
+    pub fn now(&self) -> Now {
+        Now {
+            instant: self.now,
+            wall: WallTime(
+                (WALL_AT_START_MS + self.now.0 / 1_000_000)
+                    .saturating_add_signed(self.wall_offset_ms),
+            ),
+        }
+    }
+
+    /// Somebody sets the wall clock: it is so much ahead of the truth from now on. Moments go on as before.
+    pub fn set_wall_offset(&mut self, wall_offset_ms: i64) {
+        self.wall_offset_ms = wall_offset_ms;
+    }
+
+    /// The event will happen after so long.
+    pub fn schedule_after(&mut self, delay: Duration, event: Event) {
+        self.schedule_at(self.now.after(delay), event);
+    }
+
+    /// The event will happen at that moment, or now if that has passed.
+    pub fn schedule_at(&mut self, instant: Instant, event: Event) {
+        self.sequence += 1;
+        let at = (instant.max(self.now), self.sequence);
+        self.events.push(Scheduled { at, event });
+    }
+
+    /// The next event, unless it lies after `until`; the clock goes with it.
+    pub fn pop_next(&mut self, until: Instant) -> Option<Event> {
+        let instant = self.events.peek()?.at.0;
+        if instant > until {
+            return None;
+        }
+        self.now = instant;
+        self.events.pop().map(|due| due.event)
+    }
+
+    /// Nothing happens until that moment.
+    pub fn advance_to(&mut self, instant: Instant) {
+        self.now = self.now.max(instant);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn events_are_ordered_by_time_then_insertion() {
+        let mut queue = EventQueue::default();
+        queue.schedule_at(Instant(20), "later");
+        queue.schedule_at(Instant(10), "first");
+        queue.schedule_at(Instant(10), "second");
+        assert_eq!(queue.pop_next(Instant(15)), Some("first"));
+        assert_eq!(queue.pop_next(Instant(15)), Some("second"));
+        assert_eq!(queue.pop_next(Instant(15)), None);
+        queue.schedule_at(Instant(5), "in the past");
+        assert_eq!(queue.pop_next(Instant(15)), Some("in the past"));
+        assert_eq!(queue.now().instant, Instant(10));
+    }
+}

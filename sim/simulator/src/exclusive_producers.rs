@@ -1,0 +1,224 @@
+//! Clients that want a topic for themselves. They write letters to its desk as sessions do, and have no connections.
+
+use crate::broker::SimBroker;
+use crate::counts::Counts;
+use hulse_events::{AccessMode, AddProducer, Publish, SessionEvent, ToTopic, TopicCommand};
+use hulse_io::Rng;
+use hulse_model::{Now, ProducerId, RequestId, SessionId, TopicName};
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::MessageMetadata;
+
+/// Their sessions are numbered from here, far from those of connections.
+pub const FIRST_SESSION: SessionId = SessionId(1 << 60);
+
+/// Whether a session is one of theirs.
+#[must_use]
+pub fn is_exclusive_session(session: SessionId) -> bool {
+    (FIRST_SESSION.0..FIRST_SESSION.0 << 1).contains(&session.0)
+}
+
+/// Each has one producer at a time.
+const PRODUCER: ProducerId = 1;
+
+/// No answer tells which of a session's requests it is for: there is one of each kind.
+const REQUEST: RequestId = 1;
+
+/// One of them.
+#[derive(Debug)]
+pub struct ExclusiveProducer {
+    topic: TopicName,
+    number: usize,
+    session: SessionId,
+    /// An earlier one that is gone, and the broker has not noticed.
+    stale_session: Option<SessionId>,
+    state: State,
+    /// Under which it had the topic last.
+    epoch: Option<u64>,
+    next_sequence_id: u64,
+    /// It had the topic since everybody was told to come to an end.
+    is_done: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Closed,
+    Opening,
+    Waiting,
+    Open,
+    Closing,
+    /// Its connection is gone, and the broker has not noticed.
+    HalfOpen,
+}
+
+impl ExclusiveProducer {
+    /// One that has not come yet.
+    #[must_use]
+    pub fn new(topic: TopicName, number: usize) -> ExclusiveProducer {
+        ExclusiveProducer {
+            topic,
+            number,
+            session: FIRST_SESSION,
+            stale_session: None,
+            state: State::Closed,
+            epoch: None,
+            next_sequence_id: 0,
+            is_done: false,
+        }
+    }
+
+    /// Whether it had its turn, and left.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.is_done && self.state == State::Closed && self.stale_session.is_none()
+    }
+
+    /// The house has died.
+    pub fn on_broker_exit(&mut self) {
+        self.stale_session = None;
+        self.state = State::Closed;
+    }
+
+    /// Reads what came, and does a little of its work. `session`: a number that nobody had.
+    pub fn step(
+        &mut self,
+        broker: &mut SimBroker,
+        session: SessionId,
+        now: Now,
+        draining: bool,
+        rng: &mut dyn Rng,
+        counts: &mut Counts,
+    ) {
+        if self.state != State::HalfOpen {
+            for event in broker.take_events(self.session) {
+                self.handle_event(event, broker, counts);
+            }
+        }
+        if self.stale_session.is_some() && (draining || rng.chance(1, 4)) {
+            self.close_stale_session(broker);
+        }
+        match self.state {
+            State::Closed if draining && self.is_done => {}
+            State::Closed => {
+                self.session = session;
+                self.state = State::Opening;
+                let add = self.random_request(rng);
+                self.send(broker, TopicCommand::AddProducer(Box::new(add)));
+            }
+            State::HalfOpen => {
+                self.close_stale_session(broker);
+                self.stale_session = Some(self.session);
+                self.state = State::Closed;
+            }
+            State::Opening | State::Closing => {}
+            State::Waiting if draining => {}
+            State::Open if draining => {
+                self.is_done = true;
+                self.close(broker);
+            }
+            State::Waiting | State::Open => match rng.below(24) {
+                0 => self.state = State::HalfOpen,
+                1 => self.close(broker),
+                _ if self.state == State::Open => self.publish(broker, now),
+                _ => {}
+            },
+        }
+    }
+
+    /// The broker notices.
+    fn close_stale_session(&mut self, broker: &mut SimBroker) {
+        if let Some(stale_session) = self.stale_session.take() {
+            let command = TopicCommand::SessionClosed;
+            self.send_as(stale_session, broker, command);
+        }
+    }
+
+    fn handle_event(&mut self, event: SessionEvent, broker: &mut SimBroker, counts: &mut Counts) {
+        match event {
+            SessionEvent::ProducerReady { ready: false, .. } => {
+                counts.add("exclusive access waited for");
+                self.state = State::Waiting;
+            }
+            SessionEvent::ProducerReady { topic_epoch, .. } => {
+                counts.add("exclusive access granted");
+                self.epoch = topic_epoch;
+                // It may have asked to leave before it heard.
+                if self.state != State::Closing {
+                    self.state = State::Open;
+                }
+            }
+            SessionEvent::ProducerRejected { .. } => {
+                counts.add("exclusive access refused");
+                self.state = State::Closed;
+                // Who was told that others were before it asks for a new epoch.
+                self.epoch = None;
+            }
+            SessionEvent::CloseProducer { .. } | SessionEvent::UnloadedProducer { .. } => {
+                counts.add("exclusive access taken away");
+                self.state = State::Closed;
+            }
+            SessionEvent::ProducerClosed { .. } | SessionEvent::RequestRejected { .. } => {
+                self.state = State::Closed;
+            }
+            SessionEvent::CheckLiveness { token, .. } => {
+                self.send(broker, TopicCommand::ConnectionAlive { token });
+            }
+            _ => {}
+        }
+    }
+
+    fn random_request(&self, rng: &mut dyn Rng) -> AddProducer {
+        let access_mode = match rng.below(8) {
+            0 => AccessMode::ExclusiveWithFencing,
+            1..=2 => AccessMode::Exclusive,
+            _ => AccessMode::WaitForExclusive,
+        };
+        AddProducer {
+            request_id: REQUEST,
+            name: Some(format!("rival-{}", self.number)),
+            user_provided_name: true,
+            access_mode,
+            topic_epoch: self.epoch.filter(|_| rng.chance(1, 2)),
+            ..AddProducer::with_defaults(PRODUCER)
+        }
+    }
+
+    fn close(&mut self, broker: &mut SimBroker) {
+        self.state = State::Closing;
+        let command = TopicCommand::CloseProducer {
+            request_id: REQUEST,
+            producer_id: PRODUCER,
+        };
+        self.send(broker, command);
+    }
+
+    fn publish(&mut self, broker: &mut SimBroker, now: Now) {
+        self.next_sequence_id += 1;
+        let metadata = MessageMetadata {
+            producer_name: Some(format!("rival-{}", self.number)),
+            sequence_id: Some(self.next_sequence_id),
+            publish_time: Some(now.wall.0),
+            ..Default::default()
+        };
+        let publish = Publish {
+            producer_id: PRODUCER,
+            sequence_id: self.next_sequence_id,
+            highest_sequence_id: None,
+            messages: 1,
+            deliver_at_ms: None,
+            entry: encode_entry(&metadata, b"mine"),
+        };
+        self.send(broker, TopicCommand::Publish(publish));
+    }
+
+    fn send(&self, broker: &mut SimBroker, command: TopicCommand) {
+        self.send_as(self.session, broker, command);
+    }
+
+    fn send_as(&self, session: SessionId, broker: &mut SimBroker, command: TopicCommand) {
+        broker.send_to_topic(ToTopic {
+            topic: self.topic.clone(),
+            session,
+            command,
+        });
+    }
+}

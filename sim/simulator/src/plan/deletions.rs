@@ -1,0 +1,78 @@
+//! In some seeds something ends while everybody works: a subscription, which then begins anew, a topic's growth, or a topic.
+
+use super::{AdminAction, Plan};
+use crate::checks::SubscriptionName;
+use hulse_io::Rng;
+use hulse_sim_io::SimDice;
+
+impl Plan {
+    /// The same for a topic that is terminated. The first one goes on, so that a seed is worth its name.
+    pub(super) fn choose_terminated_topic(&mut self, seed: u64) {
+        let rng = &mut SimDice::new(seed ^ 0x0066_696e_616c_0000);
+        let producers = self.clients.iter().flat_map(|client| &client.producers);
+        let last = producers.map(|producer| producer.topic).max();
+        let last = last.unwrap_or_default() as u64;
+        if last > 0 && rng.chance(1, 6) {
+            self.terminated = Some(1 + rng.below(last) as usize);
+            self.admin_actions.push(AdminAction::Terminate);
+        }
+    }
+
+    /// The same for a topic that is deleted, and made anew by those who come back.
+    pub(super) fn choose_recreated_topic(&mut self, seed: u64) {
+        let rng = &mut SimDice::new(seed ^ 0x7368_6f72_7400_0000);
+        let producers = self.clients.iter().flat_map(|client| &client.producers);
+        let last = producers.map(|producer| producer.topic).max();
+        let last = last.unwrap_or_default() as u64;
+        if last == 0 || !rng.chance(1, 6) {
+            return;
+        }
+        let topic = 1 + rng.below(last) as usize;
+        let consumers = self
+            .clients
+            .iter_mut()
+            .flat_map(|client| &mut client.consumers);
+        let mut consumers: Vec<_> = consumers
+            .filter(|item| item.subscription.topic == topic)
+            .collect();
+        let has_dead_letters = consumers.iter().any(|item| item.dead_letters.is_some());
+        if self.terminated == Some(topic) || has_dead_letters {
+            return;
+        }
+        consumers
+            .iter_mut()
+            .for_each(|item| item.is_recreated = true);
+        self.recreated_topic = Some(topic);
+        self.admin_actions.push(AdminAction::Delete);
+    }
+
+    /// Subscriptions of which clients cannot tell whether they have all: those that end, also with their topic.
+    pub fn recreated_subscriptions(&self) -> impl Iterator<Item = &SubscriptionName> {
+        let all = self.subscriptions.iter();
+        all.filter(|item| {
+            Some(*item) == self.recreated_subscription.as_ref()
+                || Some(item.topic) == self.recreated_topic
+        })
+    }
+
+    /// Decided by dice of its own: what else a seed does stays as it was.
+    pub(super) fn choose_recreated_subscription(&mut self, seed: u64) {
+        let rng = &mut SimDice::new(seed ^ 0x6669_636b_6c65_0000);
+        let all = self.clients.iter().flat_map(|client| &client.consumers);
+        // Where dead letters go, nobody could tell any more what they come from.
+        let eligible =
+            all.filter(|item| item.dead_letters.is_none() && item.reads_dead_letters_of.is_none());
+        let mut names: Vec<_> = eligible.map(|item| item.subscription.clone()).collect();
+        names.dedup();
+        if names.is_empty() || !rng.chance(1, 6) {
+            return;
+        }
+        let chosen = names.swap_remove(rng.below(names.len() as u64) as usize);
+        self.consumers_of(&chosen)
+            .for_each(|consumer| consumer.is_recreated = true);
+        self.recreated_subscription = Some(chosen);
+        if rng.chance(1, 2) {
+            self.admin_actions.push(AdminAction::Unsubscribe);
+        }
+    }
+}

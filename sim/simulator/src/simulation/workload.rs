@@ -1,0 +1,193 @@
+//! A seed's life: so many messages through so many crashes, and then everything has to come to an end.
+
+use super::Simulation;
+use crate::broker::{FaultHistory, SimBroker};
+use crate::checks::stalls::CheckContext;
+use crate::exclusive_producers::ExclusiveProducer;
+use crate::violation::Violation;
+use hulse_events::Policies;
+use hulse_io::Rng;
+use hulse_model::Instant;
+use std::time::Duration;
+
+/// Messages that a seed confirms before all mischief ends.
+pub const MESSAGES: u64 = 10_000;
+
+/// Crashes of a seed, at least: power cuts and kills.
+pub const CRASHES: u64 = 2;
+
+/// A part of life takes no longer, or something is wrong with it.
+const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a cut waits for its operation.
+const CUT_TIMEOUT: Duration = Duration::from_millis(120);
+
+impl Simulation {
+    /// Lives through everything that a network and a machine do to people.
+    ///
+    /// # Errors
+    /// A promise is broken.
+    pub fn run_workload(&mut self) -> Result<(), Violation> {
+        let crashes = CRASHES + self.rng.below(2);
+        for at in 1..=crashes {
+            self.run_until_confirmed(MESSAGES * at / (crashes + 1))?;
+            let before = self.crashes();
+            if self.rng.chance(1, 2) {
+                self.run_until_power_cut(CUT_TIMEOUT)?;
+            } else {
+                self.end_process(CUT_TIMEOUT)?;
+            }
+            if self.crashes() == before {
+                self.run_until_open()?;
+                self.kill_broker();
+            }
+        }
+        self.run_until_confirmed(MESSAGES)?;
+        self.check_workload_complete()
+    }
+
+    /// A life cut short proves less than its seed says.
+    fn check_workload_complete(&self) -> Result<(), Violation> {
+        let (messages, crashes) = (self.history.confirmed.confirmed(), self.crashes());
+        if messages >= MESSAGES && crashes >= CRASHES {
+            return Ok(());
+        }
+        let text = format!("{messages} messages were confirmed, and there were {crashes} crashes");
+        Err(Violation::new("a whole life", text))
+    }
+
+    fn run_until_confirmed(&mut self, messages: u64) -> Result<(), Violation> {
+        let until = self.events.now().instant.after(PHASE_TIMEOUT);
+        let is_done = |sim: &Simulation| sim.history.confirmed.confirmed() >= messages;
+        self.run_until(until, is_done).map(drop)
+    }
+
+    fn run_until_open(&mut self) -> Result<(), Violation> {
+        let until = self.events.now().instant.after(PHASE_TIMEOUT);
+        self.run_until(until, |sim| sim.broker.is_some()).map(drop)
+    }
+
+    fn crashes(&self) -> u64 {
+        self.power_cuts() + self.counts.get("kills")
+    }
+
+    /// No more mischief: everything is sent, delivered and acknowledged.
+    ///
+    /// # Errors
+    /// A promise is broken: something confirmed never arrives, or something waits though somebody could have it.
+    pub fn drain(&mut self) -> Result<(), Violation> {
+        const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+        const QUIET_PERIOD: Duration = Duration::from_millis(1500);
+        self.draining = true;
+        self.disk.heal();
+        self.free_disk_space();
+        self.events.set_wall_offset(0);
+        if self.has_policies {
+            self.set_policies(Policies::default());
+        }
+        self.log(format_args!("all mischief ends"));
+        let until = self.events.now().instant.after(DRAIN_TIMEOUT);
+        let done = self.run_until_done(until)?;
+        if done {
+            self.run_for(QUIET_PERIOD)?;
+        }
+        // Whoever reads dead letters may be slow: it is not over as long as some arrive.
+        let mut arrived = 0;
+        while self.checker.dead_letters.finish().is_err()
+            && arrived != self.checker.dead_letters.count()
+        {
+            arrived = self.checker.dead_letters.count();
+            self.run_for(QUIET_PERIOD)?;
+        }
+        if self.checker.dead_letters.count() > 0 {
+            // Nor for as long as he acknowledges the last of them.
+            self.run_for(QUIET_PERIOD)?;
+        }
+        // The house may just be looking after a log that nobody has opened since the start (seed 5038 once did).
+        let until = self.events.now().instant.after(QUIET_PERIOD);
+        self.run_until(until, |sim| {
+            sim.broker.as_ref().is_none_or(SimBroker::is_quiescent)
+        })?;
+        self.history.confirmed.finish()?;
+        self.checker.dead_letters.finish()?;
+        let now = self.events.now();
+        if let Some(broker) = &mut self.broker {
+            let check_ctx = CheckContext {
+                now,
+                clock_was_set: self.history.clock_was_set,
+                plan: &self.plan,
+            };
+            broker.check_drained(&check_ctx, &self.checker.model)?;
+            let faults = ["fault: the disk is full", "fault: the disk is nearly full"];
+            let fault_history = FaultHistory {
+                crashes: u64::from(self.generation),
+                disk_was_full: faults.iter().any(|fault| self.counts.get(fault) > 0),
+            };
+            broker.check_no_orphans(&self.plan, now, fault_history)?;
+        }
+        for topic in self
+            .checker
+            .terminations
+            .terminated_topics()
+            .filter(|_| done)
+        {
+            let mut clients = self.clients.iter();
+            clients.try_for_each(|at| at.client.check_termination_seen(topic))?;
+        }
+        if !done {
+            let exclusive_producers = self
+                .exclusive_producers
+                .iter()
+                .map(|producer| format!("{producer:?}"));
+            let pending = self.clients.iter().map(|at| at.client.describe_pending());
+            let pending: Vec<String> = pending.chain(exclusive_producers).collect();
+            let text = format!("after {DRAIN_TIMEOUT:?} of calm: {}", pending.join("; "));
+            return Err(Violation::new("everything comes to an end", text));
+        }
+        Ok(())
+    }
+
+    fn run_until_done(&mut self, until: Instant) -> Result<bool, Violation> {
+        /// How often somebody looks which messages came to an end by themselves.
+        const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+        while self.events.now().instant < until {
+            let next = until.min(self.events.now().instant.after(EXPIRY_CHECK_INTERVAL));
+            if self.run_until(next, Simulation::is_done)? {
+                return Ok(true);
+            }
+            let now = self.events.now();
+            if let Some(broker) = &self.broker {
+                broker.check_expiry(&self.plan, now, &mut self.history)?;
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_done(&self) -> bool {
+        self.history.confirmed.is_complete()
+            && self.clients.iter().all(|at| at.client.is_done())
+            && self
+                .exclusive_producers
+                .iter()
+                .all(ExclusiveProducer::is_done)
+            && !self.has_deferred_messages()
+    }
+
+    /// Whether messages wait for their time, also such as nobody has a receipt for, or are on their way to where dead letters
+    /// go.
+    fn has_deferred_messages(&self) -> bool {
+        let (broker, now) = (self.broker.as_ref(), self.events.now());
+        broker.is_none_or(|broker| {
+            broker.has_deferred_messages(&self.plan, now)
+                || !broker.recreated_subscriptions_caught_up(&self.plan, now)
+        })
+    }
+
+    /// What the topics say of themselves, for a report.
+    #[must_use]
+    pub fn stats_report(&self) -> String {
+        self.broker
+            .as_ref()
+            .map_or_else(|| "the house is closed".to_owned(), SimBroker::stats_report)
+    }
+}

@@ -1,0 +1,102 @@
+//! Small versions of what the program does at length.
+
+use hulse_simulator::commands::{Outcome, Scenario, run_scenario};
+use std::sync::{Arc, Mutex};
+
+fn assert_passed(outcome: Outcome) -> Outcome {
+    if let Some(report) = outcome.report("run this test again") {
+        panic!("{report}");
+    }
+    outcome
+}
+
+/// Every line of a seed's transcript.
+fn trace_of(seed: u64, shards: usize, scenario: &Scenario) -> String {
+    let trace = Arc::new(Mutex::new(String::new()));
+    let into = Arc::clone(&trace);
+    let sink = move |line: &str| {
+        let mut trace = into.lock().expect("nobody panics with it");
+        trace.push_str(line);
+        trace.push('\n');
+    };
+    assert_passed(run_scenario(
+        seed,
+        Some(shards),
+        scenario,
+        Some(Box::new(sink)),
+    ));
+    let trace = trace.lock().expect("nobody panics with it");
+    trace.clone()
+}
+
+#[test]
+fn invariants_hold_across_power_cuts() {
+    let (mut cuts, mut confirmed, mut acks, mut in_recovery) = (0, 0, 0, 0);
+    for seed in 1..=6 {
+        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cuts(8), None));
+        cuts += outcome.counts.get("power cuts");
+        in_recovery += outcome.counts.get("cuts while opening");
+        confirmed += outcome.confirmed.0;
+        acks += outcome.confirmed.1;
+    }
+    assert_eq!(cuts, 48);
+    assert!(in_recovery > 2, "{in_recovery} cuts while opening");
+    assert!(confirmed > 1000, "{confirmed} messages confirmed");
+    assert!(acks > 200, "{acks} acks confirmed");
+}
+
+#[test]
+fn invariants_hold_under_the_full_workload() {
+    for seed in 1..=3 {
+        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Full, None));
+        assert!(
+            outcome.confirmed.0 >= 10_000,
+            "seed {seed}: {:?}",
+            outcome.confirmed
+        );
+        let crashes = outcome.counts.get("kills") + outcome.counts.get("power cuts");
+        assert!(crashes >= 2, "seed {seed}: {}", outcome.counts);
+    }
+}
+
+#[test]
+fn same_seed_gives_an_identical_trace() {
+    for shards in [1, 3] {
+        for (seed, scenario) in [(6, Scenario::Full), (4, Scenario::Cuts(4))] {
+            let first = trace_of(seed, shards, &scenario);
+            assert!(
+                first.lines().count() > 200,
+                "{} lines",
+                first.lines().count()
+            );
+            assert!(
+                first == trace_of(seed, shards, &scenario),
+                "seed {seed} with {shards} shards, {scenario:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn another_seed_gives_another_trace() {
+    assert_ne!(
+        trace_of(6, 1, &Scenario::Cuts(1)),
+        trace_of(7, 1, &Scenario::Cuts(1))
+    );
+}
+
+#[test]
+fn skipping_the_entry_sync_is_detected() {
+    let without = Scenario::CutsWithout(10, "sync_data log/segments/*.seg (entries)".to_owned());
+    let failing_seed =
+        (1..=10).find(|seed| run_scenario(*seed, None, &without, None).failure.is_some());
+    assert!(failing_seed.is_some());
+}
+
+#[test]
+fn skipping_the_metadata_sync_is_detected() {
+    let without = Scenario::CutsWithout(10, "sync_data metadata.redb".to_owned());
+    let failing_seed =
+        (1..=10).find(|seed| run_scenario(*seed, None, &without, None).failure.is_some());
+    assert!(failing_seed.is_some());
+}

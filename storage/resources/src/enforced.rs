@@ -1,0 +1,262 @@
+//! Which policies of a namespace, or of one topic, topics live by, read from their stored form.
+
+use crate::{paths, topic_policies};
+use hulse_entry_filter::Filter;
+use hulse_events::{
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
+    Retention, SubscriptionType,
+};
+use hulse_model::{NamespaceName, TopicName};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Below it lie the policies of all tenants and namespaces.
+pub const POLICIES_PREFIX: &str = "/admin/policies/";
+
+/// Below it lie the policies of single topics.
+pub const TOPIC_POLICIES_PREFIX: &str = "/hulse/topic-policies/";
+
+const MIB: u64 = 1024 * 1024;
+
+/// Fields of the stored policies that something acts on, or that say nothing more than what is so anyway.
+const ENFORCED: [&str; 27] = [
+    "autoSubscriptionCreationOverride",
+    "autoTopicCreationOverride",
+    "backlog_quota_map",
+    "bundles",
+    "clusterDispatchRate",
+    "clusterSubscribeRate",
+    "deduplicationEnabled",
+    "deduplicationSnapshotIntervalSeconds",
+    "delayed_delivery_policies",
+    "deleted",
+    "entryFilters",
+    "max_consumers_per_subscription",
+    "max_consumers_per_topic",
+    "max_producers_per_topic",
+    "max_subscriptions_per_topic",
+    "max_unacked_messages_per_consumer",
+    "max_unacked_messages_per_subscription",
+    "message_ttl_in_seconds",
+    "migrated",
+    "properties",
+    "publishMaxMessageRate",
+    "replication_clusters",
+    "retention_policies",
+    "subscriptionDispatchRate",
+    "subscriptionDispatchRates",
+    "subscription_types_enabled",
+    "topicDispatchRate",
+];
+
+/// Whether a field of the stored policies has an effect.
+#[must_use]
+pub fn is_enforced(field: &str) -> bool {
+    ENFORCED.contains(&field)
+}
+
+/// The namespace whose policies a metadata path holds.
+#[must_use]
+pub fn namespace_of(path: &str) -> Option<NamespaceName> {
+    NamespaceName::parse(path.strip_prefix(POLICIES_PREFIX)?).ok()
+}
+
+/// Where the policies of a cluster as a whole lie.
+#[must_use]
+pub fn cluster_policies_path(cluster: &str) -> String {
+    paths::cluster_policies(cluster)
+}
+
+/// The topic whose policies a metadata path holds.
+#[must_use]
+pub fn topic_of(path: &str) -> Option<TopicName> {
+    paths::topic_of(path.strip_prefix(TOPIC_POLICIES_PREFIX)?)
+}
+
+/// What topics live by: the policies of their namespace, and of this cluster as a whole (empty: none). What is not as
+/// Pulsar writes it counts as not said: another program may have written it.
+#[must_use]
+pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Policies {
+    let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
+    let cluster_policies: Value = serde_json::from_slice(cluster_policies).unwrap_or_default();
+    Policies {
+        migrated_to: migrated_to(&stored, &cluster_policies),
+        ..read(&stored, cluster)
+    }
+}
+
+/// What one topic lives by: what it says for this cluster alone goes before what it says for all.
+#[must_use]
+pub fn policies_of_topic(stored: &[u8], cluster: &str) -> Policies {
+    let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
+    read(&topic_policies::effective(&stored), cluster)
+}
+
+fn read(stored: &Value, cluster: &str) -> Policies {
+    let for_cluster = |field: &str| {
+        stored
+            .get(field)?
+            .get(cluster)
+            .filter(|rate| !rate.is_null())
+    };
+    let quota = |kind: &str| stored.get("backlog_quota_map")?.get(kind);
+    Policies {
+        auto_topics: stored
+            .get("autoTopicCreationOverride")
+            .and_then(auto_topics),
+        auto_subscriptions: stored
+            .get("autoSubscriptionCreationOverride")
+            .and_then(|value| value.get("allowAutoSubscriptionCreation")?.as_bool()),
+        producers_max: limit(stored, "max_producers_per_topic"),
+        consumers_max: limit(stored, "max_consumers_per_topic"),
+        consumers_per_subscription_max: limit(stored, "max_consumers_per_subscription"),
+        subscriptions_max: limit(stored, "max_subscriptions_per_topic"),
+        unacked_per_consumer_max: limit(stored, "max_unacked_messages_per_consumer"),
+        unacked_per_subscription_max: limit(stored, "max_unacked_messages_per_subscription"),
+        subscription_types: subscription_types(stored),
+        publish_rate: for_cluster("publishMaxMessageRate").and_then(|value| {
+            let (messages, bytes) = ("publishThrottlingRateInMsg", "publishThrottlingRateInByte");
+            rate(value, messages, Some(bytes), 1)
+        }),
+        // The second is an older name, read where the first says nothing.
+        dispatch_rate: for_cluster("topicDispatchRate")
+            .or_else(|| for_cluster("clusterDispatchRate"))
+            .and_then(dispatch_rate),
+        subscription_rate_overrides: rates_of_subscriptions(stored),
+        subscription_dispatch_rate: for_cluster("subscriptionDispatchRate").and_then(dispatch_rate),
+        entry_filter: stored.get("entryFilters").and_then(|value| {
+            Filter::from_filter_names(value.get("entryFilterNames")?.as_str()?).ok()
+        }),
+        subscribe_rate: for_cluster("clusterSubscribeRate")
+            .and_then(|value| rate(value, "subscribeThrottlingRatePerConsumer", None, 30)),
+        delayed_delivery: stored
+            .get("delayed_delivery_policies")
+            .and_then(delayed_delivery),
+        message_ttl: limit(stored, "message_ttl_in_seconds").map(Duration::from_secs),
+        deduplication: stored.get("deduplicationEnabled").and_then(Value::as_bool),
+        deduplication_snapshot_interval: stored
+            .get("deduplicationSnapshotIntervalSeconds")
+            .and_then(Value::as_i64)
+            .map(|seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or(0))),
+        backlog_bytes: quota("destination_storage").and_then(|value| {
+            // `limit` is the older name.
+            let size = value.get("limitSize").or_else(|| value.get("limit"))?;
+            let size = size.as_i64()?;
+            backlog_quota(value, u64::try_from(size).ok())
+        }),
+        backlog_age: quota("message_age").and_then(|value| {
+            let seconds = value.get("limitTime")?.as_i64()?;
+            let seconds = u64::try_from(seconds).ok().filter(|seconds| *seconds > 0);
+            backlog_quota(value, seconds)
+        }),
+        retention: stored.get("retention_policies").and_then(retention),
+        migrated_to: None,
+    }
+}
+
+/// Only the cluster knows where; whether, it or the namespace.
+fn migrated_to(namespace: &Value, cluster: &Value) -> Option<ClusterUrl> {
+    let is_migrated = |of: &Value| of.get("migrated").and_then(Value::as_bool) == Some(true);
+    let value = cluster.get("migratedClusterUrl")?;
+    let url = |field: &str| value.get(field).and_then(Value::as_str).map(str::to_owned);
+    let to = ClusterUrl {
+        broker: url("brokerServiceUrl"),
+        broker_tls: url("brokerServiceUrlTls"),
+    };
+    let is_known = to != ClusterUrl::default();
+    (is_known && (is_migrated(cluster) || is_migrated(namespace))).then_some(to)
+}
+
+fn auto_topics(value: &Value) -> Option<AutoTopics> {
+    let allowed = value.get("allowAutoTopicCreation")?.as_bool()?;
+    let is_partitioned = value.get("topicType").and_then(Value::as_str) == Some("partitioned");
+    let count = value.get("defaultNumPartitions").and_then(Value::as_u64);
+    let count = count.and_then(|count| u32::try_from(count).ok());
+    Some(AutoTopics {
+        allowed,
+        partitions: count.filter(|_| is_partitioned).unwrap_or(0),
+    })
+}
+
+/// Below 0 nothing is said; 0 says that there is no limit.
+fn limit<T: TryFrom<i64>>(stored: &Value, field: &str) -> Option<T> {
+    T::try_from(stored.get(field)?.as_i64().filter(|limit| *limit >= 0)?).ok()
+}
+
+/// None named, or none that is known: all may subscribe.
+fn subscription_types(stored: &Value) -> Option<Vec<SubscriptionType>> {
+    let named = stored.get("subscription_types_enabled")?.as_array()?;
+    let known = named
+        .iter()
+        .filter_map(|name| SubscriptionType::from_name(name.as_str()?));
+    let known: Vec<SubscriptionType> = known.collect();
+    (!known.is_empty()).then_some(known)
+}
+
+fn rates_of_subscriptions(stored: &Value) -> Vec<(String, Rate)> {
+    let all = stored.get("subscriptionDispatchRates");
+    let all = all.and_then(Value::as_object).into_iter().flatten();
+    all.filter_map(|(name, value)| Some((name.clone(), dispatch_rate(value)?)))
+        .collect()
+}
+
+/// A rate beyond what is published is not built: held to it alone, consumers would fall behind.
+#[must_use]
+pub fn is_relative(rate: &Value) -> bool {
+    rate.get("relativeToPublishRate") == Some(&Value::Bool(true))
+}
+
+fn dispatch_rate(value: &Value) -> Option<Rate> {
+    if is_relative(value) {
+        return None;
+    }
+    let (messages, bytes) = (
+        "dispatchThrottlingRateInMsg",
+        "dispatchThrottlingRateInByte",
+    );
+    rate(value, messages, Some(bytes), 1)
+}
+
+/// Pulsar takes a rate without any limit as not said.
+fn rate(value: &Value, messages: &str, bytes: Option<&str>, seconds: u64) -> Option<Rate> {
+    let number = |field: &str| value.get(field).and_then(Value::as_u64).unwrap_or(0);
+    let period = match number("ratePeriodInSecond") {
+        0 => seconds,
+        named => named,
+    };
+    let rate = Rate {
+        messages: number(messages),
+        bytes: bytes.map_or(0, number),
+        period: Duration::from_secs(period),
+    };
+    (rate.messages > 0 || rate.bytes > 0).then_some(rate)
+}
+
+fn backlog_quota(value: &Value, limit: Option<u64>) -> Option<BacklogQuota> {
+    let policy = BacklogQuotaPolicy::from_name(value.get("policy")?.as_str()?)?;
+    Some(BacklogQuota { limit, policy })
+}
+
+fn delayed_delivery(value: &Value) -> Option<DelayedDelivery> {
+    let millis = |field: &str| value.get(field).and_then(Value::as_u64).unwrap_or(0);
+    Some(DelayedDelivery {
+        is_active: value.get("active")?.as_bool()?,
+        tick: Duration::from_millis(millis("tickTime")),
+        delay_max: Duration::from_millis(millis("maxDeliveryDelayInMillis")),
+    })
+}
+
+/// -1 is for ever, or any size.
+fn retention(value: &Value) -> Option<Retention> {
+    let number = |field: &str| value.get(field).and_then(Value::as_i64);
+    let minutes = number("retentionTimeInMinutes")?;
+    let megabytes = number("retentionSizeInMB")?;
+    Some(Retention {
+        age: u64::try_from(minutes)
+            .ok()
+            .map(|minutes| Duration::from_secs(minutes.saturating_mul(60))),
+        bytes: u64::try_from(megabytes)
+            .ok()
+            .map(|megabytes| megabytes.saturating_mul(MIB)),
+    })
+}

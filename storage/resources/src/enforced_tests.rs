@@ -1,0 +1,141 @@
+//! Stored policies as Pulsar 4.0.8 writes them, and what topics are told of them.
+
+use crate::enforced::{is_enforced, namespace_of, policies};
+use hulse_entry_filter::Filter;
+use hulse_events::{
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
+    Retention, SubscriptionType,
+};
+use std::time::Duration;
+
+fn parsed(stored: &str) -> Policies {
+    policies(stored.as_bytes(), "here", b"")
+}
+
+#[test]
+fn a_new_namespace_has_no_policies_set() {
+    let fresh = r#"{"auth_policies":{"namespace_auth":{},"destination_auth":{},"subscription_auth_roles":{}},
+        "replication_clusters":["here"],"bundles":{"boundaries":["0x00000000","0xffffffff"],"numBundles":1},
+        "backlog_quota_map":{},"topicDispatchRate":{},"publishMaxMessageRate":{},"subscription_types_enabled":[]}"#;
+    assert_eq!(parsed(fresh), Policies::default());
+    assert_eq!(parsed(""), Policies::default());
+    assert_eq!(parsed("[7]"), Policies::default());
+}
+
+#[test]
+fn all_enforced_policies_are_parsed() {
+    let stored = r#"{
+        "autoTopicCreationOverride":{"allowAutoTopicCreation":true,"topicType":"partitioned","defaultNumPartitions":3},
+        "autoSubscriptionCreationOverride":{"allowAutoSubscriptionCreation":false},
+        "max_producers_per_topic":1,"max_consumers_per_topic":2,"max_consumers_per_subscription":3,
+        "max_subscriptions_per_topic":4,"max_unacked_messages_per_consumer":5,
+        "max_unacked_messages_per_subscription":0,
+        "subscription_types_enabled":["Key_Shared","Shared","New"],
+        "publishMaxMessageRate":{"here":{"publishThrottlingRateInMsg":10,"publishThrottlingRateInByte":-1}},
+        "topicDispatchRate":{"here":{"dispatchThrottlingRateInMsg":-1,"dispatchThrottlingRateInByte":20,
+            "relativeToPublishRate":false,"ratePeriodInSecond":2}},
+        "subscriptionDispatchRate":{"there":{"dispatchThrottlingRateInMsg":9,"ratePeriodInSecond":1}},
+        "clusterSubscribeRate":{"here":{"subscribeThrottlingRatePerConsumer":7,"ratePeriodInSecond":30}},
+        "entryFilters":{"entryFilterNames":"hulse:key == 'a, b'"},
+        "message_ttl_in_seconds":60,"deduplicationEnabled":true,"deduplicationSnapshotIntervalSeconds":7,
+        "delayed_delivery_policies":{"tickTime":500,"active":true,"maxDeliveryDelayInMillis":9000},
+        "backlog_quota_map":{
+            "destination_storage":{"limit":1,"limitSize":1000,"limitTime":0,"policy":"consumer_backlog_eviction"},
+            "message_age":{"limitSize":0,"limitTime":60,"policy":"producer_exception"}},
+        "retention_policies":{"retentionTimeInMinutes":-1,"retentionSizeInMB":5}}"#;
+    let rate = |messages, bytes, seconds| Rate {
+        messages,
+        bytes,
+        period: Duration::from_secs(seconds),
+    };
+    let quota = |limit, policy| BacklogQuota {
+        limit: Some(limit),
+        policy,
+    };
+    let expected = Policies {
+        auto_topics: Some(AutoTopics {
+            allowed: true,
+            partitions: 3,
+        }),
+        auto_subscriptions: Some(false),
+        producers_max: Some(1),
+        consumers_max: Some(2),
+        consumers_per_subscription_max: Some(3),
+        subscriptions_max: Some(4),
+        unacked_per_consumer_max: Some(5),
+        unacked_per_subscription_max: Some(0),
+        subscription_types: Some(vec![SubscriptionType::KeyShared, SubscriptionType::Shared]),
+        publish_rate: Some(rate(10, 0, 1)),
+        dispatch_rate: Some(rate(0, 20, 2)),
+        subscription_dispatch_rate: None,
+        subscription_rate_overrides: vec![],
+        entry_filter: Filter::parse("key == 'a, b'").ok(),
+        subscribe_rate: Some(rate(7, 0, 30)),
+        delayed_delivery: Some(DelayedDelivery {
+            is_active: true,
+            tick: Duration::from_millis(500),
+            delay_max: Duration::from_secs(9),
+        }),
+        message_ttl: Some(Duration::from_secs(60)),
+        deduplication: Some(true),
+        deduplication_snapshot_interval: Some(Duration::from_secs(7)),
+        backlog_bytes: Some(quota(1000, BacklogQuotaPolicy::ConsumerBacklogEviction)),
+        backlog_age: Some(quota(60, BacklogQuotaPolicy::ProducerException)),
+        retention: Some(Retention {
+            age: None,
+            bytes: Some(5 * 1024 * 1024),
+        }),
+        migrated_to: None,
+    };
+    assert_eq!(parsed(stored), expected);
+}
+
+#[test]
+fn a_relative_dispatch_rate_is_ignored() {
+    let rate = r#"{"topicDispatchRate":{"here":{"dispatchThrottlingRateInMsg":10,"relativeToPublishRate":true}}}"#;
+    assert_eq!(parsed(rate), Policies::default());
+}
+
+#[test]
+fn unlimited_differs_from_unset() {
+    let stored = r#"{"max_producers_per_topic":0,"max_consumers_per_topic":-1,
+        "autoTopicCreationOverride":{"allowAutoTopicCreation":true,"topicType":"non-partitioned","defaultNumPartitions":3},
+        "backlog_quota_map":{"destination_storage":{"limitSize":-1,"policy":"producer_request_hold"}}}"#;
+    let parsed = parsed(stored);
+    assert_eq!(
+        (parsed.producers_max, parsed.consumers_max),
+        (Some(0), None)
+    );
+    assert_eq!(parsed.auto_topics.unwrap().partitions, 0);
+    assert_eq!(parsed.backlog_bytes, Some(BacklogQuota::UNLIMITED));
+}
+
+#[test]
+fn only_namespaces_have_policies() {
+    let namespace = |path| namespace_of(path).map(|name| name.to_string());
+    assert_eq!(namespace("/admin/policies/a/b").as_deref(), Some("a/b"));
+    assert_eq!(namespace("/admin/policies/a"), None);
+    assert_eq!(namespace("/admin/local-policies/a/b"), None);
+    assert!(is_enforced("retention_policies") && !is_enforced("compaction_threshold"));
+}
+
+#[test]
+fn a_namespace_has_migrated_when_it_or_its_cluster_has() {
+    let parsed = |namespace: bool, cluster: bool, url: &str| {
+        let stored = format!(r#"{{"migrated":{namespace}}}"#);
+        let whole = format!(r#"{{"migrated":{cluster},"migratedClusterUrl":{{{url}}}}}"#);
+        policies(stored.as_bytes(), "here", whole.as_bytes()).migrated_to
+    };
+    let url = r#""serviceUrl":"http://there:8080","brokerServiceUrl":"pulsar://there:6650""#;
+    let there = Some(ClusterUrl {
+        broker: Some("pulsar://there:6650".to_owned()),
+        broker_tls: None,
+    });
+    assert_eq!(parsed(false, false, url), None);
+    assert_eq!(parsed(true, false, url), there);
+    assert_eq!(parsed(false, true, url), there);
+    assert_eq!(
+        parsed(false, true, r#""serviceUrl":"http://there:8080""#),
+        None
+    );
+}

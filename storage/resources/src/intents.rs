@@ -1,0 +1,72 @@
+//! Topics that are being deleted or get more partitions, both of which take more than one change. Each has a note here from
+//! before the first until after the last, so that what was interrupted is found at the next start without a look at all topics.
+
+use crate::paths;
+use crate::topics;
+use crate::view::{Halt, Outcome, View, Write, change, respond};
+use bytes::Bytes;
+use hulse_model::TopicName;
+use hulse_model::name::url_decode;
+use serde_json::{Value, json};
+
+/// What is noted, with what is known of each: `[{"topic": name, "isMarked": …, "partitions": …}]`. Both are null for a topic
+/// that is not partitioned: its log knows whether it is being deleted.
+pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
+    let mut found = Vec::new();
+    for leaf in view.children(paths::DELETIONS)? {
+        let topic = url_decode(&leaf).and_then(|name| TopicName::parse(&name).ok());
+        let Some(topic) = topic else { continue };
+        let record = view.json(&paths::partitioned(&topic))?;
+        let record = record.map(|(record, _)| record);
+        let is_marked = record.as_ref().map(topics::is_marked);
+        let target = target_partitions(view, &topic)?;
+        let partitions = record.and_then(|record| record.get("partitions")?.as_u64());
+        let partitions = partitions.map(|partitions| partitions.max(target.into()));
+        let topic = topic.to_string();
+        found.push(json!({"topic": topic, "isMarked": is_marked, "partitions": partitions}));
+    }
+    respond(found)
+}
+
+/// How many partitions a topic was to get; 0: nobody was interrupted who wanted that.
+pub(crate) fn target_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
+    let intent = view.node(&paths::deletion(topic))?;
+    let intent = intent.and_then(|(value, _)| serde_json::from_slice::<Value>(&value).ok());
+    let target = intent.and_then(|intent| intent.get("partitions")?.as_u64());
+    Ok(target
+        .and_then(|target| u32::try_from(target).ok())
+        .unwrap_or_default())
+}
+
+/// The note that a topic is to have so many partitions.
+pub(crate) fn record_partitions(
+    view: &mut View,
+    topic: &TopicName,
+    partitions: u32,
+) -> Result<Write, Halt> {
+    let path = paths::deletion(topic);
+    let value = Bytes::from(json!({ "partitions": partitions }).to_string());
+    Ok(match view.node(&path)? {
+        Some((_, version)) => Write::update(path, version, value),
+        None => Write::new(path, value),
+    })
+}
+
+/// Whether it was not noted yet.
+pub(crate) fn record_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let path = paths::deletion(topic);
+    let is_new = view.node(&path)?.is_none();
+    let writes = is_new.then(|| Write::new(path, Bytes::new()));
+    Ok(Outcome {
+        writes: writes.into_iter().collect(),
+        response: json!(is_new),
+    })
+}
+
+pub(crate) fn clear(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let path = paths::deletion(topic);
+    match view.node(&path)? {
+        Some((_, version)) => change(vec![Write::delete(path, version)]),
+        None => respond(Value::Null),
+    }
+}

@@ -1,0 +1,757 @@
+use crate::pattern::TopicPattern;
+use crate::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
+use bytes::Bytes;
+use hulse_metadata_store::memory::MemoryStore;
+use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
+use hulse_model::{NamespaceName, TopicName};
+use hulse_sim_io::SimDice;
+use serde_json::{Map, Value, json};
+
+/// A store, and whoever asks it.
+pub(crate) struct Fixture {
+    store: MemoryStore,
+    rng: SimDice,
+    /// Keys that were written.
+    written: usize,
+}
+
+impl Fixture {
+    pub fn new() -> Fixture {
+        let mut fixture = Fixture {
+            store: MemoryStore::well_behaved(),
+            rng: SimDice::new(1),
+            written: 0,
+        };
+        fixture.put("/admin/clusters/standalone", "{}");
+        fixture.put(
+            "/admin/policies/public",
+            r#"{"allowedClusters":["standalone"]}"#,
+        );
+        fixture.put("/admin/policies/public/default", "{}");
+        fixture
+    }
+
+    fn step(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
+        self.store.submit(requests);
+        let replies = self.store.turn(&mut self.rng);
+        let is_written =
+            |reply: &&MetadataReply| matches!(reply, MetadataReply::Put { result: Ok(_), .. });
+        self.written += replies.iter().filter(is_written).count();
+        replies
+    }
+
+    pub fn put(&mut self, path: &str, value: &'static str) {
+        self.step(vec![MetadataRequest::Put {
+            ticket: 0,
+            path: path.to_owned(),
+            value: Bytes::from_static(value.as_bytes()),
+            expect: Expect::Anything,
+            kind: KeyKind::Persistent,
+        }]);
+    }
+
+    pub fn run(&mut self, request: ResourceRequest) -> Result<Value, ResourceError> {
+        let mut op = ResourceOp::new(request);
+        let mut step = op.advance(Vec::new());
+        loop {
+            match step {
+                Step::Send(requests) => step = op.advance(self.step(requests)),
+                Step::Done(result) => return result,
+            }
+        }
+    }
+
+    /// The same, while somebody else does something between its reads and its changes.
+    fn run_with_race(
+        &mut self,
+        request: ResourceRequest,
+        concurrent: impl FnOnce(&mut Fixture),
+    ) -> Result<Value, ResourceError> {
+        let mut op = ResourceOp::new(request);
+        let mut concurrent = Some(concurrent);
+        let mut step = op.advance(Vec::new());
+        loop {
+            match step {
+                Step::Send(requests) => {
+                    if requests.iter().any(MetadataRequest::is_change)
+                        && let Some(concurrent) = concurrent.take()
+                    {
+                        concurrent(self);
+                    }
+                    step = op.advance(self.step(requests));
+                }
+                Step::Done(result) => return result,
+            }
+        }
+    }
+
+    pub fn rejected(&mut self, request: ResourceRequest) -> (ResourceErrorKind, String) {
+        let error = self.run(request).expect_err("a no");
+        (error.kind, error.message)
+    }
+}
+
+fn namespace(text: &str) -> NamespaceName {
+    NamespaceName::parse(text).unwrap()
+}
+
+fn topic(text: &str) -> TopicName {
+    TopicName::parse(text).unwrap()
+}
+
+fn topics_of(text: &str) -> ResourceRequest {
+    ResourceRequest::Topics {
+        namespace: namespace(text),
+        with_system_topics: false,
+        must_exist: true,
+    }
+}
+
+fn partitioned(text: &str, partitions: u32) -> ResourceRequest {
+    ResourceRequest::CreatePartitioned {
+        topic: topic(text),
+        partitions,
+        limit: 0,
+        properties: Value::Null,
+    }
+}
+
+fn prepare(text: &str, partitions: u32) -> ResourceRequest {
+    ResourceRequest::PreparePartitions {
+        topic: topic(text),
+        partitions,
+        limit: 10,
+    }
+}
+
+#[test]
+fn tenants_and_namespaces_are_created_and_deleted() {
+    let mut fixture = Fixture::new();
+    let put = |tenant: &str, info: Value, must_be_new| ResourceRequest::PutTenant {
+        tenant: tenant.to_owned(),
+        info,
+        must_be_new,
+    };
+    let info = json!({"allowedClusters": ["standalone"]});
+    let conflict = |text: &str| (ResourceErrorKind::Conflict, text.to_owned());
+    let condition = |text: &str| (ResourceErrorKind::Precondition, text.to_owned());
+    let missing = |text: &str| (ResourceErrorKind::NotFound, text.to_owned());
+    fixture.run(put("t1", info.clone(), true)).unwrap();
+    assert_eq!(
+        fixture.rejected(put("t1", info.clone(), true)),
+        conflict("Tenant already exist")
+    );
+    assert_eq!(
+        fixture.rejected(put("t2", json!({}), true)),
+        condition("Clusters cannot be null")
+    );
+    assert_eq!(
+        fixture.rejected(put("t2", json!({"allowedClusters": []}), true)),
+        condition("Clusters cannot be empty or blank")
+    );
+    assert_eq!(
+        fixture.rejected(put("t2", json!({"allowedClusters": ["nope"]}), true)),
+        condition("Clusters do not exist")
+    );
+    assert_eq!(
+        fixture.rejected(put("t x", info.clone(), true)),
+        condition("Tenant name is not valid")
+    );
+    assert_eq!(
+        fixture.rejected(put("t2", info, false)),
+        missing("Tenant t2 not found")
+    );
+    assert_eq!(
+        fixture.run(ResourceRequest::Tenants).unwrap(),
+        json!(["public", "t1"])
+    );
+
+    let create = |name: &str, policies| ResourceRequest::CreateNamespace {
+        namespace: namespace(name),
+        policies,
+        default_cluster: "standalone".to_owned(),
+        bundles: 4,
+    };
+    assert_eq!(
+        fixture.rejected(create("none/n", None)),
+        missing("Tenant does not exist")
+    );
+    fixture.run(create("t1/n", None)).unwrap();
+    assert_eq!(
+        fixture.rejected(create("t1/n", None)),
+        conflict("Namespace already exists")
+    );
+    let retention = json!({"retentionTimeInMinutes": 10, "retentionSizeInMB": 5});
+    let given = json!({"retention_policies": retention});
+    fixture.run(create("t1/n2", Some(given))).unwrap();
+    let list = ResourceRequest::Namespaces {
+        tenant: "t1".to_owned(),
+    };
+    assert_eq!(fixture.run(list).unwrap(), json!(["t1/n", "t1/n2"]));
+    let policies = ResourceRequest::Policies {
+        namespace: namespace("t1/n2"),
+    };
+    let policies = fixture.run(policies).unwrap();
+    assert_eq!(policies["retention_policies"], retention);
+    assert_eq!(policies["replication_clusters"], json!(["standalone"]));
+    // As Pulsar splits it.
+    assert_eq!(
+        policies["bundles"],
+        json!({"boundaries": ["0x00000000", "0x40000000", "0x80000000", "0xc0000000", "0xffffffff"], "numBundles": 4})
+    );
+    assert_eq!(policies["is_allow_auto_update_schema"], json!(true));
+
+    let delete_tenant = || ResourceRequest::DeleteTenant {
+        tenant: "t1".to_owned(),
+    };
+    let delete = |name: &str| ResourceRequest::DeleteNamespace {
+        namespace: namespace(name),
+    };
+    assert_eq!(
+        fixture.rejected(delete_tenant()),
+        conflict("The tenant still has active namespaces")
+    );
+    fixture
+        .run(ResourceRequest::CreateTopic {
+            topic: topic("t1/n/x"),
+        })
+        .unwrap();
+    assert_eq!(
+        fixture.rejected(delete("t1/n")),
+        conflict("Cannot delete non empty namespace")
+    );
+    fixture.run(delete("t1/n2")).unwrap();
+    assert_eq!(
+        fixture.rejected(delete("t1/n2")),
+        missing("Namespace t1/n2 does not exist.")
+    );
+}
+
+#[test]
+fn one_policy_is_set_shown_and_removed() {
+    let mut fixture = Fixture::new();
+    let get = || ResourceRequest::Policy {
+        namespace: namespace("public/default"),
+        field: "message_ttl_in_seconds",
+    };
+    let set = |value| ResourceRequest::SetPolicy {
+        namespace: namespace("public/default"),
+        field: "message_ttl_in_seconds",
+        value,
+    };
+    assert_eq!(fixture.run(get()).unwrap(), Value::Null);
+    fixture.run(set(json!(60))).unwrap();
+    assert_eq!(fixture.run(get()).unwrap(), json!(60));
+    fixture.run(set(Value::Null)).unwrap();
+    assert_eq!(fixture.run(get()).unwrap(), Value::Null);
+    let long = Value::from("x".repeat(1 << 20));
+    assert_eq!(
+        fixture.rejected(set(long)).0,
+        ResourceErrorKind::Precondition
+    );
+}
+
+#[test]
+fn a_size_quota_must_stay_below_retention() {
+    let mut fixture = Fixture::new();
+    let name = || namespace("public/default");
+    let retention = |megabytes: i64| ResourceRequest::SetPolicy {
+        namespace: name(),
+        field: "retention_policies",
+        value: json!({"retentionTimeInMinutes": -1, "retentionSizeInMB": megabytes}),
+    };
+    let quota = |kind: &str, value: Value| ResourceRequest::SetPolicyEntries {
+        namespace: name(),
+        fields: vec!["backlog_quota_map"],
+        entries: Map::from_iter([(kind.to_owned(), value)]),
+    };
+    let megabytes = |count: i64| json!({"limitSize": count << 20, "limitTime": -1});
+    fixture
+        .run(quota("destination_storage", megabytes(5)))
+        .unwrap();
+    assert_eq!(
+        fixture.rejected(retention(5)).0,
+        ResourceErrorKind::Precondition
+    );
+    fixture.run(retention(6)).unwrap();
+    let beyond = quota("destination_storage", megabytes(6));
+    assert_eq!(fixture.rejected(beyond).0, ResourceErrorKind::Precondition);
+    // The other kind is not compared, and nothing keeps anybody from taking a quota away.
+    fixture.run(quota("message_age", megabytes(6))).unwrap();
+    fixture
+        .run(quota("destination_storage", Value::Null))
+        .unwrap();
+    fixture.run(retention(1)).unwrap();
+}
+
+#[test]
+fn a_namespace_is_only_in_clusters_that_its_tenant_may_use() {
+    let mut fixture = Fixture::new();
+    let create = |name: &str, clusters: Value| ResourceRequest::CreateNamespace {
+        namespace: namespace(name),
+        policies: Some(json!({ "replication_clusters": clusters })),
+        default_cluster: "standalone".to_owned(),
+        bundles: 4,
+    };
+    let typo = create("public/n", json!(["standalone", "typo"]));
+    let text = "Cluster [typo] is not in the list of allowed clusters list for tenant [public]";
+    assert_eq!(
+        fixture.rejected(typo),
+        (ResourceErrorKind::Forbidden, text.to_owned())
+    );
+    fixture.run(create("public/n", json!([]))).unwrap();
+    let one = create("public/m", json!(["standalone"]));
+    fixture.run(one).unwrap();
+}
+
+#[test]
+fn namespace_creation_enforces_size_limits() {
+    let mut fixture = Fixture::new();
+    let create = |policies: Value| ResourceRequest::CreateNamespace {
+        namespace: namespace("public/n"),
+        policies: Some(policies),
+        default_cluster: "standalone".to_owned(),
+        bundles: 4,
+    };
+    let bundles = |count: u32| json!({"bundles": {"numBundles": count}});
+    assert_eq!(
+        fixture.rejected(create(bundles(10_001))).0,
+        ResourceErrorKind::Precondition
+    );
+    let long = json!({"properties": {"a": "x".repeat(1 << 20)}});
+    assert_eq!(
+        fixture.rejected(create(long)).0,
+        ResourceErrorKind::Precondition
+    );
+    fixture.run(create(bundles(10_000))).unwrap();
+    let set = ResourceRequest::SetPolicy {
+        namespace: namespace("public/n"),
+        field: "message_ttl_in_seconds",
+        value: json!(60),
+    };
+    fixture.run(set).unwrap();
+}
+
+#[test]
+fn partitions_are_created_with_their_topic() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("p", 3)).unwrap();
+    let names = |count: u32| -> Vec<String> {
+        let names =
+            (0..count).map(|index| format!("persistent://public/default/p-partition-{index}"));
+        names.collect()
+    };
+    assert_eq!(
+        fixture.run(topics_of("public/default")).unwrap(),
+        json!(names(3))
+    );
+    let list = ResourceRequest::PartitionedTopics {
+        namespace: namespace("public/default"),
+        persistent: true,
+    };
+    assert_eq!(
+        fixture.run(list).unwrap(),
+        json!(["persistent://public/default/p"])
+    );
+    let exists = (
+        ResourceErrorKind::Conflict,
+        "This topic already exists".to_owned(),
+    );
+    assert_eq!(fixture.rejected(partitioned("p", 3)), exists);
+    assert_eq!(
+        fixture.rejected(ResourceRequest::CreateTopic { topic: topic("p") }),
+        exists
+    );
+    assert_eq!(
+        fixture.rejected(partitioned("q", 0)).0,
+        ResourceErrorKind::NotAcceptable
+    );
+    assert_eq!(
+        fixture.rejected(partitioned("q-partition-1", 2)).0,
+        ResourceErrorKind::Precondition
+    );
+    assert_eq!(
+        fixture.rejected(partitioned("public/none/q", 2)),
+        (
+            ResourceErrorKind::NotFound,
+            "Namespace not found".to_owned()
+        )
+    );
+    assert_eq!(
+        fixture.rejected(prepare("p", 2)),
+        (
+            ResourceErrorKind::Unprocessable,
+            "Desired partitions 2 can't be less than the current partitions 3.".to_owned()
+        )
+    );
+    assert_eq!(
+        fixture.rejected(prepare("p", 11)).0,
+        ResourceErrorKind::Unprocessable
+    );
+    assert_eq!(
+        fixture.rejected(prepare("none", 5)),
+        (
+            ResourceErrorKind::Conflict,
+            "Topic persistent://public/default/none is not the partitioned topic.".to_owned()
+        )
+    );
+    fixture.run(prepare("p", 5)).unwrap();
+    assert_eq!(
+        fixture.run(topics_of("public/default")).unwrap(),
+        json!(names(5))
+    );
+}
+
+#[test]
+fn prepared_partitions_are_tracked_until_committed() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("p", 2)).unwrap();
+    fixture.run(prepare("p", 4)).unwrap();
+    let count = || ResourceRequest::AutoCreatePartitioned {
+        topic: topic("p"),
+        partitions: 1,
+        limit: 0,
+    };
+    assert_eq!(fixture.run(count()).unwrap(), json!(2));
+    assert_eq!(
+        fixture.rejected(prepare("p", 3)).0,
+        ResourceErrorKind::Unprocessable
+    );
+    let intents = fixture.run(ResourceRequest::Intents).unwrap();
+    let topic = topic("p");
+    let expected = json!([{"topic": topic.as_str(), "isMarked": false, "partitions": 4}]);
+    assert_eq!(intents, expected);
+    // Who deletes the topic deletes them, too.
+    let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
+        topic: topic.clone(),
+        deleted,
+    };
+    assert_eq!(fixture.run(mark(true)).unwrap()["partitions"], json!(4));
+    fixture.run(mark(false)).unwrap();
+    let update = ResourceRequest::UpdatePartitions {
+        topic: topic.clone(),
+        partitions: 4,
+    };
+    fixture.run(update).unwrap();
+    assert_eq!(fixture.run(count()).unwrap(), json!(4));
+}
+
+#[test]
+fn a_topic_that_is_being_deleted_does_not_grow() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("p", 2)).unwrap();
+    let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
+        topic: topic("p"),
+        deleted,
+    };
+    fixture.run(mark(true)).unwrap();
+    assert_eq!(
+        fixture.rejected(prepare("p", 3)).0,
+        ResourceErrorKind::Conflict
+    );
+    fixture.run(mark(false)).unwrap();
+    fixture.run(prepare("p", 3)).unwrap();
+}
+
+#[test]
+fn adding_partitions_recreates_deleted_ones() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("p", 2)).unwrap();
+    fixture.step(vec![MetadataRequest::Delete {
+        ticket: 0,
+        path: "/managed-ledgers/public/default/persistent/p-partition-0".to_owned(),
+        expect: Expect::Anything,
+    }]);
+    fixture.run(prepare("p", 3)).unwrap();
+    let topics = fixture.run(topics_of("public/default")).unwrap();
+    let all = (0..3).map(|index| format!("persistent://public/default/p-partition-{index}"));
+    assert_eq!(topics, json!(all.collect::<Vec<_>>()));
+}
+
+#[test]
+fn all_concurrent_writers_eventually_succeed() {
+    const WRITERS: usize = 100;
+    let mut fixture = Fixture::new();
+    let op = |number: usize| {
+        ResourceOp::new(ResourceRequest::SetPermission {
+            namespace: namespace("public/default"),
+            topic: None,
+            role: format!("role-{number}"),
+            actions: json!(["produce"]),
+        })
+    };
+    let mut writers: Vec<ResourceOp> = (0..WRITERS).map(op).collect();
+    let mut replies: Vec<Vec<MetadataReply>> = vec![Vec::new(); WRITERS];
+    // All of them read, then all of them write.
+    while !writers.is_empty() {
+        let steps = writers.into_iter().zip(replies);
+        let steps = steps.map(|(mut op, replies)| (op.advance(replies), op));
+        let steps: Vec<(Step, ResourceOp)> = steps.collect();
+        (writers, replies) = (Vec::new(), Vec::new());
+        for (step, op) in steps {
+            match step {
+                Step::Send(requests) => {
+                    replies.push(fixture.step(requests));
+                    writers.push(op);
+                }
+                Step::Done(result) => assert_eq!(result, Ok(Value::Null)),
+            }
+        }
+    }
+    let permissions = ResourceRequest::Permissions {
+        namespace: namespace("public/default"),
+        topic: None,
+    };
+    let permissions = fixture.run(permissions).unwrap();
+    assert_eq!(permissions.as_object().map(Map::len), Some(WRITERS));
+}
+
+#[test]
+fn partitioned_and_non_partitioned_creation_conflict() {
+    let plain = || ResourceRequest::CreateTopic { topic: topic("t") };
+    let mut fixture = Fixture::new();
+    let created = fixture.run_with_race(partitioned("t", 2), |fixture| {
+        fixture.run(plain()).unwrap();
+    });
+    assert_eq!(created.unwrap_err().kind, ResourceErrorKind::Conflict);
+    let only = json!(["persistent://public/default/t"]);
+    assert_eq!(fixture.run(topics_of("public/default")).unwrap(), only);
+
+    let mut fixture = Fixture::new();
+    let created = fixture.run_with_race(plain(), |fixture| {
+        fixture.run(partitioned("t", 1)).unwrap();
+    });
+    assert_eq!(created.unwrap_err().kind, ResourceErrorKind::Conflict);
+    let only = json!(["persistent://public/default/t-partition-0"]);
+    assert_eq!(fixture.run(topics_of("public/default")).unwrap(), only);
+}
+
+#[test]
+fn no_topic_outlives_its_namespace() {
+    let end = || ResourceRequest::DeleteNamespace {
+        namespace: namespace("public/default"),
+    };
+    for topic in [
+        ResourceRequest::CreateTopic { topic: topic("t") },
+        partitioned("t", 2),
+        partitioned("non-persistent://public/default/t", 2),
+    ] {
+        let mut fixture = Fixture::new();
+        let created = fixture.run_with_race(topic.clone(), |fixture| {
+            fixture.run(end()).unwrap();
+            fixture.written = 0;
+        });
+        assert_eq!(created.unwrap_err().kind, ResourceErrorKind::NotFound);
+        // Not even for a moment: a crash would leave it.
+        assert_eq!(fixture.written, 0);
+
+        let mut fixture = Fixture::new();
+        let ended = fixture.run_with_race(end(), |fixture| {
+            fixture.run(topic).unwrap();
+        });
+        assert_eq!(ended.unwrap_err().kind, ResourceErrorKind::Conflict);
+        fixture.run(topics_of("public/default")).unwrap();
+    }
+}
+
+#[test]
+fn a_partition_must_be_within_the_partition_count() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("p", 2)).unwrap();
+    let create = |name: &str| ResourceRequest::CreateTopic { topic: topic(name) };
+    assert_eq!(
+        fixture.rejected(create("p-partition-2")).0,
+        ResourceErrorKind::Precondition
+    );
+    assert_eq!(
+        fixture.rejected(create("q-partition-0")).0,
+        ResourceErrorKind::Precondition
+    );
+    assert_eq!(
+        fixture.rejected(create("p-partition-1")).0,
+        ResourceErrorKind::Conflict
+    );
+    fixture.run(create("q")).unwrap();
+}
+
+#[test]
+fn system_topics_are_not_listed() {
+    let mut fixture = Fixture::new();
+    for name in ["a", "__change_events", "a-sub__transaction_pending_ack"] {
+        fixture
+            .run(ResourceRequest::CreateTopic { topic: topic(name) })
+            .unwrap();
+    }
+    assert_eq!(
+        fixture.run(topics_of("public/default")).unwrap(),
+        json!(["persistent://public/default/a"])
+    );
+}
+
+#[test]
+fn a_conflict_reevaluates_the_request() {
+    let mut fixture = Fixture::new();
+    let mut op = ResourceOp::new(ResourceRequest::SetPolicy {
+        namespace: namespace("public/default"),
+        field: "a",
+        value: json!(1),
+    });
+    let Step::Send(reads) = op.advance(Vec::new()) else {
+        panic!("it reads first")
+    };
+    let replies = fixture.step(reads);
+    let Step::Send(writes) = op.advance(replies) else {
+        panic!("then it writes")
+    };
+    fixture.put("/admin/policies/public/default", r#"{"b":2}"#);
+    let replies = fixture.step(writes);
+    let Step::Send(reads) = op.advance(replies) else {
+        panic!("it was too late, and reads again")
+    };
+    let replies = fixture.step(reads);
+    let Step::Send(writes) = op.advance(replies) else {
+        panic!("and writes again")
+    };
+    let replies = fixture.step(writes);
+    assert_eq!(op.advance(replies), Step::Done(Ok(Value::Null)));
+    let field = |field| ResourceRequest::Policy {
+        namespace: namespace("public/default"),
+        field,
+    };
+    assert_eq!(fixture.run(field("a")).unwrap(), json!(1));
+    assert_eq!(fixture.run(field("b")).unwrap(), json!(2));
+}
+
+#[test]
+fn damaged_value_errors_name_the_path() {
+    let mut fixture = Fixture::new();
+    fixture.put("/admin/policies/public/default", "not json");
+    let (kind, text) = fixture.rejected(ResourceRequest::Policies {
+        namespace: namespace("public/default"),
+    });
+    assert_eq!(kind, ResourceErrorKind::Storage);
+    assert!(text.contains("/admin/policies/public/default"), "{text}");
+    fixture.put(
+        "/admin/partitioned-topics/public/default/persistent/p",
+        r#"{"partitions":-1}"#,
+    );
+    fixture.put("/admin/policies/public/default", "{}");
+    assert_eq!(
+        fixture.rejected(prepare("p", 5)).0,
+        ResourceErrorKind::Storage
+    );
+}
+
+#[test]
+fn patterns_ignore_domain_and_partition() {
+    let matches =
+        |pattern: &str, name: &str| TopicPattern::parse(pattern).unwrap().matches(&topic(name));
+    assert!(matches("public/default/a.*", "abc"));
+    assert!(matches(
+        "persistent://public/default/a.*",
+        "abc-partition-7"
+    ));
+    assert!(!matches("public/default/a", "ab"), "the whole name");
+    assert!(matches("public/default/(a|b)", "b-partition-0"));
+    assert!(!matches("public/default/b|a", "public/other/a"));
+    assert!(TopicPattern::parse("(").is_err());
+    assert!(TopicPattern::parse("(?=a)").is_err(), "no look-around");
+    // Fifty characters are enough for half a megabyte.
+    let huge = "(.{90}){3}";
+    assert!(TopicPattern::parse(huge).is_err(), "bounded memory");
+    // Digits and letters of all Unicode would not fit, and Java does not mean them.
+    let long = r"public/default/\w+-[\w.]+-\d{8}-\w{8}-\W\D";
+    assert!(matches(long, "a_1-b.c-20261224-abcdefgh-.."));
+    assert!(!matches(r"public/default/\w", "\u{e9}"));
+    assert!(!matches(r"public/default/\d", "\u{663}"));
+}
+
+#[test]
+fn map_policy_entries_change_independently() {
+    let mut fixture = Fixture::new();
+    let set = |key: &str, value| ResourceRequest::SetPolicyEntries {
+        namespace: namespace("public/default"),
+        fields: vec!["topicDispatchRate", "clusterDispatchRate"],
+        entries: Map::from_iter([(key.to_owned(), value)]),
+    };
+    fixture.run(set("here", json!({"rate": 1}))).unwrap();
+    fixture.run(set("there", json!({"rate": 2}))).unwrap();
+    fixture.run(set("here", Value::Null)).unwrap();
+    for field in ["topicDispatchRate", "clusterDispatchRate"] {
+        let get = ResourceRequest::Policy {
+            namespace: namespace("public/default"),
+            field,
+        };
+        assert_eq!(fixture.run(get).unwrap(), json!({"there": {"rate": 2}}));
+    }
+}
+
+#[test]
+fn topic_permissions_include_namespace_permissions() {
+    let mut fixture = Fixture::new();
+    let name = || Some("persistent://public/default/t".to_owned());
+    let set = |topic, role: &str, actions| ResourceRequest::SetPermission {
+        namespace: namespace("public/default"),
+        topic,
+        role: role.to_owned(),
+        actions,
+    };
+    let get = |topic| ResourceRequest::Permissions {
+        namespace: namespace("public/default"),
+        topic,
+    };
+    fixture.run(set(None, "r", json!(["produce"]))).unwrap();
+    fixture
+        .run(set(name(), "r", json!(["consume", "produce"])))
+        .unwrap();
+    fixture.run(set(name(), "s", json!(["sinks"]))).unwrap();
+    assert_eq!(fixture.run(get(None)).unwrap(), json!({"r": ["produce"]}));
+    let both = json!({"r": ["consume", "produce"], "s": ["sinks"]});
+    assert_eq!(fixture.run(get(name())).unwrap(), both);
+    fixture.run(set(name(), "r", Value::Null)).unwrap();
+    let rest = json!({"r": ["produce"], "s": ["sinks"]});
+    assert_eq!(fixture.run(get(name())).unwrap(), rest);
+    let (kind, text) = fixture.rejected(set(None, "r", json!(["fly"])));
+    assert!(
+        kind == ResourceErrorKind::Precondition && text.contains("fly"),
+        "{text}"
+    );
+}
+
+/// An administrator makes it while a client makes it by using it.
+#[test]
+fn concurrent_creation_leaves_no_extra_partitions() {
+    let mut fixture = Fixture::new();
+    let mut ops = [partitioned("t", 2), partitioned("t", 5)].map(ResourceOp::new);
+    let is_read = |step: &Step| {
+        let Step::Send(requests) = step else {
+            return false;
+        };
+        !requests.iter().any(MetadataRequest::is_change)
+    };
+    let mut decided = ops.each_mut().map(|op| {
+        let mut step = op.advance(Vec::new());
+        while is_read(&step) {
+            let Step::Send(requests) = step else { break };
+            step = op.advance(fixture.step(requests));
+        }
+        step
+    });
+    for (op, step) in ops.iter_mut().zip(&mut decided) {
+        while let Step::Send(requests) = step {
+            let replies = fixture.step(std::mem::take(requests));
+            *step = op.advance(replies);
+        }
+    }
+    let rejected = matches!(decided, [Step::Done(Ok(_)), Step::Done(Err(_))]);
+    assert!(rejected, "{decided:?}");
+    // Lists of topics pass over the others, but the namespace could not be deleted for them.
+    let logs = fixture.step(vec![MetadataRequest::Children {
+        ticket: 0,
+        path: "/managed-ledgers/public/default/persistent".to_owned(),
+    }]);
+    let [MetadataReply::Children { result, .. }] = &logs[..] else {
+        panic!("{logs:?}")
+    };
+    assert_eq!(result.as_ref().map(Vec::len), Ok(2), "{result:?}");
+}

@@ -1,0 +1,52 @@
+//! The answers to requests that nobody can carry out.
+
+use hulse_events::{LogError, LogReply, LogRequest};
+
+/// What a request is answered with when it fails; nothing where nothing would have been answered.
+pub(crate) fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
+    let error = error.clone();
+    Some(match request {
+        LogRequest::Find { op_id } => LogReply::Found {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::Open { .. } => LogReply::OpenFailed { error },
+        LogRequest::Append { op_id, .. } => LogReply::NotStored { op_id, error },
+        LogRequest::Read { op_id, .. } | LogRequest::ReadAt { op_id, .. } => LogReply::Read {
+            op_id,
+            result: Err(error),
+            damaged: Vec::new(),
+        },
+        LogRequest::CreateCursor { op_id, name, .. }
+        | LogRequest::SaveCursor { op_id, name, .. } => LogReply::CursorSaved {
+            op_id,
+            name,
+            result: Err(error),
+        },
+        LogRequest::DeleteCursor { op_id, name } => LogReply::CursorDeleted {
+            op_id,
+            name,
+            result: Err(error),
+        },
+        LogRequest::SetProperties { op_id, .. } => LogReply::PropertiesSet {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::WriteBucket { op_id, .. } => LogReply::BucketWritten {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::ReadBlock { op_id, .. } => LogReply::BlockRead {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::TrimNow { op_id, .. } => LogReply::TrimDone {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::Terminate => LogReply::Terminated { result: Err(error) },
+        LogRequest::Delete | LogRequest::DeleteUnopened => LogReply::Deleted { result: Err(error) },
+        LogRequest::Close => LogReply::Closed { due: None },
+        LogRequest::Trim { .. } | LogRequest::DeleteBuckets { .. } => return None,
+    })
+}

@@ -1,0 +1,109 @@
+//! One log at a time: it is told something, and what it says is carried out.
+
+use super::reads::fail_reads;
+use super::{Effect, Log, TopicLogs, Writers, pack_op_id};
+use crate::translate;
+use hulse_events::LogReply;
+use hulse_managed_ledger::{ManagedLedger, StorageCall};
+use hulse_model::Instant;
+use std::collections::BTreeSet;
+
+impl TopicLogs {
+    /// Looks the log up once: of many logs, most of what one visit costs is finding it and its parts in memory.
+    pub(super) fn drive(
+        &mut self,
+        number: u32,
+        effects: &mut Vec<Effect>,
+        input: impl FnOnce(&mut ManagedLedger, &mut Vec<hulse_managed_ledger::Effect>),
+    ) {
+        let Some(log) = self.logs.get_mut(&number) else {
+            return;
+        };
+        input(&mut log.machine, &mut self.ledger_effects);
+        for effect in self.ledger_effects.drain(..) {
+            match effect {
+                hulse_managed_ledger::Effect::Call(call) => {
+                    log.track_writer(number, &call, &mut self.writers);
+                    effects.push(translate::request(call, |call_id| {
+                        pack_op_id(number, call_id)
+                    }));
+                }
+                hulse_managed_ledger::Effect::Reply(reply) => {
+                    match &reply {
+                        LogReply::Stored { position, .. } => {
+                            if let Some(body) = log.bodies.pop_front() {
+                                self.cache.insert_appended(number, *position, body);
+                            }
+                        }
+                        LogReply::NotStored { .. } => drop(log.bodies.pop_front()),
+                        LogReply::Closed { .. }
+                        | LogReply::Deleted { .. }
+                        | LogReply::Lost { .. } => fail_reads(log, &reply, effects),
+                        _ => {}
+                    }
+                    effects.push(Effect::Reply(log.topic.clone(), reply));
+                }
+            }
+        }
+        match log.machine.is_closed() {
+            true => self.unregister(number),
+            false => log.update_deadline(number, &mut self.deadlines, effects),
+        }
+    }
+
+    pub(super) fn unregister(&mut self, number: u32) {
+        let Some(log) = self.logs.remove(&number) else {
+            return;
+        };
+        self.numbers.remove(&log.topic);
+        if let Some(at) = log.deadline {
+            self.deadlines.remove(&(at, number));
+        }
+        for ledger in log.ledgers {
+            self.writers.remove(&ledger);
+        }
+        let counters = log.machine.counters();
+        self.closed_counters.rollovers += counters.rollovers;
+        self.closed_counters.trims += counters.trims;
+    }
+}
+
+impl Log {
+    /// Who writes to a ledger is asked with each of its answers.
+    fn track_writer(&mut self, number: u32, call: &StorageCall, writers: &mut Writers) {
+        match call {
+            StorageCall::Append {
+                ledger, entry: 0, ..
+            } => {
+                writers.insert(*ledger, number);
+                self.ledgers.insert(*ledger);
+            }
+            StorageCall::SealLedger { ledger, .. } | StorageCall::DeleteLedger { ledger, .. } => {
+                writers.remove(ledger);
+                self.ledgers.remove(ledger);
+            }
+            _ => {}
+        }
+    }
+
+    fn update_deadline(
+        &mut self,
+        number: u32,
+        deadlines: &mut BTreeSet<(Instant, u32)>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let deadline = self.machine.next_deadline();
+        if deadline == self.deadline {
+            return;
+        }
+        if let Some(before) = std::mem::replace(&mut self.deadline, deadline) {
+            deadlines.remove(&(before, number));
+        }
+        if let Some(at) = deadline {
+            deadlines.insert((at, number));
+            if deadlines.first() == Some(&(at, number)) {
+                effects.push(Effect::WakeAt(at));
+            }
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Reads, which ask for one run of entries after another until they have enough.
+
+use super::{Effect, Log, READ_BIT, TopicLogs, not_open, pack_op_id};
+use crate::read::{Next, Read};
+use hulse_events::LogReply;
+use hulse_ledger_store::LedgerRequest;
+
+impl TopicLogs {
+    pub(super) fn read(&mut self, number: u32, mut read: Read, effects: &mut Vec<Effect>) {
+        let Some(log) = self.logs.get_mut(&number) else {
+            return;
+        };
+        let next = match log.machine.is_open() {
+            true => read.next(number, &log.machine, &mut self.cache),
+            false => read.fail(not_open(&log.topic)),
+        };
+        self.continue_read(number, read, next, effects);
+    }
+
+    pub(super) fn continue_read(
+        &mut self,
+        number: u32,
+        read: Read,
+        next: Next,
+        effects: &mut Vec<Effect>,
+    ) {
+        let Some(log) = self.logs.get_mut(&number) else {
+            return;
+        };
+        match next {
+            Next::Reply(reply) => effects.push(Effect::Reply(log.topic.clone(), reply)),
+            Next::Fetch(range, bytes_max) => {
+                let call_id = READ_BIT | log.next_read;
+                log.next_read = (log.next_read + 1) & !READ_BIT;
+                log.reads.insert(call_id, read);
+                effects.push(Effect::Ledger(LedgerRequest::Read {
+                    op_id: pack_op_id(number, call_id),
+                    ledger: range.ledger,
+                    first: range.first,
+                    last: range.last,
+                    bytes_max,
+                }));
+            }
+        }
+    }
+}
+
+/// The log has ended, and with it what was read.
+pub(super) fn fail_reads(log: &mut Log, reply: &LogReply, effects: &mut Vec<Effect>) {
+    let error = match reply {
+        LogReply::Lost { error } => error.clone(),
+        _ => not_open(&log.topic),
+    };
+    for (_, mut read) in std::mem::take(&mut log.reads) {
+        if let Next::Reply(reply) = read.fail(error.clone()) {
+            effects.push(Effect::Reply(log.topic.clone(), reply));
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The real clients. What they need is fetched from their registries once and kept under `target/guests`.
+
+use crate::broker::Broker;
+use crate::client_setup::{CLIENTS, TestClient, java, prepare};
+use crate::clients::{self, ScenarioResults};
+use crate::report::Report;
+use crate::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked};
+use crate::simulator;
+use crate::workspace::Workspace;
+use anyhow::{Result, anyhow, ensure};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+/// The guests visit one running broker side by side, then each plays what needs a broker of its own. When all came,
+/// what they did must be what docs/clients.md says; with `write` it is written there.
+pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Report) -> Result<()> {
+    for wanted in only {
+        ensure!(
+            CLIENTS.contains(&wanted.as_str()),
+            "there is no guest '{wanted}', but {}",
+            CLIENTS.join(", ")
+        );
+    }
+    simulator::build(workspace)?;
+    let started = Instant::now();
+    let mut ready = Vec::new();
+    let mut absent = Vec::new();
+    for (name, prepared) in prepare_all(workspace, only) {
+        match prepared {
+            Some(Ok(client)) => ready.push(client),
+            Some(Err(reason)) => {
+                absent.push(name);
+                report.skip(&format!("guest {name}"), &format!("{reason:#}"));
+            }
+            None => absent.push(name),
+        }
+    }
+    report.record_time("guests: fetched and built", started);
+    let data = workspace.scratch("guests-data")?;
+    let broker = Broker::start(&workspace.release("hulse"), &data)?;
+    println!("\n== guests at {} and {}", broker.url, broker.http);
+    let mut results = ScenarioResults::default();
+    let common = [broker.url.clone(), broker.http.clone()];
+    run_churn_sequentially(workspace, &ready, &common, report);
+    let binary = workspace.release("hulse").to_string_lossy().into_owned();
+    for (target_args, what) in [
+        (common, ""),
+        (["--own".to_owned(), binary], " (own broker)"),
+    ] {
+        let started = Instant::now();
+        let outcomes = run_concurrently(workspace, &ready, &target_args);
+        report.record_time(&format!("guests{what}"), started);
+        for (name, outcome) in outcomes {
+            if let Ok(outcome) = &outcome {
+                results.add_output(name, &outcome.output);
+            }
+            record_outcome(&format!("{name}{what}"), outcome, report);
+        }
+    }
+    report.step("docs/status.md tells of this broker", || {
+        // The topic that the routes are asked about.
+        let mut produce = Command::new(workspace.release("hulse"));
+        produce.args(["produce", "any", "-m", "hello", "--url", &broker.url]);
+        run_checked(&mut produce, Duration::from_secs(20))?;
+        crate::status::check_against_broker(workspace, &broker.http)
+    });
+    report.step("the broker ends well after the guests", || broker.stop());
+    match absent.as_slice() {
+        [] => report.step("docs/clients.md is what the guests did", || {
+            clients::page(workspace, &results, write)
+        }),
+        _ if only.is_empty() => report.skip(
+            "docs/clients.md is what the guests did",
+            &format!("these did not come: {}", absent.join(", ")),
+        ),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// All at once, since some wait for their registry while others are built.
+pub fn prepare_all(
+    workspace: &Workspace,
+    only: &[String],
+) -> Vec<(&'static str, Option<Result<TestClient>>)> {
+    let is_wanted = |name: &str| only.is_empty() || only.iter().any(|wanted| wanted == name);
+    std::thread::scope(|scope| {
+        let threads = CLIENTS.map(|name| {
+            (
+                name,
+                is_wanted(name).then(|| scope.spawn(move || prepare(workspace, name))),
+            )
+        });
+        let joined = threads.map(|(name, thread)| {
+            let panicked = |_| Err(anyhow!("its preparation broke off"));
+            (
+                name,
+                thread.map(|thread| thread.join().unwrap_or_else(panicked)),
+            )
+        });
+        joined.into()
+    })
+}
+
+/// While consumers of a Key_Shared subscription come and go, nobody gets nothing for longer than a second. Beside others a guest
+/// has to be content with less, so for this they come one after the other.
+fn run_churn_sequentially(
+    workspace: &Workspace,
+    ready: &[TestClient],
+    broker: &[String; 2],
+    report: &mut Report,
+) {
+    let started = Instant::now();
+    for client in ready {
+        let mut command = Command::new(&client.program);
+        command.args(&client.leading_args).args(broker);
+        command.arg(workspace.root.join("guests/keys"));
+        command.arg("key_shared_churn").env("GUEST_ALONE", "1");
+        let outcome = run_captured(&mut command, Duration::from_secs(120));
+        record_outcome(&format!("{} (alone)", client.name), outcome, report);
+    }
+    report.record_time("guests (alone)", started);
+}
+
+fn run_concurrently(
+    workspace: &Workspace,
+    ready: &[TestClient],
+    target_args: &[String; 2],
+) -> Vec<(&'static str, Result<Outcome>)> {
+    let keys = workspace.root.join("guests/keys");
+    std::thread::scope(|scope| {
+        let running: Vec<_> = ready
+            .iter()
+            .map(|client| {
+                let mut command = Command::new(&client.program);
+                command
+                    .args(&client.leading_args)
+                    .args(target_args)
+                    .arg(&keys);
+                // Some of the work they do together, and wait for each other.
+                command.env("GUEST_TOGETHER", ready.len().to_string());
+                scope.spawn(move || (client.name, run_with_retry(client.name, &mut command)))
+            })
+            .collect();
+        running
+            .into_iter()
+            .filter_map(|thread| thread.join().ok())
+            .collect()
+    })
+}
+
+/// The Python client 3.5.0 crashes in its own library now and then. Whoever does plays everything again, once; what they do
+/// together is over by then.
+fn run_with_retry(name: &str, command: &mut Command) -> Result<Outcome> {
+    let outcome = run_captured(command, LONG_TIMEOUT)?;
+    if !outcome.has_crashed {
+        return Ok(outcome);
+    }
+    println!("{name}: the client crashed, and begins again");
+    run_captured(command.env_remove("GUEST_TOGETHER"), LONG_TIMEOUT)
+}
+
+/// Kills under load.
+pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) -> Result<()> {
+    simulator::build(workspace)?;
+    let classpath = match java(workspace) {
+        Ok(classpath) => classpath,
+        Err(reason) => {
+            report.skip("kills", &format!("{reason:#}"));
+            return Ok(());
+        }
+    };
+    println!("\n== {count} kills under load");
+    let started = Instant::now();
+    let mut command = Command::new("java");
+    command
+        .args(["-cp", &classpath, "Kills"])
+        .arg(workspace.release("hulse"))
+        .arg(workspace.root.join("guests/keys"));
+    command.args([count.to_string(), seed.to_string()]);
+    let outcome = run_captured(&mut command, Duration::from_secs(60 + u64::from(count) * 3));
+    if let Ok(outcome) = &outcome {
+        print!("{}", outcome.output);
+    }
+    report.record_time("kills", started);
+    record_outcome("java", outcome, report);
+    Ok(())
+}
+
+fn record_outcome(name: &str, outcome: Result<Outcome>, report: &mut Report) {
+    match outcome {
+        Ok(outcome) => {
+            report.add_client_output(name, &outcome.output);
+            let reported_failure = outcome.output.contains("FAILED ");
+            if !outcome.success && !reported_failure {
+                report.fail(
+                    name,
+                    &format!("it ended badly:\n{}\n{}", outcome.output, outcome.errors),
+                );
+            } else if reported_failure {
+                println!("{}", outcome.errors);
+            } else if !["ok ", "gap "]
+                .iter()
+                .any(|prefix| outcome.output.contains(prefix))
+            {
+                report.fail(name, "it played no scenario");
+            }
+        }
+        Err(error) => report.fail(name, &format!("{error:#}")),
+    }
+}

@@ -1,0 +1,199 @@
+//! What a guest needs to come: its client, from its registry, and our scenarios for it. Kept under `target/guests`.
+
+use crate::run::{LONG_TIMEOUT, is_installed, once, run_checked};
+use crate::workspace::{Workspace, cargo};
+use anyhow::{Context, Result, ensure};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Every guest there is.
+pub const CLIENTS: [&str; 6] = ["python-new", "python-3.5.0", "java", "go", "rust", "node"];
+
+/// The Java client that comes.
+pub const JAVA_VERSION: &str = "4.0.13";
+
+/// A client that can be run.
+pub struct TestClient {
+    /// One of [`CLIENTS`].
+    pub name: &'static str,
+    /// What is started.
+    pub program: PathBuf,
+    /// What stands before the place of the broker.
+    pub leading_args: Vec<String>,
+}
+
+/// Fetches and builds what the guest needs.
+pub fn prepare(workspace: &Workspace, name: &'static str) -> Result<TestClient> {
+    let client = |program: PathBuf, leading_args: Vec<String>| TestClient {
+        name,
+        program,
+        leading_args,
+    };
+    match name {
+        "java" => {
+            let leading_args = vec!["-cp".into(), java(workspace)?, "Guest".into()];
+            Ok(client("java".into(), leading_args))
+        }
+        "go" => Ok(client(go(workspace)?, Vec::new())),
+        "rust" => Ok(client(rust(workspace)?, Vec::new())),
+        "node" => Ok(client("node".into(), vec![node(workspace)?])),
+        _ => {
+            let script = workspace.root.join("guests/python/guest.py");
+            let leading_args = vec![script.to_string_lossy().into_owned()];
+            Ok(client(python(workspace, name)?, leading_args))
+        }
+    }
+}
+
+/// The Python of a virtual environment with the client in it.
+pub fn python(workspace: &Workspace, name: &str) -> Result<PathBuf> {
+    let home = workspace.client_cache().join(name);
+    std::fs::create_dir_all(&home)?;
+    let python = home.join("venv/bin/python");
+    once(&home.join("complete"), || {
+        run_checked(
+            Command::new("python3")
+                .args(["-m", "venv"])
+                .arg(home.join("venv")),
+            LONG_TIMEOUT,
+        )
+        .context("python3 with its venv module is needed for the Python client")?;
+        let package = match name.strip_prefix("python-") {
+            Some("new") | None => "pulsar-client".to_owned(),
+            Some(version) => format!("pulsar-client=={version}"),
+        };
+        run_checked(
+            Command::new(&python).args(["-m", "pip", "install", "--quiet", &package]),
+            LONG_TIMEOUT,
+        )
+        .with_context(|| format!("{package} could not be installed from the package index"))?;
+        Ok(())
+    })?;
+    Ok(python)
+}
+
+/// The class path of the Java client and our scenarios.
+pub fn java(workspace: &Workspace) -> Result<String> {
+    for program in ["java", "javac", "mvn"] {
+        ensure!(
+            is_installed(program),
+            "{program} is needed for the Java client and is not on the PATH"
+        );
+    }
+    let home = workspace
+        .client_cache()
+        .join(format!("java-{JAVA_VERSION}"));
+    std::fs::create_dir_all(&home)?;
+    let jars = home.join("lib");
+    once(&home.join("complete"), || {
+        std::fs::copy(
+            workspace.root.join("guests/java/pom.xml"),
+            home.join("pom.xml"),
+        )?;
+        let mut maven = Command::new("mvn");
+        maven
+            .args(["-B", "-q", "dependency:copy-dependencies"])
+            .current_dir(&home);
+        run_checked(
+            maven.arg(format!("-DoutputDirectory={}", jars.display())),
+            LONG_TIMEOUT,
+        )
+        .context("the Java client could not be fetched with Maven")?;
+        Ok(())
+    })?;
+    let classes = home.join("classes");
+    let mut compile = Command::new("javac");
+    compile
+        .arg("-cp")
+        .arg(format!("{}/*", jars.display()))
+        .arg("-d")
+        .arg(&classes);
+    run_checked(
+        compile.args(sources(&workspace.root.join("guests/java/src"))?),
+        LONG_TIMEOUT,
+    )?;
+    Ok(format!("{}/*:{}", jars.display(), classes.display()))
+}
+
+fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        files.push(entry?.path());
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// The Go client with our scenarios, as one program.
+fn go(workspace: &Workspace) -> Result<PathBuf> {
+    ensure!(
+        is_installed("go"),
+        "go is needed for the Go client and is not on the PATH"
+    );
+    let program = workspace.client_cache().join("go/guest");
+    let mut build = Command::new("go");
+    build
+        .args(["build", "-mod=readonly", "-o"])
+        .arg(&program)
+        .arg(".");
+    // The Go that is there, or none: another one would come from outside the module proxy.
+    build
+        .envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")])
+        .current_dir(workspace.root.join("guests/go"));
+    run_checked(&mut build, LONG_TIMEOUT).context("the Go client could not be built")?;
+    Ok(program)
+}
+
+/// The Rust client with our scenarios, as one program. It is no member of our workspace and has a target folder of its
+/// own, so that nothing the client brings reaches the broker.
+fn rust(workspace: &Workspace) -> Result<PathBuf> {
+    let target = workspace.client_cache().join("rust");
+    let build = |package: &str, protoc: Option<&Path>| {
+        let mut build = Command::new(cargo());
+        build
+            .args(["build", "--locked", "--package", package])
+            .env("CARGO_TARGET_DIR", &target)
+            .current_dir(workspace.root.join("guests/rust"));
+        if let Some(protoc) = protoc {
+            build.env("PROTOC", protoc);
+        }
+        run_checked(&mut build, LONG_TIMEOUT).context("the Rust client could not be built")
+    };
+    build("protoc", None)?;
+    build("guest", Some(&target.join("debug/protoc")))?;
+    Ok(target.join("debug/guest"))
+}
+
+/// The scripts for Node, beside the client they need.
+fn node(workspace: &Workspace) -> Result<String> {
+    for program in ["node", "npm"] {
+        ensure!(
+            is_installed(program),
+            "{program} is needed for the Node client and is not on the PATH"
+        );
+    }
+    let (from, home) = (
+        workspace.root.join("guests/node"),
+        workspace.client_cache().join("node"),
+    );
+    std::fs::create_dir_all(&home)?;
+    let lock = std::fs::read_to_string(from.join("package-lock.json"))?;
+    let done = home.join("complete");
+    if std::fs::read_to_string(&done).ok().as_ref() != Some(&lock) {
+        for file in ["package.json", "package-lock.json"] {
+            std::fs::copy(from.join(file), home.join(file))?;
+        }
+        let mut npm = Command::new("npm");
+        npm.args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"])
+            .current_dir(&home);
+        run_checked(&mut npm, LONG_TIMEOUT)
+            .context("the Node client could not be installed with npm")?;
+        std::fs::write(&done, lock)?;
+    }
+    for script in sources(&from)? {
+        if script.extension().is_some_and(|kind| kind == "js") {
+            std::fs::copy(&script, home.join(script.file_name().unwrap_or_default()))?;
+        }
+    }
+    Ok(home.join("guest.js").to_string_lossy().into_owned())
+}

@@ -1,0 +1,147 @@
+//! A copy of the house with every fault in it, each behind its switch.
+
+use super::Mutant;
+use crate::run::run_checked;
+use crate::workspace::Workspace;
+use anyhow::{Context, Result, bail};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// Where the text lies that a mutant replaces.
+pub fn find(root: &Path, mutant: &Mutant) -> Result<Range<usize>> {
+    let text = std::fs::read_to_string(root.join(&mutant.file))
+        .with_context(|| format!("mutant {}: {}", mutant.name, mutant.file))?;
+    find_in(&text, mutant)
+}
+
+fn find_in(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
+    let Mutant { name, file, .. } = mutant;
+    let from = match &mutant.after {
+        None => 0,
+        Some(after) => text
+            .find(after)
+            .with_context(|| format!("mutant {name}: {file} has no `{after}`"))?,
+    };
+    let mut matches = text[from..].match_indices(&mutant.find);
+    let Some((first, found)) = matches.next() else {
+        bail!("mutant {name}: {file} has no `{}` any more", mutant.find);
+    };
+    if mutant.after.is_none() && matches.next().is_some() {
+        bail!("mutant {name}: {file} has `{found}` more than once: say `after` what");
+    }
+    Ok(from + first..from + first + found.len())
+}
+
+/// Copies what git knows, plants, and answers where.
+pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> {
+    let copy = workspace.target.join("mutants");
+    let mut list = Command::new("git");
+    list.args(["ls-files", "--cached", "--others", "--exclude-standard"]);
+    let files = run_checked(list.current_dir(&workspace.root), Duration::from_secs(60))?;
+    let mut by_file: BTreeMap<&str, Vec<&Mutant>> = BTreeMap::new();
+    for mutant in mutants {
+        by_file.entry(&mutant.file).or_default().push(mutant);
+    }
+    for file in files.lines() {
+        let Ok(mut bytes) = std::fs::read(workspace.root.join(file)) else {
+            // Deleted, and git not told yet.
+            continue;
+        };
+        if let Some(mutants) = by_file.get(file) {
+            bytes = inject(String::from_utf8(bytes)?, mutants)?.into_bytes();
+        }
+        if file == "Cargo.toml" {
+            bytes = patch_manifest(String::from_utf8(bytes)?)?.into_bytes();
+        }
+        let to = copy.join(file);
+        // What did not change keeps its time, and need not be built again.
+        if std::fs::read(&to).is_ok_and(|before| before == bytes) {
+            continue;
+        }
+        if let Some(folder) = to.parent() {
+            std::fs::create_dir_all(folder)?;
+        }
+        std::fs::write(&to, bytes).with_context(|| to.display().to_string())?;
+    }
+    Ok(copy)
+}
+
+/// What is said here, and not in RUSTFLAGS, leaves the dependencies as they are built already.
+fn patch_manifest(mut text: String) -> Result<String> {
+    for (find, put) in [
+        // Branches that are never taken are not worth a warning.
+        (
+            "[workspace.lints.rust]",
+            "[workspace.lints.rust]\nwarnings = \"allow\"",
+        ),
+        // With another profile cargo keeps the crates of the copy apart from those of the house.
+        (
+            "[profile.dev]\ndebug = \"line-tables-only\"",
+            "[profile.dev]\ndebug = false",
+        ),
+    ] {
+        if !text.contains(find) {
+            bail!("Cargo.toml has no {find:?} any more");
+        }
+        text = text.replace(find, put);
+    }
+    Ok(text)
+}
+
+fn inject(mut text: String, mutants: &[&Mutant]) -> Result<String> {
+    let mut matches = Vec::new();
+    for mutant in mutants {
+        matches.push((find_in(&text, mutant)?, *mutant));
+    }
+    // From the end, so that the places before stay where they are.
+    matches.sort_by_key(|(range, _)| std::cmp::Reverse(range.start));
+    for pair in matches.windows(2) {
+        if pair[1].0.end > pair[0].0.start {
+            bail!("mutants {} and {} overlap", pair[0].1.name, pair[1].1.name);
+        }
+    }
+    for (range, mutant) in matches {
+        text.replace_range(range, &switch_code(mutant));
+    }
+    Ok(text)
+}
+
+fn switch_code(mutant: &Mutant) -> String {
+    let Mutant {
+        name, find, put, ..
+    } = mutant;
+    let is_on = format!(
+        "{{ static ON: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| \
+         std::env::var(\"HULSE_MUTANT\").is_ok_and(|on| on == \"{name}\")); *ON }}"
+    );
+    match find.ends_with(';') {
+        true => format!("if {is_on} {{ {put} }} else {{ {find} }}"),
+        false => format!("(if {is_on} {{ {put} }} else {{ {find} }})"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mutant(find: &str, after: Option<&str>) -> Mutant {
+        Mutant {
+            name: "m".to_owned(),
+            find: find.to_owned(),
+            after: after.map(str::to_owned),
+            ..Mutant::default()
+        }
+    }
+
+    #[test]
+    fn pattern_must_match_exactly_once() {
+        let text = "a(); b(); a();";
+        assert_eq!(find_in(text, &mutant("b();", None)).ok(), Some(5..9));
+        assert!(find_in(text, &mutant("a();", None)).is_err());
+        assert_eq!(find_in(text, &mutant("a();", Some("b"))).ok(), Some(10..14));
+        assert!(find_in(text, &mutant("c();", None)).is_err());
+    }
+}

@@ -1,0 +1,143 @@
+//! Who uses the cores while a client runs, and how fast its bytes move, by the system's own count.
+
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+/// How often it looks.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Ticks of the processor a second, as Linux counts them for every program.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Ticks since the machine, or the process, began.
+#[derive(Clone, Copy, Default)]
+struct Sample {
+    server: u64,
+    idle: u64,
+    all: u64,
+    /// Bytes that went over the loopback device: how far the work has come, whatever the broker.
+    loopback_bytes: u64,
+    /// Since the first look.
+    at: Duration,
+}
+
+/// What was seen.
+pub struct Usage {
+    /// Processor time of the broker.
+    pub server: Duration,
+    /// Share of all cores that was not idle while the middle half of the bytes moved. Programs start and end
+    /// before and after.
+    pub busy: f64,
+    /// The broker's share of all cores in that time.
+    pub server_share: f64,
+    /// What share of all the work was done in a second of that time.
+    pub share_per_second: f64,
+}
+
+/// A thread that looks on.
+pub struct Monitor {
+    stop: Sender<()>,
+    sampler: JoinHandle<Vec<Sample>>,
+}
+
+impl Monitor {
+    /// Begins.
+    pub fn start(pid: u32) -> Monitor {
+        let (stop, stopped) = channel();
+        let sampler = std::thread::spawn(move || {
+            let started = Instant::now();
+            let mut samples = vec![take_sample(pid, started)];
+            while stopped.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                samples.push(take_sample(pid, started));
+            }
+            samples.push(take_sample(pid, started));
+            samples
+        });
+        Monitor { stop, sampler }
+    }
+
+    /// Ends, and sums up.
+    pub fn finish(self) -> Usage {
+        drop(self.stop);
+        summarize(&self.sampler.join().unwrap_or_default())
+    }
+}
+
+fn summarize(samples: &[Sample]) -> Usage {
+    let first = samples.first().copied().unwrap_or_default();
+    let last = samples.last().copied().unwrap_or_default();
+    let server = last.server - first.server;
+    let loopback_bytes = last.loopback_bytes - first.loopback_bytes;
+    let after = |quarters: u64| {
+        let done = |ticks: &&Sample| {
+            (ticks.loopback_bytes - first.loopback_bytes) * 4 >= loopback_bytes * quarters
+        };
+        samples.iter().find(done).copied().unwrap_or(last)
+    };
+    let (from, to) = (after(1), after(3));
+    let all = (to.all - from.all).max(1) as f64;
+    Usage {
+        server: Duration::from_secs_f64(server as f64 / TICKS_PER_SECOND),
+        busy: 1.0 - (to.idle - from.idle) as f64 / all,
+        server_share: (to.server - from.server) as f64 / all,
+        share_per_second: (to.loopback_bytes - from.loopback_bytes) as f64
+            / loopback_bytes as f64
+            / (to.at - from.at).as_secs_f64(),
+    }
+}
+
+fn take_sample(pid: u32, started: Instant) -> Sample {
+    let read = |path: String| std::fs::read_to_string(path).unwrap_or_default();
+    let numbers = |text: &str| -> Vec<u64> {
+        let words = text.split_whitespace();
+        words.map(|word| word.parse().unwrap_or(0)).collect()
+    };
+    // The name of a process may hold spaces and parentheses: only what follows it counts. Fields 14 and 15 are its ticks.
+    let process = read(format!("/proc/{pid}/stat"));
+    let process = numbers(process.rsplit_once(')').map_or("", |(_, rest)| rest));
+    // cpu user nice system idle iowait irq softirq steal; what follows is counted in user and nice too.
+    let machine = read("/proc/stat".to_owned());
+    let machine = numbers(machine.lines().next().unwrap_or_default());
+    let devices = read("/proc/net/dev".to_owned());
+    let loopback = devices
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("lo:"));
+    Sample {
+        loopback_bytes: numbers(loopback.unwrap_or_default())
+            .first()
+            .copied()
+            .unwrap_or(0),
+        at: started.elapsed(),
+        server: process.iter().skip(11).take(2).sum(),
+        idle: machine.iter().skip(4).take(2).sum(),
+        all: machine.iter().skip(1).take(8).sum(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, Sample, summarize};
+
+    #[test]
+    fn the_middle_half_of_the_work_counts() {
+        let ticks = |server, idle, all| Sample {
+            server,
+            idle,
+            all,
+            loopback_bytes: server * 1000,
+            at: Duration::from_millis(all * 20),
+        };
+        let usage = summarize(&[
+            ticks(10, 0, 0),
+            ticks(10, 50, 50),
+            ticks(20, 50, 100),
+            ticks(40, 60, 200),
+            ticks(50, 100, 300),
+        ]);
+        assert_eq!(usage.server.as_millis(), 400);
+        assert!((usage.share_per_second - 0.25).abs() < 1e-9);
+        assert!((usage.busy - 0.9).abs() < 1e-9);
+        assert!((usage.server_share - 0.2).abs() < 1e-9);
+    }
+}

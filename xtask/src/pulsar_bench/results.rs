@@ -1,0 +1,77 @@
+//! What was found on both sides.
+
+use super::Measurement;
+use std::fmt::Write;
+
+struct Series {
+    name: String,
+    unit: String,
+    /// Pulsar's, then Hulse's, one of each turn.
+    values: [Vec<f64>; 2],
+}
+
+/// All figures, in the order in which they came.
+#[derive(Default)]
+pub struct Results(Vec<Series>);
+
+impl Results {
+    /// One more of a side: 0 is Pulsar, 1 is Hulse.
+    pub fn add(&mut self, side: usize, (name, value, unit): Measurement) {
+        let known = self.0.iter().position(|series| series.name == name);
+        let at = known.unwrap_or_else(|| {
+            let values = [Vec::new(), Vec::new()];
+            self.0.push(Series { name, unit, values });
+            self.0.len() - 1
+        });
+        self.0[at].values[side].push(value);
+    }
+
+    /// As rows of a page: medians, and Hulse's share of Pulsar's.
+    pub fn table(&self) -> String {
+        let mut text =
+            "\n| what | Apache Pulsar | Hulse | ratio |\n| --- | --- | --- | --- |\n".to_owned();
+        for series in &self.0 {
+            let [pulsar, hulse] = series.values.each_ref().map(|values| median(values));
+            let (name, unit, ratio) = (&series.name, &series.unit, hulse / pulsar);
+            let (pulsar, hulse) = (format_value(pulsar), format_value(hulse));
+            writeln!(
+                text,
+                "| {name} | {pulsar} {unit} | {hulse} {unit} | {ratio:.2} |"
+            )
+            .ok();
+        }
+        text
+    }
+}
+
+fn median(values: &[f64]) -> f64 {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    sorted.get(sorted.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
+fn format_value(value: f64) -> String {
+    match value {
+        large if large >= 1000.0 => format!("{:.0} 000", large / 1000.0),
+        large if large >= 10.0 => format!("{large:.0}"),
+        small => format!("{small:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Results;
+
+    #[test]
+    fn table_shows_medians_and_ratio() {
+        let mut results = Results::default();
+        for (side, value) in [(0, 9.0), (0, 3.0), (0, 4.0), (1, 2.0)] {
+            results.add(side, ("cost".to_owned(), value, "µs".to_owned()));
+        }
+        assert!(
+            results
+                .table()
+                .ends_with("| cost | 4.00 µs | 2.00 µs | 0.50 |\n")
+        );
+    }
+}
