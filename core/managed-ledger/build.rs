@@ -1,7 +1,8 @@
 //! Compiles `proto/ManagedLedger.proto` to Rust types.
 //!
-//! `required` becomes `optional` on the way (the bytes stay the same): prost fills an absent required
-//! field with its default and nobody could tell; the modules under `forms` check what must be there.
+//! `required` fields are made `optional` (the encoding is the same), because prost silently fills
+//! an absent required field with its default. The modules under `formats` check for presence
+//! instead.
 
 use prost_types::field_descriptor_proto::Label;
 use prost_types::{DescriptorProto, FileDescriptorSet};

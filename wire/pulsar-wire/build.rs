@@ -1,9 +1,9 @@
-//! Compiles `proto/*.proto` to Rust twice over: an altered copy of the descriptors becomes the types, the original
-//! becomes the checks of required fields.
+//! Generates Rust from `proto/*.proto`: the types from modified descriptors, and the required-field
+//! checks from the original ones.
 //!
-//! The alteration keeps the wire form and changes the Rust only: BaseCommand's bodies become one `oneof cmd` (440 bytes
-//! instead of 5 000), and `required` becomes `optional`, because prost fills an absent required field with its default
-//! and nobody could tell.
+//! The modifications do not affect the wire format. BaseCommand's bodies become one `oneof cmd`
+//! (440 bytes instead of 5 000). `required` becomes `optional`, because prost otherwise silently
+//! fills an absent required field with its default.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -84,8 +84,8 @@ fn put_bodies_in_one_of(base_command: &mut DescriptorProto) {
         if field.r#type() == Type::Message {
             field.oneof_index = Some(0);
         } else {
-            // `type`: a required int32 has the same bytes as the enum, is always written, and reads as 0, which names
-            // no command, where it is absent. As an enum its default would be CONNECT.
+            // `type`: a required int32 is encoded like the enum and is always written. If absent it
+            // reads as 0, which is not a command, whereas the enum would default to CONNECT.
             field.set_type(Type::Int32);
             field.type_name = None;
         }

@@ -1,4 +1,4 @@
-//! A broker of our own for the time of a test.
+//! Runs a broker process for a test.
 
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader, Read};
@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 /// A running `hulse standalone` on free ports; killed when dropped.
 pub struct Broker {
     child: Child,
-    /// The broker's own: the child may be a program that it runs under.
+    /// The broker's process id. `child` may be a wrapper such as strace.
     pid: u32,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
@@ -17,12 +17,12 @@ pub struct Broker {
 }
 
 impl Broker {
-    /// Starts one and waits for its line.
+    /// Starts a broker and waits for its ready line.
     pub fn start(binary: &Path, data: &Path) -> Result<Broker> {
         Broker::start_with(binary, data, &[])
     }
 
-    /// Starts one with more settings.
+    /// Starts a broker with extra settings.
     pub fn start_with(binary: &Path, data: &Path, settings: &[&str]) -> Result<Broker> {
         let mut command = on_free_ports(binary, data);
         for setting in settings {
@@ -31,13 +31,13 @@ impl Broker {
         Broker::start_command(&mut command)
     }
 
-    /// Starts one with a configuration file.
+    /// Starts a broker with a configuration file.
     pub fn start_from(binary: &Path, data: &Path, file: &Path) -> Result<Broker> {
         Broker::start_command(on_free_ports(binary, data).arg("-c").arg(file))
     }
 
-    /// Starts one under a program that looks on, such as strace. Signals to that program never reach the broker, so the
-    /// broker gets them, and the other one ends with it.
+    /// Starts a broker under a wrapper such as strace. The wrapper does not forward signals, so
+    /// they go to the broker, and the wrapper exits with it.
     pub fn start_under(command: &mut Command, log: &Path) -> Result<Broker> {
         let log = std::fs::File::create(log).with_context(|| log.display().to_string())?;
         let mut broker = Broker::spawn(command.stderr(log))?;
@@ -45,11 +45,11 @@ impl Broker {
         let children = std::fs::read_to_string(&children)
             .with_context(|| format!("{children} cannot be read"))?;
         let first = children.split_whitespace().next();
-        broker.pid = first.context("the broker is not there")?.parse()?;
+        broker.pid = first.context("the broker process was not found")?.parse()?;
         Ok(broker)
     }
 
-    /// Starts one with a command that runs it.
+    /// Starts a broker with a prepared command.
     pub fn start_command(command: &mut Command) -> Result<Broker> {
         Broker::spawn(command.stderr(Stdio::null()))
     }
@@ -86,7 +86,7 @@ impl Broker {
             }),
             _ => {
                 child.kill().ok();
-                bail!("the broker did not say that it is ready, but: {line:?}")
+                bail!("expected the broker's ready line, got {line:?}")
             }
         }
     }
@@ -96,7 +96,7 @@ impl Broker {
         self.pid
     }
 
-    /// Ends it with SIGTERM and waits.
+    /// Sends SIGTERM and waits for a clean exit.
     pub fn stop(mut self) -> Result<()> {
         Command::new("kill")
             .arg(self.pid().to_string())

@@ -1,4 +1,4 @@
-//! Formatting, lints, documentation, and what the repository promises about itself.
+//! Formatting, lints, documentation and repository consistency checks.
 
 use crate::report::Report;
 use crate::run::{run_cargo, run_checked};
@@ -34,21 +34,23 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         ];
         run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
     });
-    report.step("floors", || check_layers(workspace));
-    report.step("every mutant finds its text", || {
+    report.step("layers", || check_layers(workspace));
+    report.step("every mutant pattern matches", || {
         crate::mutants::check_patterns(workspace)
     });
-    report.step("docs/status.md and docs/configuration.md are fresh", || {
-        crate::status::check_up_to_date(workspace)
-    });
+    report.step(
+        "docs/status.md and docs/configuration.md are up to date",
+        || crate::status::check_up_to_date(workspace),
+    );
 }
 
-/// The floors, bottom to top: a crate may use its own floor and those below.
+/// The layers, bottom to top. A crate may depend on its own layer and those below.
 const LAYERS: [&str; 10] = [
     "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "tools", "app",
 ];
 
-/// No crate depends on a floor above its own (dev-dependencies may: tests bring a made-up world).
+/// Checks that no crate depends on a higher layer. Dev-dependencies are exempt, because tests use
+/// simulated I/O.
 fn check_layers(workspace: &Workspace) -> Result<()> {
     let mut command = Command::new(crate::workspace::cargo());
     command.args([
@@ -82,7 +84,7 @@ fn check_layers(workspace: &Workspace) -> Result<()> {
     }
     if !violations.is_empty() {
         bail!(
-            "crates that use a floor above their own:\n{}",
+            "crates that depend on a higher layer:\n{}",
             violations.join("\n")
         );
     }

@@ -1,4 +1,5 @@
-//! The real clients. What they need is fetched from their registries once and kept under `target/guests`.
+//! Client compatibility tests with real Pulsar clients. Their dependencies are fetched once and
+//! cached in `target/guests`.
 
 use crate::broker::Broker;
 use crate::client_setup::{CLIENTS, TestClient, java, prepare};
@@ -11,13 +12,14 @@ use anyhow::{Result, anyhow, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The guests visit one running broker side by side, then each plays what needs a broker of its own. When all came,
-/// what they did must be what docs/clients.md says; with `write` it is written there.
+/// Runs the clients concurrently against one broker, then the scenarios that need their own broker.
+/// If all clients ran, checks docs/clients.md against the results, or rewrites it if `write` is
+/// set.
 pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Report) -> Result<()> {
     for wanted in only {
         ensure!(
             CLIENTS.contains(&wanted.as_str()),
-            "there is no guest '{wanted}', but {}",
+            "unknown client '{wanted}'; expected one of {}",
             CLIENTS.join(", ")
         );
     }
@@ -30,15 +32,18 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
             Some(Ok(client)) => ready.push(client),
             Some(Err(reason)) => {
                 absent.push(name);
-                report.skip(&format!("guest {name}"), &format!("{reason:#}"));
+                report.skip(&format!("client {name}"), &format!("{reason:#}"));
             }
             None => absent.push(name),
         }
     }
-    report.record_time("guests: fetched and built", started);
+    report.record_time("clients: fetch and build", started);
     let data = workspace.scratch("guests-data")?;
     let broker = Broker::start(&workspace.release("hulse"), &data)?;
-    println!("\n== guests at {} and {}", broker.url, broker.http);
+    println!(
+        "\n== client tests against {} and {}",
+        broker.url, broker.http
+    );
     let mut results = ScenarioResults::default();
     let common = [broker.url.clone(), broker.http.clone()];
     run_churn_sequentially(workspace, &ready, &common, report);
@@ -49,7 +54,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     ] {
         let started = Instant::now();
         let outcomes = run_concurrently(workspace, &ready, &target_args);
-        report.record_time(&format!("guests{what}"), started);
+        report.record_time(&format!("clients{what}"), started);
         for (name, outcome) in outcomes {
             if let Ok(outcome) = &outcome {
                 results.add_output(name, &outcome.output);
@@ -57,28 +62,31 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
             record_outcome(&format!("{name}{what}"), outcome, report);
         }
     }
-    report.step("docs/status.md tells of this broker", || {
-        // The topic that the routes are asked about.
+    report.step("docs/status.md matches the broker", || {
+        // Create the topic that the route checks query.
         let mut produce = Command::new(workspace.release("hulse"));
         produce.args(["produce", "any", "-m", "hello", "--url", &broker.url]);
         run_checked(&mut produce, Duration::from_secs(20))?;
         crate::status::check_against_broker(workspace, &broker.http)
     });
-    report.step("the broker ends well after the guests", || broker.stop());
+    report.step(
+        "the broker shuts down cleanly after the client tests",
+        || broker.stop(),
+    );
     match absent.as_slice() {
-        [] => report.step("docs/clients.md is what the guests did", || {
+        [] => report.step("docs/clients.md matches the test results", || {
             clients::page(workspace, &results, write)
         }),
         _ if only.is_empty() => report.skip(
-            "docs/clients.md is what the guests did",
-            &format!("these did not come: {}", absent.join(", ")),
+            "docs/clients.md matches the test results",
+            &format!("these clients did not run: {}", absent.join(", ")),
         ),
         _ => {}
     }
     Ok(())
 }
 
-/// All at once, since some wait for their registry while others are built.
+/// Prepares the clients in parallel, so that downloads and builds overlap.
 pub fn prepare_all(
     workspace: &Workspace,
     only: &[String],
@@ -92,7 +100,7 @@ pub fn prepare_all(
             )
         });
         let joined = threads.map(|(name, thread)| {
-            let panicked = |_| Err(anyhow!("its preparation broke off"));
+            let panicked = |_| Err(anyhow!("client setup panicked"));
             (
                 name,
                 thread.map(|thread| thread.join().unwrap_or_else(panicked)),
@@ -102,8 +110,8 @@ pub fn prepare_all(
     })
 }
 
-/// While consumers of a Key_Shared subscription come and go, nobody gets nothing for longer than a second. Beside others a guest
-/// has to be content with less, so for this they come one after the other.
+/// Checks that Key_Shared consumer churn stalls delivery for at most a second. Concurrent runs need
+/// a looser bound, so the clients run one at a time here.
 fn run_churn_sequentially(
     workspace: &Workspace,
     ready: &[TestClient],
@@ -119,7 +127,7 @@ fn run_churn_sequentially(
         let outcome = run_captured(&mut command, Duration::from_secs(120));
         record_outcome(&format!("{} (alone)", client.name), outcome, report);
     }
-    report.record_time("guests (alone)", started);
+    report.record_time("clients (alone)", started);
 }
 
 fn run_concurrently(
@@ -137,7 +145,7 @@ fn run_concurrently(
                     .args(&client.leading_args)
                     .args(target_args)
                     .arg(&keys);
-                // Some of the work they do together, and wait for each other.
+                // The clients wait for each other in the cross-language scenario.
                 command.env("GUEST_TOGETHER", ready.len().to_string());
                 scope.spawn(move || (client.name, run_with_retry(client.name, &mut command)))
             })
@@ -149,18 +157,18 @@ fn run_concurrently(
     })
 }
 
-/// The Python client 3.5.0 crashes in its own library now and then. Whoever does plays everything again, once; what they do
-/// together is over by then.
+/// Reruns a crashed client once, because the Python client 3.5.0 occasionally crashes in its own
+/// library. The cross-language scenario is over by then.
 fn run_with_retry(name: &str, command: &mut Command) -> Result<Outcome> {
     let outcome = run_captured(command, LONG_TIMEOUT)?;
     if !outcome.has_crashed {
         return Ok(outcome);
     }
-    println!("{name}: the client crashed, and begins again");
+    println!("{name}: the client crashed; retrying");
     run_captured(command.env_remove("GUEST_TOGETHER"), LONG_TIMEOUT)
 }
 
-/// Kills under load.
+/// Kills the broker repeatedly under load.
 pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) -> Result<()> {
     simulator::build(workspace)?;
     let classpath = match java(workspace) {
@@ -195,7 +203,10 @@ fn record_outcome(name: &str, outcome: Result<Outcome>, report: &mut Report) {
             if !outcome.success && !reported_failure {
                 report.fail(
                     name,
-                    &format!("it ended badly:\n{}\n{}", outcome.output, outcome.errors),
+                    &format!(
+                        "the client exited with an error:\n{}\n{}",
+                        outcome.output, outcome.errors
+                    ),
                 );
             } else if reported_failure {
                 println!("{}", outcome.errors);
@@ -203,7 +214,7 @@ fn record_outcome(name: &str, outcome: Result<Outcome>, report: &mut Report) {
                 .iter()
                 .any(|prefix| outcome.output.contains(prefix))
             {
-                report.fail(name, "it played no scenario");
+                report.fail(name, "the client ran no scenario");
             }
         }
         Err(error) => report.fail(name, &format!("{error:#}")),

@@ -1,4 +1,4 @@
-//! What a guest needs to come: its client, from its registry, and our scenarios for it. Kept under `target/guests`.
+//! Fetches each client library and builds its test scenarios, cached in `target/guests`.
 
 use crate::run::{LONG_TIMEOUT, is_installed, once, run_checked};
 use crate::workspace::{Workspace, cargo};
@@ -6,23 +6,23 @@ use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Every guest there is.
+/// The names of all tested clients.
 pub const CLIENTS: [&str; 6] = ["python-new", "python-3.5.0", "java", "go", "rust", "node"];
 
-/// The Java client that comes.
+/// The tested Java client version.
 pub const JAVA_VERSION: &str = "4.0.13";
 
 /// A client that can be run.
 pub struct TestClient {
     /// One of [`CLIENTS`].
     pub name: &'static str,
-    /// What is started.
+    /// The executable.
     pub program: PathBuf,
-    /// What stands before the place of the broker.
+    /// Arguments that precede the broker address.
     pub leading_args: Vec<String>,
 }
 
-/// Fetches and builds what the guest needs.
+/// Fetches and builds a client.
 pub fn prepare(workspace: &Workspace, name: &'static str) -> Result<TestClient> {
     let client = |program: PathBuf, leading_args: Vec<String>| TestClient {
         name,
@@ -136,7 +136,8 @@ fn go(workspace: &Workspace) -> Result<PathBuf> {
         .args(["build", "-mod=readonly", "-o"])
         .arg(&program)
         .arg(".");
-    // The Go that is there, or none: another one would come from outside the module proxy.
+    // Use only the installed Go toolchain; another would be downloaded from outside the module
+    // proxy.
     build
         .envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")])
         .current_dir(workspace.root.join("guests/go"));
@@ -144,8 +145,8 @@ fn go(workspace: &Workspace) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// The Rust client with our scenarios, as one program. It is no member of our workspace and has a target folder of its
-/// own, so that nothing the client brings reaches the broker.
+/// Builds the Rust client's scenarios. They have their own workspace and target directory, so that
+/// the client's dependencies cannot affect the broker.
 fn rust(workspace: &Workspace) -> Result<PathBuf> {
     let target = workspace.client_cache().join("rust");
     let build = |package: &str, protoc: Option<&Path>| {
@@ -164,7 +165,7 @@ fn rust(workspace: &Workspace) -> Result<PathBuf> {
     Ok(target.join("debug/guest"))
 }
 
-/// The scripts for Node, beside the client they need.
+/// Installs the Node client and copies the scenario scripts next to it.
 fn node(workspace: &Workspace) -> Result<String> {
     for program in ["node", "npm"] {
         ensure!(

@@ -1,4 +1,4 @@
-//! docs/clients.md: which client was seen to do what, made from the lines the guests print.
+//! Generates the compatibility matrix in docs/clients.md from the output of the client tests.
 
 use crate::client_setup::{CLIENTS, JAVA_VERSION};
 use crate::workspace::Workspace;
@@ -9,54 +9,47 @@ use std::fmt::Write;
 #[cfg(test)]
 mod clients_tests;
 
-/// What the page promises of every client, and the scenario that shows it. A client without a line for one of them
-/// is an error: it either plays the scenario or says what it lacks.
+/// The matrix rows and their scenarios. Every client must run each scenario or report it as a gap.
 const ROWS: [(&str, &str); 30] = [
     ("Exclusive subscriptions", "exclusive"),
     ("Shared subscriptions", "shared"),
     (
-        "Key_Shared subscriptions while consumers come and go",
+        "Key_Shared subscriptions with consumer churn",
         "key_shared_churn",
     ),
     ("Failover subscriptions", "failover"),
-    ("Access modes of producers", "access_modes"),
+    ("Producer access modes", "access_modes"),
     ("Readers", "readers"),
     ("Seek by id and by time", "seek"),
-    ("Seek to a message in chunks", "seek_chunks"),
-    (
-        "Seek while acknowledgements are on their way",
-        "seek_races_acks",
-    ),
+    ("Seek to a chunked message", "seek_chunks"),
+    ("Seek with acknowledgements in flight", "seek_races_acks"),
     ("Partitions, routing by key", "partitions_by_key"),
-    ("Topics by pattern", "pattern"),
-    ("Messages taken by the handful", "batch_receive"),
+    ("Pattern subscriptions", "pattern"),
+    ("Batch receive", "batch_receive"),
     ("Cumulative acknowledgement", "cumulative"),
-    ("Acknowledgement within a batch", "batches_and_partial_acks"),
+    ("Batch index acknowledgement", "batches_and_partial_acks"),
     (
-        "Dead letters of the subscription",
+        "Broker-side dead-letter topic",
         "dead_letters_of_subscription",
     ),
-    ("Dead-letter topic of the client", "dead_letters"),
-    ("Retry topic of the client", "retry_topic"),
+    ("Client-side dead-letter topic", "dead_letters"),
+    ("Client-side retry topic", "retry_topic"),
     ("Delayed messages", "delayed"),
-    ("Messages refused again and again", "nack_storm"),
-    ("Receiver queue of zero", "zero_queue"),
+    ("Repeated negative acknowledgements", "nack_storm"),
+    ("Zero-size receiver queue", "zero_queue"),
     ("Last message id", "last_message_id"),
-    ("Chunks of large messages", "chunks"),
+    ("Chunking", "chunks"),
     ("Encryption", "encryption"),
     ("Schemas", "schemas"),
     ("1 000 producers on one connection", "thousand_producers"),
-    ("Restart of the broker under load", "kill_with_resend"),
-    (
-        "Each message once after a producer's crash",
-        "producer_crash",
-    ),
+    ("Broker restart under load", "kill_with_resend"),
+    ("Deduplication after a producer crash", "producer_crash"),
     ("Non-persistent topics", "non_persistent"),
-    ("Work shared with clients of other languages", "together"),
+    ("Interoperation with clients in other languages", "together"),
     ("Table views", "table_view"),
 ];
 
-/// Met by `together`, which plays what does work.
+/// Incompatibilities found by the `together` scenario, which runs only the working combinations.
 const BETWEEN_LANGUAGES: &str = "
 ## Between languages
 
@@ -65,7 +58,7 @@ The Rust client writes SNAPPY in frames, which the others throw away as damaged,
 Java client writes it. `hulse consume` reads all of them.
 ";
 
-/// What the guests said, by guest and scenario.
+/// Results by client and scenario.
 #[derive(Default)]
 pub struct ScenarioResults(BTreeMap<(&'static str, String), ScenarioResult>);
 
@@ -76,7 +69,7 @@ enum ScenarioResult {
 }
 
 impl ScenarioResults {
-    /// Keeps the lines of one guest.
+    /// Parses one client's output.
     pub fn add_output(&mut self, client: &'static str, output: &str) {
         for line in output.lines() {
             let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
@@ -96,7 +89,7 @@ impl ScenarioResults {
     }
 }
 
-/// Compares the page with what was played, or writes it.
+/// Checks the page against the results, or rewrites it if `write` is set.
 pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Result<()> {
     let titles = CLIENTS.map(|client| Ok((client, title(workspace, client)?)));
     let titles: Vec<(&str, String)> = titles.into_iter().collect::<Result<_>>()?;
@@ -109,7 +102,7 @@ pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Re
     let current = std::fs::read_to_string(&path).unwrap_or_default();
     if current != generated {
         bail!(
-            "it says something else; 'cargo xtask guests --write' writes what they did:\n{generated}"
+            "the page is out of date; 'cargo xtask guests --write' regenerates it as:\n{generated}"
         );
     }
     Ok(())
@@ -117,10 +110,10 @@ pub fn page(workspace: &Workspace, results: &ScenarioResults, write: bool) -> Re
 
 fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<String> {
     let mut out = String::from(
-        "# Clients\n\n\
-         What unmodified clients were seen to do with Hulse. `cargo xtask guests --write` makes this page by letting \
-         each play\nevery scenario in `guests/`; every test run plays them again and compares. A gap is something \
-         that the client itself\nlacks, with Apache Pulsar too.\n\n| |",
+        "# Clients\n\nTest results of unmodified Pulsar clients against Hulse. `cargo xtask \
+         guests --write` generates this page by running\nevery scenario in `guests/`; every test \
+         run repeats them and compares. A gap is a feature that the client itself\nlacks, with \
+         Apache Pulsar too.\n\n| |",
     );
     for (_, title) in titles {
         write!(out, " {title} |")?;
@@ -143,7 +136,7 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
                     });
                     format!("gap ({})", note + 1)
                 }
-                None => bail!("{client} neither plays '{scenario}' nor says what it lacks"),
+                None => bail!("{client} reported neither a result nor a gap for '{scenario}'"),
             };
             write!(out, " {cell} |")?;
         }
@@ -154,7 +147,7 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
         writeln!(out, "{}. {note}", at + 1)?;
     }
     out.push_str(BETWEEN_LANGUAGES);
-    out.push_str("\n## Also played\n\n");
+    out.push_str("\n## Other passing scenarios\n\n");
     for (client, title) in titles {
         let others: BTreeSet<&str> = results
             .0
@@ -169,7 +162,8 @@ fn text(titles: &[(&'static str, String)], results: &ScenarioResults) -> Result<
     Ok(out)
 }
 
-/// How a guest is called in the page. The newest Python client bears no version: the page must not change with it.
+/// A client's column title. The newest Python client has no version, so that its releases do not
+/// change the page.
 pub fn title(workspace: &Workspace, client: &str) -> Result<String> {
     let version = |file: &str, before: &str| -> Result<String> {
         let path = workspace.root.join(file);
@@ -180,7 +174,7 @@ pub fn title(workspace: &Workspace, client: &str) -> Result<String> {
             .chars()
             .take_while(|character| character.is_ascii_digit() || *character == '.')
             .collect();
-        ensure!(!version.is_empty(), "{file} names no version of its client");
+        ensure!(!version.is_empty(), "no client version found in {file}");
         Ok(version)
     };
     Ok(match client {

@@ -1,7 +1,8 @@
-//! The one way in: `cargo xtask check`, `test`, `guests`, `record`, `oracle`, `beside`, `kills`, `cuts`, `sim`, `mutants`, `strace`, `readme`.
+//! Development tasks: `cargo xtask check`, `test`, `guests`, `record`, `oracle`, `beside`, `kills`,
+//! `cuts`, `sim`, `mutants`, `strace`, `readme`, `status`.
 //!
-//! `cargo xtask test` runs everything, says plainly what it skipped and why, and ends with a line
-//! `N passed, N failed, N skipped`. With `CI=true` a skip is a failure.
+//! `cargo xtask test` runs all tests, reports what it skipped and why, and ends with a line `N
+//! passed, N failed, N skipped`. With `CI=true` a skip is a failure.
 
 mod broker;
 mod check;
@@ -42,85 +43,86 @@ struct Arguments {
 enum Task {
     /// Formatting, lints, documentation.
     Check,
-    /// Everything: check, all Rust tests, power cuts, the city, the guests, the kills, the README.
+    /// Runs the checks, Rust tests, power cuts, simulator, client tests, kill tests and README
+    /// examples.
     Test,
-    /// The real clients against a running broker.
+    /// Runs the compatibility tests with real Pulsar clients.
     Guests {
         /// Only these: python-new, python-3.5.0, java, go, rust, node.
         #[arg(long)]
         only: Vec<String>,
-        /// Writes docs/clients.md from what they did.
+        /// Regenerates docs/clients.md from the results.
         #[arg(long, conflicts_with = "only")]
         write: bool,
     },
-    /// Writes down what a client says while it plays scenarios, for `conversations/recorded`.
+    /// Records protocol transcripts of client scenarios into `conversations/recorded`.
     Record {
-        /// One of the guests.
+        /// The client, named as for `guests --only`.
         guest: String,
-        /// What it plays.
+        /// The scenarios to record.
         #[arg(required = true)]
         scenarios: Vec<String>,
-        /// This program instead of a release build.
+        /// Use this binary instead of a release build.
         #[arg(long)]
         hulse: Option<std::path::PathBuf>,
     },
-    /// The same calls to a real Apache Pulsar and to Hulse, their answers compared.
+    /// Sends the same requests to Apache Pulsar and Hulse and compares the responses.
     Oracle {
-        /// Writes Pulsar's answers into the table of calls instead.
+        /// Records Pulsar's responses instead of comparing.
         #[arg(long)]
         write: bool,
-        /// This program instead of a release build.
+        /// Use this binary instead of a release build.
         #[arg(long)]
         hulse: Option<std::path::PathBuf>,
     },
-    /// Measures a real Apache Pulsar and Hulse under the same clients, in turns.
+    /// Benchmarks Apache Pulsar and Hulse alternately with the same clients.
     Beside(pulsar_bench::Options),
-    /// Kills the broker again and again under the load of the Java client.
+    /// Kills the broker repeatedly under load from the Java client.
     Kills {
-        /// How often.
+        /// Number of kills.
         #[arg(long, default_value_t = 200)]
         count: u32,
-        /// Decides the moments of the kills.
+        /// Seed for the timing of the kills.
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
-    /// Cuts the power of a simulated machine again and again.
+    /// Tests recovery from simulated power cuts.
     Cuts {
-        /// How often.
+        /// Number of power cuts.
         #[arg(long, default_value_t = 20_000)]
         count: u64,
     },
-    /// A broker and its clients in one thread, from seeds.
+    /// Runs the deterministic simulator of a broker and its clients.
     Sim {
-        /// How many seeds.
+        /// Number of seeds.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
-        /// The first of them.
+        /// The first seed.
         #[arg(long, default_value_t = 1)]
         from: u64,
-        /// A file that says how far the run has come: the next one with it goes on there.
+        /// A progress file from which a later run resumes.
         #[arg(long)]
         state: Option<std::path::PathBuf>,
-        /// Threads.
+        /// Number of threads.
         #[arg(long, default_value_t = 2)]
         threads: u64,
-        /// Just this one.
+        /// Run only this seed.
         #[arg(long)]
         seed: Option<u64>,
     },
-    /// Plants faults, one at a time, and shows what notices them.
+    /// Mutation testing: enables one injected bug at a time and shows what detects it.
     Mutants {
         /// Only these, by the names in xtask/src/mutants/list.txt.
         names: Vec<String>,
-        /// Writes what was found into docs/mutants.md.
+        /// Writes the results to docs/mutants.md.
         #[arg(long)]
         write: bool,
     },
-    /// Shows with strace that each receipt leaves after the sync that covers it.
+    /// Verifies with strace that each receipt is sent after the fsync that covers it.
     Strace,
     /// Runs every block of the README's tour.
     Readme,
-    /// Makes docs/status.md and docs/configuration.md from their tables.
+    /// Generates docs/status.md and docs/configuration.md from their tables.
     Status,
 }
 

@@ -1,7 +1,7 @@
-//! Planted faults: each must be caught by the tests or by the city.
+//! Mutation testing: the tests or the simulator must detect each injected bug.
 //!
-//! All of them are built into one copy of the house, each behind a switch of its own, so that there is one build and not
-//! one for each.
+//! All mutants are compiled into one copy of the workspace, each behind a runtime switch, so that
+//! one build is enough.
 
 mod injection;
 mod table;
@@ -18,12 +18,12 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 pub use table::{Mutant, all};
 
-/// Seeds that the city has for each.
+/// Simulator seeds per mutant.
 const SEEDS: &str = "60";
-/// Who takes longer, hangs: that is noticed, too.
+/// A longer run counts as a hang, which also detects the mutant.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Every text of the table is where the table says.
+/// Checks that every mutant's pattern matches its source file.
 pub fn check_patterns(workspace: &Workspace) -> Result<()> {
     let mut wrong = Vec::new();
     for mutant in all()? {
@@ -37,8 +37,8 @@ pub fn check_patterns(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Switches the named ones on, one at a time (all, if none is named). With `write`, their rows in
-/// docs/mutants.md are made anew.
+/// Enables the named mutants (all, if none is named) one at a time. With `write`, updates their
+/// rows in docs/mutants.md.
 pub fn run(
     workspace: &Workspace,
     names: &[String],
@@ -70,7 +70,7 @@ pub fn run(
             simulator.as_deref().unwrap_or("-")
         );
         match (&tests, &simulator) {
-            (None, None) => report.fail(&mutant.name, "nobody noticed"),
+            (None, None) => report.fail(&mutant.name, "not detected"),
             _ => report.pass(&mutant.name),
         }
         detected.insert(mutant.name.as_str(), (tests, simulator));
@@ -84,7 +84,7 @@ pub fn run(
     Ok(())
 }
 
-/// What runs.
+/// The mutated executables.
 struct Programs {
     /// By package.
     tests: BTreeMap<String, Vec<TestProgram>>,
@@ -93,7 +93,7 @@ struct Programs {
 
 struct TestProgram {
     path: PathBuf,
-    /// Of its crate, where cargo runs it.
+    /// The crate directory, where cargo would run the test.
     folder: PathBuf,
 }
 
@@ -109,10 +109,10 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
         &["build", "--package", "hulse-simulator"],
         &environment,
     )?;
-    // Others build a city, too.
+    // Copy the binary, because other builds overwrite it.
     let simulator = workspace.scratch("mutants")?.join("hulse-simulator");
     std::fs::copy(workspace.target.join("debug/hulse-simulator"), &simulator)
-        .context("the city")?;
+        .context("cannot copy the simulator binary")?;
     let packages: BTreeSet<&String> = chosen.iter().flat_map(|mutant| &mutant.tests).collect();
     let mut command = Command::new(cargo());
     command.args(["test", "--no-run", "--message-format", "json"]);
@@ -150,15 +150,19 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
     Ok(Programs { tests, simulator })
 }
 
-/// Without any fault nobody notices one: a test that fails or hangs anyway would be taken for a good one.
+/// Checks that everything passes without a mutant. Otherwise a failing or hanging test would count
+/// as a detection.
 fn check_baseline(programs: &Programs) -> Result<()> {
     for program in programs.tests.values().flatten() {
         if let Some(detected) = first_failure(program, "")? {
-            bail!("{}, without any fault: {detected}", program.path.display());
+            bail!(
+                "{} fails without a mutant: {detected}",
+                program.path.display()
+            );
         }
     }
     match first_violation(&programs.simulator, "")? {
-        Some(detected) => bail!("the city, without any fault: {detected}"),
+        Some(detected) => bail!("the simulator fails without a mutant: {detected}"),
         None => Ok(()),
     }
 }
@@ -173,18 +177,18 @@ fn first_failure(program: &TestProgram, mutant: &str) -> Result<Option<String>> 
     })
 }
 
-/// The first promise that the city sees broken.
+/// The first invariant violation that the simulator reports.
 fn first_violation(simulator: &Path, mutant: &str) -> Result<Option<String>> {
     let mut command = Command::new(simulator);
     command.args(["run", "--seeds", SEEDS]);
     run_until(&mut command, mutant, |line| {
-        let (seed, violation) = line.split_once(": BROKEN PROMISE: ")?;
+        let (seed, violation) = line.split_once(": INVARIANT VIOLATED: ")?;
         let check = violation.split(": ").next()?;
         Some(format!("{check} ({seed})"))
     })
 }
 
-/// Runs it until a line says what is wanted, or to its end.
+/// Runs a command until an output line matches or the command exits.
 fn run_until(
     command: &mut Command,
     mutant: &str,
@@ -206,15 +210,15 @@ fn run_until(
                     break Some(found);
                 }
             }
-            Err(mpsc::RecvTimeoutError::Timeout) => break Some("does not end".to_owned()),
+            Err(mpsc::RecvTimeoutError::Timeout) => break Some("times out".to_owned()),
             Err(mpsc::RecvTimeoutError::Disconnected) => break None,
         }
     };
     child.kill().ok();
     let status = child.wait()?;
-    // An abort, or a stack that is used up, names no test.
+    // An abort or a stack overflow prints no test name.
     let died = found.is_none() && !status.success();
-    Ok(found.or_else(|| died.then(|| format!("ends with {status}"))))
+    Ok(found.or_else(|| died.then(|| format!("exits with {status}"))))
 }
 
 fn lines_of(pipe: Option<impl Read + Send + 'static>) -> mpsc::Receiver<String> {

@@ -1,4 +1,4 @@
-//! An Apache Pulsar of our own, from the kit in `oracle/`.
+//! Runs the reference Apache Pulsar with the script in `oracle/`.
 
 use crate::report::Report;
 use crate::run::{is_installed, run_checked};
@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// The jars of Pulsar are some 330 MB.
+/// Allows for downloading about 330 MB of jars.
 const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 
-/// For a tool of ours.
+/// Timeout for killing Pulsar.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A Pulsar for the time of a comparison; stopped when dropped.
+/// A running Pulsar standalone, killed on drop.
 pub struct Pulsar {
     script: PathBuf,
     directory: PathBuf,
@@ -38,7 +38,7 @@ pub fn can_run(what: &str, report: &mut Report) -> bool {
 }
 
 impl Pulsar {
-    /// Starts one, with these settings over those in `oracle/standalone.conf`.
+    /// Starts Pulsar. `settings` override `oracle/standalone.conf`.
     pub fn start(workspace: &Workspace, settings: &[&str]) -> Result<Pulsar> {
         let [binary, web] = [free_port()?, free_port()?];
         let pulsar = Pulsar {
@@ -58,7 +58,7 @@ impl Pulsar {
         Ok(pulsar)
     }
 
-    /// Its process.
+    /// Pulsar's process id.
     pub fn pid(&self) -> Result<u32> {
         let file = self.directory.join("pid");
         let text = std::fs::read_to_string(&file)
@@ -66,11 +66,12 @@ impl Pulsar {
         Ok(text.trim().parse()?)
     }
 
-    /// Its `pulsar-perf`, pointed at any broker.
+    /// A `pulsar-perf` command for the given broker.
     pub fn perf(&self, url: &str, web: &str) -> Command {
         let mut command = script(&self.script, "perf", &self.directory);
         command.env("URL", url).env("WEB", format!("http://{web}"));
-        // Its histograms and what four producers have under way do not always fit into the kit's 512 MB.
+        // The histograms and four producers' pending messages can exceed the script's default 512
+        // MB heap.
         command.env("HEAP", "2g");
         command
     }
@@ -78,18 +79,19 @@ impl Pulsar {
 
 impl Drop for Pulsar {
     fn drop(&mut self) {
-        // It has nothing that is worth a gentle end.
+        // The data is disposable, so skip the graceful shutdown.
         let mut command = script(&self.script, "kill", &self.directory);
         if let Err(error) = run_checked(&mut command, SHORT_TIMEOUT) {
             eprintln!(
-                "Apache Pulsar in {} did not end: {error:#}",
+                "Apache Pulsar in {} did not stop: {error:#}",
                 self.directory.display()
             );
         }
     }
 }
 
-/// Fetches its jars, unless they are there. The kit does so whatever it is asked for; a stop of nobody is the least.
+/// Fetches the jars if they are missing. The script does that for any task, and `stop` on an empty
+/// directory is the cheapest.
 pub fn fetch(workspace: &Workspace) -> Result<()> {
     let directory = workspace.scratch("oracle-fetching")?;
     let mut command = script(&workspace.root.join("oracle/pulsar"), "stop", &directory);
@@ -102,7 +104,7 @@ fn script(script: &Path, task: &str, directory: &Path) -> Command {
     command
 }
 
-/// A port that nobody has just now.
+/// A port that is currently free.
 pub fn free_port() -> Result<u16> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     Ok(listener.local_addr()?.port())

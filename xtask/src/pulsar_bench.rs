@@ -1,10 +1,10 @@
-//! Apache Pulsar and Hulse under the same clients, taking turns: `cargo xtask beside`.
+//! `cargo xtask beside`: benchmarks Apache Pulsar and Hulse alternately with the same clients.
 //!
-//! Pulsar syncs its journal before a receipt here (`journalSyncData=true`; its standalone.conf says false), because Hulse
-//! always does, and looks for new entries at once (`managedLedgerNewEntriesCheckDelayInMillis=0`; 10 by default). First
-//! the clients of `hulse bench`, which cost less and see microseconds, then `pulsar-perf`. The first turn of each broker
-//! warms it up and does not count; of the others the median does. While one has its turn the other stands still, and what it
-//! has written is on the disk: even an idle one would wake the processors, and its writing would go on under the next turn.
+//! Pulsar runs with `journalSyncData=true` (its standalone.conf says false), because Hulse always
+//! syncs, and with `managedLedgerNewEntriesCheckDelayInMillis=0` (default 10). `hulse bench` runs
+//! first, with cheaper clients and microsecond resolution, then `pulsar-perf`. The first round is a
+//! warm-up; the median of the others is reported. While one broker is measured, the other is
+//! suspended and its writes are synced, so that neither its wakeups nor its writeback interfere.
 
 mod monitor;
 mod results;
@@ -22,10 +22,11 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// For one run of a client.
+/// Timeout of one client run.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// What of `hulse bench` is of interest here, by load. What moves gigabytes comes last: the disk is busy with them for a while.
+/// The `hulse bench` workloads and the measurements taken from them. Workloads that write gigabytes
+/// run last, because they keep the disk busy afterwards.
 const BENCH_MEASUREMENTS: [(&[&str], &[&str]); 2] = [
     (
         &["through"],
@@ -53,28 +54,28 @@ const BENCH_MEASUREMENTS: [(&[&str], &[&str]); 2] = [
     ),
 ];
 
-/// How much is measured.
+/// Options of `cargo xtask beside`.
 #[derive(clap::Args)]
 pub struct Options {
-    /// How many turns count.
+    /// Number of measured rounds.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// How many messages `pulsar-perf` publishes, and consumes, in a turn.
+    /// Messages that `pulsar-perf` publishes and consumes per round.
     #[arg(long, default_value_t = 2_000_000)]
     messages: u64,
-    /// This program instead of a release build.
+    /// Use this binary instead of a release build.
     #[arg(long)]
     hulse: Option<PathBuf>,
 }
 
-/// One of the two.
+/// A broker under test.
 struct Target {
     url: String,
     web: String,
     pid: u32,
 }
 
-/// As long as this lives, the process of a broker stands still.
+/// Keeps a broker process suspended until dropped.
 struct SuspendGuard(String);
 
 impl SuspendGuard {
@@ -88,7 +89,7 @@ impl SuspendGuard {
 
 impl Drop for SuspendGuard {
     fn drop(&mut self) {
-        // If it is gone, the next who asks it anything will say so.
+        // If the process has exited, the next request reports it.
         Command::new("kill").args(["-CONT", &self.0]).status().ok();
     }
 }
@@ -126,7 +127,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
         ];
         let mut results = Results::default();
         for round in 0..=options.rounds {
-            println!("turn {round} of {}", options.rounds);
+            println!("round {round} of {}", options.rounds);
             for (at, target) in targets.iter().enumerate() {
                 let _suspended = SuspendGuard::suspend(&targets[1 - at])?;
                 let mut measurements = Vec::new();
@@ -140,7 +141,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
             }
         }
         print!("{}", results.table());
-        // What both have stored is many gigabytes.
+        // Delete the data, which is many gigabytes.
         drop((pulsar, hulse));
         workspace.scratch("oracle-pulsar")?;
         workspace.scratch("beside-hulse")?;
@@ -162,7 +163,7 @@ fn perf(
     measurements: &mut Vec<Measurement>,
 ) -> Result<()> {
     let topic = format!("persistent://public/default/beside-{round}");
-    // The subscription is there first: what nobody has subscribed to need not be kept.
+    // Subscribe first, because messages without a subscription need not be retained.
     let path = topic.replace("://", "/");
     for (path, body) in [
         (path.clone(), ""),
@@ -195,21 +196,26 @@ fn perf(
         let output = run_checked(command.args(task).args(both), LONG_TIMEOUT);
         let usage = monitor.finish();
         output?;
-        // Not the rate that it says itself: it looks only every ten seconds whether it is done, and counts the wait.
+        // Ignore the rate that pulsar-perf reports: it checks for completion only every ten seconds
+        // and includes the wait.
         let rate = messages as f64 * usage.share_per_second;
         let mut add = |what: &str, value: f64, unit: &str| {
             measurements.push((format!("pulsar-perf, {name}{what}"), value, unit.to_owned()));
         };
         add("", rate, "messages/s");
         let each = usage.server.as_secs_f64() * 1e6 / messages as f64;
-        add(", processor of the broker", each, "µs/message");
+        add(", broker CPU", each, "µs/message");
         add(", both cores busy", usage.busy * 100.0, "%");
-        add(", of that the broker", usage.server_share * 100.0, "%");
+        add(
+            ", broker share of both cores",
+            usage.server_share * 100.0,
+            "%",
+        );
     }
     Ok(())
 }
 
-/// The clients of `hulse bench`.
+/// Runs the `hulse bench` workloads.
 fn bench(
     workspace: &Workspace,
     tool: &PathBuf,
@@ -228,7 +234,7 @@ fn bench(
         for name in names {
             let measurement = &output["figures"][name];
             let value = measurement["value"].as_f64();
-            let value = value.with_context(|| format!("hulse bench did not say {name}"))?;
+            let value = value.with_context(|| format!("hulse bench did not report {name}"))?;
             let unit = measurement["unit"].as_str().unwrap_or_default().to_owned();
             measurements.push((format!("hulse bench, {name}"), value, unit));
         }

@@ -1,7 +1,9 @@
-//! The oracle: a real Apache Pulsar 4.0.8 and Hulse are asked the same calls. Pulsar must say what the table says it said,
-//! Hulse too, except where `docs/differences.md` gives a reason.
+//! `cargo xtask oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
+//! match the recorded responses. Hulse must too, except for the differences listed in
+//! `docs/differences.md`.
 //!
-//! The kit in `oracle/` fetches Pulsar's jars with Maven once. It is a reference: nothing of it is in the product.
+//! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
+//! not part of the product.
 
 use crate::broker::Broker;
 use crate::pulsar::{self, Pulsar};
@@ -19,19 +21,19 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// Where the calls are, with what Pulsar answers.
+/// Admin requests with Pulsar's responses.
 const TABLE: &str = "app/hulse/tests/data/admin-of-pulsar-4.0.8.tsv";
 
-/// Where the conversations are, with what Pulsar answers.
+/// Protocol transcripts with Pulsar's responses.
 const TRANSCRIPTS: &str = "conversations/oracle/pulsar-4.0.8.txt";
 
-/// Where the differences are.
+/// The list of known differences.
 const DIFFERENCES: &str = "docs/differences.md";
 
-/// For a tool of ours.
+/// Timeout of a `hulse` command.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Asks both. `write`: instead of being compared, Pulsar's answers are written into the table.
+/// Compares both brokers with the recordings. With `write`, records Pulsar's responses instead.
 pub fn run(
     workspace: &Workspace,
     hulse: Option<PathBuf>,
@@ -48,11 +50,12 @@ pub fn run(
             workspace.release("hulse")
         }
     };
-    report.step("oracle: Apache Pulsar and Hulse answer alike", || {
+    report.step("Hulse's responses match Apache Pulsar's", || {
         let pulsar = Pulsar::start(workspace, &[])?;
         let data = workspace.scratch("oracle-hulse")?;
-        // With the configuration that Pulsar has.
-        let hulse = Broker::start_from(&tool, &data, &workspace.root.join("oracle/standalone.conf"))?;
+        // Use the same configuration as Pulsar.
+        let hulse =
+            Broker::start_from(&tool, &data, &workspace.root.join("oracle/standalone.conf"))?;
         let table = workspace.root.join(TABLE);
         let text = std::fs::read_to_string(&table)?;
         let mut rows = Table::parse(&text).map_err(|reason| anyhow!("{TABLE}: {reason}"))?;
@@ -71,18 +74,19 @@ pub fn run(
                 transcript.record(&brokers.binary(0), &brokers.webs[0])?;
             }
             std::fs::write(&transcript_path, protocol::to_text(&transcripts))?;
-            println!("{TABLE} and {TRANSCRIPTS} are Pulsar's answers now");
+            println!("recorded Pulsar's responses in {TABLE} and {TRANSCRIPTS}");
             return Ok(());
         }
         let page = std::fs::read_to_string(workspace.root.join(DIFFERENCES))?;
         let differences =
             Differences::parse(&page).map_err(|reason| anyhow!("{DIFFERENCES}: {reason}"))?;
         let calls = brokers.compare_admin(&rows, &differences.clone().for_http())?;
-        let transcripts = brokers.compare_transcripts(&transcripts, &differences.for_transcripts())?;
+        let transcripts =
+            brokers.compare_transcripts(&transcripts, &differences.for_transcripts())?;
         let problems: Vec<String> = calls.into_iter().chain(transcripts).collect();
         ensure!(
             problems.is_empty(),
-            "{} fields are not as they should be (mend them, or give the reason in {DIFFERENCES}):\n{}",
+            "{} fields differ (fix them, or give the reason in {DIFFERENCES}):\n{}",
             problems.len(),
             problems.join("\n")
         );
@@ -95,7 +99,7 @@ fn http_address(url: &str) -> String {
     url.trim_start_matches("http://").to_owned()
 }
 
-/// Two brokers that are asked side by side: Pulsar, then Hulse.
+/// The two brokers. Index 0 is Pulsar and 1 is Hulse.
 struct BrokerPair {
     tool: PathBuf,
     urls: [String; 2],
@@ -136,18 +140,18 @@ impl BrokerPair {
         }
         for difference in differences.stale(&matched) {
             problems.push(format!(
-                "{DIFFERENCES} lists a difference that is none any more: {} {}",
+                "{DIFFERENCES} lists a difference that no longer exists: {} {}",
                 difference.call, difference.field
             ));
         }
         println!(
-            "{count} calls asked of both; {} differences have a reason",
+            "{count} requests sent to both brokers; {} known differences",
             differences.all.len()
         );
         Ok(problems)
     }
 
-    /// Has the conversations with both.
+    /// Replays the transcripts against both brokers.
     fn compare_transcripts(
         &self,
         transcripts: &[Transcript],
@@ -175,24 +179,24 @@ impl BrokerPair {
         }
         for difference in differences.stale(&matched) {
             problems.push(format!(
-                "{DIFFERENCES} lists a difference that is none any more: {} {}",
+                "{DIFFERENCES} lists a difference that no longer exists: {} {}",
                 difference.call, difference.field
             ));
         }
         println!(
-            "{count} commands said to both in {} conversations",
+            "{count} commands sent to both brokers in {} transcripts",
             transcripts.len()
         );
         Ok(problems)
     }
 
-    /// Where one of both listens.
+    /// The binary protocol address of a broker.
     fn binary(&self, index: usize) -> String {
         let url = self.urls.get(index).map_or("", String::as_str);
         url.trim_start_matches("pulsar://").to_owned()
     }
 
-    /// Takes Pulsar's answers into the table.
+    /// Stores Pulsar's responses in the table.
     fn record(&self, table: &mut Table) -> Result<()> {
         let mut pulsar = AdminClient::new(&self.webs[0]);
         for row in &mut table.rows {
@@ -207,7 +211,7 @@ impl BrokerPair {
         Ok(())
     }
 
-    /// Publishes with our own tool, which speaks to both.
+    /// Publishes with `hulse produce`, which works with both brokers.
     fn send(&self, row: &Row, urls: &[String]) -> Result<()> {
         for url in urls {
             let mut command = Command::new(&self.tool);
@@ -224,7 +228,7 @@ impl BrokerPair {
 fn send_request(client: &mut AdminClient, row: &Row) -> Result<Response> {
     client
         .send(row)
-        .with_context(|| format!("{} was not answered", row.name()))
+        .with_context(|| format!("no response to {}", row.name()))
 }
 
 fn row_mismatches(row: &Row, response: &Response) -> Vec<Mismatch> {

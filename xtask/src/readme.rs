@@ -50,7 +50,7 @@ pub fn tour(workspace: &Workspace, report: &mut Report) -> Result<()> {
 
 fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<()> {
     let folder = workspace.scratch("readme")?;
-    // The reader stands in the repository, where cargo builds into target/release.
+    // The README's commands assume the repository root, with the binary in target/release.
     std::fs::create_dir_all(folder.join("target/release"))?;
     std::os::unix::fs::symlink(
         workspace.release("hulse"),
@@ -67,7 +67,7 @@ fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<(
             command.arg("standalone").current_dir(&folder);
             broker = Some(
                 Broker::start_command(&mut command)
-                    .context("the tour's broker, on its usual ports")?,
+                    .context("cannot start the tour's broker on the default ports")?,
             );
             continue;
         }
@@ -88,7 +88,7 @@ fn run_block(
     let path = std::env::var("PATH").unwrap_or_default();
     let python_folder = std::path::Path::new(python)
         .parent()
-        .context("python lies in a folder")?;
+        .context("python has no parent directory")?;
     let path = format!(
         "{}:{}:{path}",
         workspace.target.join("release").display(),
@@ -106,7 +106,7 @@ fn run_block(
             command
         }
         other => bail!(
-            "the tour has a block of language '{other}', which nobody runs:\n{}",
+            "the tour has a block in the unsupported language '{other}':\n{}",
             block.text
         ),
     };
@@ -125,7 +125,7 @@ fn run_block(
     Ok(outcome.output)
 }
 
-/// Each wanted line must stand in the output, in order; `…` in it stands for anything.
+/// Checks that the expected lines appear in the output in order. `…` matches any text.
 fn compare(what: &str, output: &str, expected: &str) -> Result<()> {
     let mut lines = output.lines();
     for expected_line in expected.lines().filter(|line| !line.trim().is_empty()) {

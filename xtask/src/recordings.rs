@@ -1,4 +1,4 @@
-//! Writes down what a guest says while it plays scenarios: `conversations/recorded`.
+//! Records protocol transcripts of client scenarios into `conversations/recorded`.
 
 use crate::broker::Broker;
 use crate::client_setup::{CLIENTS, TestClient, prepare};
@@ -15,13 +15,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-/// For one scenario.
+/// Timeout of one scenario.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The scenario that kills its own broker, and how its recording says so.
+/// The scenario that kills its own broker, and the header line of its transcript.
 const KILL_SCENARIO: (&str, &str) = ("kill_with_resend", "# the broker is killed\n");
 
-/// So small that a small message has chunks; for scenarios named after them.
+/// Makes even small messages chunked. Used for scenarios with `chunks` in their name.
 const SMALL_MESSAGES: &str = "maxMessageSize=2000";
 
 /// Records each scenario with a new broker.
@@ -32,7 +32,10 @@ pub fn record(
     scenarios: &[String],
 ) -> Result<()> {
     let Some(name) = CLIENTS.into_iter().find(|known| *known == name) else {
-        bail!("there is no guest '{name}', but {}", CLIENTS.join(", "));
+        bail!(
+            "unknown client '{name}'; expected one of {}",
+            CLIENTS.join(", ")
+        );
     };
     let hulse = match hulse {
         Some(program) => program.canonicalize()?,
@@ -68,7 +71,7 @@ pub fn record(
     Ok(())
 }
 
-/// One scenario.
+/// The setup for recording one scenario.
 struct Recording<'a> {
     hulse: &'a Path,
     folder: PathBuf,
@@ -77,7 +80,8 @@ struct Recording<'a> {
 }
 
 impl Recording<'_> {
-    /// With a broker of ours. Gives the partitioned topics that were made over HTTP, which no recorder hears.
+    /// Records against a broker started here. Returns header lines for the partitioned topics,
+    /// which are created over HTTP and so bypass the recorder.
     fn with_managed_broker(&self, scenario: &str, settings: &[&str]) -> Result<String> {
         let broker = Broker::start_with(self.hulse, &self.folder.join("data"), settings)?;
         let recorder = self.recorder(&broker.url, free_port()?)?;
@@ -96,7 +100,8 @@ impl Recording<'_> {
         Ok(header)
     }
 
-    /// The guest starts and kills the broker. What it takes for the program is a script that shows it the recorder's door.
+    /// Records a scenario in which the client starts and kills the broker. The client runs a
+    /// wrapper script that puts the recorder's port in the ready line.
     fn with_client_broker(&self) -> Result<String> {
         let (port, proxy_port) = (free_port()?, free_port()?);
         let program = self.folder.join("hulse");
@@ -118,7 +123,7 @@ impl Recording<'_> {
         command.arg(self.keys).arg(scenario);
         let output = run_checked(command.env("GUEST_SMALL", "1"), LONG_TIMEOUT)?;
         if !output.contains(&format!("ok {scenario}")) {
-            bail!("{} does not play {scenario}: {output:?}", self.client.name);
+            bail!("{} did not pass {scenario}: {output:?}", self.client.name);
         }
         Ok(())
     }
@@ -140,14 +145,15 @@ impl Recording<'_> {
         let mut line = String::new();
         errors.read_line(&mut line)?;
         if !line.starts_with("Recording") {
-            bail!("the recorder does not listen: {line}");
+            bail!("the recorder did not start: {line}");
         }
         std::thread::spawn(move || std::io::copy(&mut errors, &mut std::io::sink()));
         Ok(recorder)
     }
 }
 
-/// `python-4.2`: the Python client is known by the C++ client in it, which says its version itself.
+/// A name such as `python-4.2`. Python clients use the version that their embedded C++ client
+/// reports.
 fn short_title(workspace: &Workspace, name: &str, recording: &str) -> Result<String> {
     let version = match name.starts_with("python") {
         true => recording
@@ -162,7 +168,7 @@ fn short_title(workspace: &Workspace, name: &str, recording: &str) -> Result<Str
     };
     let mut numbers = version.split('.');
     let (Some(major), Some(minor)) = (numbers.next(), numbers.next()) else {
-        bail!("{name} names no version");
+        bail!("no version found for {name}");
     };
     let name = name.split('-').next().unwrap_or(name);
     Ok(format!("{name}-{major}.{minor}"))

@@ -1,4 +1,4 @@
-//! What passed, what failed, what was skipped and why.
+//! Collects passed, failed and skipped steps.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -13,7 +13,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Runs one named step, says how long it took, and keeps its result.
+    /// Runs a named step and records its duration and result.
     pub fn step(&mut self, name: &str, work: impl FnOnce() -> anyhow::Result<()>) {
         println!("\n== {name}");
         let started = Instant::now();
@@ -25,24 +25,24 @@ impl Report {
         }
     }
 
-    /// Keeps how long something took that is no step of its own.
+    /// Records the duration of work that is not a step.
     pub fn record_time(&mut self, name: &str, started: Instant) {
         self.times.push((name.to_owned(), started.elapsed()));
     }
 
-    /// Keeps a success.
+    /// Records a success.
     pub fn pass(&mut self, name: &str) {
         println!("ok {name}");
         self.passed += 1;
     }
 
-    /// Keeps a failure.
+    /// Records a failure.
     pub fn fail(&mut self, name: &str, reason: &str) {
         println!("FAILED {name}: {reason}");
         self.failed.push(format!("{name}: {reason}"));
     }
 
-    /// Keeps a skip; on CI that is a failure.
+    /// Records a skip, which is a failure on CI.
     pub fn skip(&mut self, name: &str, reason: &str) {
         if std::env::var("CI").as_deref() == Ok("true") {
             return self.fail(name, &format!("skipped, which CI does not allow: {reason}"));
@@ -51,8 +51,8 @@ impl Report {
         self.skipped.push(format!("{name}: {reason}"));
     }
 
-    /// Keeps the lines `ok NAME`, `gap NAME: what the client lacks` and `FAILED NAME: why` that a guest printed. A gap
-    /// is none of ours, so it counts as nothing.
+    /// Records a client's `ok NAME`, `gap NAME: reason` and `FAILED NAME: reason` lines. A gap is a
+    /// client limitation and is not counted.
     pub fn add_client_output(&mut self, client: &str, output: &str) {
         for line in output.lines() {
             if let Some(name) = line.strip_prefix("ok ") {
@@ -67,7 +67,7 @@ impl Report {
         }
     }
 
-    /// Prints the closing lines.
+    /// Prints the summary and returns the exit code.
     pub fn finish(self) -> ExitCode {
         println!("\n== times");
         for (name, time) in &self.times {

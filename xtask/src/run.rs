@@ -1,4 +1,4 @@
-//! Running programs.
+//! Helpers for running child processes.
 
 use crate::workspace::{Workspace, cargo};
 use anyhow::{Context, Result, bail};
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// More than any download or build of ours should take.
+/// Timeout of downloads and builds.
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Runs cargo with its output shown; anything but success is an error.
@@ -38,11 +38,11 @@ pub struct Outcome {
     pub errors: String,
     /// Whether the exit code was 0.
     pub success: bool,
-    /// Whether a signal ended it, as a crash does.
+    /// Whether the process was terminated by a signal.
     pub has_crashed: bool,
 }
 
-/// Runs a command to its end with its output collected; kills it when it takes longer than `limit`.
+/// Runs a command and captures its output. Kills it after `limit`.
 pub fn run_captured(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let name = command.get_program().to_string_lossy().into_owned();
     let mut child = command
@@ -63,7 +63,7 @@ pub fn run_captured(command: &mut Command, limit: Duration) -> Result<Outcome> {
             child.wait().ok();
             let shown = output.join().unwrap_or_default();
             bail!(
-                "{name} did not end within {} s; it had printed:\n{shown}",
+                "{name} timed out after {} s; output:\n{shown}",
                 limit.as_secs()
             );
         }
@@ -79,7 +79,7 @@ pub fn run_captured(command: &mut Command, limit: Duration) -> Result<Outcome> {
     })
 }
 
-/// Like [`run_captured`], but anything except success is an error that shows what was printed.
+/// Like [`run_captured`], but a failure becomes an error that includes the output.
 pub fn run_checked(command: &mut Command, limit: Duration) -> Result<String> {
     let name = command.get_program().to_string_lossy().into_owned();
     let outcome = run_captured(command, limit)?;
@@ -89,7 +89,7 @@ pub fn run_checked(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(outcome.output)
 }
 
-/// Whether a program is there at all.
+/// Whether a program can be executed.
 pub fn is_installed(program: impl AsRef<OsStr>) -> bool {
     Command::new(program)
         .arg("--version")
@@ -99,7 +99,7 @@ pub fn is_installed(program: impl AsRef<OsStr>) -> bool {
         .is_ok()
 }
 
-/// Runs `make` unless `done` exists; makes `done` afterwards.
+/// Runs `make` unless the marker file `done` exists, then creates it.
 pub fn once(done: &Path, make: impl FnOnce() -> Result<()>) -> Result<()> {
     if !done.exists() {
         make()?;

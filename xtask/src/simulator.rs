@@ -1,4 +1,4 @@
-//! Power cuts and the city, from the release build.
+//! Runs power cut tests and seeded simulations with the release build of the simulator.
 
 use crate::report::Report;
 use crate::run::run_cargo;
@@ -36,20 +36,20 @@ pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) -> Res
     Ok(())
 }
 
-/// Which seeds, and how.
+/// The seeds to run and how to run them.
 pub struct SeedRange {
-    /// How many.
+    /// Number of seeds.
     pub seeds: u64,
-    /// The first.
+    /// The first seed.
     pub from: u64,
-    /// Threads.
+    /// Number of threads.
     pub threads: u64,
-    /// Where it is written down how far the run has come.
+    /// The progress file for resuming.
     pub state: Option<std::path::PathBuf>,
 }
 
 impl SeedRange {
-    /// So many from the first, on all processors.
+    /// The first `seeds` seeds, on two threads.
     pub fn first(seeds: u64) -> SeedRange {
         SeedRange {
             seeds,
@@ -60,7 +60,7 @@ impl SeedRange {
     }
 }
 
-/// Runs the city from many seeds.
+/// Runs the simulator for a range of seeds.
 pub fn run_seeds(workspace: &Workspace, range: &SeedRange, report: &mut Report) -> Result<()> {
     build(workspace)?;
     let (seeds, from) = (range.seeds.to_string(), range.from.to_string());
@@ -71,17 +71,17 @@ pub fn run_seeds(workspace: &Workspace, range: &SeedRange, report: &mut Report) 
     if let Some(state) = &state {
         arguments.extend(["--state", state]);
     }
-    report.step(&format!("city, {seeds} seeds"), || {
+    report.step(&format!("simulator, {seeds} seeds"), || {
         run_simulator(workspace, &arguments)
     });
     Ok(())
 }
 
-/// Runs the city from one seed.
+/// Runs the simulator for one seed.
 pub fn seed(workspace: &Workspace, seed: u64, report: &mut Report) -> Result<()> {
     build(workspace)?;
     let seed = seed.to_string();
-    report.step(&format!("city, seed {seed}"), || {
+    report.step(&format!("simulator, seed {seed}"), || {
         run_simulator(workspace, &["run", "--seed", &seed])
     });
     Ok(())
@@ -92,7 +92,10 @@ fn run_simulator(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
         .args(arguments)
         .status()?;
     if !status.success() {
-        bail!("city {} ended with {status}", arguments.join(" "));
+        bail!(
+            "hulse-simulator {} exited with {status}",
+            arguments.join(" ")
+        );
     }
     Ok(())
 }

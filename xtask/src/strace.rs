@@ -1,8 +1,9 @@
-//! Shows on the release binary that each receipt leaves after the sync that covers it, and that a failed sync is survived.
+//! Verifies on the release binary that each receipt is sent after the fsync that covers it, and
+//! that the broker survives a failed fsync.
 //!
-//! A client with one message outstanding publishes some; strace records the broker's writes to
-//! segments, its syncs and its writes to the client's socket. Between the write of an entry to a
-//! segment and the receipt on the socket there must be a whole `fdatasync` of that segment.
+//! A client publishes one message at a time while strace records the broker's segment writes, syncs
+//! and socket writes. A complete `fdatasync` of the segment must lie between an entry's write and
+//! its receipt.
 
 use crate::broker::Broker;
 use crate::report::Report;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 const MESSAGES: usize = 30;
 
-/// Traces and judges.
+/// Runs both strace checks.
 pub fn receipts_after_syncs(workspace: &Workspace, report: &mut Report) -> Result<()> {
     if !is_installed("strace") {
         report.skip("strace", "strace is not on the PATH");
@@ -26,7 +27,7 @@ pub fn receipts_after_syncs(workspace: &Workspace, report: &mut Report) -> Resul
     report.step("each receipt after its sync (strace)", || {
         check_receipt_order(workspace)
     });
-    report.step("a failed sync costs no message (strace)", || {
+    report.step("a failed sync loses no message (strace)", || {
         survives_failed_sync(workspace)
     });
     Ok(())
@@ -40,7 +41,7 @@ fn check_receipt_order(workspace: &Workspace) -> Result<()> {
         "-f",
         "-y",
         "-ttt",
-        // Enough of what is written to know a receipt.
+        // Capture enough bytes to recognize a receipt.
         "-s",
         "64",
         "-e",
@@ -58,7 +59,8 @@ fn check_receipt_order(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// The system answers one sync of the first segment with EIO: the broker goes on, and has every message once, also after a restart.
+/// Injects EIO into one sync of the first segment. The broker must keep running and have every
+/// message exactly once after a restart.
 fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
     let folder = workspace.scratch("strace-failed-sync")?;
     let (hulse, data) = (workspace.release("hulse"), folder.join("data"));
@@ -80,7 +82,7 @@ fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
     let log = std::fs::read_to_string(folder.join("said"))?;
     ensure!(
         log.contains("1.seg is poisoned") && log.contains("written to a new file"),
-        "the broker did not say what it did:\n{log}"
+        "the broker did not log the recovery:\n{log}"
     );
     let broker = Broker::start(&hulse, &data)?;
     let mut consume = Command::new(&hulse);
@@ -90,12 +92,12 @@ fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
     let sent = (0..MESSAGES).map(|at| format!("message {at}"));
     ensure!(
         received.lines().eq(sent),
-        "other messages came than were sent:\n{received}"
+        "received messages differ from those sent:\n{received}"
     );
     broker.stop()
 }
 
-/// A broker under this strace, with its trace and its data in `folder`.
+/// Starts a broker under the strace `command`, with its trace and data in `folder`.
 fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> Result<Broker> {
     command
         .arg("-o")
@@ -114,7 +116,7 @@ fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> R
     Broker::start_under(command, &folder.join("said"))
 }
 
-/// One message after the other.
+/// Publishes one message at a time.
 fn publish(workspace: &Workspace, broker: &Broker) -> Result<()> {
     for at in 0..MESSAGES {
         let mut produce = Command::new(workspace.release("hulse"));
@@ -131,10 +133,11 @@ fn publish(workspace: &Workspace, broker: &Broker) -> Result<()> {
     Ok(())
 }
 
-/// How strace shows the beginning of a receipt: the type of the command, 7, and the tag of its part.
+/// The start of a SEND_RECEIPT in strace output: command type 7 and the protobuf tag of its body.
 const RECEIPT: &str = r"\10\7:";
 
-/// Walks the trace: how many receipts there are, each after a finished sync that began after the last write of an entry.
+/// Counts the receipts in a trace. Fails unless each follows a completed sync that began after the
+/// last entry write.
 fn check_trace(trace: &str) -> Result<usize> {
     let mut unsynced: Option<&str> = None;
     // Threads in a sync, and whether it covers what was written.
@@ -159,7 +162,7 @@ fn check_trace(trace: &str) -> Result<usize> {
             }
         } else if line.contains("<socket:") && line.contains(RECEIPT) {
             if let Some(write) = unsynced {
-                bail!("a receipt left before the sync that covers it:\n{write}\n{line}");
+                bail!("a receipt was sent before the sync that covers it:\n{write}\n{line}");
             }
             receipts += 1;
         }
@@ -185,7 +188,7 @@ mod tests {
         assert_eq!(check(&[WRITE, SYNC_BEGINS, SYNC_ENDS, RECEIPT]), Some(1));
         assert_eq!(check(&[WRITE, RECEIPT, SYNC]), None);
         assert_eq!(check(&[WRITE, SYNC_BEGINS, RECEIPT, SYNC_ENDS]), None);
-        // Written while a sync was under way: that one does not count.
+        // A sync that began before the write does not cover it.
         assert_eq!(check(&[SYNC_BEGINS, WRITE, SYNC_ENDS, RECEIPT]), None);
         assert_eq!(
             check(&[SYNC_BEGINS, WRITE, SYNC_ENDS, SYNC, RECEIPT]),

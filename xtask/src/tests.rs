@@ -1,4 +1,4 @@
-//! Everything, in the order in which failures are cheapest to learn of.
+//! `cargo xtask test`: all test stages, cheapest first.
 
 use crate::report::Report;
 use crate::run::run_cargo;
@@ -8,12 +8,12 @@ use anyhow::Result;
 
 /// Power cuts in a run on CI.
 const CUTS: u64 = 20_000;
-/// Seeds of the city in a run on CI.
+/// Simulator seeds in a run on CI.
 const SEEDS: u64 = 2000;
 /// Kills under load in a run on CI.
 const KILLS: u32 = 200;
 
-/// Runs it all.
+/// Runs all stages.
 pub fn all(workspace: &Workspace, report: &mut Report) -> Result<()> {
     prefetch::while_fetching(workspace, || check::all(workspace, report));
     report.step("cargo test", || {

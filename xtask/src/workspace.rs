@@ -1,4 +1,4 @@
-//! Where things are: the repository, the build products, the guests' tools.
+//! Paths of the repository, build artifacts and cached client libraries.
 
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use std::process::Command;
 pub struct Workspace {
     /// The folder with the workspace's Cargo.toml.
     pub root: PathBuf,
-    /// Where cargo builds.
+    /// Cargo's target directory.
     pub target: PathBuf,
 }
 
 impl Workspace {
-    /// Asks cargo.
+    /// Locates the workspace with `cargo metadata`.
     pub fn find() -> Result<Workspace> {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = manifest
             .parent()
-            .context("xtask lies in the repository")?
+            .context("xtask has no parent directory")?
             .to_path_buf();
         let output = Command::new(cargo())
             .args(["metadata", "--no-deps", "--format-version", "1"])
@@ -42,7 +42,7 @@ impl Workspace {
         self.target.join("release").join(program)
     }
 
-    /// A folder for what the guests need: virtual environments, jars. Kept between runs.
+    /// The directory for the client tests' virtual environments and jars. Kept between runs.
     pub fn client_cache(&self) -> PathBuf {
         self.target.join("guests")
     }
@@ -55,12 +55,12 @@ impl Workspace {
                 .with_context(|| format!("{} cannot be emptied", path.display()))?;
         }
         std::fs::create_dir_all(&path)
-            .with_context(|| format!("{} cannot be made", path.display()))?;
+            .with_context(|| format!("{} cannot be created", path.display()))?;
         Ok(path)
     }
 }
 
-/// The cargo that runs us.
+/// The cargo executable that started xtask.
 pub fn cargo() -> String {
     std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned())
 }

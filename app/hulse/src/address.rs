@@ -1,11 +1,11 @@
-//! Where a service URL leads.
+//! Parsing of `pulsar://` service URLs.
 
 use crate::connection::ConnectionError;
 
-/// Pulsar's port of the binary protocol.
+/// Pulsar's default binary protocol port.
 const DEFAULT_PORT: u16 = 6650;
 
-/// Host and port of a service URL.
+/// Returns the `host:port` of a service URL.
 pub fn parse_service_url(url: &str) -> Result<String, ConnectionError> {
     let bad = || ConnectionError::BadUrl(url.to_owned());
     let Some((scheme, authority)) = url.split_once("://") else {

@@ -1,7 +1,8 @@
-//! `hulse bench`: what the broker does beside what the machine under it can do.
+//! `hulse bench`: measures the broker against the raw performance of the machine.
 //!
-//! A broker of its own runs in a process of its own; this process is its clients. Raw figures of the disk are taken
-//! before and after each load, and the best of them counts: a ratio below one is then the broker's, not the minute's.
+//! The broker runs in a child process and this process runs the clients. The raw disk is measured
+//! before and after each workload and the best result is used, so a momentarily slow disk does not
+//! inflate the broker's ratio.
 
 mod broker;
 mod clients;
@@ -30,15 +31,13 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 pub use workloads::names;
 
-/// Longest load, seconds: a day.
+/// Maximum duration of a workload in seconds (one day).
 pub const SECONDS_MAX: u64 = 24 * 60 * 60;
 
-/// Why there are no figures.
+/// A benchmark failure.
 #[derive(Debug, Error)]
 pub(crate) enum BenchError {
-    #[error(
-        "{0} is in memory, where a sync costs nothing; choose a directory on a disk with --dir"
-    )]
+    #[error("{0} is in memory, where fsync has no effect; choose a directory on a disk with --dir")]
     InMemory(String),
     #[error("{0}: {1}")]
     File(String, io::Error),
@@ -46,17 +45,17 @@ pub(crate) enum BenchError {
     BrokerStart(String),
     #[error("{0}")]
     Connection(#[from] ConnectionError),
-    #[error("the broker said no: {0}")]
+    #[error("request to the broker failed: {0}")]
     Rejected(String),
-    #[error("the load {0} starts a broker of its own and cannot be used with --url")]
+    #[error("workload {0} starts its own broker and cannot be used with --url")]
     NeedsOwnBroker(&'static str),
-    #[error("not as it should be: {0}")]
+    #[error("benchmark check failed: {0}")]
     LimitExceeded(String),
-    #[error("{0} is no result of `hulse bench --json`: {1}")]
+    #[error("{0} is not a result of `hulse bench --json`: {1}")]
     InvalidResultFile(String, String),
 }
 
-/// Runs the loads, or compares the results of two runs.
+/// Runs the workloads, or compares the results of two runs.
 pub fn run(arguments: &BenchArguments) -> ExitCode {
     let outcome = match arguments.compare.as_slice() {
         [before, after] => compare::files(before, after).and_then(|text| print(text.trim_end())),
@@ -74,7 +73,7 @@ fn measure(arguments: &BenchArguments) -> Result<(), BenchError> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .map_err(|error| BenchError::File("the clients' threads".to_owned(), error))?;
+        .map_err(|error| BenchError::File("client runtime".to_owned(), error))?;
     let directory = TempDir::create(&arguments.dir)?;
     clean_up_on_signal(&runtime, directory.0.clone())
         .map_err(|error| BenchError::File("signals".to_owned(), error))?;
@@ -103,7 +102,7 @@ fn print(text: &str) -> Result<(), BenchError> {
     exit::print(&text).map_err(|error| BenchError::File("stdout".to_owned(), error))
 }
 
-/// SIGTERM and SIGINT end this process, and with it the broker and the directory, which can hold much.
+/// On SIGTERM or SIGINT, kills the brokers, removes the (possibly large) data directory and exits.
 fn clean_up_on_signal(runtime: &Runtime, directory: PathBuf) -> io::Result<()> {
     let _guard = runtime.enter();
     let mut terminate = signal(SignalKind::terminate())?;
@@ -113,9 +112,9 @@ fn clean_up_on_signal(runtime: &Runtime, directory: PathBuf) -> io::Result<()> {
             _ = terminate.recv() => 143,
             _ = interrupt.recv() => 130,
         };
-        // Held until the end: loads that go on find no broker, and start none.
+        // Hold the lock until exit so that running workloads cannot start another broker.
         let _brokers = broker::kill_all();
-        // They may still write there.
+        // Retry, because workloads may still be writing to the directory.
         let is_gone = || std::fs::remove_dir_all(&directory).is_ok() || !directory.exists();
         let _ = (0..100).any(|_| is_gone());
         log::flush();
@@ -124,7 +123,7 @@ fn clean_up_on_signal(runtime: &Runtime, directory: PathBuf) -> io::Result<()> {
     Ok(())
 }
 
-/// A directory of our own, gone when this is dropped.
+/// A temporary directory, removed on drop.
 struct TempDir(PathBuf);
 
 impl TempDir {
@@ -138,7 +137,7 @@ impl TempDir {
 
 impl Drop for TempDir {
     fn drop(&mut self) {
-        // What cannot be removed is named by its directory.
+        // Best effort: the directory name identifies any leftovers.
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

@@ -1,12 +1,13 @@
-//! Settings in Pulsar's words: a `.properties` file, then the environment (`PULSAR_PREFIX_<key>`), then
-//! `--set key=value`; the later word wins.
+//! Configuration with Pulsar's keys. In increasing precedence: a `.properties` file, the
+//! environment (`PULSAR_PREFIX_<key>`) and `--set key=value`.
 //!
-//! [`table`] knows every key. A key acts only if it stands in [`setters`]; what becomes of all others is decided key by
-//! key in the table and carried out in [`check()`], so that nobody believes in a setting that does nothing.
+//! [`table`] lists every key. A key takes effect only if it is in [`setters`]. The table classifies
+//! all other keys and [`check()`] reports or rejects them, so that no setting is silently ignored.
 //!
-//! To make a key act: give it the class `works` (or `partly` with a note) and its bounds in `keys.tsv`, a line in
-//! `acting.rs`, take it out of `guards_tests.rs` if it stood there; then `cargo xtask status` and, for the listings in
-//! `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo test -p hulse config`.
+//! To support a key, give it the class `works` (or `partly` with a note) and its bounds in
+//! `keys.tsv`, add it to `setters.rs`, and remove it from `guards_tests.rs` if present. Then run
+//! `cargo xtask status` and, for the snapshots in `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo
+//! test -p hulse config`.
 
 mod addresses;
 mod check;

@@ -1,4 +1,4 @@
-//! `hulse config`: what the configuration comes to, without starting anything.
+//! `hulse config`: shows the effective configuration without starting a broker.
 
 use crate::config::{
     ConfigError, ConfigErrors, KeySelection, Origin, RawConfig, Row, as_json, as_text, check, rows,
@@ -9,7 +9,7 @@ use serde_json::json;
 use std::io::Write;
 use std::process::ExitCode;
 
-/// Prints every key; ends with 2 if `hulse standalone` would not start with it.
+/// Prints the keys. Exits with 2 if `hulse standalone` would reject the configuration.
 pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let config = match load_config(&arguments.configuration) {
         Ok(config) => config,
@@ -40,7 +40,7 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
             as_text(&rows) + &budgets.map_or(String::new(), limits)
         }
     };
-    // Whoever reads this may have seen enough before the end.
+    // The reader may close the pipe early.
     let _ = std::io::stdout().lock().write_all(text.as_bytes());
     match checked {
         Ok(checked) => {
@@ -53,7 +53,6 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     }
 }
 
-/// Everything as one object.
 fn to_json(rows: &[Row], budgets: Option<(Vec<Budget>, Vec<Budget>)>) -> String {
     let mut all = json!({ "keys": as_json(rows) });
     if let Some((together, each)) = budgets {
@@ -67,24 +66,24 @@ fn to_json(rows: &[Row], budgets: Option<(Vec<Budget>, Vec<Budget>)>) -> String 
     format!("{all:#}\n")
 }
 
-/// What queues and caches may take, for people.
+/// Formats the memory budgets of queues and caches.
 fn format_memory(budgets: &[Budget]) -> String {
     let mut text = "\nMEMORY, at most\n".to_owned();
     text.extend(budgets.iter().map(line));
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
-    text.push_str(&format!("{:>6} MB  together", sum >> 20));
+    text.push_str(&format!("{:>6} MB  total", sum >> 20));
     let limit = hulse_os_io::memory::limit();
     text.push_str(&limit.map_or(String::new(), |limit| {
-        format!(", of {} MB that this process may have", limit >> 20)
+        format!(", of {} MB available to this process", limit >> 20)
     }));
     text.push('\n');
     text
 }
 
-/// What each topic and subscription may take beside that, for people.
+/// Formats the additional budgets per topic and subscription.
 fn format_memory_per_item(budgets: &[Budget]) -> String {
     let lines: String = budgets.iter().map(line).collect();
-    format!("\nBESIDE THAT, each at most (estimates)\n{lines}")
+    format!("\nIN ADDITION, each at most (estimates)\n{lines}")
 }
 
 fn line(budget: &Budget) -> String {
@@ -96,25 +95,23 @@ fn line(budget: &Budget) -> String {
     format!("{size:>6} {unit}  {}{key}\n", budget.description)
 }
 
-/// How many files a broker may open; `None`: any number.
+/// The broker's open file limit; `None` means unlimited.
 fn files_max() -> Option<u64> {
-    // As a broker does at its start. Where it fails, the old number holds here and there.
+    // Raise the limit as the broker does at startup. If that fails here, it fails there too.
     let _ = hulse_os_io::limits::raise_open_files();
     hulse_os_io::limits::open_files()
 }
 
-/// Who may open how many files, for people.
 fn format_open_files() -> String {
     let max = files_max();
     format!(
-        "\nOPEN FILES, at most\n{:>9}  old segments of the log, however many there are\n{:>9}  together; connections take most \
-         of them\n",
+        "\nOPEN FILES, at most\n{:>9}  old segments of the log, however many exist\n{:>9}  total, mostly for connections\n",
         hulse_broker::open_segments_max(),
         max.map_or("any".to_owned(), |max| max.to_string()),
     )
 }
 
-/// All layers: file, environment, `--set`, `--data-dir`; the later word wins.
+/// Reads all layers in increasing precedence: file, environment, `--set`, `--data-dir`.
 pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, ConfigErrors> {
     let mut config = RawConfig::default();
     if let Some(path) = &arguments.config {
@@ -129,7 +126,7 @@ pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, Conf
             "hulse.dataDirectory".to_owned(),
             Origin::Option("--data-dir"),
         );
-        // Read as well as possible it would be another directory.
+        // A lossy conversion would name a different directory.
         let Some(text) = directory.to_str() else {
             return Err(ConfigError::NotUtf8 { key, origin }.into());
         };

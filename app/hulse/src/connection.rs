@@ -1,4 +1,4 @@
-//! The terminal's way to a broker: the project's own client session, on a TCP connection that comes back when it breaks.
+//! The CLI's broker connection: drives the client state machine over TCP and reconnects on failure.
 
 pub use crate::address::parse_service_url;
 use bytes::{BufMut, BytesMut};
@@ -17,52 +17,53 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// How long one attempt to connect may take.
+/// Timeout of one connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a broker may stay away, or refuse what was never open, before the command gives up.
+/// How long to retry an unreachable broker, or a producer or consumer that was never accepted.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long it waits between two looks for a broker that is away: somebody sits in front of it.
+/// Maximum reconnect backoff. Short, because the commands are interactive.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
-/// Room for one read, bytes.
+/// Read buffer size in bytes.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Why there is no way to the broker.
+/// A connection failure.
 #[derive(Debug, Error)]
 pub enum ConnectionError {
-    /// The URL is none.
+    /// The URL is invalid.
     #[error("--url {0}: expected pulsar://host:port, as in pulsar://localhost:6650")]
     BadUrl(String),
-    /// Not in this version.
-    #[error("--url {0}: this command speaks no TLS yet; use a pulsar:// address")]
+    /// TLS is not supported.
+    #[error("--url {0}: this command does not support TLS yet; use a pulsar:// address")]
     Tls(String),
-    /// Nobody is there.
+    /// The TCP connection failed.
     #[error(
         "cannot reach the broker at {address}: {reason}; is it running? `hulse standalone` starts one"
     )]
     Unreachable {
         /// Host and port.
         address: String,
-        /// What the system said.
+        /// The I/O error.
         reason: io::Error,
     },
-    /// It answered, and will not have us.
+    /// The broker rejected the connection.
     #[error("cannot use the broker at {address}: {reason}")]
     Rejected {
         /// Host and port.
         address: String,
-        /// In its own words, if it had any.
+        /// The broker's error message, if it sent one.
         reason: String,
     },
-    /// Somebody else is there.
+    /// The server does not speak the Pulsar protocol.
     #[error(
-        "what answers at {0} does not speak Pulsar's protocol; is this the web port? pulsar:// needs the brokerServicePort"
+        "the server at {0} does not speak the Pulsar protocol; is this the web port? pulsar:// \
+         needs the brokerServicePort"
     )]
     WrongProtocol(String),
-    /// It was there, and did not come back.
-    #[error("the broker at {0} has been away for {RETRY_TIMEOUT:?}; giving up")]
+    /// The connection was lost and could not be re-established in time.
+    #[error("the broker at {0} has been unreachable for {RETRY_TIMEOUT:?}; giving up")]
     ReconnectTimeout(String),
 }
 
@@ -79,15 +80,14 @@ pub struct Connection {
     wake_at: Option<hulse_model::Instant>,
     reconnect_at: Option<Instant>,
     disconnected_since: Option<Instant>,
-    /// A broker that let us in once is waited for.
+    /// Whether a handshake ever succeeded. Only then are failures retried.
     was_ready: bool,
-    /// Why the first connection came to nothing.
+    /// Why the first connection failed.
     connect_error: Option<ConnectionError>,
 }
 
 impl Connection {
-    /// Connects. A broker that is not there at first, or lets nobody in, is an error; one that goes away later may come
-    /// back.
+    /// Connects. A failure of the first connection is an error; later failures are retried.
     pub async fn open(url: &str) -> Result<Connection, ConnectionError> {
         let address = parse_service_url(url)?;
         let socket = connect(&address)
@@ -120,22 +120,22 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Asks the session for something; the answer is an event.
+    /// Submits a request. The response arrives as an event.
     pub fn request(&mut self, request: ClientRequest) {
         self.handle_input(ClientInput::Request(request));
     }
 
-    /// Sends that are not confirmed.
+    /// The number of sends awaiting a receipt.
     pub fn pending_sends(&self) -> usize {
         self.client.pending_sends()
     }
 
-    /// The largest message that the broker takes, as it last said.
+    /// The maximum message size that the broker last announced.
     pub fn max_message_size(&self) -> u32 {
         self.client.max_message_size()
     }
 
-    /// The next thing that the session has to say. May be dropped and called again.
+    /// Returns the next client event. Cancel safe.
     pub async fn next(&mut self) -> Result<ClientEvent, ConnectionError> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -148,17 +148,17 @@ impl Connection {
         }
     }
 
-    /// Only writes what is to be said, and never ends: for those who want to hear no more now. May be dropped and called again.
+    /// Flushes pending output without reading, for backpressure. Never completes. Cancel safe.
     pub async fn write_only<T>(&mut self) -> T {
         while let (Some(socket), false) = (&mut self.socket, self.outbound.is_empty()) {
             if let Err(error) = socket.write_buf(&mut self.outbound).await {
-                self.handle_disconnect(&format!("the connection broke: {error}"));
+                self.handle_disconnect(&format!("connection error: {error}"));
             }
         }
         std::future::pending().await
     }
 
-    /// Waits for one thing to happen and tells the session.
+    /// Waits for one I/O or timer event and passes it to the client.
     async fn step(&mut self) -> Result<(), ConnectionError> {
         let timer = self.wake_at.map(|deadline| {
             let left = deadline.since(hulse_model::Instant(self.clock.monotonic_ns()));
@@ -187,14 +187,14 @@ impl Connection {
         };
         match result {
             Ok(None) => {}
-            Ok(Some(0)) => self.handle_disconnect("it closed the connection"),
-            Err(error) => self.handle_disconnect(&format!("the connection broke: {error}")),
+            Ok(Some(0)) => self.handle_disconnect("connection closed by the broker"),
+            Err(error) => self.handle_disconnect(&format!("connection error: {error}")),
             Ok(Some(_)) => self.decode(),
         }
         Ok(())
     }
 
-    /// To the broker that we know, or the one that it has sent us to.
+    /// Reconnects to the original broker, or to the one it redirected to.
     async fn reconnect(&mut self) -> Result<(), ConnectionError> {
         if let Some(at) = self.reconnect_at {
             sleep_until(at).await;
@@ -215,7 +215,7 @@ impl Connection {
                 self.handle_input(ClientInput::Connected);
             }
             Err(error) => {
-                tracing::warn!("the broker at {address} is away: {error}");
+                tracing::warn!("cannot reach the broker at {address}: {error}");
                 self.handle_input(ClientInput::Disconnected);
             }
         }
@@ -228,11 +228,11 @@ impl Connection {
         self.handle_input(ClientInput::Disconnected);
     }
 
-    /// Of a broker that never let us in this is the last word.
+    /// Logs the disconnect, or records it as fatal if no handshake ever succeeded.
     fn report_disconnect(&mut self, reason: &str) {
         let address = self.address.clone();
         if self.was_ready {
-            tracing::warn!("lost the broker at {address}, and will look for it again: {reason}");
+            tracing::warn!("disconnected from the broker at {address}, reconnecting: {reason}");
         } else if self.connect_error.is_none() {
             let reason = reason.to_owned();
             self.connect_error = Some(ConnectionError::Rejected { address, reason });
@@ -302,14 +302,14 @@ fn write(frame: &ClientFrame, into: &mut BytesMut) {
     }
 }
 
-/// One connection.
+/// Opens a TCP connection with a timeout and `TCP_NODELAY`.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
     let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
         .await
         .map_err(|_| {
             io::Error::new(
                 io::ErrorKind::TimedOut,
-                format!("no answer within {CONNECT_TIMEOUT:?}"),
+                format!("timed out after {CONNECT_TIMEOUT:?}"),
             )
         })??;
     socket.set_nodelay(true)?;

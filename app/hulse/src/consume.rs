@@ -1,4 +1,4 @@
-//! `hulse consume`: messages of a subscription, a line each, acknowledged with a receipt.
+//! `hulse consume`: prints one line per message and acknowledges it with a receipt.
 
 use crate::connection::{Connection, ConnectionError};
 use crate::message_format::{self, FormatError};
@@ -17,19 +17,19 @@ use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, interval_at, sleep};
 
-/// Of a topic without partitions. Those of partitions have the numbers after it.
+/// The consumer id for a non-partitioned topic. Partition consumers use the following ids.
 const CONSUMER: ConsumerId = 1;
 
-/// Messages on their way at a time.
+/// The receiver queue size.
 const QUEUE_SIZE: u32 = 1000;
 
-/// Bytes of messages that wait to be shown. More stay with the broker, whatever it was asked for.
+/// Maximum bytes waiting to be printed. Beyond this the socket is not read, regardless of permits.
 const WAITING_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How often it is asked whether the topic has more partitions now. Clients do so, too.
+/// How often to check for added partitions, as Pulsar clients do.
 const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How long the broker may take to confirm what was acknowledged, once somebody wants to go.
+/// How long to wait for ack receipts after an interrupt.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why consuming ended early.
@@ -39,7 +39,7 @@ enum ConsumeError {
     Topic(#[from] NameError),
     #[error("{0}")]
     Connection(#[from] ConnectionError),
-    #[error("the broker let no consumer into subscription {0} of {1}: {2}")]
+    #[error("cannot subscribe to subscription {0} of {1}: {2}")]
     Rejected(String, String, ClientError),
     #[error("{0} was left unacknowledged: {1}")]
     Unprintable(hulse_model::Position, FormatError),
@@ -49,7 +49,7 @@ enum ConsumeError {
     Signals(io::Error),
 }
 
-/// Shows messages until there were enough, or until interrupted.
+/// Prints messages until the requested count is reached or the user interrupts.
 pub fn run(arguments: &ConsumeArguments) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -60,7 +60,7 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
     };
     match runtime.block_on(consume(arguments)) {
         Ok(()) => ExitCode::SUCCESS,
-        // Whoever read our output has had enough.
+        // The reader closed the pipe.
         Err(ConsumeError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
@@ -96,7 +96,7 @@ async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
         ended = consumer.print_all(&mut connection, limit) => Some(ended),
     };
     let is_interrupted = matches!(ended, None | Some(Err(ConsumeError::Output(_))));
-    // However it ended, what was shown is not to come again.
+    // Acknowledge printed messages on every exit path so that they are not redelivered.
     let closed = tokio::select! {
         biased;
         closed = consumer.close(&mut connection) => Some(closed),
@@ -105,14 +105,16 @@ async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
     let is_done = closed.is_some();
     if !is_done && consumer.unconfirmed > 0 {
         tracing::warn!(
-            "the broker has not confirmed the acknowledgement of the last {} messages: they may come again",
+            "the broker has not confirmed the acknowledgement of the last {} messages: they may \
+             be redelivered",
             consumer.unconfirmed
         );
     }
     ended.unwrap_or(Ok(())).and(closed.unwrap_or(Ok(())))
 }
 
-/// Ends some time after the first Ctrl-C, and at once with the second. Who is gone already counts as the first.
+/// Completes `CLOSE_TIMEOUT` after the first Ctrl-C, or immediately on the second. A closed stdout
+/// counts as the first.
 async fn close_deadline(interrupts: &mut Signal, is_interrupted: bool) {
     if !is_interrupted {
         interrupts.recv().await;
@@ -136,7 +138,8 @@ fn subscribe(
         subscription: arguments.subscription.clone(),
         subscription_type: kind(arguments.kind),
         initial_position,
-        // Little is asked for that will not be shown: on a shared subscription others may want it.
+        // Avoid prefetching messages that will not be printed: other consumers of a Shared
+        // subscription could have them.
         queue_size: u32::try_from(limit)
             .unwrap_or(QUEUE_SIZE)
             .clamp(1, QUEUE_SIZE),
@@ -146,24 +149,24 @@ fn subscribe(
     })
 }
 
-/// What was shown so far.
+/// The state of `hulse consume`.
 struct ConsoleConsumer<'a> {
     arguments: &'a ConsumeArguments,
     topic: TopicName,
     /// One, or one for each partition.
     consumers: Vec<ConsumerId>,
-    /// So many; 0: the topic has none.
+    /// The partition count; 0 for a non-partitioned topic.
     partitions: u32,
     printed: u64,
     unconfirmed: u64,
-    /// That the broker lets nobody in now was said already.
+    /// Whether the current temporary rejection was already logged.
     warned_rejected: bool,
-    /// Came, and were not handed to the printer. No more of them than the broker was asked for.
+    /// Messages not yet passed to the printer. Bounded by the permits granted.
     waiting: VecDeque<Received>,
     printer: Printer<PendingAck>,
 }
 
-/// What is to be said to the broker once it is out.
+/// The ack and permits to send once a message has been written to stdout.
 struct PendingAck {
     consumer_id: ConsumerId,
     incarnation: u64,
@@ -172,7 +175,7 @@ struct PendingAck {
 }
 
 impl ConsoleConsumer<'_> {
-    /// Ends when so many are with the printer.
+    /// Runs until `limit` messages have been passed to the printer.
     async fn print_all(
         &mut self,
         connection: &mut Connection,
@@ -212,7 +215,7 @@ impl ConsoleConsumer<'_> {
         Ok(())
     }
 
-    /// What a consumer has not acknowledged when it is opened again, the broker sends again.
+    /// Drops buffered messages that the broker will redeliver after a resubscribe.
     fn discard_before_redelivery(&mut self, event: &ClientEvent) {
         match event {
             ClientEvent::Disconnected => self.waiting.clear(),
@@ -238,7 +241,7 @@ impl ConsoleConsumer<'_> {
                 self.unconfirmed = self.unconfirmed.saturating_sub(1);
                 if let Some(error) = error {
                     tracing::warn!(
-                        "an acknowledgement was refused, its message will come again: {error}"
+                        "an acknowledgement was rejected and its message will be redelivered: {error}"
                     );
                 }
                 Ok(())
@@ -246,14 +249,14 @@ impl ConsoleConsumer<'_> {
             ClientEvent::SubscribeFailed { error, .. } if error.partitions > 0 => {
                 self.consume_partitions(error.partitions, connection)
             }
-            // It was only asked whether there are more.
+            // This subscribe only checked the partition count.
             ClientEvent::SubscribeFailed { consumer_id, .. }
             | ClientEvent::ConsumerRetrying { consumer_id, .. }
                 if self.partitions > 0 && consumer_id == CONSUMER =>
             {
                 Ok(())
             }
-            // It was away, or we were.
+            // Partitions may have been added while disconnected.
             ClientEvent::Ready { .. } if self.partitions > 0 => {
                 self.check_partitions(connection);
                 Ok(())
@@ -262,7 +265,8 @@ impl ConsoleConsumer<'_> {
                 if !std::mem::replace(&mut self.warned_rejected, true) {
                     let (subscription, topic) = (&self.arguments.subscription, &self.topic);
                     tracing::warn!(
-                        "the broker lets no consumer into subscription {subscription} of {topic} now: {error}; trying again"
+                        "cannot subscribe to subscription {subscription} of {topic} now: \
+                         {error}; trying again"
                     );
                 }
                 Ok(())
@@ -282,16 +286,14 @@ impl ConsoleConsumer<'_> {
             ClientEvent::Unreadable {
                 position, problem, ..
             } => {
-                tracing::warn!(
-                    "the entry at {position} cannot be read and was passed over: {problem}"
-                );
+                tracing::warn!("skipped the unreadable entry at {position}: {problem}");
                 Ok(())
             }
             _ => Ok(()),
         }
     }
 
-    /// Whoever subscribes to a topic with partitions is told how many there are.
+    /// Subscribes to the partitioned topic itself; the resulting error carries the partition count.
     fn check_partitions(&self, connection: &mut Connection) {
         let position = InitialPosition::Earliest;
         connection.request(subscribe(
@@ -303,7 +305,7 @@ impl ConsoleConsumer<'_> {
         ));
     }
 
-    /// There are so many.
+    /// Subscribes to each of the `count` partitions that has no consumer yet.
     fn consume_partitions(
         &mut self,
         count: u32,
@@ -311,7 +313,7 @@ impl ConsoleConsumer<'_> {
     ) -> Result<(), ConsumeError> {
         let position = match self.partitions {
             0 => initial_position(self.arguments.position),
-            // What came into a new one before it was found is wanted, too.
+            // Include messages published to a new partition before it was discovered.
             _ => InitialPosition::Earliest,
         };
         if self.partitions == 0 {
@@ -334,7 +336,7 @@ impl ConsoleConsumer<'_> {
         Ok(())
     }
 
-    /// Waits until everything that was shown is confirmed, and closes the consumers.
+    /// Waits for the ack receipts of all printed messages, then closes the consumers.
     async fn close(&mut self, connection: &mut Connection) -> Result<(), ConsumeError> {
         let mut outcome = Ok(());
         while self.printer.is_busy() || self.unconfirmed > 0 {
@@ -360,7 +362,8 @@ impl ConsoleConsumer<'_> {
         outcome
     }
 
-    /// What was compressed is one entry for the session: it may hold more than is wanted.
+    /// A compressed batch arrives as one message and may exceed `limit`. Only the printed part is
+    /// acknowledged.
     fn print(&mut self, message: &Received, limit: u64) -> Result<(), ConsumeError> {
         let mut lines = message_format::lines(message, self.arguments.long)
             .map_err(|error| ConsumeError::Unprintable(message.id.position, error))?;

@@ -1,23 +1,23 @@
-//! What the process says when it ends.
+//! Exit codes and final output.
 
 use crate::log;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-/// Something did not work.
+/// The command failed.
 pub const FAILED: u8 = 1;
 
-/// What was asked for makes no sense (clap uses the same number).
+/// Invalid arguments or configuration. clap uses the same code.
 pub const USAGE: u8 = 2;
 
-/// Says why, and gives the code to end with.
+/// Prints the error to stderr and returns the exit code.
 pub fn with_error(code: u8, error: &dyn Display) -> ExitCode {
     log::print_line(&format!("hulse: {error}"));
     ExitCode::from(code)
 }
 
-/// A line on stdout. Whoever reads may have seen enough: that is no failure.
+/// Prints a line to stdout. A broken pipe is not an error.
 pub fn print(line: &dyn Display) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match writeln!(out, "{line}").and_then(|()| out.flush()) {
@@ -26,7 +26,7 @@ pub fn print(line: &dyn Display) -> io::Result<()> {
     }
 }
 
-/// The end of a command that has done its work and has these lines to show for it.
+/// Prints the output of a successful command and returns its exit code.
 pub fn print_lines(lines: &[String]) -> ExitCode {
     match lines.iter().try_for_each(|line| print(line)) {
         Ok(()) => ExitCode::SUCCESS,

@@ -1,4 +1,4 @@
-//! What the terminal asks the pages of a running broker about a topic.
+//! A minimal HTTP client for the broker's `/hulse/` topic endpoints.
 
 use crate::exit;
 use hulse_model::name::url_encode;
@@ -12,20 +12,20 @@ use thiserror::Error;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why there is no answer.
+/// A failed request.
 #[derive(Debug, Error)]
 pub enum HttpError {
     #[error("{0}")]
     Topic(#[from] NameError),
-    #[error("'{0}' is not the address of a broker's pages; expected http://HOST:PORT")]
+    #[error("'{0}' is not a valid broker HTTP URL; expected http://HOST:PORT")]
     Url(String),
-    #[error("no answer from {0}: {1}; is the broker running, and is this its webServicePort?")]
+    #[error("no response from {0}: {1}; is the broker running, and is this its webServicePort?")]
     Io(String, std::io::Error),
     #[error("{0}")]
     Rejected(String),
 }
 
-/// Prints the lines, or why there are none.
+/// Prints the lines or the error and returns the exit code.
 pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
     match lines {
         Ok(lines) => exit::print_lines(&lines),
@@ -36,7 +36,7 @@ pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
     }
 }
 
-/// The list that a page below `/hulse/` gives of a topic.
+/// Queries an endpoint under `/hulse/` for a topic and returns its JSON array.
 pub fn query_topic(
     url: &str,
     endpoint: &str,
@@ -63,13 +63,16 @@ pub fn query_topic(
         Value::Array(all) => Ok(all),
         other => {
             let reason = other.get("reason").and_then(Value::as_str);
-            let text = reason.map_or_else(|| format!("the broker answers {status}"), str::to_owned);
+            let text = reason.map_or_else(
+                || format!("the broker returned HTTP {status}"),
+                str::to_owned,
+            );
             Err(HttpError::Rejected(text))
         }
     }
 }
 
-/// One question and its answer; HTTP/1.0, so that the answer comes in one piece and ends with the connection.
+/// Sends a GET request. Uses HTTP/1.0 so that the response is not chunked and ends at EOF.
 fn get(url: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
     let address = url
         .strip_prefix("http://")

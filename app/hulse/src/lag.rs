@@ -1,4 +1,4 @@
-//! `hulse lag`: how far subscriptions are behind, and when they will have caught up.
+//! `hulse lag`: shows subscription backlogs and the estimated time to drain them.
 
 use crate::LagArguments;
 use crate::http_client::{self, HttpError};
@@ -6,7 +6,7 @@ use hulse_model::TopicName;
 use serde_json::Value;
 use std::process::ExitCode;
 
-/// Prints a line for each subscription, and partition.
+/// Prints one line per subscription and partition.
 pub fn run(arguments: &LagArguments) -> ExitCode {
     http_client::print(lags(arguments))
 }
@@ -35,7 +35,7 @@ fn line(lag: &Value, requested: &TopicName) -> String {
     let about = if count("guessed") > 0 { "about " } else { "" };
     let in_backoff = match count("resting") {
         0 => String::new(),
-        in_backoff => format!("{in_backoff} resting, "),
+        in_backoff => format!("{in_backoff} in redelivery backoff, "),
     };
     let messages = if count("messages") == 1 {
         "message"

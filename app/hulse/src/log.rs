@@ -1,5 +1,5 @@
-//! The way to stderr: a queue, and a thread of its own that writes. Who keeps stderr open and does not read it holds up
-//! that thread, and not those that have work to do.
+//! Logging to stderr through a queue and a writer thread, so that a blocked stderr does not block
+//! other threads.
 
 use std::io::{self, IsTerminal, Write};
 use std::mem::take;
@@ -7,21 +7,20 @@ use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing_subscriber::EnvFilter;
 
-/// What may wait to be written, bytes. Later lines are lost, and counted.
+/// Queue capacity in bytes. Further lines are dropped and counted.
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
 
-/// How long the end of the process waits for those who read.
+/// How long a flush waits for a blocked stderr.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is said when nothing else is asked for.
 const DEFAULT_FILTER: &str = "info";
 
 static STDERR: Queue = Queue::new();
 
-/// Begins to write the log; `RUST_LOG` says how much of it.
+/// Starts logging. `RUST_LOG` sets the level.
 pub fn start() {
     let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    // Set to nothing is how many scripts unset a variable.
+    // Many scripts unset a variable by making it empty.
     let filter = match directives.trim() {
         "" => EnvFilter::new(DEFAULT_FILTER),
         directives => {
@@ -41,22 +40,22 @@ pub fn start() {
         .with_env_filter(filter)
         .with_writer(|| QueueWriter)
         .with_ansi(io::stderr().is_terminal())
-        // On a full disk, or with nobody at the other end, a line is lost. To say so there would panic.
+        // Lines are lost on a full disk or a closed pipe. Reporting that on stderr would panic.
         .log_internal_errors(false)
         .init();
 }
 
-/// A line for people, after those of the log.
+/// Prints a line to stderr, after any queued log lines.
 pub fn print_line(line: &dyn std::fmt::Display) {
     STDERR.push(format!("{line}\n").as_bytes());
 }
 
-/// Waits until everything is written, but not for long.
+/// Waits until the queue is written, for at most `FLUSH_TIMEOUT`.
 pub fn flush() {
     STDERR.flush(FLUSH_TIMEOUT);
 }
 
-/// Takes lines of the log, each in one piece.
+/// Queues log output. Each write is one whole line.
 struct QueueWriter;
 
 impl Write for QueueWriter {
@@ -78,10 +77,10 @@ struct Queue {
 struct State {
     /// Whole lines.
     waiting: Vec<u8>,
-    /// Lines that found no room, all of them after those that wait.
+    /// Lines dropped because the queue was full. All are newer than the queued lines.
     dropped: u64,
     is_writing: bool,
-    /// Without one, lines are written at once.
+    /// Without a writer thread, lines are written synchronously.
     has_writer: bool,
 }
 
@@ -105,7 +104,7 @@ impl Queue {
     fn push(&self, line: &[u8]) {
         let mut state = self.lock();
         if !state.has_writer {
-            // Nobody may be there to hear it.
+            // stderr may be closed.
             let _ = io::stderr().write_all(line);
         } else if state.dropped > 0 || state.waiting.len() + line.len() > WAITING_BYTES_MAX {
             state.dropped += 1;
@@ -126,10 +125,10 @@ impl Queue {
         drop(state);
         if dropped > 0 {
             let missing =
-                format!("hulse: {dropped} lines of the log are missing here: nobody read them\n");
+                format!("hulse: {dropped} log lines were dropped because stderr was blocked\n");
             lines.extend(missing.bytes());
         }
-        // One by one: others may write to the same place.
+        // Write line by line, because other processes may share stderr.
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let _ = out.write_all(line);
         }
@@ -167,7 +166,7 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!((lines.len(), lines[0], lines[2]), (3, "first", "again"));
         assert!(
-            lines[1].starts_with("hulse: 3 lines of the log are missing"),
+            lines[1].starts_with("hulse: 3 log lines were dropped"),
             "{text}"
         );
     }

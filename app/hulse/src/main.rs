@@ -1,4 +1,4 @@
-//! The one binary: reads the configuration, opens doors; or visits a broker from the terminal.
+//! The `hulse` binary: the standalone broker and the command-line tools.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
@@ -37,53 +37,53 @@ struct CommandLine {
 enum Command {
     /// Run broker, storage and metadata in this process
     Standalone(ConfigurationArguments),
-    /// Show every setting: its value, where it comes from, its default, and whether it acts
+    /// Show each setting with its value, origin, default and support status
     Config(ConfigArguments),
     /// Send messages to a topic: those given with -m, or the lines of stdin
     Produce(ProduceArguments),
-    /// Show the messages of a subscription, a line each, and acknowledge them
+    /// Print and acknowledge the messages of a subscription, one per line
     Consume(ConsumeArguments),
-    /// Say why messages are not delivered, or why producers wait
+    /// Explain why messages are not delivered or producers are blocked
     Why(WhyArguments),
-    /// Say how far subscriptions are behind, and when they will have caught up
+    /// Show subscription backlogs and the estimated time to drain them
     Lag(LagArguments),
-    /// Stand between clients and a broker, and write down what they say
+    /// Proxy clients to a broker and record a protocol transcript
     Record(RecordArguments),
-    /// Measure a broker of its own beside the machine under it, or compare two results
+    /// Benchmark a broker against the raw disk and network, or compare two results
     Bench(BenchArguments),
 }
 
-/// What `hulse standalone` takes.
+/// Arguments of `hulse standalone`.
 #[derive(Args)]
 pub struct ConfigurationArguments {
-    /// Where everything that lasts is kept [default: data]
+    /// The data directory [default: data]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// A configuration file with Pulsar's keys, such as its standalone.conf
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// One setting, over what the file and the environment (`PULSAR_PREFIX_KEY`) say; may be given more than once
+    /// Override a setting from the file or the environment (`PULSAR_PREFIX_KEY`); may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     sets: Vec<String>,
 }
 
-/// What `hulse config` takes.
+/// Arguments of `hulse config`.
 #[derive(Args)]
 pub struct ConfigArguments {
     #[command(flatten)]
     configuration: ConfigurationArguments,
-    /// Show every key of Pulsar's, not only those that act or were given
+    /// Show every Pulsar key, not only those that are supported or set
     #[arg(long, conflicts_with = "changed")]
     all: bool,
-    /// Show only what differs from its default
+    /// Show only values that differ from the default
     #[arg(long)]
     changed: bool,
-    /// Show it as JSON
+    /// Print JSON
     #[arg(long)]
     json: bool,
 }
 
-/// What `hulse produce` takes.
+/// Arguments of `hulse produce`.
 #[derive(Args)]
 pub struct ProduceArguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
@@ -91,129 +91,130 @@ pub struct ProduceArguments {
     /// A message; may be given more than once
     #[arg(short, long = "message", value_name = "TEXT")]
     messages: Vec<String>,
-    /// How often to send what -m says
+    /// How many times to send the -m messages
     #[arg(short = 'n', long = "times", value_name = "N", default_value_t = 1)]
     times: u64,
     /// The partition key of all messages
     #[arg(short, long, value_name = "KEY")]
     key: Option<String>,
-    /// Where the broker is
+    /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     url: String,
 }
 
-/// What `hulse consume` takes.
+/// Arguments of `hulse consume`.
 #[derive(Args)]
 pub struct ConsumeArguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     topic: String,
-    /// The subscription; made if it is not there
+    /// The subscription name; created if it does not exist
     #[arg(short, long, value_name = "NAME")]
     subscription: String,
-    /// How its messages are shared out among consumers
+    /// The subscription type
     #[arg(short = 't', long = "type", value_enum, default_value_t = SubscriptionKind::Exclusive)]
     kind: SubscriptionKind,
-    /// Stop after so many messages [default: never]
+    /// Stop after N messages [default: never]
     #[arg(short = 'n', long = "messages", value_name = "N")]
     messages: Option<u64>,
-    /// Where a new subscription begins
+    /// The initial position of a new subscription
     #[arg(short, long, value_enum, default_value_t = Position::Latest)]
     position: Position,
-    /// Show place, key and properties before each message
+    /// Print the message id, key and properties before each message
     #[arg(short, long)]
     long: bool,
-    /// Where the broker is
+    /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     url: String,
 }
 
-/// What `hulse why` takes.
+/// Arguments of `hulse why`.
 #[derive(Args)]
 pub struct WhyArguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     topic: String,
-    /// One subscription [default: all, and the producers that wait]
+    /// One subscription [default: all, plus blocked producers]
     subscription: Option<String>,
     /// One message, as LEDGER:ENTRY or as clients print it [default: the first that is not acknowledged]
     message: Option<String>,
-    /// Where the broker's pages are
+    /// The broker's HTTP URL
     #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
     url: String,
 }
 
-/// What `hulse lag` takes.
+/// Arguments of `hulse lag`.
 #[derive(Args)]
 pub struct LagArguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     topic: String,
     /// One subscription [default: all]
     subscription: Option<String>,
-    /// Where the broker's pages are
+    /// The broker's HTTP URL
     #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
     url: String,
 }
 
-/// What `hulse record` takes.
+/// Arguments of `hulse record`.
 #[derive(Args)]
 pub struct RecordArguments {
-    /// Where clients connect to instead of the broker
+    /// The address to accept clients on
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:6660")]
     listen: String,
-    /// Where the broker is
+    /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     to: String,
-    /// Where to write; must not be there yet [default: stdout]
+    /// The output file; must not exist [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
-/// What `hulse bench` takes.
+/// Arguments of `hulse bench`.
 #[derive(Args)]
 pub struct BenchArguments {
-    /// Where to write; has to be on the disk that is to be measured
+    /// A directory on the disk to measure
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// How long each load runs; the overload, 20 times as long
+    /// Duration of each workload; storm-overload runs 20 times as long
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u64).range(..=bench::SECONDS_MAX))]
     seconds: u64,
-    /// How many messages the load `delayed` publishes
+    /// How many messages the `delayed` workload publishes
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     messages: u64,
-    /// Only this load; may be given more than once. Those that take their time run only when they are named
+    /// Run only this workload; may be repeated. Slow workloads run only when named
     #[arg(long, value_name = "LOAD", value_parser = PossibleValuesParser::new(bench::names()))]
     only: Vec<String>,
     /// A setting for the broker; may be given more than once
     #[arg(long = "set", value_name = "KEY=VALUE")]
     sets: Vec<String>,
-    /// Measure a broker that runs already, Hulse or another that speaks Pulsar's protocol. It writes to its own directory
+    /// Measure a running broker, Hulse or any other that speaks the Pulsar protocol. It uses its
+    /// own data directory
     #[arg(long, value_name = "URL", requires = "pid", conflicts_with = "sets")]
     url: Option<String>,
-    /// The process of the broker at --url, on this machine
+    /// The local process id of the broker at --url
     #[arg(long, value_name = "PID", requires = "url")]
     pid: Option<u32>,
     /// Show the result as JSON
     #[arg(long)]
     json: bool,
-    /// Show two results of --json side by side instead
+    /// Compare two --json result files instead of measuring
     #[arg(long, num_args = 2, value_names = ["BEFORE", "AFTER"], exclusive = true)]
     compare: Vec<PathBuf>,
 }
 
-/// How messages are shared out.
+/// The subscription type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SubscriptionKind {
-    /// To one consumer; there can be no other
+    /// Only one consumer may connect
     Exclusive,
-    /// Each to one of many
+    /// Messages are distributed among all consumers
     Shared,
-    /// To one of many, while it is there
+    /// One consumer is active; another takes over when it disconnects
     Failover,
 }
 
-/// Where a new subscription begins.
+/// The initial position of a new subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Position {
-    /// At the first message still there
+    /// At the oldest retained message
     Earliest,
     /// After the last message
     Latest,
@@ -231,7 +232,7 @@ fn main() -> ExitCode {
 fn run() -> ExitCode {
     match CommandLine::parse().command {
         None => {
-            // A closed terminal is no reason to complain.
+            // Ignore a closed stdout.
             let _ = CommandLine::command().print_help();
             ExitCode::SUCCESS
         }

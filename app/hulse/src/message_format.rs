@@ -1,4 +1,4 @@
-//! A message as lines for the terminal.
+//! Formats received messages as lines of text.
 
 use bytes::Bytes;
 use hulse_client_core::Received;
@@ -7,37 +7,37 @@ use hulse_pulsar_wire::batch::BatchIter;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue};
 use thiserror::Error;
 
-/// Why a message cannot be shown. It is not acknowledged then.
+/// Why a message cannot be printed. Such a message is not acknowledged.
 #[derive(Debug, Error)]
 pub enum FormatError {
-    /// No key for it.
+    /// The message is encrypted.
     #[error("the message is encrypted, and this command has no keys")]
     Encrypted,
-    /// One of several pieces.
+    /// The message is a chunk.
     #[error(
-        "the message is one of {0} chunks of a larger one, which this command cannot put together"
+        "the message is one of {0} chunks, and this command cannot reassemble chunked messages"
     )]
     Chunk(i32),
-    /// A codec from the future.
-    #[error("the message is compressed in a way ({0}) that is not known here")]
+    /// The compression type is unknown.
+    #[error("the message has an unknown compression type ({0})")]
     UnknownCompression(i32),
-    /// It does not decompress.
+    /// Decompression failed.
     #[error("{0}")]
     Decompress(#[from] DecompressError),
-    /// Its batch cannot be taken apart.
-    #[error("the batch cannot be taken apart: {0}")]
+    /// The batch is malformed.
+    #[error("malformed batch: {0}")]
     Batch(String),
 }
 
 /// A message as text.
 pub struct Line {
-    /// Which of its batch it is, and the batch's size.
+    /// The batch index and batch size.
     pub batch: Option<(u32, u32)>,
-    /// Without an end of line.
+    /// The text, without a line terminator.
     pub text: Vec<u8>,
 }
 
-/// The content, one line for each message; `long`: with place, key and properties before it.
+/// Formats one line per message. With `long`, the id, key and properties precede the payload.
 pub fn lines(message: &Received, long: bool) -> Result<Vec<Line>, FormatError> {
     let metadata = &message.metadata;
     if !metadata.encryption_keys.is_empty() {

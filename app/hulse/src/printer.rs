@@ -1,4 +1,5 @@
-//! Stdout, written by a thread of its own: whoever reads it may take their time, or go, while the broker is served.
+//! Writes stdout on a separate thread, so that a slow or closed pipe does not stall the broker
+//! connection.
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
@@ -6,21 +7,21 @@ use std::io::{self, Write};
 use std::thread::spawn;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
-/// What may be on its way to stdout at a time, bytes. The rest can still be taken back.
+/// Maximum bytes queued for stdout. Messages not yet queued can still be discarded.
 const BYTES_MAX: usize = 16 * 1024;
 
-/// How many texts may be.
+/// Maximum queued jobs.
 const JOBS_MAX: usize = 256;
 
-/// Text to be written, and what it shows.
+/// Text to write, and the token returned once it is written.
 struct Job<T> {
     text: Vec<u8>,
     token: T,
 }
 
-/// Writes texts in their order, and says of each what it showed once it is out.
+/// Writes texts in order and returns each one's token when it is written.
 pub struct Printer<T> {
-    /// `None`: nobody reads any more.
+    /// `None` signals that stdout was closed.
     jobs: Sender<Option<Job<T>>>,
     printed: Receiver<io::Result<Job<T>>>,
     pending_jobs: usize,
@@ -28,16 +29,17 @@ pub struct Printer<T> {
 }
 
 impl<T: Send + 'static> Printer<T> {
-    /// Begins to watch stdout, too: who waits for a message that may never come has to notice that nobody reads.
+    /// Starts the writer, and a watcher that detects a closed stdout even when there is nothing to
+    /// write.
     pub fn start() -> Printer<T> {
-        // One more, for the news that nobody reads.
+        // One extra slot for the close signal.
         let (jobs, to_print) = channel(JOBS_MAX + 1);
         let (completions, printed) = channel(JOBS_MAX + 1);
         spawn(move || print(to_print, &completions));
         let watch = jobs.clone();
         spawn(move || {
             wait_for_stdout_close();
-            // The printer may be gone already.
+            // The writer may have exited.
             let _ = watch.blocking_send(None);
         });
         Printer {
@@ -48,25 +50,25 @@ impl<T: Send + 'static> Printer<T> {
         }
     }
 
-    /// Whether another text is to be handed over yet.
+    /// Whether another text may be queued.
     pub fn has_capacity(&self) -> bool {
         self.pending_jobs < JOBS_MAX && self.pending_bytes < BYTES_MAX
     }
 
-    /// Whether something is not written that was handed over.
+    /// Whether any queued text is still unwritten.
     pub fn is_busy(&self) -> bool {
         self.pending_jobs > 0
     }
 
-    /// Hands over a text. There has to be room for it.
+    /// Queues a text. The caller must check `has_capacity` first.
     pub fn print(&mut self, text: Vec<u8>, token: T) {
         self.pending_jobs += 1;
         self.pending_bytes += text.len();
-        // If the printer is gone, it has said why.
+        // If the writer has exited, it has already reported the error.
         let _ = self.jobs.try_send(Some(Job { text, token }));
     }
 
-    /// The next that is out. After an error nothing else will be. May be dropped and called again.
+    /// Returns the token of the next written text. An error is final. Cancel safe.
     pub async fn printed(&mut self) -> io::Result<T> {
         let printed = self.printed.recv().await;
         match printed.unwrap_or_else(|| Err(io::ErrorKind::BrokenPipe.into())) {
@@ -102,10 +104,10 @@ fn write(text: &[u8]) -> io::Result<()> {
     out.flush()
 }
 
-/// Ends when the other side of stdout is closed. Of a file it never does.
+/// Blocks until the reading end of stdout is closed. Never returns for a regular file.
 fn wait_for_stdout_close() {
     let out = io::stdout();
-    // Errors and hang-ups are told without being asked for.
+    // `poll` always reports errors and hangups.
     let mut watched = [PollFd::new(&out, PollFlags::empty())];
     while matches!(poll(&mut watched, None), Ok(0) | Err(Errno::INTR)) {}
 }

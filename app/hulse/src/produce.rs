@@ -14,10 +14,10 @@ use std::process::ExitCode;
 use thiserror::Error;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Of a topic without partitions. Those of partitions have the numbers after it.
+/// The producer id for a non-partitioned topic. Partition producers use the following ids.
 const PRODUCER: ProducerId = 1;
 
-/// Messages without confirmation; more wait.
+/// Maximum messages awaiting a receipt.
 const PENDING_MAX: usize = 500;
 
 /// Why messages could not be sent.
@@ -27,7 +27,7 @@ enum ProduceError {
     Topic(#[from] NameError),
     #[error("{0}")]
     Connection(#[from] ConnectionError),
-    #[error("the broker let no producer into {0}: {1}")]
+    #[error("cannot create a producer on {0}: {1}")]
     Rejected(String, ClientError),
     #[error("{stored} messages were stored, then one failed: {error}")]
     SendFailed { stored: u64, error: ClientError },
@@ -40,7 +40,7 @@ enum ProduceError {
         submitted: u64,
         stored: u64,
     },
-    #[error("{stored} messages were stored, of {unknown} more nobody knows: {error}")]
+    #[error("{stored} messages were stored, and the outcome of {unknown} more is unknown: {error}")]
     ConnectionLost {
         stored: u64,
         unknown: u64,
@@ -50,7 +50,7 @@ enum ProduceError {
     Stdin { stored: u64, error: io::Error },
 }
 
-/// Sends and waits for every confirmation.
+/// Sends the messages and waits for every receipt.
 pub fn run(arguments: &ProduceArguments) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -94,7 +94,7 @@ async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
     }
 }
 
-/// Ends when everything that could be read is confirmed, or failed. Returns why the rest could not be read.
+/// Runs until every message read is confirmed or failed. Returns the stdin error, if any.
 async fn send_all(
     arguments: &ProduceArguments,
     topic: &TopicName,
@@ -103,13 +103,13 @@ async fn send_all(
 ) -> Result<Option<io::Error>, ProduceError> {
     let producers = open(connection, topic, progress).await?;
     let mut round_robin = producers.iter().copied().cycle();
-    // As Pulsar's own command line shares keys out among partitions.
+    // Route keys to partitions as Pulsar's CLI does.
     let key_route = arguments.key.as_deref().map(java_string_hash);
     let key_route = key_route.map(|hash| producers[hash as usize % producers.len()]);
     let mut source = source::messages(arguments, connection.max_message_size());
     let mut exhausted = false;
     let mut read_error = None;
-    // Who is told how many were stored wants to know it of all that were sent.
+    // Wait for all pending sends so that the reported count is exact.
     while !exhausted || connection.pending_sends() > 0 {
         tokio::select! {
             biased;
@@ -121,7 +121,7 @@ async fn send_all(
                     messages: vec![OutMessage { payload, key: arguments.key.clone(), ..OutMessage::default() }],
                     batch: false,
                 }),
-                // What was read is stored all the same.
+                // Messages read before the error are still sent.
                 Some(Err(error)) => read_error = Some(error),
                 None => exhausted = true,
             },
@@ -142,7 +142,7 @@ async fn send_all(
     Ok(read_error)
 }
 
-/// One producer, or one for each partition.
+/// Creates one producer, or one per partition.
 async fn open(
     connection: &mut Connection,
     topic: &TopicName,
@@ -172,20 +172,20 @@ async fn open(
     }
 }
 
-/// What is confirmed so far.
+/// Tracks sends and their outcomes.
 #[derive(Default)]
 struct Progress {
-    /// Messages that were begun. They are numbered from 1.
+    /// Messages submitted so far. They are numbered from 1.
     submitted: u64,
-    /// Of those without confirmation, what they take of memory.
+    /// Memory permits of the messages awaiting a receipt.
     in_flight: BTreeMap<u64, OwnedSemaphorePermit>,
-    /// The first that failed.
+    /// The first failed message.
     failed: Option<(u64, ClientError)>,
     stored: u64,
     last: Option<Position>,
-    /// That was said already.
+    /// Whether the blocked producer was already logged.
     warned_blocked: bool,
-    /// That, too.
+    /// Whether the current temporary rejection was already logged.
     warned_rejected: bool,
 }
 
@@ -224,7 +224,8 @@ impl Progress {
             ClientEvent::ProducerBlocked { error, .. } => {
                 if !std::mem::replace(&mut self.warned_blocked, true) {
                     tracing::warn!(
-                        "{topic} takes no messages now: {error}; waiting until some of its backlog is acknowledged"
+                        "publishing to {topic} is blocked: {error}; waiting until some of its \
+                         backlog is acknowledged"
                     );
                 }
                 Ok(())
@@ -232,7 +233,7 @@ impl Progress {
             ClientEvent::ProducerRetrying { error, .. } => {
                 if !std::mem::replace(&mut self.warned_rejected, true) {
                     tracing::warn!(
-                        "the broker lets no producer into {topic} now: {error}; trying again"
+                        "cannot create a producer on {topic} now: {error}; trying again"
                     );
                 }
                 Ok(())
@@ -241,7 +242,8 @@ impl Progress {
                 self.warned_rejected = false;
                 Ok(())
             }
-            // Its sends have failed, if it had any; others may be under way.
+            // This producer's sends have failed, but other producers may still have sends in
+            // flight.
             ClientEvent::ProducerFailed { error, .. } if self.submitted > 0 => {
                 self.fail(self.submitted + 1, error);
                 Ok(())

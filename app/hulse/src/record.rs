@@ -1,4 +1,4 @@
-//! `hulse record`: a proxy that writes down what clients and a broker say.
+//! `hulse record`: a proxy that records the protocol traffic between clients and a broker.
 
 use crate::{RecordArguments, exit, log};
 use hulse_lens::{RecordError, RecordSettings, Recorded, Recorder};
@@ -8,10 +8,10 @@ use std::process::ExitCode;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Why nothing was recorded.
+/// A failure to create the output file.
 #[derive(Debug, Error)]
 enum FileError {
-    #[error("{0} is there already: a recording overwrites nothing; choose another --file")]
+    #[error("{0} already exists and will not be overwritten; choose another --file")]
     Exists(String),
     #[error("cannot write {0}: {1}")]
     Unwritable(String, std::io::Error),
@@ -47,10 +47,11 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
         Ok(transcript) => transcript,
         Err(error) => return Ok(exit::with_error(exit::FAILED, &error)),
     };
-    // Before the line that says so: whoever reads it may stop us.
+    // Install the handlers first, because a script may send a signal as soon as it reads the line
+    // below.
     let stop = shutdown_signal()?;
     log::print_line(&format!(
-        "Recording what clients of {} and {} say; Ctrl-C ends it.",
+        "Recording traffic between clients of {} and {}; press Ctrl-C to stop.",
         recorder.url(),
         arguments.to
     ));
@@ -75,7 +76,7 @@ fn open(arguments: &RecordArguments) -> Result<Box<dyn Write + Send>, FileError>
     }
 }
 
-/// Ends with the first SIGINT or SIGTERM.
+/// Completes on the first SIGINT or SIGTERM.
 fn shutdown_signal() -> Result<impl Future<Output = ()>, std::io::Error> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -1,4 +1,4 @@
-//! `hulse standalone`: everything in one process, until a signal comes.
+//! `hulse standalone`: runs broker, storage and metadata in one process until it is signalled.
 
 use crate::config::{ValidConfig, check, values};
 use crate::{ConfigurationArguments, config_command, exit, log};
@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Threads for sockets; desks and disks have their own.
+/// Network I/O threads. Shards and disk I/O have their own threads.
 const SOCKET_THREADS: usize = 2;
 
 /// Stack of a socket thread, bytes. Nothing there is recursive.
 const STACK_BYTES: usize = 1024 * 1024;
 
-/// Signals that come so soon after the first one say nothing new.
+/// Signals within this time of the first are treated as duplicates.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 
-/// A write beyond the limit for files (`ulimit -f`) raises it; unheard it kills the process, heard it is an error of that
-/// write, like a full disk.
+/// Raised by a write beyond `ulimit -f`. Unhandled, it kills the process; handled, the write fails
+/// as on a full disk.
 const SIGXFSZ: i32 = 25;
 
-/// Runs until a signal comes or something happens that the process must not survive.
+/// Runs until a signal or a fatal error.
 pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     let started = Instant::now();
     let checked = config_command::load_config(arguments).and_then(|config| {
@@ -38,7 +38,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
         tracing::warn!("{warning}");
     }
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
-        tracing::warn!("the limit of open files stays as it is: {error}");
+        tracing::warn!("cannot raise the open file limit: {error}");
     }
     hulse_os_io::memory::keep_large_apart();
     log_memory_budget(&settings);
@@ -49,12 +49,12 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
         }
     };
     let code = runtime.block_on(serve(settings, started));
-    // Whatever still runs (a stuck disk) must not keep the process.
+    // A task stuck on the disk must not prevent exit.
     runtime.shutdown_background();
     code
 }
 
-/// Says what queues and caches may take of the memory there is.
+/// Logs the memory budget of queues and caches, and warns if it exceeds the available memory.
 fn log_memory_budget(settings: &BrokerSettings) {
     let budgets = hulse_broker::budgets(settings);
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
@@ -64,14 +64,15 @@ fn log_memory_budget(settings: &BrokerSettings) {
     let (sum_mb, limit_mb) = (sum >> 20, limit >> 20);
     if sum < limit {
         tracing::info!(
-            "queues and caches may take {sum_mb} MB of the {limit_mb} MB of memory there are ('hulse config' lists them)"
+            "queues and caches may take {sum_mb} MB of the {limit_mb} MB of available memory \
+             ('hulse config' lists them)"
         );
         return;
     }
     let keys: Vec<&str> = budgets.iter().filter_map(|budget| budget.key).collect();
     tracing::warn!(
-        "queues and caches may take {sum_mb} MB, but there are only {limit_mb} MB of memory: under load the system may \
-         end this process; lower {}",
+        "queues and caches may take {sum_mb} MB, but only {limit_mb} MB of memory are available: \
+         the process may be killed under load; lower {}",
         keys.join(" or ")
     );
 }
@@ -94,13 +95,13 @@ async fn serve(settings: BrokerSettings, started: Instant) -> ExitCode {
     };
     let data = settings.data_directory.display().to_string();
     let host = settings.advertised_address.clone();
-    // A task of its own: it works for a while without looking up.
+    // Startup blocks without yielding, so run it in its own task to keep handling signals.
     let starting = tokio::spawn(Broker::start(settings));
     let result = tokio::select! {
         biased;
         name = signals.next() => {
-            // Nothing was confirmed to anybody yet.
-            tracing::info!("{name} came before hulse was ready: ending at once");
+            // Nothing has been confirmed to a client yet, so exiting is safe.
+            tracing::info!("received {name} during startup: exiting");
             return ExitCode::SUCCESS;
         }
         result = starting => result,
@@ -122,7 +123,8 @@ async fn serve(settings: BrokerSettings, started: Instant) -> ExitCode {
         name = signals.next() => name,
     };
     tracing::info!(
-        "{name} came: telling clients, saving cursors; once more, after a second, and the process ends at once"
+        "received {name}: closing clients and saving cursors; signal again after one second to \
+         exit immediately"
     );
     stop(broker, signals).await
 }
@@ -138,27 +140,27 @@ async fn stop(broker: Broker, mut signals: Signals) -> ExitCode {
             ShutdownOutcome::Failed(error) => exit::with_error(exit::FAILED, &error),
             ShutdownOutcome::TimedOut => exit::with_error(
                 exit::FAILED,
-                &"time ran out before all cursors were saved (brokerShutdownTimeoutMs); what was confirmed is safe, \
-                  but some messages may come again",
+                &"shutdown timed out before all cursors were saved (brokerShutdownTimeoutMs); \
+                 confirmed data is safe, but some messages may be redelivered",
             ),
         },
         name = signals.next_debounced() => exit::with_error(
             exit::FAILED,
-            &format!("{name} came again: ending at once; what was confirmed is safe"),
+            &format!("received {name} again: exiting immediately; confirmed data is safe"),
         ),
     }
 }
 
-/// One line on stdout, for people and scripts that wait for it.
+/// Prints a status line to stdout. Scripts wait for these lines.
 fn announce(line: &str) {
-    // Whoever reads both has what came before it.
+    // Flush the log first to keep stdout and stderr in order.
     log::flush();
     let mut out = std::io::stdout().lock();
-    // Nobody may be listening; the broker serves all the same.
+    // The broker keeps running if stdout is closed.
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-/// The signals that end a process in good order.
+/// The signals that trigger a graceful shutdown.
 struct Signals {
     _file_size: Signal,
     terminate: Signal,
@@ -174,8 +176,8 @@ impl Signals {
         })
     }
 
-    /// Waits for one that is not the first one's echo: who stops a process group, or stops a container the second way
-    /// in a hurry, sends it twice within moments and means one stop.
+    /// Waits for a signal that is not a duplicate of the first. Stopping a process group or a
+    /// container can deliver two in quick succession.
     async fn next_debounced(&mut self) -> &'static str {
         let started = Instant::now();
         loop {
@@ -186,7 +188,7 @@ impl Signals {
         }
     }
 
-    /// Waits for the next one and names it.
+    /// Waits for the next signal and returns its name.
     async fn next(&mut self) -> &'static str {
         tokio::select! {
             biased;

@@ -19,7 +19,7 @@ fn reasons(arguments: &WhyArguments) -> Result<Vec<String>, HttpError> {
     ];
     let all = http_client::query_topic(&arguments.url, "why", &topic, &query)?;
     if all.is_empty() {
-        return Ok(vec![format!("{topic}: nobody waits for anything")]);
+        return Ok(vec![format!("{topic}: nothing is blocked")]);
     }
     Ok(all
         .iter()

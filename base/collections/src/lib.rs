@@ -1,16 +1,14 @@
-//! Owns: how things lie in memory that has gone cold between two visits, as each of ten thousand busy topics has.
-//! Never: knows what it holds.
-//! Told: keys and things. Says: the same, after fewer waits for memory than the standard collections need.
-//! Read first: below; then [`SmallMap`], [`SegmentedMap`].
+//! Generic collections that cause fewer cache misses than the standard ones, for state that is
+//! evicted between accesses, as with 10,000 busy topics.
 //!
-//! A cold pointer costs as much to follow as some hundred instructions, and each has to arrive before the next is known. So:
+//! A cache miss costs hundreds of instructions, and chained pointers miss one after another.
 //!
-//! | where there are | take | pointers to follow |
+//! | Number of elements | Use | Pointers to follow |
 //! | --- | --- | --- |
-//! | mostly one, sometimes thousands (subscriptions of a topic, appends under way) | [`SmallMap`], [`SmallQueue`] | none for the first |
-//! | very many, in no order (topics, ledgers) | [`SegmentedMap`] | two, where a tree has five |
+//! | usually one, sometimes thousands (subscriptions, pending appends) | [`SmallMap`], [`SmallQueue`] | none for the first |
+//! | very many, unordered (topics, ledgers) | [`SegmentedMap`] | two, against five for a tree |
 //!
-//! Whoever knows what the next inputs will need says so with [`prefetch()`], and waits for all of it at once.
+//! When upcoming accesses are known, [`prefetch()`] overlaps their misses.
 
 mod prefetch;
 mod segmented_map;

@@ -1,4 +1,4 @@
-//! The small collections do what the standard ones do, in any order of operations.
+//! Property tests that compare the small collections with the standard ones.
 
 use crate::{SmallMap, SmallQueue};
 use proptest::collection::vec;

@@ -1,13 +1,13 @@
-//! Asking the processor for memory before it is needed.
+//! CPU cache prefetching.
 
-/// What processors fetch at once, bytes; some fetch twice that.
+/// Some processors fetch twice this much.
 const CACHE_LINE_BYTES: usize = 64;
 
-/// Into every cache, the nearest included.
+/// Prefetch into all cache levels, including L1.
 const LOCALITY_L1: i32 = 0;
 
-/// Has the bytes of `thing` brought into the processor's caches, without waiting for them; not what it points to. A hint:
-/// nothing may depend on it.
+/// Starts loading `value` into the CPU caches, without following its pointers. Only a hint:
+/// correctness must not depend on it.
 #[inline]
 pub fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<u8>();

@@ -1,24 +1,24 @@
-//! A hash map that has to grow moves all that is in it at once: with a hundred thousand topics that takes milliseconds, in
-//! which a desk answers nobody. This is many small ones, each of which grows by itself.
+//! A hash map split into segments that resize independently. Resizing a single map of 100,000
+//! topics would block a shard for milliseconds.
 
 use foldhash::fast::FixedState;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash};
 
-/// With a hundred thousand things, one of them has four hundred. A power of two.
+/// Must be a power of two. 100,000 entries give about 400 per segment.
 const SEGMENTS: usize = 256;
 
-/// Up to so many things lie on one shelf.
+/// Up to this many entries use a single segment.
 const SPLIT_THRESHOLD: usize = 512;
 
-/// Not the shelves' own: all keys of one would have much of their hash in common.
+/// Seeded differently from the segments; otherwise all keys in a segment would share hash bits.
 const SEGMENT_HASHER: FixedState = FixedState::with_seed(1);
 
-/// A map without order that never pauses for long. Its hashes are the same in every run, so it is not for numbers that
-/// peers choose.
+/// An unordered map with short resize pauses. Hashing is deterministic, so do not key it by numbers
+/// that peers choose.
 #[derive(Debug)]
 pub struct SegmentedMap<K, V> {
-    /// One, or [`SEGMENTS`].
+    /// One segment, or [`SEGMENTS`].
     segments: Vec<HashMap<K, V, FixedState>>,
     len: usize,
 }
@@ -33,37 +33,37 @@ impl<K, V> Default for SegmentedMap<K, V> {
 }
 
 impl<K: Hash + Eq, V> SegmentedMap<K, V> {
-    /// How many things there are.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Whether something lies under this key.
+    /// Whether the map contains `key`.
     pub fn contains_key(&self, key: &K) -> bool {
         self.get(key).is_some()
     }
 
-    /// What lies under this key.
+    /// Returns the value for `key`.
     #[inline]
     pub fn get(&self, key: &K) -> Option<&V> {
         self.segments[self.segment_index(key)].get(key)
     }
 
-    /// The same, to be changed.
+    /// Returns the value for `key` mutably.
     #[inline]
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let segment_index = self.segment_index(key);
         self.segments[segment_index].get_mut(key)
     }
 
-    /// The same, put there first if there is nothing.
+    /// Returns the value for `key`, inserting the default if it is missing.
     pub fn get_or_default(&mut self, key: K) -> &mut V
     where
         V: Default,
@@ -76,7 +76,7 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
         })
     }
 
-    /// Answers what was there before.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         self.split_if_large();
         let segment_index = self.segment_index(&key);
@@ -85,7 +85,7 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
         previous
     }
 
-    /// Answers what was there.
+    /// Removes and returns the value for `key`.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let segment_index = self.segment_index(key);
         let removed = self.segments[segment_index].remove(key);
@@ -93,12 +93,12 @@ impl<K: Hash + Eq, V> SegmentedMap<K, V> {
         removed
     }
 
-    /// All, in no order: whoever acts on them one by one sorts them first.
+    /// Iterates in arbitrary order. Sort first if the order affects behavior.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.segments.iter().flatten()
     }
 
-    /// The same without their keys.
+    /// Iterates over the values in arbitrary order.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }

@@ -1,4 +1,4 @@
-//! An ordered map that mostly holds one thing.
+//! An ordered map optimized for a single entry.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, btree_map};
 use std::ops::RangeBounds;
 use std::{iter, mem, option};
 
-/// A [`BTreeMap`] whose lowest key lies in the map itself. Methods mean what they mean there.
+/// A [`BTreeMap`] that stores its first entry inline. Methods have the same semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SmallMap<K, V> {
     /// Lower than all in `rest`; `None` only if that is empty.
@@ -101,7 +101,7 @@ impl<K: Ord, V> SmallMap<K, V> {
             false => self.rest.remove(key),
         };
         if self.rest.is_empty() {
-            // An emptied tree keeps room for eleven, and looks there.
+            // An emptied `BTreeMap` keeps its root node, which lookups would still access.
             self.rest = BTreeMap::new();
         }
         removed

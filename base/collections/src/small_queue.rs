@@ -1,9 +1,9 @@
-//! A queue in which mostly one waits, or nobody.
+//! A queue optimized for at most one element.
 
 use std::collections::{VecDeque, vec_deque};
 use std::{iter, mem, option};
 
-/// A [`VecDeque`] whose front lies in the queue itself. Methods mean what they mean there.
+/// A [`VecDeque`] that stores its front element inline. Methods have the same semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SmallQueue<T> {
     /// `None` only if `rest` is empty.

@@ -1,43 +1,44 @@
-//! The disk as a directory of files. All paths are relative to it, with `/` between names.
+//! The file system interface. Paths are relative to its root and separated by `/`.
 //!
-//! What holds after a power cut is what this contract says and nothing more:
-//! - bytes written are kept only if [`DiskFile::sync_data`] (or `sync_all`) returned after the write;
-//!   until then each 512-byte block may hold old or new bytes, in any mixture;
-//! - a file's length change is kept only after a sync of that file;
-//! - creating, renaming or removing a name is kept only after [`Disk::sync_dir`] of its directory;
-//!   until then any subset of these may have happened;
-//! - a failed sync says nothing about what was kept, and a later successful one does not mend it:
-//!   the caller must treat the file as poisoned for good.
+//! Only the following is guaranteed after a power loss:
+//!
+//! - Written bytes are durable only once a later [`DiskFile::sync_data`] or `sync_all` has
+//!   returned. Until then, each 512-byte block may hold old or new data, in any combination.
+//! - A length change is durable only after a sync of that file.
+//! - Creations, renames and removals are durable only after [`Disk::sync_dir`] on their directory.
+//!   Until then, any subset may have taken effect.
+//! - After a failed sync the file's contents are unknown, even if a later sync succeeds. The caller
+//!   must treat the file as permanently poisoned.
 
 use bytes::Bytes;
 use std::io;
 use std::sync::Arc;
 
-/// Zeros written at once, bytes.
 const ZERO_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It must exist; for reading.
+    /// Opens an existing file for reading.
     Read,
-    /// It must exist; for reading and writing.
+    /// Opens an existing file for reading and writing.
     ReadWrite,
-    /// The same, for whoever overwrites much of it from front to back, in pieces that end with a block of 4096 bytes: what is
-    /// written need not stay in memory.
+    /// Like `ReadWrite`, for sequential overwrites that end on 4096-byte boundaries. Written data
+    /// need not stay in the page cache.
     ReadWriteOnce,
-    /// It must not exist; for reading and writing.
+    /// Creates a file for reading and writing. Fails if it exists.
     CreateNew,
-    /// Made if missing; for reading and writing.
+    /// Opens a file for reading and writing, creating it if missing.
     CreateOrOpen,
 }
 
-/// How the blocks of a new file come to be.
+/// How a new file's blocks are allocated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preallocation {
-    /// Zeros are written. What is written over them costs least; for whoever prepares a file that is needed later.
+    /// Writes zeros, which makes later overwrites cheapest. For files prepared in advance.
     ZeroFill,
-    /// The file system promises them, at once where it can. What is written there costs it a little more; for somebody who waits.
+    /// Reserves blocks in the file system, immediately where supported. Later writes cost slightly
+    /// more. For when a caller is waiting.
     Fallocate,
 }
 
@@ -47,10 +48,10 @@ pub trait Disk: Send + Sync {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
     /// The names in a directory, sorted; the root is `""`.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
-    /// Makes a directory and those above it; fine if it exists.
+    /// Creates a directory and its parents. Succeeds if it exists.
     fn create_dir(&self, dir: &str) -> io::Result<()>;
-    /// Makes a file that reads as so many zeros; it has its blocks and lasts when this returns, its name needs a
-    /// [`Disk::sync_dir`]. The zeros need not stay in memory: they are there to be overwritten.
+    /// Creates a file of `bytes` zeros. Its blocks are allocated and durable on return, but its
+    /// name needs [`Disk::sync_dir`]. The zeros need not stay in the page cache.
     fn preallocate(&self, path: &str, bytes: u64, preallocation: Preallocation) -> io::Result<()> {
         let file = self.open(path, OpenMode::CreateNew)?;
         match preallocation {
@@ -59,36 +60,37 @@ pub trait Disk: Send + Sync {
         }
         file.sync_all()
     }
-    /// Gives a file a new name in place of whatever had that name.
+    /// Renames a file, replacing any existing target.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, path: &str) -> io::Result<()>;
-    /// Whether a file or directory of that name is there.
+    /// Whether a file or directory exists.
     fn exists(&self, path: &str) -> io::Result<bool>;
-    /// Makes all creations, renames and removals in a directory last.
+    /// Makes all creations, renames and removals in a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
-    /// Bytes still free for this process, if the world knows.
+    /// Free bytes available to this process, if known.
     fn free_bytes(&self) -> io::Result<Option<u64>>;
 }
 
-/// An open file. Reads and writes name their offset, so that threads may share it.
+/// An open file. I/O is positional, so threads can share it.
 pub trait DiskFile: Send + Sync {
     /// Reads until `into` is full or the file ends; returns how much was read.
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Reads so many bytes, fewer where the file ends. Several may share them; whoever keeps a part keeps all of them.
+    /// Reads `bytes` bytes, or fewer at the end of the file. Any slice of the result keeps the
+    /// whole buffer alive.
     fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
         read_bytes(self, offset, bytes)
     }
-    /// Says that these bytes will be read soon, so that several parts come from the disk at once and not one after another.
-    /// A hint: nothing may depend on it.
+    /// Hints that a range will be read soon, so that several ranges can be fetched in parallel.
+    /// Correctness must not depend on it.
     fn read_ahead(&self, _offset: u64, _bytes: u64) {}
     /// Writes all the slices one after another from `offset`; grows the file if needed.
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()>;
-    /// Adds so many bytes at its end, which is at `offset`; their blocks exist from now on. They are there to hold room.
+    /// Reserves disk space by extending the file by `bytes`. `offset` must be its current length.
     fn allocate(&self, offset: u64, bytes: u64) -> io::Result<()>;
-    /// Makes the bytes (and the length, if it grew) last.
+    /// Makes the data durable, and the length if it grew.
     fn sync_data(&self) -> io::Result<()>;
-    /// Makes bytes and all attributes last.
+    /// Makes the data and all file metadata durable.
     fn sync_all(&self) -> io::Result<()>;
     /// Its length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -96,13 +98,14 @@ pub trait DiskFile: Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Cuts or grows it (growth reads as zeros).
+    /// Truncates the file or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
 }
 
-/// [`DiskFile::read_bytes`], into memory of its own.
+/// Implements [`DiskFile::read_bytes`] with a newly allocated buffer.
 ///
 /// # Errors
+///
 /// Those of [`DiskFile::read_at`].
 pub fn read_bytes<F: DiskFile + ?Sized>(file: &F, offset: u64, bytes: usize) -> io::Result<Bytes> {
     let mut buffer = vec![0; bytes];
@@ -111,9 +114,10 @@ pub fn read_bytes<F: DiskFile + ?Sized>(file: &F, offset: u64, bytes: usize) -> 
     Ok(Bytes::from(buffer))
 }
 
-/// Writes so many zeros from `offset` on.
+/// Writes `bytes` zeros at `offset`.
 ///
 /// # Errors
+///
 /// Those of [`DiskFile::write_at`].
 pub fn write_zeros(file: &dyn DiskFile, offset: u64, bytes: u64) -> io::Result<()> {
     let zeros = vec![0; bytes.min(ZERO_CHUNK_BYTES as u64) as usize];

@@ -1,7 +1,7 @@
-//! Owns: the windows through which the house sees the world, as traits: disk, clock, dice.
-//! Never: implements one. `os-world` holds the real world, `sim-world` a made-up one.
-//! Told: nothing. Says: what every world must keep.
-//! Read first: [`disk`]; it is the contract that power cuts are tested against.
+//! I/O traits: disk, clock and random numbers. `hulse-os-io` has the real implementations and
+//! `hulse-sim-io` the simulated ones.
+//!
+//! Start with [`disk`], the durability contract that power-loss tests check against.
 
 pub mod clock;
 pub mod disk;

@@ -1,6 +1,6 @@
-//! Chance, which comes from outside so that a seed can repeat it.
+//! Randomness, injected so that simulations are reproducible from a seed.
 
-/// A source of numbers that nobody predicts, or that a seed repeats.
+/// A random number generator, either unpredictable or seeded.
 pub trait Rng: Send {
     /// The next 64 bits.
     fn next_u64(&mut self) -> u64;
@@ -14,7 +14,7 @@ pub trait Rng: Send {
         }
     }
 
-    /// True `times` out of `of`.
+    /// Returns true with probability `numerator / denominator`.
     fn chance(&mut self, numerator: u64, denominator: u64) -> bool {
         self.below(denominator) < numerator
     }

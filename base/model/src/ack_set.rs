@@ -1,4 +1,4 @@
-//! Which messages of a batch are still to be delivered: the words of a `java.util.BitSet`.
+//! The unacknowledged messages of a batch, in the layout of `java.util.BitSet`.
 
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -11,7 +11,7 @@ pub struct AckSet {
 }
 
 impl AckSet {
-    /// All of a batch of `size` still to be delivered.
+    /// A batch of `size` messages, all unacknowledged.
     #[must_use]
     pub fn full(size: u32) -> AckSet {
         let mut words: SmallVec<[u64; 1]> = SmallVec::new();
@@ -22,7 +22,7 @@ impl AckSet {
         AckSet { words }
     }
 
-    /// From the words of the wire (Java longs).
+    /// Converts from the wire format (Java longs).
     #[must_use]
     pub fn from_wire(words: &[i64]) -> AckSet {
         AckSet {
@@ -31,7 +31,7 @@ impl AckSet {
         .trimmed()
     }
 
-    /// To the words of the wire.
+    /// Converts to the wire format.
     #[must_use]
     pub fn to_wire(&self) -> Vec<i64> {
         self.words.iter().map(|word| *word as i64).collect()
@@ -52,7 +52,8 @@ impl AckSet {
         self.trim();
     }
 
-    /// Keeps only what is still to be delivered in both: an acknowledgement is never taken back.
+    /// Keeps only the messages that are unacknowledged in both sets, so no acknowledgement is
+    /// undone.
     pub fn intersect(&mut self, other: &AckSet) {
         for (at, word) in self.words.iter_mut().enumerate() {
             *word &= other.words.get(at).copied().unwrap_or(0);
@@ -81,7 +82,7 @@ impl AckSet {
         within
     }
 
-    /// The index of the last message still to be delivered, plus one: no batch of fewer messages fits the set.
+    /// The highest set index plus one: the smallest batch size that fits this set.
     #[must_use]
     pub fn length(&self) -> u64 {
         let Some(last) = self.words.last() else {
@@ -90,7 +91,7 @@ impl AckSet {
         self.words.len() as u64 * 64 - u64::from(last.leading_zeros())
     }
 
-    /// Forgets all but the first `size` messages.
+    /// Keeps only the first `size` messages.
     pub fn truncate(&mut self, size: u32) {
         self.words.truncate(size.div_ceil(64) as usize);
         if !size.is_multiple_of(64)
@@ -119,7 +120,7 @@ impl AckSet {
     }
 }
 
-/// A word with its lowest `count` bits set, all of them from 64 on.
+/// A word with its lowest `count` bits set; all bits if `count >= 64`.
 fn low_bits(count: u32) -> u64 {
     if count >= 64 {
         u64::MAX

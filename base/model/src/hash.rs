@@ -1,9 +1,9 @@
 //! Hash functions that clients and brokers must agree on.
 //!
-//! Partition routing and Key_Shared slots are computed on both sides, by programs of several languages: each function
-//! here answers bit for bit what Pulsar's Java code answers.
+//! Both sides compute partition routing and Key_Shared hashes, in several languages. Each function
+//! matches Pulsar's Java code bit for bit.
 
-/// Number of slots a Key_Shared subscription divides among its consumers.
+/// The size of the hash range that a Key_Shared subscription divides among its consumers.
 const HASH_RANGE_SIZE: u32 = 65_536;
 
 /// Murmur3 (x86, 32 bits, seed 0) without its sign bit: Pulsar's `Murmur3_32Hash`.
@@ -52,13 +52,13 @@ pub fn java_string_hash(text: &str) -> u32 {
     hash & 0x7fff_ffff
 }
 
-/// Slot of a sticky key, 1..=65535, where ranges are assigned: STICKY, and AUTO_SPLIT by hash range.
-/// Slot 0 stays free in Pulsar ("no hash"), so a key that falls on it moves to 1.
+/// The sticky key hash, 1..=65535, for STICKY and range-based AUTO_SPLIT. Pulsar reserves 0 for "no
+/// hash", so 0 maps to 1.
 pub fn sticky_key_hash(key: &[u8]) -> u32 {
     (murmur3_32(key) % HASH_RANGE_SIZE).max(1)
 }
 
-/// Slot of a sticky key, 1..=65535, under AUTO_SPLIT with consistent hashing, Pulsar's default.
+/// The sticky key hash, 1..=65535, for AUTO_SPLIT with consistent hashing, Pulsar's default.
 pub fn consistent_sticky_key_hash(key: &[u8]) -> u32 {
     murmur3_32(key) % (HASH_RANGE_SIZE - 1) + 1
 }

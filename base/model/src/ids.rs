@@ -1,21 +1,20 @@
-//! Small numbers with a meaning.
+//! Identifier types.
 
 use crate::TopicName;
 use crate::hash::murmur3_32;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// One connection of a client, numbered by this process; never reused while the process lives.
+/// Identifies a client connection. Never reused within a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SessionId(pub u64);
 
-/// One desk: the thread (or the turn) that decides for its share of the topics.
+/// Identifies a shard, the event loop that owns a subset of the topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ShardId(pub u32);
 
 impl ShardId {
-    /// The shard that has a topic, where there are so many (none counts as one): each topic has the same one as long as
-    /// their number stays.
+    /// The shard that owns `topic`. Stable for a given shard count; a count of 0 is treated as 1.
     #[must_use]
     pub fn for_topic(topic: &TopicName, shards: usize) -> ShardId {
         if shards <= 1 {
@@ -25,7 +24,7 @@ impl ShardId {
         ShardId((hash % shards) as u32)
     }
 
-    /// Its place in a list of all shards.
+    /// The index in a list of all shards.
     #[must_use]
     pub fn index(self) -> usize {
         self.0 as usize

@@ -1,7 +1,7 @@
-//! Owns: the nouns of the house - names, positions, ack sets, moments - as values that parse, print and compare.
-//! Never: knows a protocol, a file or a clock.
-//! Told: text and numbers. Says: a value, or why it is none.
-//! Read first: [`name`], then [`position`], [`ack_set`], [`time`].
+//! Common value types: names, positions, ack sets and time. Independent of protocols, files and
+//! clocks.
+//!
+//! Start with [`name`], then [`position`], [`ack_set`] and [`time`].
 
 pub mod ack_set;
 pub mod hash;

@@ -1,7 +1,7 @@
-//! Topic and namespace names, by the grammar of Pulsar 4.0 (`TopicName`, `NamespaceName`, `NamedEntity`).
+//! Topic and namespace names, following Pulsar 4.0 (`TopicName`, `NamespaceName`, `NamedEntity`).
 //!
-//! Old names with a cluster in the middle (`tenant/cluster/namespace/topic`) are refused, as Pulsar 5
-//! does; the domains `topic` and `segment` of Pulsar 5 are recognised and refused by name.
+//! V1 names (`tenant/cluster/namespace/topic`) are rejected, as in Pulsar 5. Its `topic` and
+//! `segment` domains are rejected with a specific error.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub enum Domain {
     /// Stored until acknowledged.
     Persistent,
-    /// Delivered to who is there, never stored.
+    /// Delivered to connected consumers only, never stored.
     NonPersistent,
 }
 
@@ -32,7 +32,8 @@ pub struct TopicName {
 
 #[derive(Debug)]
 struct Parts {
-    /// Of `full`: names are looked up more often than made, and in memory that has gone cold meanwhile.
+    /// The cached hash of `full`. Lookups are far more common than construction, and reading the
+    /// string is often a cache miss.
     hash: u64,
     full: String,
     domain: Domain,
@@ -41,10 +42,10 @@ struct Parts {
     partition: Option<(u32, usize)>,
 }
 
-/// Why a text is no name. The texts name the offender and the form expected.
+/// An invalid name. The messages include the input and the expected format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// The scheme is none that Pulsar knows.
+    /// The scheme is not a Pulsar topic domain.
     #[error(
         "Invalid topic domain '{0}' in topic name '{1}': expected persistent:// or non-persistent://"
     )]
@@ -52,7 +53,7 @@ pub enum NameError {
     /// A Pulsar 5 scalable topic or one of its segments.
     #[error("Topic name '{0}' names a scalable topic ({1}://), which this broker does not serve")]
     Scalable(String, &'static str),
-    /// Not `topic` nor `tenant/namespace/topic`.
+    /// Neither `topic` nor `tenant/namespace/topic`.
     #[error(
         "Invalid short topic name '{0}', it should be in the format of <tenant>/<namespace>/<topic> or <topic>"
     )]
@@ -73,15 +74,15 @@ pub enum NameError {
     /// Nothing after the namespace.
     #[error("Topic name '{0}' has no local name")]
     Blank(String),
-    /// `.` or `..` as a part of its own: names are parts of metadata paths, where these would mean other things.
+    /// A component is `.` or `..`, which is not allowed in metadata paths.
     #[error(
-        "Invalid topic name '{0}': its tenant, namespace and local name may each not be '.' or '..'"
+        "Invalid topic name '{0}': its tenant, namespace and local name must not be '.' or '..'"
     )]
     Dots(String),
-    /// Longer than any name may be here.
+    /// Exceeds `NAME_BYTES_MAX`.
     #[error("Topic name of {0} bytes is too long: at most {max} are allowed", max = NAME_BYTES_MAX)]
     TooLong(usize),
-    /// Longer than any name may be here once it is URL-encoded.
+    /// Exceeds `ENCODED_NAME_BYTES_MAX` when URL-encoded.
     #[error(
         "Topic name of {0} bytes when URL-encoded is too long: at most {max} are allowed",
         max = ENCODED_NAME_BYTES_MAX
@@ -89,13 +90,13 @@ pub enum NameError {
     TooLongEncoded(usize),
 }
 
-/// Longest name that is accepted, in bytes. Pulsar has no limit of its own; a metadata key has.
+/// Maximum name length in bytes. Pulsar has no limit, but metadata keys do.
 pub const NAME_BYTES_MAX: usize = 8 * 1024;
 
-/// Longest a name may be as part of a metadata path, in bytes, where most characters take three bytes for one: what
-/// [`NAME_BYTES_MAX`], the longest path, leaves beside the folders that come before names.
+/// Maximum length of a URL-encoded name, where an escaped byte takes three: the longest metadata
+/// path, [`NAME_BYTES_MAX`], minus space for the path prefix.
 pub const ENCODED_NAME_BYTES_MAX: usize = NAME_BYTES_MAX - 64;
-/// Whether a text is `.` or `..`, which no metadata path may have as one of its parts.
+/// Whether `text` is `.` or `..`, which are invalid in metadata paths.
 #[must_use]
 pub fn is_dots(text: &str) -> bool {
     matches!(text, "." | "..")
@@ -104,7 +105,7 @@ pub fn is_dots(text: &str) -> bool {
 const PARTITION_SUFFIX: &str = "-partition-";
 
 impl Domain {
-    /// As it stands before `://`.
+    /// The scheme before `://`.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -115,7 +116,7 @@ impl Domain {
 }
 
 impl NamespaceName {
-    /// From its two parts.
+    /// Validates and joins a tenant and a namespace.
     pub fn new(tenant: &str, namespace: &str) -> Result<NamespaceName, NameError> {
         for part in [tenant, namespace] {
             let is_allowed =
@@ -133,7 +134,7 @@ impl NamespaceName {
         })
     }
 
-    /// From `tenant/namespace`.
+    /// Parses `tenant/namespace`.
     pub fn parse(text: &str) -> Result<NamespaceName, NameError> {
         match text.split_once('/') {
             Some((tenant, namespace)) => NamespaceName::new(tenant, namespace),
@@ -195,7 +196,7 @@ impl TopicName {
         }
     }
 
-    /// From its parts, as an HTTP path has them (the local part already decoded).
+    /// Builds a name from its components, as in a REST path. `local` must already be URL-decoded.
     pub fn from_parts(
         domain: Domain,
         tenant: &str,
@@ -251,7 +252,7 @@ impl TopicName {
         &self.parts.full
     }
 
-    /// It will be looked up soon; see [`shelving::prefetch()`].
+    /// Prefetches the name into the CPU cache before a lookup.
     #[inline]
     pub fn prefetch(&self) {
         hulse_collections::prefetch(&*self.parts);
@@ -263,7 +264,7 @@ impl TopicName {
         self.parts.domain
     }
 
-    /// The namespace it lies in.
+    /// The topic's namespace.
     #[must_use]
     pub fn namespace(&self) -> &NamespaceName {
         &self.parts.namespace
@@ -295,9 +296,9 @@ impl TopicName {
         TopicName::parse(&format!("{}{PARTITION_SUFFIX}{index}", self.base()))
     }
 
-    /// The names of its first partitions.
+    /// The names of the first `count` partitions.
     pub fn partitions(&self, count: u32) -> impl Iterator<Item = TopicName> + use<'_> {
-        // A name that is too long for its number is none, and nobody has made a topic of it.
+        // A name that is too long with its suffix cannot belong to an existing topic.
         (0..count).filter_map(|index| self.partition_name(index).ok())
     }
 
@@ -313,7 +314,8 @@ impl TopicName {
     }
 }
 
-/// The number after the last `-partition-` and where that mark begins, if it is a number without leading zeros.
+/// The index after the last `-partition-` and the offset of that suffix. The index must have no
+/// leading zeros.
 fn partition_of(local: &str) -> Option<(u32, usize)> {
     let suffix_start = local.rfind(PARTITION_SUFFIX)?;
     let digits = &local[suffix_start + PARTITION_SUFFIX.len()..];
@@ -341,7 +343,7 @@ pub fn url_encode(text: &str) -> String {
     out
 }
 
-/// The reverse of [`url_encode`]; `None` if the text is not one that it writes.
+/// The inverse of [`url_encode`]. Returns `None` for invalid input.
 #[must_use]
 pub fn url_decode(text: &str) -> Option<String> {
     let mut out = Vec::with_capacity(text.len());
@@ -360,7 +362,7 @@ pub fn url_decode(text: &str) -> Option<String> {
     String::from_utf8(out).ok()
 }
 
-/// The same in every process.
+/// Deterministic across processes.
 fn hash_of(text: &str) -> u64 {
     let mut hasher = std::hash::DefaultHasher::new();
     text.hash(&mut hasher);

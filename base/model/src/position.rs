@@ -1,9 +1,10 @@
-//! Where an entry lies in a topic: Pulsar's (ledger, entry) pair, signed as there.
+//! An entry's position in a topic: a (ledger id, entry id) pair, signed as in Pulsar.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A place in a managed ledger, ordered by ledger, then entry. Entry -1 means "before the first of that ledger".
+/// A position in a managed ledger, ordered by ledger, then entry. Entry -1 is before the ledger's
+/// first entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Position {
     /// The ledger's id.
@@ -24,7 +25,7 @@ impl Position {
         entry: i64::MAX,
     };
 
-    /// The position with these two numbers.
+    /// Creates a position.
     #[must_use]
     pub const fn new(ledger: i64, entry: i64) -> Position {
         Position { ledger, entry }
@@ -48,7 +49,7 @@ impl Position {
         }
     }
 
-    /// From the unsigned numbers of the wire, where -1 travels as 2^64-1.
+    /// Converts from the unsigned wire format, which encodes -1 as 2^64-1.
     #[must_use]
     pub const fn from_wire(ledger: u64, entry: u64) -> Position {
         Position {
@@ -57,7 +58,7 @@ impl Position {
         }
     }
 
-    /// To the unsigned numbers of the wire.
+    /// Converts to the unsigned wire format.
     #[must_use]
     pub const fn to_wire(self) -> (u64, u64) {
         (self.ledger as u64, self.entry as u64)

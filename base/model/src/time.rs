@@ -1,10 +1,10 @@
-//! Time as numbers that are handed in. A wall clock may jump; the monotonic one never does, so
-//! they are two types, and everything that measures a duration uses [`Instant`].
+//! Time values, which state machines receive as arguments. The wall clock can jump, so it has its
+//! own type and all durations are measured with [`Instant`].
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Nanoseconds on a clock that only goes forward; its zero has no meaning.
+/// Nanoseconds on a monotonic clock with an arbitrary origin.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -16,20 +16,20 @@ pub struct Instant(pub u64);
 )]
 pub struct WallTime(pub u64);
 
-/// What a machine is told about time: both clocks, read once per turn.
+/// Both clocks, read once per event-loop iteration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Now {
     /// For durations and deadlines.
     pub instant: Instant,
-    /// For what people and clients see.
+    /// For timestamps visible to users and clients.
     pub wall: WallTime,
 }
 
 impl Instant {
-    /// The first of those that are set.
+    /// The earliest of the instants that are set.
     ///
-    /// Every machine asks this after every input. `flatten().min()` over an array says the same, and is compiled to several
-    /// kilobytes of vector code for each place that does.
+    /// Every state machine calls this after every input. The equivalent `flatten().min()` compiles
+    /// to several kilobytes of vector code per call site.
     #[must_use]
     pub fn earliest(instants: &[Option<Instant>]) -> Option<Instant> {
         let mut earliest = None;
@@ -41,14 +41,14 @@ impl Instant {
         earliest
     }
 
-    /// This moment plus a duration; stays at the end of time instead of overflowing.
+    /// Adds a duration, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Instant {
         let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
         Instant(self.0.saturating_add(nanos))
     }
 
-    /// How long after `earlier` this is; zero if it is not after.
+    /// The time elapsed since `earlier`, saturating at zero.
     #[must_use]
     pub fn since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -56,7 +56,7 @@ impl Instant {
 }
 
 impl Now {
-    /// A moment `millis` after zero with the wall clock at the same number; for tests and simulations.
+    /// Both clocks at `millis`, for tests and simulations.
     #[must_use]
     pub fn at_millis(millis: u64) -> Now {
         Now {

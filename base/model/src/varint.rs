@@ -1,7 +1,7 @@
-//! Numbers in few bytes: seven bits a byte, the lowest first; the high bit says that more follow. What is stored is full of small
-//! ones.
+//! Varints (LEB128) for stored formats: seven bits per byte, least significant first, with the high
+//! bit as continuation flag.
 
-/// The bytes of a number: one to ten.
+/// Encodes a number in 1 to 10 bytes.
 pub fn encode(number: u64) -> impl Iterator<Item = u8> {
     let mut rest = Some(number);
     std::iter::from_fn(move || {
@@ -11,7 +11,7 @@ pub fn encode(number: u64) -> impl Iterator<Item = u8> {
     })
 }
 
-/// Reads a number. `None`: the bytes end in the middle of it, or it has more than 64 bits.
+/// Decodes a varint. Returns `None` if it is truncated or exceeds 64 bits.
 pub fn decode(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     let mut number = 0;
     for shift in (0..64).step_by(7) {
@@ -28,13 +28,13 @@ pub fn decode(mut next: impl FnMut() -> Option<u8>) -> Option<u64> {
     None
 }
 
-/// A signed number with its sign in the lowest bit, so that small ones stay small.
+/// Moves the sign to the lowest bit, so that small magnitudes have short encodings.
 #[must_use]
 pub fn zigzag_encode(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)).cast_unsigned()
 }
 
-/// The other way round.
+/// The inverse of `zigzag_encode`.
 #[must_use]
 pub fn zigzag_decode(number: u64) -> i64 {
     (number >> 1).cast_signed() ^ -(number & 1).cast_signed()

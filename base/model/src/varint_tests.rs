@@ -11,7 +11,7 @@ fn varints_round_trip_with_minimal_length() {
         let mut cut = all[..bytes - 1].iter().copied();
         assert_eq!(decode(|| cut.next()), None, "{number} cut off");
     }
-    // As protocol buffers write it.
+    // The same encoding as protobuf.
     assert_eq!(encode(300).collect::<Vec<u8>>(), [0xac, 0x02]);
 }
 
@@ -19,7 +19,7 @@ fn varints_round_trip_with_minimal_length() {
 fn more_than_64_bits_are_rejected() {
     let mut bytes = [0xff; 9].into_iter().chain([2]);
     assert_eq!(decode(|| bytes.next()), None);
-    assert_eq!(decode(|| Some(0x80)), None, "one without an end");
+    assert_eq!(decode(|| Some(0x80)), None, "unterminated varint");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Acks, whole entries and parts of batches.
+//! Acknowledgement of whole entries and of batch indexes.
 
 use crate::client::{Client, Context};
 use crate::consumer::{Consumer, to_wire_id};
@@ -37,7 +37,7 @@ impl Client {
         };
         let (kind, ids) = match ack {
             Ack::Individual(ids) => {
-                // Messages of a batch that are acked one after the other need one id.
+                // Consecutive messages of one batch share a single id on the wire.
                 let entries = ids.chunk_by(|one, next| one.position == next.position);
                 let ids =
                     entries.filter_map(|ids| individual_ack_id(consumer, ids, batch_index_acks));
@@ -82,15 +82,15 @@ impl Client {
     }
 }
 
-/// The id that acks these messages of one entry, if one is due: a batch whose parts are not acked one by one is acked with its
-/// last.
+/// Returns the id that acks these messages of one entry, if any. Without batch index acks, a batch
+/// is acked only with its last outstanding message.
 fn individual_ack_id(
     consumer: &mut Consumer,
     ids: &[MessageId],
     batch_index_acks: bool,
 ) -> Option<MessageIdData> {
     let position = ids.first()?.position;
-    // An application may name a message twice: a batch that is done stays so.
+    // The application may list a message twice; a fully acked batch must stay fully acked.
     let mut is_done = false;
     for id in ids {
         let Some((index, size)) = id.batch else {
@@ -116,7 +116,7 @@ fn individual_ack_id(
     })
 }
 
-/// A client that does not ack parts of batches acks up to the entry before instead.
+/// Without batch index acks, a cumulative ack inside a batch covers only up to the previous entry.
 fn cumulative_ack_id(
     consumer: &mut Consumer,
     id: MessageId,

@@ -1,9 +1,9 @@
-//! How long to wait before another attempt.
+//! Retry backoff.
 
 use crate::settings::ClientSettings;
 use std::time::Duration;
 
-/// Doubles from wait to wait. Without dice: who runs many clients spreads them by their settings.
+/// Exponential backoff without jitter. To stagger many clients, give them different settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Backoff {
     last: Option<Duration>,

@@ -1,4 +1,4 @@
-//! The client itself: what it holds, and how an input finds its rule.
+//! Client state and input dispatch.
 
 use crate::connection::Connection;
 use crate::consumer::Consumer;
@@ -13,7 +13,7 @@ use hulse_pulsar_wire::proto::BaseCommand;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::BTreeMap;
 
-/// One client on one connection. It is made without a connection: `Connected` begins one.
+/// A client with at most one connection. It starts disconnected; `Connected` begins the handshake.
 pub struct Client {
     pub(crate) settings: ClientSettings,
     pub(crate) connection: Connection,
@@ -23,7 +23,7 @@ pub struct Client {
     wake_at: Option<Instant>,
 }
 
-/// One call of `handle`: the time it happens at and where its effects go.
+/// The current time and the effect buffer for one call of `handle`.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<ClientEffect>,
@@ -52,7 +52,7 @@ impl Context<'_> {
 }
 
 impl Client {
-    /// A client without a connection.
+    /// Creates a disconnected client.
     pub fn new(settings: ClientSettings) -> Client {
         Client {
             settings,
@@ -64,7 +64,7 @@ impl Client {
         }
     }
 
-    /// Tells the client what happened; what is to be done about it is pushed to `effects`.
+    /// Handles one input and appends the resulting effects to `effects`.
     pub fn handle(&mut self, now: Now, input: ClientInput, effects: &mut Vec<ClientEffect>) {
         let ctx = &mut Context { now, effects };
         match input {
@@ -78,17 +78,18 @@ impl Client {
         self.update_timer(ctx);
     }
 
-    /// Limit of the frames to be read (see `pulsar_wire::frame::decode_frame`), as the broker last said.
+    /// Size limit for incoming frames (see `pulsar_wire::frame::decode_frame`), based on the last
+    /// handshake.
     pub fn max_frame_size(&self) -> u32 {
         max_frame_size(self.connection.max_message_size)
     }
 
-    /// The largest entry that the broker takes, as it last said.
+    /// The maximum message size that the broker last advertised.
     pub fn max_message_size(&self) -> u32 {
         self.connection.max_message_size
     }
 
-    /// Sends that are not confirmed, of all producers.
+    /// Number of unconfirmed sends across all producers.
     pub fn pending_sends(&self) -> usize {
         self.producers.values().map(Producer::pending).sum()
     }

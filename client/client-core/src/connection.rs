@@ -1,4 +1,4 @@
-//! The connection: handshake, keepalive, its loss and its return.
+//! Connection state: handshake, keepalive and reconnection.
 
 use crate::backoff::Backoff;
 use crate::client::{Client, Context};
@@ -18,16 +18,17 @@ pub(crate) struct Connection {
     state: ConnectionState,
     backoff: Backoff,
     pub max_message_size: u32,
-    /// Where a broker has sent us. Whoever is lost there asks the first one again.
+    /// The broker that a lookup directed us to. After a disconnect the client returns to the
+    /// service URL.
     pub route: Option<Route>,
-    /// Where nobody was the last time.
+    /// The route of the last failed connection attempt.
     pub failed_route: Option<Route>,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum ConnectionState {
     Down,
-    /// CONNECT is sent.
+    /// CONNECT was sent; waiting for CONNECTED.
     Handshaking {
         next_tick: Instant,
     },
@@ -83,7 +84,7 @@ impl Client {
             return self.disconnect(ctx, "the broker sent a command without body");
         };
         match &mut self.connection.state {
-            // Read before the connection was closed.
+            // The frame was read before the connection was closed.
             ConnectionState::Down => {}
             ConnectionState::Handshaking { .. } => self.handle_connect_response(ctx, command),
             ConnectionState::Up { ping_pending, .. } => {
@@ -97,12 +98,12 @@ impl Client {
         match command {
             Cmd::Connected(connected) => self.complete_handshake(ctx, &connected),
             Cmd::Error(error) => {
-                let text = format!("the broker refused the connection: {}", error.message());
+                let text = format!("the broker rejected the connection: {}", error.message());
                 self.disconnect(ctx, text);
             }
             other => {
                 let name = other.command_type().as_str_name();
-                self.disconnect(ctx, format!("the broker answered CONNECT with {name}"));
+                self.disconnect(ctx, format!("the broker responded to CONNECT with {name}"));
             }
         }
     }
@@ -164,14 +165,11 @@ impl Client {
                     consumer_id: end.consumer_id(),
                 });
             }
-            // CLOSE follows it.
+            // CLOSE_PRODUCER or CLOSE_CONSUMER follows.
             Cmd::TopicMigrated(_) => {}
             other => {
                 let name = other.command_type().as_str_name();
-                self.disconnect(
-                    ctx,
-                    format!("the broker sent {name}, which this client did not ask for"),
-                );
+                self.disconnect(ctx, format!("the broker sent an unexpected {name}"));
             }
         }
     }
@@ -183,7 +181,7 @@ impl Client {
             ConnectionState::Handshaking { next_tick } if *next_tick <= now => {
                 self.disconnect(
                     ctx,
-                    format!("the broker did not answer CONNECT within {interval:?}"),
+                    format!("the broker did not respond to CONNECT within {interval:?}"),
                 );
             }
             ConnectionState::Up {
@@ -206,7 +204,7 @@ impl Client {
         }
     }
 
-    /// Closes the connection from our side; another is opened in its place.
+    /// Closes the connection and schedules a reconnect.
     pub(crate) fn disconnect(&mut self, ctx: &mut Context<'_>, reason: impl Into<String>) {
         if matches!(self.connection.state, ConnectionState::Down) {
             return;

@@ -1,4 +1,4 @@
-//! A consumer: what comes to it, and the permits that go back.
+//! Consumer state: message delivery and flow control.
 
 use crate::client::{Client, Context};
 use crate::interface::{ClientError, ClientEvent, Subscribe};
@@ -20,13 +20,14 @@ use std::collections::BTreeMap;
 pub(crate) struct Consumer {
     pub lifecycle: Lifecycle,
     options: Subscribe,
-    /// Counts the openings. Permits belong to one: the broker forgets them with it.
+    /// Incremented on every successful SUBSCRIBE. Permits are valid for one incarnation only.
     incarnation: u64,
-    /// Permits to give back with the next FLOW.
+    /// Permits to return with the next FLOW.
     returned_permits: u32,
-    /// Counts the redeliveries of everything (Exclusive and Failover): what is older was sent before the last one.
+    /// Consumer epoch (Exclusive and Failover), incremented by each request to redeliver
+    /// everything. Messages with an older epoch are stale.
     epoch: u64,
-    /// Batches of which part is acked: what remains.
+    /// The unacked indexes of partially acked batches.
     pub partly_acked: BTreeMap<Position, AckSet>,
 }
 
@@ -38,7 +39,7 @@ impl Consumer {
         )
     }
 
-    /// FLOW goes out when half of the queue came back.
+    /// Sends FLOW once half of the receiver queue is free.
     fn return_permits(&mut self, ctx: &mut Context<'_>, permits: u32) {
         self.returned_permits = self.returned_permits.saturating_add(permits);
         if self.returned_permits >= (self.options.queue_size / 2).max(1) {
@@ -63,7 +64,7 @@ impl Client {
         let consumer_id = options.consumer_id;
         if self.consumers.contains_key(&consumer_id) {
             let error = ClientError::local(format!(
-                "Consumer {consumer_id} exists already in this client"
+                "Consumer {consumer_id} already exists in this client"
             ));
             return ctx.emit(ClientEvent::SubscribeFailed { consumer_id, error });
         }
@@ -146,7 +147,7 @@ impl Client {
             Err(InvalidPermits(permits)) => {
                 return self.disconnect(
                     ctx,
-                    format!("the broker sent a MESSAGE that costs {permits} permits"),
+                    format!("the broker sent a MESSAGE with an invalid permit count: {permits}"),
                 );
             }
         };
@@ -207,7 +208,7 @@ impl Client {
             .get_mut(&consumer_id)
             .filter(|consumer| consumer.lifecycle.is_open())
         else {
-            // A consumer that comes back gets everything unacked anyway.
+            // The broker redelivers all unacked messages after a reconnect anyway.
             return;
         };
         let starts_new_epoch = positions.is_empty() && consumer.has_epochs();

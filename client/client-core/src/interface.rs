@@ -1,4 +1,4 @@
-//! What a client is told, and what it says.
+//! The client's input, effect and event types.
 
 use crate::received::Received;
 use bytes::Bytes;
@@ -8,183 +8,188 @@ use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use hulse_pulsar_wire::proto::{BaseCommand, KeySharedMeta, ServerError};
 use std::time::Duration;
 
-/// What happened.
+/// An input to the client state machine.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "a box per frame costs more than moving one does"
+    reason = "boxing each frame costs more than moving it"
 )]
 pub enum ClientInput {
-    /// A connection is open.
+    /// The connection was established.
     Connected,
     /// The broker sent a frame.
     Frame(Frame),
-    /// The broker sent something that is no frame.
+    /// The broker sent an invalid frame.
     InvalidFrame(FrameError),
-    /// The moment of the last `WakeAt` has come, or any other: early calls do nothing.
+    /// The last `WakeAt` deadline passed. Early calls have no effect.
     Timeout,
-    /// The connection is gone, or could not be opened.
+    /// The connection was lost or could not be established.
     Disconnected,
-    /// The application wants something.
+    /// A request from the application.
     Request(ClientRequest),
 }
 
-/// What the application wants. Ids of producers and consumers are its choice, unique within the client while in use.
+/// A request from the application. It chooses producer and consumer ids, which must be unique
+/// within the client while in use.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClientRequest {
-    /// Answer: `ProducerCreated` or `ProducerFailed`.
+    /// Creates a producer. Response: `ProducerCreated` or `ProducerFailed`.
     CreateProducer(CreateProducer),
-    /// Sends one message, or several as one batch. Answer: `Sent` or `SendFailed`. May be asked before the
-    /// producer is created.
+    /// Sends one message or a batch. Response: `Sent` or `SendFailed`. May be issued before
+    /// `ProducerCreated` arrives.
     Send {
-        /// By whom.
+        /// The producer.
         producer_id: ProducerId,
-        /// Echoed in the answer.
+        /// Echoed in the response.
         token: u64,
-        /// What: exactly one, unless it is a batch.
+        /// Exactly one message, unless `batch` is set.
         messages: Vec<OutMessage>,
-        /// Whether to send a batch (of one, maybe).
+        /// Whether to send the messages as a batch, which may have size 1.
         batch: bool,
     },
-    /// Answer: `Subscribed` or `SubscribeFailed`.
+    /// Creates a consumer. Response: `Subscribed` or `SubscribeFailed`.
     Subscribe(Subscribe),
-    /// The application has taken messages off its queue. Only for consumers that asked to say so themselves.
+    /// Returns the permits of messages that the application has dequeued. Only for consumers with
+    /// `manual_permits`.
     ReleasePermits {
-        /// Whose messages.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Of which incarnation (see `Received`); what belongs to an earlier one is void.
+        /// The incarnation that received the messages (see `Received`). Permits of earlier
+        /// incarnations are ignored.
         incarnation: u64,
-        /// Sum of their permits.
+        /// Total permits of the messages.
         permits: u32,
     },
-    /// Messages are done.
+    /// Acknowledges messages.
     Ack {
-        /// By whom.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Which.
+        /// The messages to acknowledge.
         ack: Ack,
-        /// Present: answer `AckConfirmed` with this token, when the broker has the ack on disk.
+        /// If set, `AckConfirmed` is emitted with this token once the broker has persisted the ack.
         receipt: Option<u64>,
     },
-    /// Send these entries, or all unacked ones if none is named, once more.
+    /// Requests redelivery of unacked entries.
     Redeliver {
-        /// To whom.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Which.
+        /// The entries to redeliver; empty means all unacked entries.
         positions: Vec<Position>,
     },
-    /// Answer: `ProducerClosed`, after all its sends are confirmed or failed.
+    /// Closes a producer. Response: `ProducerClosed`, after all its sends are confirmed or have
+    /// failed.
     CloseProducer(ProducerId),
-    /// Answer: `ConsumerClosed`.
+    /// Closes a consumer. Response: `ConsumerClosed`.
     CloseConsumer(ConsumerId),
 }
 
-/// A producer to be.
+/// Options for a new producer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateProducer {
-    /// The application's number for it.
+    /// Id chosen by the application.
     pub producer_id: ProducerId,
-    /// Its topic, not partitioned (or one partition).
+    /// A non-partitioned topic or a single partition.
     pub topic: String,
-    /// Its name; `None`: the broker makes one.
+    /// Producer name; if `None`, the broker generates one.
     pub name: Option<String>,
 }
 
-/// A consumer to be.
+/// Options for a new consumer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Subscribe {
-    /// The application's number for it.
+    /// Id chosen by the application.
     pub consumer_id: ConsumerId,
-    /// Its topic, not partitioned (or one partition).
+    /// A non-partitioned topic or a single partition.
     pub topic: String,
     /// The subscription's name.
     pub subscription: String,
-    /// How messages are shared out.
+    /// The subscription type.
     pub subscription_type: SubType,
     /// Where to begin if the subscription is new.
     pub initial_position: InitialPosition,
-    /// Messages that may be on their way or untaken; at least 1.
+    /// Receiver queue size: messages in flight or not yet dequeued. At least 1.
     pub queue_size: u32,
-    /// Its own name, which orders Failover.
+    /// Consumer name, which determines the Failover order.
     pub name: String,
-    /// Consumers of a better level are served first; 0 is best.
+    /// Dispatch priority; 0 is highest.
     pub priority_level: i32,
-    /// How keys are shared out (Key_Shared); `None`: as the broker likes.
+    /// Key_Shared policy; `None` uses the broker's default.
     pub key_shared_meta: Option<KeySharedMeta>,
-    /// The consumer's own pairs.
+    /// Consumer properties.
     pub properties: Vec<(String, String)>,
-    /// Pairs that the subscription is given if it is new.
+    /// Subscription properties, applied if the subscription is new.
     pub subscription_properties: Vec<(String, String)>,
-    /// False: a message counts as taken when its event is said. True: when the application says `Took`.
+    /// If true, the application returns permits with `ReleasePermits`. Otherwise they are returned
+    /// when the message event is emitted.
     pub manual_permits: bool,
 }
 
 /// A message to send.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OutMessage {
-    /// Its content.
+    /// The payload.
     pub payload: Bytes,
-    /// The application's own pairs.
+    /// Message properties.
     pub properties: Vec<(String, String)>,
-    /// The partition key. A batch has it if all its messages have the same.
+    /// The partition key. A batch carries it only if all its messages have the same key.
     pub key: Option<String>,
-    /// Not to be delivered before, milliseconds since 1970. A batch goes by its first message.
+    /// Earliest delivery time in Unix milliseconds. A batch uses that of its first message.
     pub deliver_at_ms: Option<i64>,
-    /// Present: this is a part of a message that is too large for one entry. Never in a batch.
+    /// Set if this is one chunk of a chunked message. Chunks are never batched.
     pub chunk: Option<ChunkInfo>,
 }
 
-/// Which part of a message. Its parts are sent one after the other, from the first.
+/// Identifies one chunk of a message. Chunks must be sent consecutively, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkInfo {
-    /// The same for all parts, and for no other message.
+    /// Unique id of the message, shared by all its chunks.
     pub uuid: String,
-    /// Counts from 0.
+    /// Zero-based chunk index.
     pub index: i32,
-    /// How many there are.
+    /// Number of chunks.
     pub count: i32,
-    /// Of all parts together.
+    /// Total size of all chunks.
     pub bytes: i32,
 }
 
-/// Which messages are done.
+/// The messages to acknowledge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ack {
-    /// These.
+    /// Exactly these messages.
     Individual(Vec<MessageId>),
     /// All up to and including this one.
     Cumulative(MessageId),
 }
 
-/// A message's place.
+/// Identifies a message within a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageId {
-    /// Its entry.
+    /// Position of the entry.
     pub position: Position,
-    /// Its number within the batch, and the batch's size, if the entry is a batch that was taken apart.
+    /// Batch index and batch size, if the entry is a batch that was unpacked.
     pub batch: Option<(u32, u32)>,
 }
 
-/// What to do.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "a box per frame costs more than moving one does"
+    reason = "boxing each frame costs more than moving it"
 )]
 pub enum ClientEffect {
-    /// Write a frame, after those before it.
+    /// Write a frame, preserving order.
     SendFrame(ClientFrame),
-    /// Tell the application.
+    /// Pass an event to the application.
     Event(ClientEvent),
-    /// Call `handle` with `TimeCame` at this moment. A later `WakeAt` replaces an earlier one.
+    /// Call `handle` with `Timeout` at this instant. Replaces any earlier `WakeAt`.
     WakeAt(Instant),
-    /// Write what was handed over so far, then close the connection. `Reconnect` follows; `PeerGone` is not to be
-    /// told for it, nor anything else that still comes from it.
+    /// Flush pending frames, then close the connection. `Reconnect` follows. Do not report
+    /// `Disconnected` or any other input from the closed connection.
     Close {
-        /// Why, for the log.
+        /// The reason, for logging.
         reason: String,
     },
-    /// Open another connection so much later, and tell `Connected`, or `PeerGone` if that failed.
+    /// Open a new connection after a delay, then report `Connected`, or `Disconnected` on failure.
     Reconnect {
         /// How long to wait.
         after: Duration,
@@ -194,151 +199,153 @@ pub enum ClientEffect {
 /// A frame to write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientFrame {
-    /// Its command, whole.
+    /// The command, with all required fields set.
     pub command: BaseCommand,
-    /// The entry that follows; present exactly for SEND.
+    /// The entry; present if and only if the command is SEND.
     pub payload: Option<Bytes>,
 }
 
-/// What the application learns.
+/// An event for the application.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ClientEvent {
-    /// The broker accepted the connection. Again after each reconnect.
+    /// The handshake completed. Emitted again after each reconnect.
     Ready {
-        /// What the broker calls itself.
+        /// The broker's version string.
         server_version: String,
     },
-    /// The connection is gone; producers and consumers come back by themselves.
+    /// The connection was lost. Producers and consumers reconnect automatically.
     Disconnected,
-    /// A producer is open for the first time.
+    /// A producer was opened for the first time.
     ProducerCreated {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
-        /// Its name.
+        /// The producer name.
         name: String,
-        /// The highest sequence id the broker knows of it, -1 if none.
+        /// The producer's highest sequence id known to the broker, or -1.
         last_sequence_id: i64,
     },
-    /// A producer is open once more, and has sent its unconfirmed messages again.
+    /// A producer was reopened and has resent its unconfirmed messages.
     ProducerReopened {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
     },
-    /// The topic's backlog is beyond its quota: the producer is opened (again) when there is room. Said at each try.
+    /// The topic's backlog quota is exceeded; the client retries until the producer is accepted.
+    /// Emitted on each attempt.
     ProducerBlocked {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
-        /// In the broker's words.
+        /// The broker's error.
         error: ClientError,
     },
-    /// The broker refused a producer for a reason that may pass: it is tried again. Said at each try.
+    /// The broker rejected a producer with a retryable error. Emitted on each attempt.
     ProducerRetrying {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
-        /// In the broker's words.
+        /// The broker's error.
         error: ClientError,
     },
-    /// A producer will not be opened (again); its sends have failed.
+    /// A producer failed permanently, along with its pending sends.
     ProducerFailed {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
-        /// Why.
+        /// The cause.
         error: ClientError,
     },
-    /// A producer is closed, as was asked.
+    /// A producer was closed on request.
     ProducerClosed {
-        /// Which.
+        /// The producer.
         producer_id: ProducerId,
     },
-    /// A send is on the broker's disk.
+    /// The broker persisted a send.
     Sent {
-        /// By whom.
+        /// The producer.
         producer_id: ProducerId,
-        /// As asked.
+        /// The token from the request.
         token: u64,
         /// The sequence id of its (first) message.
         sequence_id: u64,
-        /// Where it lies; (-1, -1) if the broker had it already.
+        /// Position of the entry; (-1, -1) if the broker deduplicated it.
         position: Position,
     },
-    /// A send has failed and will not be tried again.
+    /// A send failed and will not be retried.
     SendFailed {
-        /// By whom.
+        /// The producer.
         producer_id: ProducerId,
-        /// As asked.
+        /// The token from the request.
         token: u64,
-        /// Why.
+        /// The cause.
         error: ClientError,
     },
-    /// A consumer is open. Again after each reconnect, with the next incarnation.
+    /// A consumer subscribed. Emitted again after each reconnect, with the next incarnation.
     Subscribed {
-        /// Which.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Counts from 1.
+        /// Starts at 1.
         incarnation: u64,
     },
-    /// The broker refused a consumer for a reason that may pass: it is tried again. Said at each try.
+    /// The broker rejected a consumer with a retryable error. Emitted on each attempt.
     ConsumerRetrying {
-        /// Which.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// In the broker's words.
+        /// The broker's error.
         error: ClientError,
     },
-    /// A consumer will not be opened (again).
+    /// A consumer failed permanently.
     SubscribeFailed {
-        /// Which.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Why.
+        /// The cause.
         error: ClientError,
     },
-    /// A consumer is closed, as was asked.
+    /// A consumer was closed on request.
     ConsumerClosed {
-        /// Which.
+        /// The consumer.
         consumer_id: ConsumerId,
     },
-    /// A message came.
+    /// A message was received.
     Message(Box<Received>),
-    /// An entry came that cannot be read, wholly or from some message on. Its permits were returned.
+    /// An entry, or the remainder of a batch, could not be decoded. Its permits were returned.
     Unreadable {
-        /// To whom.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// Where it lies.
+        /// Position of the entry.
         position: Position,
-        /// What is wrong with it.
+        /// Description of the decoding error.
         problem: String,
     },
-    /// An ack with a receipt is done.
+    /// An ack that requested a receipt succeeded or failed.
     AckConfirmed {
-        /// By whom.
+        /// The consumer.
         consumer_id: ConsumerId,
-        /// As asked.
+        /// The token from the request.
         token: u64,
-        /// Why not, if not.
+        /// `None` on success.
         error: Option<ClientError>,
     },
-    /// The consumer became, or did not become, the active one.
+    /// The broker reported whether this consumer is the active one.
     ActiveConsumerChanged {
-        /// Which.
+        /// The consumer.
         consumer_id: ConsumerId,
         /// Whether it is the active one now.
         is_active: bool,
     },
-    /// The topic was terminated and everything is delivered.
+    /// The topic is terminated and all its messages were delivered.
     ReachedEndOfTopic {
-        /// To whom.
+        /// The consumer.
         consumer_id: ConsumerId,
     },
 }
 
-/// Why something did not work.
+/// A failed client operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ClientError {
-    /// The broker's code, if it was the broker's no.
+    /// The error code, if the error came from the broker.
     pub code: Option<ServerError>,
-    /// What happened, to what.
+    /// Description of the error.
     pub message: String,
-    /// The topic has so many partitions, each of which is a topic of its own to this client; 0 for every other error.
+    /// The partition count if the operation failed because the topic is partitioned, otherwise 0.
+    /// This client treats each partition as a separate topic.
     pub partitions: u32,
 }
 
@@ -351,7 +358,7 @@ impl ClientError {
         }
     }
 
-    /// Codes from the future count as unknown errors.
+    /// Unrecognized codes map to `UnknownError`.
     pub(crate) fn from_broker(code: i32, message: &str) -> ClientError {
         let code = ServerError::try_from(code).unwrap_or(ServerError::UnknownError);
         ClientError {

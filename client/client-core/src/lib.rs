@@ -1,7 +1,12 @@
-//! Owns: one client on one connection: handshake, lookups, producers with their unconfirmed messages, consumers with their permits.
-//! Never: opens the connection, reads a clock, throws dice, compresses or encrypts.
-//! Told: [`ClientInput`], frames, time, and what the application asks. Says: [`ClientEffect`], frames and events.
-//! Read first: [`interface`], then [`client`]; `opening` is the way of a producer or consumer to its topic.
+//! A Pulsar client for one connection, as a state machine without I/O: handshake, lookups,
+//! producers with their pending sends and consumers with their permits.
+//!
+//! The caller supplies frames, timeouts and application requests as [`ClientInput`], and gets
+//! frames and events back as [`ClientEffect`]. The crate does not open connections, read a clock,
+//! use randomness, compress or encrypt.
+//!
+//! Start with [`interface`], then [`client`]. `lifecycle` attaches producers and consumers to their
+//! topics.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

@@ -1,5 +1,5 @@
-//! The way of a producer or consumer to its topic, and back to it when it was lost:
-//! PARTITIONED_METADATA, LOOKUP, PRODUCER or SUBSCRIBE.
+//! Opening, reopening and closing producers and consumers. Opening sends PARTITIONED_METADATA,
+//! LOOKUP, then PRODUCER or SUBSCRIBE.
 
 use crate::backoff::Backoff;
 use crate::client::{Client, Context};
@@ -14,34 +14,35 @@ use hulse_pulsar_wire::proto::{
     command_lookup_topic_response, command_partitioned_topic_metadata_response,
 };
 
-/// How far a producer or consumer has come.
+/// Lifecycle state of a producer or consumer.
 #[derive(Clone, Debug)]
 pub(crate) struct Lifecycle {
     pub topic: String,
     pub stage: Stage,
     pub backoff: Backoff,
-    /// It was open once: from then on it comes back, whatever other clients do meanwhile.
+    /// Whether it has ever been open. If so, it keeps retrying even when the broker reports it as
+    /// busy.
     pub was_open: bool,
-    /// Since when the broker refuses it, for reasons that may pass.
+    /// Time of the first retryable rejection.
     pub rejected_since: Option<Instant>,
-    /// How often brokers have sent it on, one after the other, and whether the last one was sure.
+    /// Number of consecutive lookup redirects, and whether the last one was authoritative.
     pub redirects: (u32, bool),
-    /// Whom the last lookup has named.
+    /// The broker returned by the last lookup.
     pub route: Option<Route>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// To be opened at this moment, or when there is a connection.
+    /// To be opened at this instant, or once connected.
     Scheduled(Instant),
-    /// The broker is asked where the topic is.
+    /// Waiting for the partition metadata or lookup response.
     LookingUp(RequestId),
-    /// The broker is asked to open it.
+    /// Waiting for the response to PRODUCER or SUBSCRIBE.
     Opening(RequestId),
     Open,
-    /// The broker is asked to close it, for good.
+    /// Waiting for the response to a final close.
     Closing(RequestId),
-    /// The broker is asked to close it, so that it can be opened again.
+    /// Waiting for the response to a close, before reopening.
     ClosingToReopen(RequestId),
 }
 
@@ -99,7 +100,7 @@ impl Client {
         producers.chain(consumers)
     }
 
-    /// When the next one is due, if there is a connection to open it on.
+    /// The earliest scheduled open; `None` while disconnected.
     pub(crate) fn next_open_deadline(&self) -> Option<Instant> {
         let due = self
             .lifecycles()
@@ -138,7 +139,8 @@ impl Client {
         }));
     }
 
-    /// The request an answer belongs to, if its producer or consumer still waits for it.
+    /// Removes the request with this id, and returns it if its producer or consumer is still
+    /// waiting for it.
     fn take_pending(&mut self, id: RequestId) -> Option<(Request, Handle)> {
         let request = self.requests.take(id)?;
         let handle = match request {
@@ -148,7 +150,7 @@ impl Client {
             | Request::AwaitReady(handle)
             | Request::Close(handle) => handle,
             Request::Reopen(producer_id) => Handle::Producer(producer_id),
-            // Has an answer of its own type.
+            // Acks are completed by ACK_RESPONSE.
             Request::Ack { .. } => return None,
         };
         let waits = self.lifecycle(handle)?.waits_for(id);
@@ -176,7 +178,7 @@ impl Client {
         let topic = lifecycle.topic.clone();
         if partitions > 0 {
             let text = format!(
-                "Topic {topic} has {partitions} partitions: name one of them, {topic}-partition-0"
+                "Topic {topic} has {partitions} partitions: specify one, such as {topic}-partition-0"
             );
             self.requests.take(id);
             let error = ClientError {
@@ -248,7 +250,7 @@ impl Client {
         }
     }
 
-    /// The producer a PRODUCER_SUCCESS belongs to, which is open now.
+    /// Returns the producer that was waiting for this PRODUCER_SUCCESS.
     pub(crate) fn take_pending_producer(&mut self, id: RequestId) -> Option<u64> {
         match self.take_pending(id)? {
             (Request::Open(_) | Request::AwaitReady(_), Handle::Producer(producer_id)) => {
@@ -276,7 +278,7 @@ impl Client {
         }
     }
 
-    /// The broker said no: try again if that may help.
+    /// Retries if the error is retryable, otherwise fails the producer or consumer.
     fn handle_open_error(&mut self, ctx: &mut Context<'_>, handle: Handle, error: ClientError) {
         let was_open = self
             .lifecycle(handle)
@@ -287,7 +289,7 @@ impl Client {
         self.schedule_retry(ctx, handle);
         let event = match (handle, error.code) {
             (Handle::Producer(producer_id), Some(BLOCKED)) => {
-                // It may wait for room as long as it takes.
+                // The retry timeout does not apply while the backlog quota blocks the producer.
                 if let Some(lifecycle) = self.lifecycle(handle) {
                     lifecycle.rejected_since = None;
                 }
@@ -306,7 +308,8 @@ impl Client {
         ctx.emit(event);
     }
 
-    /// Whether one that was never open would still be refused for too long at its next try.
+    /// Whether the next attempt would be past the retry timeout. Applies only before the first
+    /// successful open.
     fn retry_timeout_exceeded(&mut self, ctx: &Context<'_>, handle: Handle) -> bool {
         let max = self.settings.open_retry_timeout;
         let Some(lifecycle) = self.lifecycle(handle) else {
@@ -347,7 +350,7 @@ impl Client {
         }
     }
 
-    /// The broker closed it on its side: look it up again.
+    /// The broker closed the producer or consumer: look the topic up again.
     pub(crate) fn handle_closed_by_broker(&mut self, ctx: &mut Context<'_>, handle: Handle) {
         if self
             .lifecycle(handle)
@@ -357,7 +360,8 @@ impl Client {
         }
     }
 
-    /// The connection is gone, and with it everything the broker knew of us.
+    /// Schedules all producers and consumers for reopening, since the broker drops them with the
+    /// connection.
     pub(crate) fn detach_all(&mut self) {
         let producers = self
             .producers
@@ -374,7 +378,7 @@ impl Client {
 
     pub(crate) fn close(&mut self, ctx: &mut Context<'_>, handle: Handle) {
         match self.lifecycle(handle).map(|lifecycle| lifecycle.stage) {
-            // Unknown to the broker, so nobody needs to be asked.
+            // Not registered with the broker, so it can be closed locally.
             None | Some(Stage::Scheduled(_) | Stage::LookingUp(_)) => {
                 self.finish_close(ctx, handle)
             }
@@ -427,7 +431,6 @@ impl Client {
         }
     }
 
-    /// The broker did not answer in time.
     pub(crate) fn handle_request_timeout(
         &mut self,
         ctx: &mut Context<'_>,
@@ -450,7 +453,7 @@ impl Client {
         | Request::AwaitReady(handle)
         | Request::Close(handle)) = request
         else {
-            return self.disconnect(ctx, "the broker did not answer CLOSE_PRODUCER in time");
+            return self.disconnect(ctx, "the broker did not respond to CLOSE_PRODUCER in time");
         };
         if !self
             .lifecycle(handle)
@@ -460,7 +463,7 @@ impl Client {
         }
         match (request, handle) {
             (Request::Close(_), _) => self.finish_close(ctx, handle),
-            // It may come to be open late: close it first.
+            // The request may still succeed late, so close the producer before retrying.
             (Request::Open(_), Handle::Producer(producer_id)) => {
                 self.send_close(ctx, handle, Request::Reopen(producer_id));
             }
@@ -472,7 +475,8 @@ impl Client {
         }
     }
 
-    /// CLOSE whose answer nobody waits for: requests are handled in order, so the next one finds it closed.
+    /// Sends a close without waiting for the response. The broker handles requests in order, so the
+    /// close precedes the next request.
     fn send_close_and_forget(&mut self, ctx: &mut Context<'_>, handle: Handle) {
         self.send_close(ctx, handle, Request::Close(handle));
         if let Some(Stage::Closing(id)) = self.lifecycle(handle).map(|lifecycle| lifecycle.stage) {
@@ -481,11 +485,12 @@ impl Client {
     }
 }
 
-/// A backlog beyond its quota, where producers are to wait.
+/// The backlog quota is exceeded and the policy is to hold producers.
 const BLOCKED: ServerError = ServerError::ProducerBlockedQuotaExceededError;
 
-/// Java's list of what is final, of which "busy" is final only at the first opening: a producer or consumer that was
-/// open once meets its own ghost until the broker notices that the old connection is dead.
+/// Follows the Java client's list of non-retryable errors. "Busy" is final only on the first open:
+/// after a reconnect, a producer or consumer conflicts with its own stale registration until the
+/// broker detects the dead connection.
 fn is_retryable(code: Option<ServerError>, was_open: bool) -> bool {
     match code {
         Some(

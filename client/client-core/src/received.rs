@@ -1,7 +1,7 @@
-//! What came in a MESSAGE: its messages, and its permits.
+//! Decodes a MESSAGE command into messages and their permits.
 //!
-//! Permits (PIP-491): the broker debited P for the entry, and P is what goes back, message by message or at once,
-//! whatever becomes of the entry.
+//! Permits (PIP-491): the client returns exactly what the broker debited for the entry, per message
+//! or all at once, even if the entry cannot be delivered.
 
 use crate::interface::MessageId;
 use bytes::Bytes;
@@ -15,37 +15,37 @@ use hulse_pulsar_wire::proto::{
 };
 use std::sync::Arc;
 
-/// Messages one entry may say it has: far beyond what fits into the largest frame.
+/// Limit on an entry's declared batch size, far above what fits in the largest frame.
 const MESSAGES_MAX: u32 = 16 * 1024 * 1024;
 
-/// Messages of a batch that there is room for before any was seen.
+/// Limit on the number of messages preallocated for a batch.
 const INITIAL_CAPACITY_MAX: u32 = 128;
 
 /// A message, or a whole entry that only the application can read (compressed or encrypted).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Received {
-    /// To whom it came.
+    /// The receiving consumer.
     pub consumer_id: ConsumerId,
-    /// To which incarnation of that consumer; its permits are void in any other.
+    /// The consumer's incarnation; the permits are valid only for that one.
     pub incarnation: u64,
-    /// Its place. Of an entry that was not taken apart: the entry's.
+    /// The message id, or the entry's id if it was not unpacked.
     pub id: MessageId,
-    /// How often it was asked for again.
+    /// Number of redeliveries.
     pub redelivery_count: u32,
-    /// What it takes off the consumer's permits until it counts as taken.
+    /// Permits that this message uses until they are released.
     pub permits: u32,
     /// The entry's metadata, shared by the messages of a batch.
     pub metadata: Arc<MessageMetadata>,
-    /// Its own metadata, if it came in a batch.
+    /// Per-message metadata, if the message was batched.
     pub single: Option<SingleMessageMetadata>,
-    /// Which messages of the batch are still to be delivered, if the entry was not taken apart; `None`: all.
+    /// The batch indexes still to deliver, if the entry was not unpacked; `None` means all.
     pub ack_set: Option<AckSet>,
-    /// Its content, as the producer compressed and encrypted it.
+    /// The payload, not decompressed or decrypted.
     pub payload: Bytes,
 }
 
 impl Received {
-    /// The application's own pairs.
+    /// The message properties.
     pub fn properties(&self) -> &[KeyValue] {
         match &self.single {
             Some(single) => &single.properties,
@@ -61,7 +61,7 @@ impl Received {
         }
     }
 
-    /// Its sequence id within its producer.
+    /// The sequence id assigned by the producer.
     pub fn sequence_id(&self) -> u64 {
         match &self.single {
             Some(SingleMessageMetadata {
@@ -76,25 +76,25 @@ impl Received {
     }
 }
 
-/// A MESSAGE taken apart.
+/// A decoded MESSAGE command.
 #[derive(Debug)]
 pub(crate) struct DecodedEntry {
-    /// What the broker debited.
+    /// Permits debited by the broker.
     pub permits: u32,
-    /// What can be delivered; the sum of their permits is at most `permits`.
+    /// The deliverable messages; their permits sum to at most `permits`.
     pub messages: Vec<Received>,
-    /// What is wrong with it, or with the rest of it.
+    /// Set if the entry or the remainder of its batch could not be decoded.
     pub problem: Option<DecodeFailure>,
 }
 
 #[derive(Debug)]
 pub(crate) struct DecodeFailure {
     pub text: String,
-    /// How to ack it, so that it does not come again.
+    /// If set, the entry is acked with this error so that it is not redelivered.
     pub validation_error: Option<ValidationError>,
 }
 
-/// The broker broke the protocol; the connection is closed over it.
+/// A protocol violation by the broker, which closes the connection.
 #[derive(Debug)]
 pub(crate) struct InvalidPermits(pub u32);
 
@@ -110,7 +110,8 @@ pub(crate) fn decode_entry(
         return Err(InvalidPermits(permits));
     }
     let corrupt = |text: String, error| {
-        // Without the field and without readable metadata nobody knows: 1, as clients always did.
+        // Without `message_permits` or readable metadata the cost is unknown. Assume 1, as other
+        // clients do.
         let problem = DecodeFailure {
             text,
             validation_error: Some(error),
@@ -136,7 +137,7 @@ pub(crate) fn decode_entry(
         None => None,
         Some(Ok(size @ 1..=MESSAGES_MAX)) => Some(size),
         Some(_) => {
-            let text = format!("a batch of {} messages", metadata.num_messages_in_batch());
+            let text = format!("invalid batch size {}", metadata.num_messages_in_batch());
             return corrupt(text, ValidationError::BatchDeSerializeError);
         }
     };
@@ -146,7 +147,8 @@ pub(crate) fn decode_entry(
         .map_or(size.unwrap_or(1), |set| set.count_within(size.unwrap_or(1)));
     let permits = explicit.unwrap_or(expected);
     if permits != expected {
-        let text = format!("the broker counts {permits} messages in it, it has {expected}");
+        let text =
+            format!("the broker debited {permits} permits for an entry with {expected} messages");
         let problem = Some(DecodeFailure {
             text,
             validation_error: None,
@@ -191,7 +193,7 @@ fn is_plain(metadata: &MessageMetadata) -> bool {
 
 fn unbatch(whole: Received, size: u32) -> DecodedEntry {
     let permits = whole.permits;
-    // The entry may say that it has millions.
+    // The declared batch size is untrusted and may be in the millions.
     let mut messages = Vec::with_capacity(size.min(INITIAL_CAPACITY_MAX) as usize);
     for (index, message) in (0..).zip(BatchIter::new(whole.payload.clone(), size)) {
         let message = match message {

@@ -1,4 +1,4 @@
-//! The ladder of permits: whatever comes, what the broker debited is what goes back.
+//! For any entry, the client returns exactly the permits that the broker debited.
 
 use super::*;
 use hulse_pulsar_wire::batch::BatchBuilder;
@@ -44,7 +44,7 @@ fn message(permits: Option<u32>, ack_set: &[i64]) -> CommandMessage {
 }
 
 fn decode(command: &CommandMessage, entry: &Bytes) -> DecodedEntry {
-    decode_entry(command, entry, 1).expect("possible permits")
+    decode_entry(command, entry, 1).expect("valid permit count")
 }
 
 fn texts(decoded: &DecodedEntry) -> Vec<&[u8]> {
@@ -82,7 +82,7 @@ fn a_batch_of_one_is_a_batch() {
 fn partial_batch_costs_its_unacked_messages() {
     let entry = batch_of(&["a", "b", "c"], 3);
     for declared_permits in [None, Some(2)] {
-        // Bits beyond the batch count for nothing.
+        // Bits beyond the batch size are ignored.
         let decoded = decode(&message(declared_permits, &[0b1101]), &entry);
         assert_eq!(
             (decoded.permits, texts(&decoded)),

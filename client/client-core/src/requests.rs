@@ -1,4 +1,4 @@
-//! Requests that the broker has not answered.
+//! Requests awaiting a response from the broker.
 
 use hulse_model::{ConsumerId, Instant, ProducerId, RequestId};
 use std::collections::BTreeMap;
@@ -11,16 +11,16 @@ pub(crate) enum Handle {
     Consumer(ConsumerId),
 }
 
-/// What was asked.
+/// The kind and subject of a pending request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     Partitions(Handle),
     Lookup(Handle),
     Open(Handle),
-    /// PRODUCER that was answered with "wait".
+    /// A PRODUCER whose response had `producer_ready` set to false.
     AwaitReady(Handle),
     Close(Handle),
-    /// CLOSE_PRODUCER in order to open it again.
+    /// A CLOSE_PRODUCER sent in order to reopen the producer.
     Reopen(ProducerId),
     Ack {
         consumer_id: ConsumerId,
@@ -31,7 +31,7 @@ pub(crate) enum Request {
 #[derive(Debug, Default)]
 pub(crate) struct PendingRequests {
     last_id: RequestId,
-    /// In the order of asking, which is the order of deadlines.
+    /// Ordered by request id, which is also deadline order.
     pending: BTreeMap<RequestId, (Instant, Request)>,
 }
 
@@ -47,7 +47,6 @@ impl PendingRequests {
         self.pending.remove(&id).map(|(_, request)| request)
     }
 
-    /// Waits on, without a deadline.
     pub fn insert_without_deadline(&mut self, id: RequestId, request: Request) {
         self.pending.insert(id, (Instant(u64::MAX), request));
     }
@@ -71,7 +70,7 @@ impl PendingRequests {
         expired
     }
 
-    /// All of them, when the connection is gone.
+    /// Removes all requests, after a disconnect.
     pub fn take_all(&mut self) -> impl Iterator<Item = Request> + use<> {
         std::mem::take(&mut self.pending)
             .into_values()

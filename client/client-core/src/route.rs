@@ -1,6 +1,8 @@
-//! The way to the broker that serves a topic, for a client that has one connection: first it tries where it is, for a
-//! broker may call itself by another name than the application does; then it goes where it was sent, if nothing that is
-//! open keeps it.
+//! Routing to a topic's owner with a single connection.
+//!
+//! The client tries the current broker first, because that broker may advertise a different address
+//! than the application used. It then switches to the broker from the lookup, unless another
+//! producer or consumer uses the connection.
 
 use crate::client::{Client, Context};
 use crate::interface::ClientError;
@@ -8,15 +10,15 @@ use crate::lifecycle::Stage;
 use crate::requests::Handle;
 use hulse_pulsar_wire::proto::{CommandLookupTopicResponse, ServerError};
 
-/// How often brokers may send a lookup on; Java's clients stop there, too.
+/// Maximum number of lookup redirects, as in the Java client.
 const REDIRECTS_MAX: u32 = 20;
 
-/// Whom the answer to a lookup names.
+/// The broker returned by a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Route {
     /// `host:port`.
     broker: String,
-    /// The address that was called passes everything on, to a broker that is named in CONNECT.
+    /// The service URL is a proxy that forwards to the broker named in CONNECT.
     through_proxy: bool,
 }
 
@@ -29,25 +31,26 @@ impl Route {
         })
     }
 
-    /// What CONNECT has to say.
+    /// The value for `proxy_to_broker_url` in CONNECT.
     pub fn proxy_target(&self) -> Option<&str> {
         self.through_proxy.then_some(self.broker.as_str())
     }
 }
 
 impl Client {
-    /// `host:port` of the broker that the next connection is for; `None`: the one that the application knows.
+    /// The `host:port` for the next connection; `None` means the application's service URL.
     pub fn target_broker(&self) -> Option<&str> {
         let route = self.connection.route.as_ref()?;
         (!route.through_proxy).then_some(route.broker.as_str())
     }
 
-    /// Whether the connection was given up for a better one.
+    /// Whether the client has disconnected in order to reach another broker.
     pub fn is_switching_broker(&self) -> bool {
         self.connection.route.is_some() && !self.connection.is_up()
     }
 
-    /// A proxy serves no topics itself and hangs up on who asks it to: whom it is to be told next time.
+    /// The broker to name in the next CONNECT to a proxy. A proxy serves no topics itself, and
+    /// disconnects a client that opens one without naming a broker.
     pub(crate) fn next_proxy_route(&self) -> Option<Route> {
         let current = self.connection.route.as_ref();
         self.lifecycles().find_map(|(_, lifecycle)| {
@@ -57,7 +60,8 @@ impl Client {
         })
     }
 
-    /// A topic was refused here: goes to the broker that was named for it. The error, if that is no way.
+    /// After the current broker rejected a topic, switches to the broker from the lookup. Returns
+    /// the error if that is not possible.
     pub(crate) fn follow_lookup(
         &mut self,
         ctx: &mut Context<'_>,
@@ -86,7 +90,7 @@ impl Client {
         None
     }
 
-    /// Another broker knows where the topic is, or will have it: it is asked.
+    /// Repeats the lookup at the broker named in the redirect.
     pub(crate) fn handle_redirect(
         &mut self,
         ctx: &mut Context<'_>,
@@ -107,8 +111,8 @@ impl Client {
         }
     }
 
-    /// The broker that was named cannot be reached, though a proxy may answer each time: for those that were never open that
-    /// is a refusal.
+    /// The target broker is unreachable, even if a proxy keeps accepting connections. This counts
+    /// toward the retry timeout of producers and consumers that were never open.
     pub(crate) fn handle_unreachable(&mut self, ctx: &mut Context<'_>, route: &Route) {
         let now = ctx.now.instant;
         let new = self
@@ -131,7 +135,7 @@ impl Client {
         }
     }
 
-    /// Whether others need this connection.
+    /// Whether another producer or consumer uses this connection.
     fn is_connection_shared(&self, handle: Handle) -> bool {
         self.lifecycles().any(|(other, lifecycle)| {
             other != handle && !matches!(lifecycle.stage, Stage::Scheduled(_) | Stage::LookingUp(_))
@@ -144,7 +148,6 @@ impl Client {
     }
 }
 
-/// What is said of a topic that cannot be reached from here.
 fn other_broker_error(broker: &str) -> String {
-    format!("The topic is served by {broker}, and this client stays with one broker")
+    format!("The topic is served by {broker}, but this client connects to only one broker")
 }

@@ -1,28 +1,29 @@
-//! Numbers a client lives by.
+//! Client configuration.
 
 use std::time::Duration;
 
-/// Numbers a client lives by; the defaults are Java's.
+/// Client configuration. The defaults match the Java client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientSettings {
-    /// How the client calls itself.
+    /// The version string sent in CONNECT.
     pub client_version: String,
     /// Time between keepalive ticks, and the deadline of the handshake.
     pub keepalive_interval: Duration,
-    /// How long a request may take before it is given up and tried again.
+    /// Timeout after which a request is abandoned and retried.
     pub operation_timeout: Duration,
-    /// The first wait before another attempt; each wait is twice the one before.
+    /// Initial retry delay; it doubles with each attempt.
     pub backoff_initial: Duration,
-    /// The longest wait before another attempt.
+    /// Maximum retry delay.
     pub backoff_max: Duration,
-    /// How long a broker may go on refusing a producer or consumer that was never open, for reasons that may pass; `None`:
-    /// as long as it likes.
+    /// How long to retry the first open of a producer or consumer after retryable errors; `None`
+    /// means forever.
     pub open_retry_timeout: Option<Duration>,
-    /// Sends of one producer, batches counting once, that may be without confirmation.
+    /// Maximum unconfirmed sends per producer. A batch counts as one.
     pub pending_sends_max: usize,
-    /// Whether it goes to the broker that is named for a topic, if this one does not have it. Others stay where they are.
+    /// Whether to switch to the broker returned by a lookup when the current broker does not serve
+    /// the topic.
     pub follow_lookups: bool,
-    /// Whether part of a batch is acked as such; otherwise a batch is acked when all of it is.
+    /// Enables batch index acks. Otherwise a batch is acked once all its messages are.
     pub batch_index_acks: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Whatever a broker sends, the client does not panic, its frames are whole, and it gives back no permit twice.
+//! Property test: for any broker input, the client does not panic, sends only valid frames and
+//! never returns a permit twice.
 
 use bytes::Bytes;
 use hulse_client_core::{
@@ -16,12 +17,12 @@ use proptest::test_runner::RngSeed;
 #[derive(Clone, Debug)]
 enum Step {
     Connected,
-    /// The oldest command without an answer gets the one it hopes for.
+    /// Responds successfully to the oldest pending command.
     Respond,
     Disconnected,
     Wait(u64),
     Request(u8),
-    /// Which, in answer to the how-manieth request from the last, and a number.
+    /// Frame kind, request id as an offset back from the latest request, and a parameter.
     Frame(u8, u64, u64),
 }
 
@@ -224,11 +225,11 @@ proptest! {
     })]
 
     #[test]
-    fn the_client_keeps_its_head(steps in proptest::collection::vec(step(), 1..200)) {
+    fn invariants_hold_for_arbitrary_frames(steps in proptest::collection::vec(step(), 1..200)) {
         let mut client = Client::new(ClientSettings { pending_sends_max: 3, ..ClientSettings::default() });
         let mut now = Now::at_millis(0);
         let mut wake = Instant(u64::MAX);
-        // Of the consumer's present incarnation: granted, and taken off by what came.
+        // Permits granted and used in the consumer's current incarnation.
         let (mut granted, mut received) = (0u64, 0u64);
         let mut last_request = 0u64;
         let mut is_connected = false;
@@ -269,7 +270,7 @@ proptest! {
             for effect in effects {
                 match effect {
                     ClientEffect::SendFrame(frame) => {
-                        let command = frame.command.validate().expect("a whole command");
+                        let command = frame.command.validate().expect("a valid command");
                         pending.push_back(command.clone());
                         last_request = request_of(command).unwrap_or(last_request);
                         match command {
@@ -284,7 +285,7 @@ proptest! {
                     ClientEffect::Reconnect { .. } => is_connected = false,
                 }
             }
-            prop_assert!(granted <= 4 + received, "granted {granted} of a queue of 4, and {received} came");
+            prop_assert!(granted <= 4 + received, "granted {granted} permits with a queue of 4 after receiving {received} messages");
             prop_assert!(client.pending_sends() <= 3);
         }
     }

@@ -1,4 +1,4 @@
-//! What a broker may do that ours does not, command by command.
+//! Tests the client against scripted broker behaviour that Hulse itself does not produce.
 
 mod scripted;
 
@@ -259,7 +259,7 @@ fn queued_producer_waits_without_timeout() {
     );
 }
 
-/// The broker's answer to the last request.
+/// An ERROR response to the last request.
 fn error_response(fixture: &Fixture, error: ServerError) -> Cmd {
     Cmd::Error(CommandError {
         request_id: Some(fixture.last_request()),
@@ -506,7 +506,7 @@ fn chunks_of_a_message_share_its_sequence_id() {
     }
 }
 
-/// One that goes where a topic is, with a consumer on its way.
+/// A client that follows lookups and has started to subscribe.
 fn following_client() -> Fixture {
     let mut fixture = Fixture::with_settings(ClientSettings {
         follow_lookups: true,
@@ -544,7 +544,7 @@ fn rejected_client_switches_to_the_owner_broker() {
     assert_eq!(fixture.client.target_broker(), Some("other:6650"));
     reconnect(&mut fixture);
     fixture.complete_lookup(0);
-    // It may not have loaded the topic yet.
+    // The owner may not have loaded the topic yet.
     fixture.receive(service_not_ready(&fixture));
     fixture.wait(100);
     fixture.complete_lookup(0);
@@ -554,7 +554,7 @@ fn rejected_client_switches_to_the_owner_broker() {
     assert_eq!(
         fixture.client.target_broker(),
         None,
-        "the first one knows where the topic is now"
+        "the next lookup goes to the service URL"
     );
 }
 
@@ -578,7 +578,7 @@ fn unreachable_owner_falls_back_to_the_service_url() {
     ));
 }
 
-/// As a proxy answers.
+/// Responds to the lookup as a proxy would.
 fn complete_proxy_lookup(fixture: &mut Fixture) {
     fixture.receive(Cmd::PartitionMetadataResponse(
         CommandPartitionedTopicMetadataResponse {
@@ -635,7 +635,7 @@ fn unreachable_broker_behind_a_proxy_times_out() {
         fixture.handle(ClientInput::Connected);
         assert!(fixture.events.iter().all(|event| !is_failure(event)));
         fixture.clear();
-        // The proxy does not reach it.
+        // The proxy cannot reach the broker.
         fixture.handle(ClientInput::Disconnected);
         if fixture.events.iter().any(is_failure) {
             return;
@@ -643,7 +643,7 @@ fn unreachable_broker_behind_a_proxy_times_out() {
         fixture.wait(1000);
         reconnect(&mut fixture);
     }
-    panic!("it would never end");
+    panic!("the client retries forever");
 }
 
 fn is_failure(event: &ClientEvent) -> bool {
@@ -658,7 +658,11 @@ fn lookup_redirects_are_followed_up_to_the_limit() {
         let Cmd::LookupTopic(lookup) = fixture.last() else {
             panic!("{:?}", fixture.sent)
         };
-        assert_eq!(lookup.authoritative(), hop > 0, "as the last one said");
+        assert_eq!(
+            lookup.authoritative(),
+            hop > 0,
+            "the flag is copied from the last redirect"
+        );
         let Cmd::LookupTopicResponse(mut response) = lookup_response(fixture.last_request(), 0)
         else {
             unreachable!()

@@ -1,4 +1,4 @@
-//! The client and the broker's session in one thread, with a topic that keeps its entries in a list.
+//! Tests the client against the broker's session and an in-memory topic, in one thread.
 
 mod loopback;
 
@@ -177,7 +177,7 @@ fn consumer_reconnects_with_full_permits() {
     for token in 0..15 {
         fixture.request(send(token, "m"));
     }
-    // The application took nothing, so no more than the queue comes.
+    // The application released no permits, so delivery stops at the queue size.
     assert_eq!(texts(&fixture.take_events()).len(), 10);
     fixture.lose_connection();
     fixture.connect();
@@ -187,7 +187,8 @@ fn consumer_reconnects_with_full_permits() {
         consumer_id: 1,
         incarnation: 2
     }));
-    // Permits of the first incarnation are void; of this one they count, half of the queue at a time.
+    // Permits of the first incarnation are ignored. Current ones are returned half a queue at a
+    // time.
     fixture.request(ClientRequest::ReleasePermits {
         consumer_id: 1,
         incarnation: 1,
@@ -274,7 +275,7 @@ fn permits_add_up() {
             });
         }
     }
-    // At rest: what was granted is what was taken, plus a queue, less what waits for the next FLOW.
+    // When idle, granted = used + queue size - permits waiting for the next FLOW.
     let outstanding = fixture.topic.granted - fixture.topic.used;
     assert!(
         (4..=7).contains(&outstanding),
@@ -315,7 +316,8 @@ fn retryable_errors_are_retried_and_others_reported() {
         ),
         "{events:?}"
     );
-    // Who was in before meets its own ghost, and waits until it is gone.
+    // A reconnecting producer conflicts with its own stale registration and retries until that is
+    // gone.
     fixture.lose_connection();
     fixture.connect();
     fixture.topic.reject_with = None;

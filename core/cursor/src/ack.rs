@@ -1,4 +1,4 @@
-//! Acknowledging: what an ack changed, or why it was refused. No ack is ever taken back.
+//! Individual and cumulative acknowledgement. An ack never undoes an earlier ack.
 
 use hulse_model::{AckSet, Position};
 
@@ -6,60 +6,64 @@ use crate::cursor::{BATCH_MESSAGES_MAX, Cursor};
 use crate::entry_ranges::EntryRanges;
 use crate::position_set::Run;
 
-/// What an ack changed. The default is: nothing.
+/// The effect of an ack. The default value means no change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AckOutcome {
-    /// Entries that this ack completed: acknowledged wholly now and not before.
+    /// Number of entries that became fully acknowledged.
     pub entries: u64,
-    /// Of the entry the ack names: how many of its messages are acknowledged now and were not before.
-    /// Counted against the batch size told. Without one, a whole ack counts the messages the stored set
-    /// says remained, or 1; a partial ack counts against the stored set, or 0 where there is none.
-    /// A cumulative ack does not count the messages of the entries before the named one.
+    /// Number of newly acknowledged messages in the entry at the acked position, based on the given
+    /// batch size. Without a batch size, a full ack counts the messages left in the stored ack set
+    /// (1 if there is no set), and a partial ack counts the difference from the stored set (0 if
+    /// there is no set). A cumulative ack does not count the messages of earlier entries.
     pub messages: u32,
-    /// The mark moved.
+    /// Whether the mark-delete position moved.
     pub mark_delete_moved: bool,
-    /// Anything changed at all, even what the numbers above cannot show.
+    /// Whether the cursor changed, including changes that the counts above do not show.
     pub changed: bool,
 }
 
-/// Why an ack was refused. Nothing was changed.
+/// The reason an ack was rejected. The cursor is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AckError {
-    /// The position lies behind the last entry: it names a message that was never there.
+    /// The position is after the last entry, so the message never existed.
     #[error("cannot acknowledge {position}: the last entry of the topic is {last}")]
     BeyondLast {
-        /// What was to be acknowledged.
+        /// The position in the ack.
         position: Position,
         /// The last entry ever stored.
         last: Position,
     },
-    /// The set speaks of more messages than a batch can hold here.
+    /// The ack set exceeds the maximum batch size.
     #[error(
         "cannot acknowledge {position}: its ack set has more than {} messages",
         BATCH_MESSAGES_MAX
     )]
     SetTooLarge {
-        /// What was to be acknowledged.
+        /// The position in the ack.
         position: Position,
     },
-    /// So much is kept of batches acknowledged in part that no more is taken of one whose size is not known.
-    #[error("cannot acknowledge a part of {position}: too many batches are acknowledged in part")]
+    /// The memory limit for partially acknowledged batches is reached, and the size of this batch
+    /// is unknown.
+    #[error("cannot partially acknowledge {position}: too many partially acknowledged batches")]
     TooManyPartialAcks {
-        /// What was to be acknowledged.
+        /// The position in the ack.
         position: Position,
     },
 }
 
-/// Words of 8 bytes that are kept of batches acknowledged in part, if nobody knows how large those are: a set says whatever its
-/// sender likes. Half a million batches of a hundred messages are less.
+/// Limit on the total size of stored ack sets, in 8-byte words. Enforced only when the batch size
+/// is unknown, because the client then controls the size of the set. Half a million batches of 100
+/// messages fit.
 const PARTIAL_WORDS_MAX: usize = 1024 * 1024;
 
 impl Cursor {
-    /// Acknowledges an entry, or what is not in `remaining` of its messages. An entry that does not exist
-    /// any more (or never did, between others) changes nothing, as does an ack made before.
+    /// Acknowledges an entry, or only those of its messages that are not in `remaining`. A repeated
+    /// ack has no effect, nor does an ack of a trimmed entry or of a position in a gap between
+    /// entries.
     ///
     /// # Errors
-    /// If the position lies behind the last entry, the set is larger than any batch, or too much is kept of others.
+    /// If the position is after the last entry, the ack set exceeds the maximum batch size, or too
+    /// many batches are partially acknowledged.
     pub fn ack(
         &mut self,
         ranges: &EntryRanges,
@@ -77,7 +81,7 @@ impl Cursor {
         let remaining = validate_ack_set(position, remaining, batch_size)?;
         let words = remaining.as_ref().map_or(0, |set| set.words().len());
         let exceeds_limit = words > 0 && self.partial_words + words > PARTIAL_WORDS_MAX;
-        // Who repeats an ack adds nothing.
+        // A repeated ack needs no additional memory.
         let is_known = |own: &Cursor| own.partial.contains_key(&position) || own.is_acked(position);
         if exceeds_limit && batch_size.is_none() && !is_known(self) {
             return Err(AckError::TooManyPartialAcks { position });
@@ -103,12 +107,13 @@ impl Cursor {
         }
     }
 
-    /// Acknowledges everything before the position, and the position as [`Cursor::ack`] does. A position
-    /// that is no entry stands for the last one before it; (ledger, -1) for everything before that ledger.
+    /// Acknowledges all entries before the position, and the position itself as [`Cursor::ack`]
+    /// does. A position without an entry resolves to the last entry before it, so (ledger, -1)
+    /// covers all earlier ledgers.
     ///
     /// # Errors
-    /// If the position lies behind the last entry (unless its entry number is -1, as Pulsar allows at the
-    /// start of the next ledger), or the set is larger than any batch.
+    /// If the position is after the last entry (unless its entry id is -1, which Pulsar allows at
+    /// the start of the next ledger), or the ack set exceeds the maximum batch size.
     pub fn ack_cumulative(
         &mut self,
         ranges: &EntryRanges,
@@ -155,7 +160,7 @@ impl Cursor {
         if let Some(set) = self.partial.remove(&position) {
             self.partial_words -= set.words().len();
         }
-        // Most acks come in order, and need no set.
+        // Fast path: most acks arrive in order and only move the mark-delete position.
         if ranges.next_valid(self.mark_delete) == Some(position) {
             return AckOutcome {
                 messages,
@@ -221,7 +226,6 @@ impl Cursor {
         }
     }
 
-    /// How many messages of an entry remain.
     fn unacked_messages(&self, position: Position, batch_size: Option<u32>) -> u32 {
         if self.is_acked(position) {
             return 0;
@@ -256,7 +260,7 @@ impl Cursor {
     }
 }
 
-/// The set without messages the batch does not have.
+/// Checks the size of the ack set and truncates it to the batch size.
 fn validate_ack_set(
     position: Position,
     remaining: Option<&AckSet>,

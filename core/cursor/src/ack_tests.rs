@@ -14,7 +14,7 @@ fn set(words: &[i64]) -> AckSet {
     AckSet::from_wire(words)
 }
 
-/// Only whether the ack counted, and how.
+/// Acks a whole entry, treating an error as no change.
 fn ack(cursor: &mut Cursor, position: Position) -> AckOutcome {
     cursor
         .ack(&ranges(), position, None, None)
@@ -211,7 +211,7 @@ fn cumulative_ack_at_ledger_start_covers_earlier_ledgers() {
             .is_ok()
     );
     assert_eq!(cursor.mark_delete(), at(3, 9));
-    // What a client sends that knows the next ledger before its first entry is stored.
+    // A client may learn the next ledger id before its first entry is stored.
     assert!(
         cursor
             .ack_cumulative(&ranges(), at(9, -1), None, None)
@@ -289,7 +289,8 @@ fn seek_discards_acks_and_keeps_properties() {
     assert!(!cursor.is_acked(at(5, 0)));
 }
 
-/// Where nobody holds an entry, nobody knows how many messages it has: a set takes a few bytes to send and much to keep.
+/// The batch size of an entry that no consumer holds is unknown, and an ack set is cheap to send
+/// but expensive to store.
 #[test]
 fn ack_set_memory_is_bounded() {
     let ranges = EntryRanges::new(vec![(1, 99)]);
@@ -305,10 +306,10 @@ fn ack_set_memory_is_bounded() {
     let rejected = cursor.ack(&ranges, at(1, 90), Some(&large), None);
     let position = at(1, 90);
     assert_eq!(rejected, Err(AckError::TooManyPartialAcks { position }));
-    // Who repeats an ack is told nothing else than before.
+    // A repeated ack still succeeds.
     assert!(cursor.ack(&ranges, at(1, 91), None, None).is_ok());
     assert!(cursor.ack(&ranges, at(1, 91), Some(&large), None).is_ok());
-    // Of a known size it is as small as the batch, and whole entries go as ever.
+    // Acks with a known batch size and acks of whole entries are still accepted.
     let small = cursor.ack(&ranges, position, Some(&set(&[0b10])), Some(2));
     assert!(small.is_ok_and(|acked| acked.changed));
     assert!(
@@ -319,6 +320,6 @@ fn ack_set_memory_is_bounded() {
     assert_eq!(
         accepted(&mut cursor),
         100,
-        "those up to the mark, and the rest"
+        "entries up to the mark-delete position, plus the rest"
     );
 }

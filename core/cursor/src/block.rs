@@ -1,10 +1,10 @@
-//! 4096 neighbouring entry numbers as bits, for where runs would be many.
+//! A bitmap of 4096 consecutive entry ids, used where run-length encoding would need many runs.
 
-/// Entry numbers of a block. Blocks begin at multiples of it.
+/// Entry ids per block. Blocks start at multiples of this value.
 pub(crate) const BLOCK: i64 = 4096;
 const WORDS: usize = 64;
 
-/// Which of a block's numbers are in the set, counted from the block's first.
+/// A bitmap indexed by offset from the block's first entry id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     count: u64,
@@ -33,7 +33,7 @@ impl Block {
             .is_some_and(|word| word & (1 << (at % 64)) != 0)
     }
 
-    /// Adds `first..=last`; says how many were new.
+    /// Sets `first..=last` and returns the number of newly set bits.
     pub fn insert(&mut self, first: usize, last: usize) -> u64 {
         let mut added = 0;
         for (word, mask) in self.masked(first, last) {
@@ -44,7 +44,7 @@ impl Block {
         added
     }
 
-    /// Adds all of another block.
+    /// Sets every bit that is set in `other`.
     pub fn merge(&mut self, other: &Block) {
         self.count = 0;
         for (word, more) in self.words.iter_mut().zip(&other.words) {
@@ -53,7 +53,7 @@ impl Block {
         }
     }
 
-    /// The lowest number from `from` on that is in neither block.
+    /// The lowest offset at or after `from` that is clear in both blocks.
     pub fn next_absent_in_both(&self, other: &Block, from: usize) -> Option<usize> {
         let words = self.words.iter().zip(&other.words).enumerate();
         words.skip(from / 64).find_map(|(index, (one, other))| {
@@ -66,7 +66,7 @@ impl Block {
         })
     }
 
-    /// Removes `first..=last`; says how many there were.
+    /// Clears `first..=last` and returns the number of bits that were set.
     pub fn remove(&mut self, first: usize, last: usize) -> u64 {
         let mut removed = 0;
         for (word, mask) in self.masked(first, last) {
@@ -77,17 +77,17 @@ impl Block {
         removed
     }
 
-    /// The lowest number from `from` on that is in the block's set.
+    /// The lowest set offset at or after `from`.
     pub fn next_present(&self, from: usize) -> Option<usize> {
         self.next(from, |word| word)
     }
 
-    /// The lowest number from `from` on that is not.
+    /// The lowest clear offset at or after `from`.
     pub fn next_absent(&self, from: usize) -> Option<usize> {
         self.next(from, |word| !word)
     }
 
-    /// The runs of numbers in the block's set, in order.
+    /// The runs of set bits, in order.
     pub fn runs(&self) -> impl Iterator<Item = (usize, usize)> + '_ {
         let mut from = 0;
         std::iter::from_fn(move || {
@@ -109,7 +109,7 @@ impl Block {
         None
     }
 
-    /// The words that hold `first..=last`, and which of their bits do.
+    /// The words covering `first..=last`, each with the mask of its bits in that range.
     fn masked(&mut self, first: usize, last: usize) -> impl Iterator<Item = (&mut u64, u64)> {
         let (from, to) = (first / 64, last / 64);
         let words = self.words.get_mut(from..=to).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What changed since the last record was taken.
+//! Tracks cursor changes since the last record was taken.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use hulse_model::Position;
 
 use crate::position_set::PositionSet;
 
-/// What the next delta has to tell.
+/// The changes to write in the next delta.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
     pub mark_delete_moved: bool,
@@ -25,13 +25,13 @@ impl Changes {
             && self.string_properties.is_empty()
     }
 
-    /// The mark has to be told.
+    /// Records that the next delta must include the mark-delete position.
     pub fn mark_delete_moved(&mut self, mark_delete: Position) {
         self.mark_delete_moved = true;
         self.prune(mark_delete);
     }
 
-    /// What the mark covers need not be told one by one.
+    /// Drops individual acks that the mark-delete position covers.
     pub fn prune(&mut self, mark_delete: Position) {
         self.acked.remove_to(mark_delete);
         while self

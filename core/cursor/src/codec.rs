@@ -1,15 +1,15 @@
-//! Numbers, texts and sets as the stored forms write them.
+//! Encoding of the integers, strings and sets in snapshots and deltas.
 //!
 //! ```text
-//! number     seven bits a byte, the lowest first; the high bit of a byte: more follow
+//! number     varint: seven bits per byte, lowest first; the high bit marks continuation
 //! signed     number with the sign in the lowest bit: 0, -1, 1, -2 are 0, 1, 2, 3
 //! position   signed ledger, signed entry
-//! text       number size, so many bytes of UTF-8
-//! ack set    number words, so many words; bit set: message remains
+//! text       number size, that many bytes of UTF-8
+//! ack set    number words, that many words; bit set: message remains
 //! entry set  number parts, each:
-//!              number skip << 1 | form   begins `skip` behind the end of the part before (at first: entry 0)
-//!              form 0  number more       this entry and so many more are in the set
-//!              form 1  number words, so many words; bit set: entry is in the set
+//!              number skip << 1 | kind   starts `skip` after the end of the previous part (initially entry 0)
+//!              kind 0  number more       this entry and that many more are in the set
+//!              kind 1  number words, that many words; bit set: entry is in the set
 //! word       eight bytes, the lowest first; its lowest bit comes first
 //! ```
 
@@ -19,31 +19,32 @@ use hulse_model::{AckSet, Position, varint};
 use crate::block::Block;
 use crate::entry_set::{EntrySet, Part};
 
-/// Entries of saved cursors have no higher numbers: more than any ledger can hold.
+/// The highest entry id accepted in a saved cursor; far more than a ledger can hold.
 const ENTRY_MAX: u64 = 1 << 47;
 
-/// Why saved bytes are no cursor. Their text says what to do nothing about: the bytes are damaged, or newer than this program.
+/// An error decoding a saved cursor: the data is corrupt or was written by a newer version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CursorError {
-    /// The bytes end in the middle of something.
-    #[error("the saved cursor is cut off: its {0} is incomplete")]
+    /// The data ends inside the named field.
+    #[error("the saved cursor is truncated: incomplete {0}")]
     Truncated(&'static str),
-    /// A number or text cannot be what it should be.
-    #[error("the saved cursor is damaged: its {0} makes no sense")]
+    /// The named field has an invalid value.
+    #[error("the saved cursor is corrupt: invalid {0}")]
     Corrupt(&'static str),
-    /// The first byte names a form this version does not know.
+    /// The format version in the first byte is not supported.
     #[error(
-        "the saved cursor has form {found:#04x}, this version reads {known:#04x}: a newer version may have written it"
+        "the saved cursor has format {found:#04x}, but this version supports {known:#04x}: a \
+         newer version may have written it"
     )]
     Version {
-        /// The byte found.
+        /// The format version found.
         found: u8,
-        /// The one expected.
+        /// The newest supported format version.
         known: u8,
     },
 }
 
-/// What is left to read.
+/// Decodes values from a byte slice.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
@@ -86,7 +87,7 @@ impl<'a> Reader<'a> {
         read.ok_or(CursorError::Corrupt(field))
     }
 
-    /// A signed number, the sign in the lowest bit.
+    /// Reads a zigzag-encoded varint.
     pub fn signed(&mut self, field: &'static str) -> Result<i64, CursorError> {
         self.number(field).map(varint::zigzag_decode)
     }
@@ -185,7 +186,7 @@ pub(crate) fn put_entry_set(out: &mut BytesMut, set: &EntrySet) {
     out.put_slice(&parts.out);
 }
 
-/// The whole set as words, if that is smaller.
+/// Encodes the whole set as one bitmap, if that takes fewer than `bytes_max` bytes.
 fn as_words(set: &EntrySet, bytes_max: usize) -> Option<Parts> {
     let first = set.next_present(0)?;
     let base = first - first % 64;
@@ -206,14 +207,14 @@ fn as_words(set: &EntrySet, bytes_max: usize) -> Option<Parts> {
     (parts.out.len() < bytes_max).then_some(parts)
 }
 
-/// The parts of an entry set, as they are written.
+/// Encoder for the parts of an entry set.
 #[derive(Clone, Default)]
 struct Parts {
     out: BytesMut,
     count: u64,
-    /// The number behind the last part.
+    /// The first entry id after the last part written.
     from: i64,
-    /// A run not written yet: the next one may go on where it ends.
+    /// A run that is not written yet, because the next run may extend it.
     open: Option<(i64, i64)>,
 }
 
@@ -236,7 +237,7 @@ impl Parts {
         }
     }
 
-    /// Whichever is smaller: the words or the runs in them.
+    /// Writes a block as a bitmap or as runs, whichever is smaller.
     fn bits(&mut self, base: i64, block: &Block) {
         let mut as_runs = Parts {
             out: BytesMut::new(),
@@ -286,7 +287,7 @@ impl Parts {
     }
 }
 
-/// The sum, if entries are numbered that high.
+/// Returns `from + more`, or an error if that exceeds `ENTRY_MAX`.
 fn checked_entry_id(from: u64, more: u64, field: &'static str) -> Result<u64, CursorError> {
     from.checked_add(more)
         .filter(|sum| *sum <= ENTRY_MAX)

@@ -1,4 +1,4 @@
-//! What one subscription has acknowledged of a topic.
+//! The acknowledgement state of one subscription.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,21 +11,23 @@ use crate::entry_ranges::EntryRanges;
 use crate::position_set::{PositionSet, Run};
 use crate::spans::{self, Span};
 
-/// Messages a batch can have here: larger ack sets are refused.
+/// Maximum number of messages in a batch. Larger ack sets are rejected.
 pub const BATCH_MESSAGES_MAX: u32 = 1 << 20;
 
-/// The mark (everything at or before it is acknowledged), the entries acknowledged ahead of it, and for
-/// batches acknowledged in part the messages that remain.
+/// The mark-delete position, the individually acknowledged entries after it, and the remaining
+/// messages of partially acknowledged batches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     pub(crate) mark_delete: Position,
-    /// All behind the mark.
+    /// All positions are after the mark-delete position.
     pub(crate) individually_acked: PositionSet,
-    /// More of that, between [`Cursor::restore`] and [`Cursor::clamp`].
+    /// Fully acknowledged ledgers not yet expanded into `individually_acked`. Non-empty only
+    /// between [`Cursor::restore`] and [`Cursor::clamp`].
     pub(crate) spans: Box<[Span]>,
-    /// Never empty sets; all behind the mark and none in `ahead`.
+    /// No set is empty. All positions are after the mark-delete position and not in
+    /// `individually_acked`.
     pub(crate) partial: BTreeMap<Position, AckSet>,
-    /// The words of all these sets together.
+    /// Total size of the sets in `partial`, in words.
     pub(crate) partial_words: usize,
     pub(crate) properties: BTreeMap<String, i64>,
     pub(crate) string_properties: BTreeMap<String, String>,
@@ -33,24 +35,25 @@ pub struct Cursor {
     pub(crate) save_state: SaveState,
 }
 
-/// How the changes are recorded.
+/// Bookkeeping for snapshots and deltas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SaveState {
-    /// Number of the last record taken or restored.
+    /// Sequence number of the last record taken or restored.
     pub sequence: u64,
     /// The next record has to be a snapshot.
     pub snapshot_due: bool,
     /// Size of the last snapshot.
     pub snapshot_bytes: usize,
-    /// Size of the deltas since.
+    /// Total size of the deltas since the last snapshot.
     pub deltas_bytes: usize,
-    /// Nothing is recorded at all.
+    /// The cursor is never persisted.
     pub is_non_durable: bool,
 }
 
 impl Cursor {
-    /// A cursor that has acknowledged everything up to and including `mark` (see [`EntryRanges::start`] and
-    /// [`EntryRanges::end`]). It is not dirty: what makes it durable is [`Cursor::snapshot_bytes`].
+    /// Creates a durable cursor at `mark_delete` (see [`EntryRanges::start`] and
+    /// [`EntryRanges::end`]). The cursor is not dirty: persist its initial state with
+    /// [`Cursor::snapshot_bytes`].
     #[must_use]
     pub fn at(mark_delete: Position) -> Cursor {
         Cursor {
@@ -66,7 +69,7 @@ impl Cursor {
         }
     }
 
-    /// The same, for a subscription that lives in memory only: it never has a record to save.
+    /// Creates a non-durable cursor, which never has a record to save.
     #[must_use]
     pub fn non_durable(mark_delete: Position) -> Cursor {
         let mut cursor = Cursor::at(mark_delete);
@@ -74,13 +77,13 @@ impl Cursor {
         cursor
     }
 
-    /// Whether the cursor is of a subscription that is saved.
+    /// Whether the cursor is persisted.
     #[must_use]
     pub fn is_durable(&self) -> bool {
         !self.save_state.is_non_durable
     }
 
-    /// The mark: every entry at or before it is acknowledged.
+    /// The mark-delete position: every entry at or before it is acknowledged.
     #[must_use]
     pub fn mark_delete(&self) -> Position {
         self.mark_delete
@@ -92,14 +95,14 @@ impl Cursor {
         position <= self.mark_delete || self.individually_acked.contains(position)
     }
 
-    /// The messages that remain of a batch acknowledged in part. `None`: all of it or nothing is
-    /// acknowledged ([`Cursor::is_acked`] tells which).
+    /// The remaining messages of a partially acknowledged batch. `None` if the entry is
+    /// acknowledged fully or not at all (see [`Cursor::is_acked`]).
     #[must_use]
     pub fn remaining(&self, position: Position) -> Option<&AckSet> {
         self.partial.get(&position)
     }
 
-    /// Batches behind a position that are acknowledged in part, each with the messages that remain.
+    /// The partially acknowledged batches after a position, each with its remaining messages.
     pub fn partially_acked(&self, after: Position) -> impl Iterator<Item = (Position, &AckSet)> {
         let following = self
             .partial
@@ -107,7 +110,7 @@ impl Cursor {
         following.map(|(position, left)| (*position, left))
     }
 
-    /// The first entry after `after` that is not wholly acknowledged.
+    /// The first entry after `after` that is not fully acknowledged.
     #[must_use]
     pub fn next_unacked(&self, ranges: &EntryRanges, after: Position) -> Option<Position> {
         let mut candidate = ranges.next_valid(after.max(self.mark_delete))?;
@@ -121,8 +124,8 @@ impl Cursor {
         }
     }
 
-    /// Entries that are not wholly acknowledged. Exact while the cursor was fitted to the extent
-    /// ([`Cursor::clamp`]) after it was restored and after each trim.
+    /// The number of entries that are not fully acknowledged. Exact provided that [`Cursor::clamp`]
+    /// was called after restoring and after each trim.
     #[must_use]
     pub fn backlog(&self, ranges: &EntryRanges) -> u64 {
         let following = ranges
@@ -131,29 +134,30 @@ impl Cursor {
         following.saturating_sub(self.individually_acked.count())
     }
 
-    /// Entries acknowledged ahead of the mark.
+    /// The number of individually acknowledged entries after the mark-delete position.
     #[must_use]
     pub fn individually_acked_count(&self) -> u64 {
         self.individually_acked.count()
     }
 
-    /// The entries acknowledged ahead of the mark.
+    /// The individually acknowledged entries after the mark-delete position.
     #[must_use]
     pub fn individually_acked(&self) -> &PositionSet {
         &self.individually_acked
     }
 
-    /// The runs of entries acknowledged ahead of the mark, in order.
+    /// The runs of individually acknowledged entries, in order.
     pub fn acked_runs(&self) -> impl Iterator<Item = Run> + '_ {
         self.individually_acked.runs()
     }
 
-    /// The runs of entries not wholly acknowledged, in order; the last one is what follows everything acknowledged.
+    /// The runs of entries that are not fully acknowledged, in order, including those after the
+    /// last ack.
     pub fn holes<'a>(&'a self, ranges: &'a EntryRanges) -> impl Iterator<Item = Run> + 'a {
         self.holes_after(ranges, self.mark_delete)
     }
 
-    /// Those behind a position.
+    /// Like `holes`, restricted to entries after a position.
     pub fn holes_after<'a>(
         &'a self,
         ranges: &'a EntryRanges,
@@ -176,20 +180,24 @@ impl Cursor {
         })
     }
 
-    /// Fits the cursor to the entries that exist: to be called after it was restored and after each trim.
-    /// A mark behind the last entry goes back to it; one in a trimmed ledger forward to before the first
-    /// entry, or to the last that ever was if none is left; what is known of entries that do not exist is dropped.
+    /// Reconciles the cursor with the existing entries. Call this after restoring and after each
+    /// trim.
+    ///
+    /// A mark-delete position after the last entry moves back to that entry. One in a trimmed
+    /// ledger moves to just before the first entry, or to the last entry ever stored if none is
+    /// left. Acks of entries that do not exist are dropped.
     pub fn clamp(&mut self, ranges: &EntryRanges) {
         let end = ranges.end();
         for span in std::mem::take(&mut self.spans) {
             spans::expand(&span, ranges, &mut self.individually_acked);
-            // What followed it is lost: it must not pass for an ack of what is stored there next.
+            // The ledgers after the span were lost. Replace the saved span so that it cannot cover
+            // entries stored later.
             if *span.end() >= end.ledger {
                 self.require_snapshot();
             }
         }
-        // Nothing was ever stored, as far as is known: then a mark is as good as another, unless it is behind
-        // whatever will be stored.
+        // If no entries are known, keep the mark-delete position unless it is `LATEST`. This
+        // assumes future ledger ids are higher.
         let known = end > Position::EARLIEST || self.mark_delete.ledger == i64::MAX;
         let lost = known && self.mark_delete > end;
         if lost {
@@ -212,15 +220,16 @@ impl Cursor {
         });
         self.recount_partial_words();
         self.changes.prune(self.mark_delete);
-        // What was saved of lost entries would pass for an ack of those that will be stored in their place,
-        // so the next record has to replace all of it.
+        // Saved acks of lost entries would apply to new entries stored at the same positions, so
+        // the next record must replace the saved state.
         if lost || dropped > 0 || self.partial.len() < sets {
             self.require_snapshot();
         }
         self.advance(ranges);
     }
 
-    /// Seeks: everything up to and including `mark` is acknowledged and nothing else. The properties stay.
+    /// Moves the cursor to `mark_delete` and discards all individual and batch index acks.
+    /// Properties are kept.
     pub fn reset(&mut self, mark_delete: Position) {
         self.mark_delete = mark_delete;
         self.individually_acked = PositionSet::default();
@@ -230,12 +239,12 @@ impl Cursor {
         self.require_snapshot();
     }
 
-    /// Seeks: of the entries at or after `target` everything is wanted again, everything before is acknowledged. If
-    /// the target exists, `remaining` says which of its messages are wanted. Beyond the last entry nothing is wanted
-    /// but what is still to come.
+    /// Marks all entries before `target` as acknowledged and all others as unacknowledged. If the
+    /// target entry exists, `remaining` selects its unacknowledged messages. A target after the
+    /// last entry acknowledges all existing entries.
     ///
     /// # Errors
-    /// If the set is larger than any batch. Nothing was changed.
+    /// If the ack set exceeds the maximum batch size. The cursor is unchanged.
     pub fn seek(
         &mut self,
         ranges: &EntryRanges,
@@ -254,7 +263,8 @@ impl Cursor {
         Ok(())
     }
 
-    /// Moves the mark over everything acknowledged that follows it.
+    /// Advances the mark-delete position over contiguous acknowledged entries. Returns whether it
+    /// moved.
     pub(crate) fn advance(&mut self, ranges: &EntryRanges) -> bool {
         let mut moved = false;
         while let Some(next) = ranges.next_valid(self.mark_delete) {
@@ -275,19 +285,20 @@ impl Cursor {
         moved
     }
 
-    /// Drops what the mark covers; says how many whole entries that were.
+    /// Drops acks that the mark-delete position covers. Returns the number of fully acknowledged
+    /// entries dropped.
     pub(crate) fn prune_to_mark_delete(&mut self) -> u64 {
         while let Some(first) = self.partial.first_entry()
             && *first.key() <= self.mark_delete
         {
             let words = first.remove().words().len();
-            // While a cursor is being restored they are not counted yet.
+            // During a restore the words have not been counted yet.
             self.partial_words = self.partial_words.saturating_sub(words);
         }
         self.individually_acked.remove_to(self.mark_delete)
     }
 
-    /// What remains of a batch, in place of what did.
+    /// Replaces the stored ack set of a batch.
     pub(crate) fn set_partial(&mut self, position: Position, set: AckSet) {
         self.partial_words += set.words().len();
         if let Some(before) = self.partial.insert(position, set) {
@@ -295,12 +306,12 @@ impl Cursor {
         }
     }
 
-    /// Anew, after many sets were changed at once.
+    /// Needed after bulk changes to `partial`.
     pub(crate) fn recount_partial_words(&mut self) {
         self.partial_words = self.partial.values().map(|set| set.words().len()).sum();
     }
 
-    /// What is saved of a cursor, for comparing.
+    /// The persisted part of the cursor, for comparisons.
     pub(crate) fn state(&self) -> impl PartialEq + std::fmt::Debug + '_ {
         (
             self.mark_delete,

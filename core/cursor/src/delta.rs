@@ -1,10 +1,10 @@
-//! What changed in a cursor since the record before, as bytes.
+//! The delta format: a cursor's changes since the previous record.
 //!
 //! ```text
 //! byte     0x81
 //! number   sequence
-//! byte     1: a mark follows, 0: none
-//! position mark, if told
+//! byte     1: a mark-delete position follows, 0: none
+//! position mark-delete position, if present
 //! number   ledgers, each:    signed id, entry set (newly acknowledged)
 //! number   batches, each:    position, ack set (messages that remain)
 //! number   properties, each: text name, byte 1 and signed value, or byte 0: removed
@@ -18,7 +18,7 @@ use crate::codec::{
 };
 use crate::cursor::Cursor;
 
-/// The form written, and the only one read so far.
+/// The only delta format version.
 pub const VERSION: u8 = 0x81;
 
 pub(crate) fn encode(cursor: &Cursor, sequence: u64) -> Bytes {
@@ -72,7 +72,7 @@ pub(crate) fn sequence(bytes: &[u8]) -> Result<u64, CursorError> {
     header(&mut Reader::new(bytes))
 }
 
-/// Adds what a delta tells to the cursor. Told twice, or in another order, it says the same of what is acknowledged.
+/// Applies a delta to the cursor. For acks this is idempotent and independent of order.
 pub(crate) fn apply(cursor: &mut Cursor, bytes: &[u8]) -> Result<(), CursorError> {
     let mut reader = Reader::new(bytes);
     header(&mut reader)?;

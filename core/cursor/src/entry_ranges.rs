@@ -1,4 +1,5 @@
-//! Which entries of a topic exist: a last entry per ledger, so that nothing here costs more with more entries.
+//! The existing entries of a topic. Only the last entry id of each ledger is kept, so cost does not
+//! grow with the number of entries.
 
 use std::collections::VecDeque;
 
@@ -9,7 +10,8 @@ use hulse_model::Position;
 struct LedgerRange {
     ledger: i64,
     last: i64,
-    /// Entries in the ledgers before this one, those trimmed since included: differences of it count entries.
+    /// Prefix sum of the entries in earlier ledgers, including trimmed ones. Only differences are
+    /// meaningful.
     entries_before: u64,
 }
 
@@ -19,19 +21,19 @@ impl LedgerRange {
     }
 }
 
-/// The entries of a topic that exist, in the order of their positions. Ledgers without entries are not listed.
+/// The existing entries of a topic, in position order. Empty ledgers are omitted.
 ///
-/// Every question costs at most the logarithm of the number of ledgers.
+/// Every lookup is at most logarithmic in the number of ledgers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EntryRanges {
     ledgers: VecDeque<LedgerRange>,
-    /// The last entry ever known here, trimmed or not: what is behind it never existed.
+    /// The last entry ever seen, even if trimmed. No later position has existed.
     end: Option<Position>,
 }
 
 impl EntryRanges {
-    /// From the ledgers that hold entries, each with its last entry, as `LogReply::Opened` lists them.
-    /// Their order does not matter; ledgers without entries (last entry below 0) are left out.
+    /// Builds the ranges from `(ledger id, last entry id)` pairs in any order, as listed by
+    /// `LogReply::Opened`. Empty ledgers (negative last entry id) are ignored.
     #[must_use]
     pub fn new(mut ledgers: Vec<(i64, i64)>) -> EntryRanges {
         ledgers.sort_unstable();
@@ -44,14 +46,16 @@ impl EntryRanges {
         ranges
     }
 
-    /// An entry was stored; all before it in its ledger exist too. Entries are told in order: a new ledger
-    /// says that the one before is sealed where it stands. Telling an entry twice changes nothing.
+    /// Records a stored entry, and implicitly all earlier entries of its ledger. Entries must be
+    /// reported in order: a new ledger seals the previous one. Reporting an entry twice has no
+    /// effect.
     ///
     /// # Panics
-    /// If the entry lies in a ledger before the last one, and did not exist.
+    /// If a new entry belongs to a ledger before the last one.
     pub fn on_stored(&mut self, position: Position) {
         if self.end.is_some_and(|end| position <= end) {
-            // Invariant: a log answers appends in order, so an older position is one already told.
+            // Invariant: the log completes appends in order, so an older position was already
+            // reported.
             assert!(
                 self.contains(position) || self.first().is_none_or(|first| position < first),
                 "entry {position} was stored in a ledger that was sealed before it"
@@ -73,7 +77,7 @@ impl EntryRanges {
         self.end = Some(position);
     }
 
-    /// The ledgers before the one of `first` are gone.
+    /// Removes all ledgers before the ledger of `first`.
     pub fn on_trimmed(&mut self, first: Position) {
         while self
             .ledgers
@@ -84,7 +88,7 @@ impl EntryRanges {
         }
     }
 
-    /// It will be asked about its newest entries soon; see [`shelving::prefetch()`].
+    /// Prefetches the newest ledger's range into the CPU cache; see [`shelving::prefetch()`].
     pub fn prefetch(&self) {
         self.ledgers
             .back()
@@ -108,15 +112,15 @@ impl EntryRanges {
             .map(|range| Position::new(range.ledger, range.last))
     }
 
-    /// Where the mark of a cursor stands that wants nothing but what is still to come: the last entry ever
-    /// stored, or (-1, -1) where there was none.
+    /// The mark-delete position of a cursor that starts at the latest position: the last entry ever
+    /// stored, or (-1, -1) if there was none.
     #[must_use]
     pub fn end(&self) -> Position {
         self.end.unwrap_or(Position::EARLIEST)
     }
 
-    /// Where the mark of a cursor stands that wants everything: before the first entry, or at the
-    /// [`EntryRanges::end`] where there is none.
+    /// The mark-delete position of a cursor that starts at the earliest position: just before the
+    /// first entry, or [`EntryRanges::end`] if there is none.
     #[must_use]
     pub fn start(&self) -> Position {
         self.first().map_or_else(|| self.end(), Position::before)
@@ -135,7 +139,7 @@ impl EntryRanges {
             .is_some_and(|last| (0..=last).contains(&position.entry))
     }
 
-    /// The last entry of a ledger that holds entries.
+    /// The last entry id of a ledger, or `None` if the ledger is empty or unknown.
     #[must_use]
     pub fn last_of(&self, ledger: i64) -> Option<i64> {
         let range = self.ledgers.get(self.index_from(ledger))?;
@@ -188,7 +192,7 @@ impl EntryRanges {
         self.at_or_before(position.before())
     }
 
-    /// The entry that has `n` others between itself and `after`.
+    /// The `n`th entry after `after`, counting from 0.
     #[must_use]
     pub fn nth_after(&self, after: Position, n: u64) -> Option<Position> {
         let number = self.count_to(after).checked_add(n)?;
@@ -200,8 +204,8 @@ impl EntryRanges {
         Some(Position::new(range.ledger, entry))
     }
 
-    /// The position a mark takes so that this entry is the first one not acknowledged: the entry number
-    /// before it, which for the first entry of a ledger is -1, as in Pulsar.
+    /// The mark-delete position that makes this entry the first unacknowledged one. As in Pulsar,
+    /// its entry id is -1 for the first entry of a ledger.
     #[must_use]
     pub fn before(&self, position: Position) -> Position {
         position.before()
@@ -213,7 +217,7 @@ impl EntryRanges {
         self.count_to(up_to).saturating_sub(self.count_to(after))
     }
 
-    /// Entries up to and including this position, trimmed ones included unless all ledgers up to it are gone.
+    /// Prefix sum of the entries up to and including the position. Only differences are meaningful.
     fn count_to(&self, position: Position) -> u64 {
         let at = self.index_from(position.ledger);
         match self.ledgers.get(at) {
@@ -228,7 +232,7 @@ impl EntryRanges {
         }
     }
 
-    /// The index of the first ledger listed whose id is this or a higher one.
+    /// The index of the first ledger with an id of at least `ledger`.
     fn index_from(&self, ledger: i64) -> usize {
         self.ledgers.partition_point(|range| range.ledger < ledger)
     }

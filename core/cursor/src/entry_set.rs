@@ -1,41 +1,43 @@
-//! A set of entry numbers of one ledger, of any size and with any number of holes: runs where they are few,
-//! bits where they would be many. A question costs the logarithm of the number of runs and blocks.
+//! A set of entry ids of one ledger, with no limit on size or holes. It stores runs, and bitmaps
+//! where runs would be numerous. Lookups are logarithmic in the number of runs and blocks.
 
 use std::collections::BTreeMap;
 
 use crate::block::{BLOCK, Block};
 
-/// Runs that may begin in one block before bits take their place: about as large as the bits.
+/// A block becomes a bitmap when more runs than this start in it. At this point both take about the
+/// same memory.
 const RUNS_PER_BLOCK_MAX: usize = 32;
 
-/// What lies at a number, up to the next number listed.
+/// A run or bitmap, starting at its key in the map.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Node {
-    /// All numbers up to and including this one.
+    /// All ids up to and including this one.
     Run(i64),
-    /// Some of the block that begins here: neither none of it nor all.
+    /// A block that is neither empty nor full.
     Bits(Box<Block>),
 }
 
-/// A part of a set as it is kept, for writing it down.
+/// A borrowed view of one node, for encoding.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Part<'a> {
     /// All of `first..=last`.
     Run { first: i64, last: i64 },
-    /// Some of a block that begins at `base`.
+    /// A bitmap that starts at `base`.
     Bits { base: i64, block: &'a Block },
 }
 
-/// Entry numbers (0 or higher) of one ledger.
+/// A set of non-negative entry ids of one ledger.
 #[derive(Clone, Debug, Default)]
 pub struct EntrySet {
-    /// By first number. Nodes do not overlap; runs do not touch each other (but may touch blocks).
+    /// Keyed by first id. Nodes do not overlap. A run may be adjacent to a block, but not to
+    /// another run.
     nodes: BTreeMap<i64, Node>,
     count: u64,
 }
 
 impl PartialEq for EntrySet {
-    /// The same numbers, however they are kept.
+    /// Compares contents regardless of representation.
     fn eq(&self, other: &EntrySet) -> bool {
         self.count == other.count && self.runs().eq(other.runs())
     }
@@ -44,19 +46,19 @@ impl PartialEq for EntrySet {
 impl Eq for EntrySet {}
 
 impl EntrySet {
-    /// How many numbers are in the set.
+    /// The number of ids in the set.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether it is empty.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// Whether this number is in the set.
+    /// Whether the set contains the id.
     #[must_use]
     pub fn contains(&self, entry: i64) -> bool {
         match self.node_at(entry) {
@@ -66,10 +68,11 @@ impl EntrySet {
         }
     }
 
-    /// The lowest number from `from` on that is not in the set.
+    /// The lowest id at or after `from` that is not in the set.
     #[must_use]
     pub fn next_absent(&self, mut from: i64) -> i64 {
-        // At most four turns: bits, a run, bits - and in each block something is absent.
+        // At most four iterations: no block is full, so the longest sequence is bitmap, run,
+        // bitmap.
         while let Some((start, node)) = self.node_at(from) {
             match node {
                 Node::Run(last) => from = last + 1,
@@ -82,7 +85,7 @@ impl EntrySet {
         from
     }
 
-    /// The lowest number from `from` on that is in the set.
+    /// The lowest id at or after `from` that is in the set.
     #[must_use]
     pub fn next_present(&self, from: i64) -> Option<i64> {
         match self.node_at(from) {
@@ -101,7 +104,7 @@ impl EntrySet {
         }
     }
 
-    /// Adds `first..=last`; says how many of them were new.
+    /// Inserts `first..=last` and returns the number of new ids.
     pub fn insert(&mut self, first: i64, last: i64) -> u64 {
         let before = self.count;
         let mut from = first;
@@ -118,7 +121,7 @@ impl EntrySet {
         self.count - before
     }
 
-    /// Adds the numbers from `base` on whose bits are set.
+    /// Inserts `base + i` for every set bit `i` of `word`.
     pub fn insert_word(&mut self, base: i64, mut word: u64) {
         while word != 0 {
             let low = word.trailing_zeros();
@@ -128,7 +131,7 @@ impl EntrySet {
         }
     }
 
-    /// Removes the numbers up to and including `up_to`; says how many there were.
+    /// Removes all ids at or before `up_to` and returns their number.
     pub fn remove_to(&mut self, up_to: i64) -> u64 {
         let before = self.count;
         while let Some(mut node) = self.nodes.first_entry() {
@@ -159,7 +162,7 @@ impl EntrySet {
         before - self.count
     }
 
-    /// Removes the numbers from `from` on; says how many there were.
+    /// Removes all ids at or after `from` and returns their number.
     pub fn remove_from(&mut self, from: i64) -> u64 {
         let before = self.count;
         while let Some(mut node) = self.nodes.last_entry() {
@@ -190,7 +193,7 @@ impl EntrySet {
         before - self.count
     }
 
-    /// The runs of the set in order, first and last number of each. They neither overlap nor touch.
+    /// The runs as `(first, last)`, in order. They neither overlap nor touch.
     pub fn runs(&self) -> impl Iterator<Item = (i64, i64)> + '_ {
         let mut from = 0;
         std::iter::from_fn(move || {
@@ -200,18 +203,18 @@ impl EntrySet {
         })
     }
 
-    /// The set as it is kept, in order.
+    /// The stored runs and bitmaps, in order.
     pub(crate) fn parts(&self) -> impl Iterator<Item = Part<'_>> {
         self.nodes.iter().map(part)
     }
 
-    /// The same, from the part that spans this number on, or the next one.
+    /// Like `parts`, starting with the part that covers or follows `entry`.
     pub(crate) fn parts_from(&self, entry: i64) -> impl Iterator<Item = Part<'_>> {
         let from = self.node_at(entry).map_or(entry, |(start, _)| start);
         self.nodes.range(from..).map(part)
     }
 
-    /// The block that spans this number, and where it begins, if it is kept as bits.
+    /// The bitmap covering `entry`, if any, and its first id.
     pub(crate) fn bits_of(&self, entry: i64) -> Option<(i64, &Block)> {
         match self.node_at(entry) {
             Some((start, Node::Bits(block))) => Some((start, block)),
@@ -219,7 +222,7 @@ impl EntrySet {
         }
     }
 
-    /// Adds what is in a block of another set.
+    /// Inserts all ids of another set's block.
     pub(crate) fn merge_block(&mut self, base: i64, other: &Block) {
         let Some(Node::Bits(block)) = self.nodes.get_mut(&base) else {
             for (first, last) in other.runs() {
@@ -237,7 +240,7 @@ impl EntrySet {
         }
     }
 
-    /// The node that spans this number, and where it begins.
+    /// The node covering `entry` and its first id.
     fn node_at(&self, entry: i64) -> Option<(i64, &Node)> {
         count_step();
         let (start, node) = self.nodes.range(..=entry).next_back()?;
@@ -248,7 +251,7 @@ impl EntrySet {
         (entry <= last).then_some((*start, node))
     }
 
-    /// Where the block begins that spans this number, if it is kept as bits.
+    /// The first id of the bitmap covering `entry`, if any.
     fn bits_at(&self, entry: i64) -> Option<i64> {
         match self.node_at(entry) {
             Some((start, Node::Bits(_))) => Some(start),
@@ -256,14 +259,14 @@ impl EntrySet {
         }
     }
 
-    /// Where the first block kept as bits begins that lies after `from` and not after `last`.
+    /// The first id of the first bitmap that starts in `from..=last`.
     fn next_bits(&self, from: i64, last: i64) -> Option<i64> {
-        // The runs passed on the way are about to be swallowed by the one that is added.
+        // The scan is amortized: the runs it skips are about to be merged into the new run.
         let mut after = self.nodes.range(from..=last);
         after.find_map(|(start, node)| matches!(node, Node::Bits(_)).then_some(*start))
     }
 
-    /// Adds `from..=to`, which lies in the block of bits at `start`. Answers `to`.
+    /// Inserts `from..=to`, which must be within the bitmap at `start`. Returns `to`.
     fn insert_bits(&mut self, start: i64, from: i64, to: i64) -> i64 {
         if let Some(Node::Bits(block)) = self.nodes.get_mut(&start) {
             self.count += block.insert(offset(start, from), offset(start, to));
@@ -277,7 +280,7 @@ impl EntrySet {
         to
     }
 
-    /// Adds `from..=to`, where nothing is kept as bits. Answers `to`.
+    /// Inserts `from..=to`, which must not overlap a bitmap. Returns `to`.
     fn insert_run(&mut self, from: i64, to: i64) -> i64 {
         let (mut low, mut high, mut known) = (from, to, 0);
         if let Some(Node::Run(last)) = self.nodes.get(&(to + 1)) {
@@ -302,7 +305,7 @@ impl EntrySet {
         to
     }
 
-    /// Keeps a block as bits if too many runs begin in it.
+    /// Converts a block to a bitmap if too many runs start in it.
     fn convert_to_bitmap_if_dense(&mut self, start: i64) {
         let end = start + BLOCK - 1;
         if self
@@ -318,7 +321,7 @@ impl EntrySet {
         if let Some((_, Node::Run(last))) = self.nodes.range_mut(..start).next_back()
             && *last >= start
         {
-            // Not beyond the block: other runs begin in it.
+            // This run ends inside the block, because other runs start there.
             block.insert(0, offset(start, *last));
             *last = start - 1;
         }
@@ -348,9 +351,9 @@ fn part<'a>((first, node): (&i64, &'a Node)) -> Part<'a> {
     }
 }
 
-/// How far a number lies behind the first of its block.
+/// The offset of `entry` in the block that begins at `start`.
 fn offset(start: i64, entry: i64) -> usize {
-    // Invariant: callers ask for numbers of the block only.
+    // Invariant: callers only pass ids inside the block.
     assert!(
         (0..BLOCK).contains(&(entry - start)),
         "entry {entry} is not in the block that begins at {start}"
@@ -358,12 +361,12 @@ fn offset(start: i64, entry: i64) -> usize {
     (entry - start) as usize
 }
 
-/// How many numbers `first..=last` are, none if `last` lies before.
+/// The length of `first..=last`, or 0 if the range is empty.
 fn length(first: i64, last: i64) -> u64 {
     (last - first + 1).max(0).unsigned_abs()
 }
 
-/// One node was looked at: what tests count instead of time.
+/// Counts one node visit. Tests measure visits instead of time.
 fn count_step() {
     #[cfg(test)]
     steps::add();
@@ -379,7 +382,7 @@ pub(crate) mod steps {
         STEPS.with(|steps| steps.set(steps.get() + 1));
     }
 
-    /// How many nodes were looked at meanwhile.
+    /// Returns the number of nodes that `action` visits.
     pub(crate) fn count(action: impl FnOnce()) -> u64 {
         let before = STEPS.with(Cell::get);
         action();

@@ -81,7 +81,7 @@ proptest! {
         let mut reader = Reader::new(&written);
         prop_assert_eq!(reader.entry_set("set"), Ok(set));
         prop_assert_eq!(reader.end(), Ok(()));
-        // A block of bits may cut a run that passes through it.
+        // A bitmap block may split a run that crosses it.
         let cuts = 4 * 6;
         let as_runs: usize = 3 + runs.len() * 6 + cuts;
         let as_bits = 3 + 18 + naive.last().map_or(0, |last| *last as usize / 8 + 8);

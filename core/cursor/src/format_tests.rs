@@ -1,4 +1,4 @@
-//! The stored forms byte by byte: what a released version has written must be read for ever.
+//! Golden bytes of the storage formats. Data written by a released version must stay readable.
 
 use hulse_events::log::CursorRecord;
 use hulse_model::{AckSet, Position};
@@ -13,7 +13,7 @@ fn at(ledger: i64, entry: i64) -> Position {
 const SNAPSHOT: &[u8] = &[
     0x01,                                   // snapshot, version 1
     0,                                      // sequence 0
-    6, 1,                                   // mark 3:-1
+    6, 1,                                   // mark-delete 3:-1
     1,                                      // ledgers
     10, 2,                                  //   ledger 5, two parts
     4, 1,                                   //     from 2: 2..=3
@@ -30,10 +30,10 @@ const SNAPSHOT: &[u8] = &[
 const DELTA: &[u8] = &[
     0x81,                                   // delta, version 1
     1,                                      // sequence 1
-    1, 6, 2,                                // mark 3:1
+    1, 6, 2,                                // mark-delete 3:1
     1,                                      // ledgers
     10, 1,                                  //   ledger 5, one part
-    1, 3, 0x51, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55, //  three words from entry 0: every second, 2 and 82 were
+    1, 3, 0x51, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55, //  three words from entry 0: even ids except 2 and 82
           0x55, 0x55, 0x51, 0x55, 0x55, 0x55, 0x55, 0x55,
           0x55, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55, 0x55,
     1,                                      // batches
@@ -72,7 +72,7 @@ fn snapshot_matches_golden_bytes() {
 fn delta_matches_golden_bytes() {
     let ranges = EntryRanges::new(vec![(3, 9), (5, 199)]);
     let Ok(mut written) = Cursor::restore(SNAPSHOT, &[]) else {
-        panic!("the snapshot reads")
+        panic!("the snapshot should decode")
     };
     assert!(
         written
@@ -101,7 +101,7 @@ fn delta_matches_golden_bytes() {
 const SNAPSHOT_WITH_SPANS: &[u8] = &[
     0x02,                                   // snapshot, version 2
     1,                                      // sequence 1
-    6, 1,                                   // mark 3:-1
+    6, 1,                                   // mark-delete 3:-1
     2, 10, 16, 20, 22,                      // spans: 5 to 8, 10 to 11
     1,                                      // ledgers
     24, 1, 0, 0,                            //   ledger 12, one part: entry 0

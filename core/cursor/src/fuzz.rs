@@ -1,4 +1,4 @@
-//! Any bytes as a saved cursor: refused or restored, never a panic. Driven by a bounded test here.
+//! Fuzz target: restoring a cursor from arbitrary bytes must not panic. A bounded test drives it.
 
 use bytes::Bytes;
 use hulse_model::{AckSet, Position};
@@ -6,8 +6,8 @@ use hulse_model::{AckSet, Position};
 use crate::cursor::Cursor;
 use crate::entry_ranges::EntryRanges;
 
-/// Splits the bytes into a snapshot and deltas (a length of two bytes before each), restores them, and uses
-/// the cursor that comes of it.
+/// Splits the input into a snapshot and deltas (each with a two-byte length prefix), restores them
+/// and exercises the resulting cursor.
 pub fn fuzz_restore(data: &[u8]) {
     let mut pieces = pieces(data).into_iter();
     let snapshot = pieces.next().unwrap_or_default();
@@ -49,14 +49,13 @@ fn pieces(mut data: &[u8]) -> Vec<Bytes> {
     pieces
 }
 
-/// What is written reads the same.
 fn assert_round_trip(cursor: &Cursor) {
     let bytes = cursor.snapshot_bytes();
     let again = Cursor::restore(&bytes, &[]);
     assert_eq!(again.as_ref().map(Cursor::state), Ok(cursor.state()));
 }
 
-/// The numbers agree with each other.
+/// Checks that the counts, holes and mark-delete position agree.
 fn assert_consistent(cursor: &Cursor, ranges: &EntryRanges) {
     let open: u64 = cursor
         .holes(ranges)

@@ -5,7 +5,7 @@ use hulse_model::{AckSet, Position};
 use crate::fuzz::fuzz_restore;
 use crate::{Cursor, EntryRanges};
 
-/// The same numbers on every run.
+/// A deterministic xorshift generator.
 struct Rng(u64);
 
 impl Rng {
@@ -21,7 +21,7 @@ impl Rng {
     }
 }
 
-/// A snapshot with some of everything, and two deltas.
+/// A snapshot with acks and properties of every kind, and two deltas.
 pub(crate) fn saved() -> (Bytes, Vec<Bytes>) {
     let ranges = EntryRanges::new(vec![(3, 9), (5, 4999), (8, 0)]);
     let mut cursor = Cursor::at(Position::new(3, 2));

@@ -1,8 +1,13 @@
-//! Owns: what is acknowledged of a topic by one subscription - the mark, the acks ahead of it, batch bits - and its saved form.
-//! Never: delivers, reads entries, or knows a read position, a consumer, a file or a clock.
-//! Told: which entries exist ([`EntryRanges`]), which are acknowledged, what was saved before.
-//! Says: what an ack changed, what is still to be delivered, and the record to save ([`hulse_events::log::CursorRecord`]).
-//! Read first: [`entry_ranges`], then [`cursor`], [`ack`], then [`entry_set`] and the stored forms [`snapshot`] and [`delta`].
+//! The acknowledgement state of one subscription: the mark-delete position, individually
+//! acknowledged entries, batch index acks, and their serialization.
+//!
+//! The caller supplies the existing entries ([`EntryRanges`]), acks and previously saved records.
+//! The cursor reports what an ack changed, which entries remain unacknowledged, and the next record
+//! to persist ([`hulse_events::log::CursorRecord`]). It does no I/O or dispatch and has no read
+//! position, consumers or clock.
+//!
+//! Start with [`entry_ranges`], then [`cursor`], [`ack`], [`entry_set`] and the storage formats
+//! [`snapshot`] and [`delta`].
 
 pub mod ack;
 mod block;
@@ -47,7 +52,8 @@ mod set_ops_tests;
 #[cfg(test)]
 mod size_tests;
 
-/// Property tests see the same cases on every run; `PROPTEST_RNG_SEED` and `PROPTEST_CASES` are for a longer look.
+/// Makes property tests deterministic. Set `PROPTEST_RNG_SEED` and `PROPTEST_CASES` to explore more
+/// cases.
 #[cfg(test)]
 fn seeded(cases: u32) -> proptest::test_runner::Config {
     let mut config = proptest::test_runner::Config {

@@ -1,5 +1,5 @@
-//! The cursor against the plainest model there is: a set of acknowledged messages, and records that are
-//! saved, lost or left in flight when the machine dies.
+//! Checks the cursor against a simple model: a set of acknowledged messages, and records that are
+//! saved, lost or in flight during a crash.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -79,7 +79,7 @@ fn steps() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What a log keeps of a cursor.
+/// The cursor records stored by the log.
 #[derive(Clone)]
 struct StoredRecords {
     snapshot: Bytes,
@@ -107,12 +107,13 @@ struct Fixture {
     entries: BTreeMap<Position, u32>,
     acked: Messages,
     persisted: StoredRecords,
-    /// Acknowledged when the last kept record was taken; what the kept records say exactly, unless one before failed.
+    /// The acks at the time the last stored record was taken. Matches the stored records exactly
+    /// unless an earlier save failed.
     persisted_acked: Messages,
     exact: bool,
-    /// Records under way, with what was acknowledged when each was taken.
+    /// Records being saved, each with the acks at the time it was taken.
     in_flight: VecDeque<(CursorRecord, Messages)>,
-    /// Everything that any ack ever named.
+    /// Every message that was ever acknowledged.
     ever_acked: Messages,
 }
 
@@ -137,7 +138,7 @@ impl Fixture {
     }
 
     fn pick(&self, pick: usize) -> (Position, u32) {
-        // The log keeps the last entry in this world, so there is one to pick.
+        // The model never trims the last entry, so `entries` is not empty.
         let index = pick % self.entries.len();
         self.entries
             .iter()
@@ -159,7 +160,7 @@ impl Fixture {
             .count()
     }
 
-    /// Acknowledges in the model; answers how many entries that completed, and messages of `named`.
+    /// Returns the number of completed entries and of newly acknowledged messages in `named`.
     fn ack_in_model(
         &mut self,
         messages: impl IntoIterator<Item = (Position, u32)>,
@@ -298,7 +299,7 @@ impl Fixture {
         assert_eq!(self.cursor, before);
     }
 
-    /// The ledgers before the first entry not acknowledged go, but never the last one.
+    /// Trims the ledgers before the first unacknowledged entry, but never the last ledger.
     fn trim(&mut self) {
         let first = self
             .cursor
@@ -320,7 +321,7 @@ impl Fixture {
         }
     }
 
-    /// It fails, and so do all behind it: the log may have kept it or not, and the cursor must not care.
+    /// Fails all records in flight. The cursor must be correct whether or not the log stored them.
     fn save_failed(&mut self, stored: bool) {
         let failed: Vec<_> = self.in_flight.drain(..).collect();
         if failed.is_empty() {
@@ -340,7 +341,7 @@ impl Fixture {
         assert!(self.cursor.is_dirty());
     }
 
-    /// The machine dies: some of the records in flight are on disk, in order.
+    /// Simulates a crash in which the first `survive` records in flight reach the disk.
     fn crash(&mut self, survive: usize) {
         for _ in 0..survive {
             self.saved();
@@ -366,7 +367,7 @@ impl Fixture {
         );
         assert!(
             restored.is_subset(&self.ever_acked),
-            "an ack appeared that nobody made"
+            "restored an ack that was never made"
         );
         if self.exact {
             assert_eq!(
@@ -377,7 +378,7 @@ impl Fixture {
         self.acked = restored;
     }
 
-    /// Everything the cursor says is acknowledged.
+    /// All messages that the cursor reports as acknowledged.
     fn read(&self) -> Messages {
         let cursor = &self.cursor;
         let all = self
@@ -414,7 +415,7 @@ impl Fixture {
         assert_eq!(
             self.ranges.next_valid(cursor.mark_delete()),
             open.first().copied(),
-            "the mark is where it can be"
+            "the mark-delete position is fully advanced"
         );
         assert_eq!(cursor.backlog(&self.ranges), open.len() as u64);
         let holes = cursor.holes(&self.ranges);

@@ -1,4 +1,4 @@
-//! From a cursor to the records that are saved, and back.
+//! Converts a cursor to persisted records and back.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use crate::cursor::Cursor;
 use crate::entry_ranges::EntryRanges;
 use crate::{delta, snapshot, spans};
 
-/// Deltas of this size in sum are kept before a snapshot replaces them, or of the last snapshot's size if
-/// that is larger: so the bytes written are at most twice those of the changes.
+/// A snapshot replaces the deltas once their total size exceeds both this value and the size of the
+/// last snapshot. This bounds write amplification to a factor of two.
 pub const DELTAS_BYTES_MIN: usize = 16 * 1024;
 
 impl Cursor {
-    /// The cursor that was saved: the newest snapshot and the deltas after it. Deltas the snapshot contains
-    /// already change nothing. To be followed by [`Cursor::clamp`].
+    /// Restores a cursor from its latest snapshot and the following deltas. Deltas already
+    /// contained in the snapshot are ignored. Call [`Cursor::clamp`] afterwards.
     ///
     /// # Errors
-    /// If the bytes are damaged, or of a newer form.
+    /// If the data is corrupt or has a newer format.
     pub fn restore(snapshot: &[u8], deltas: &[Bytes]) -> Result<Cursor, CursorError> {
         let mut cursor = snapshot::decode(snapshot)?;
         let snapshot_sequence = cursor.save_state.sequence;
@@ -41,14 +41,15 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Whether there is something to save.
+    /// Whether the cursor has unsaved changes.
     #[must_use]
     pub fn is_dirty(&self) -> bool {
         self.save_state.snapshot_due || !self.changes.is_empty()
     }
 
-    /// All that changed since the last record was taken; `None` if nothing did. Mostly a delta; a snapshot
-    /// where the deltas have outgrown the last one; the state anew after a save that failed, and after a seek.
+    /// Takes the changes since the last record, or `None` if there are none. The record is usually
+    /// a delta. It is a snapshot when the deltas have outgrown the last one, and replaces the whole
+    /// state after a failed save or a seek.
     pub fn take_record(&mut self, ranges: &EntryRanges) -> Option<CursorRecord> {
         if !self.is_dirty() {
             return None;
@@ -83,18 +84,19 @@ impl Cursor {
         })
     }
 
-    /// A record taken was not saved, or perhaps not: the next one is a snapshot.
+    /// Reports that saving a record failed or has an unknown outcome. The next record will be a
+    /// snapshot.
     pub fn save_failed(&mut self) {
         self.require_snapshot();
     }
 
-    /// The whole state, to create the saved cursor with. Later records count from here.
+    /// Encodes the whole state, for creating the persisted cursor. Later records build on it.
     #[must_use]
     pub fn snapshot_bytes(&self) -> Bytes {
         snapshot::encode(self, self.save_state.sequence, &self.spans, |_| true)
     }
 
-    /// The properties that clients set with their acks, and the broker for itself.
+    /// The integer properties, set by client acks or by the broker.
     #[must_use]
     pub fn properties(&self) -> &BTreeMap<String, i64> {
         &self.properties
@@ -123,27 +125,28 @@ impl Cursor {
         }
     }
 
-    /// The properties of the subscription that are texts.
+    /// The subscription's string properties.
     #[must_use]
     pub fn string_properties(&self) -> &BTreeMap<String, String> {
         &self.string_properties
     }
 
-    /// The same with these text properties, for a cursor that was not saved yet.
+    /// Adds string properties to a cursor that has not been saved yet.
     #[must_use]
     pub fn with_string_properties(mut self, properties: &[(String, String)]) -> Cursor {
         self.string_properties.extend(properties.iter().cloned());
         self
     }
 
-    /// Sets a text property, or removes it (`None`).
+    /// Sets a string property, or removes it (`None`).
     pub fn set_string_property(&mut self, name: &str, value: Option<String>) {
         if set(&mut self.string_properties, name, value) && self.is_durable() {
             self.changes.string_properties.insert(name.to_owned());
         }
     }
 
-    /// What records tell one by one may contradict each other: the mark wins over the rest, whole entries over batches.
+    /// Resolves overlaps between restored records: the mark-delete position supersedes individual
+    /// acks, which supersede batch index acks.
     fn normalize(&mut self) {
         self.prune_to_mark_delete();
         let done: Vec<_> = self
@@ -166,7 +169,7 @@ impl Cursor {
     }
 }
 
-/// Sets or removes; says whether that changed anything.
+/// Sets or removes a property. Returns whether the map changed.
 fn set<V: PartialEq>(properties: &mut BTreeMap<String, V>, name: &str, value: Option<V>) -> bool {
     if properties.get(name) == value.as_ref() {
         return false;

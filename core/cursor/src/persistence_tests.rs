@@ -30,7 +30,7 @@ fn delta(cursor: &mut Cursor) -> Bytes {
 fn snapshot(cursor: &mut Cursor) -> Bytes {
     match cursor.take_record(&ranges()) {
         Some(CursorRecord::Reset(bytes)) => bytes,
-        other => panic!("the state anew was expected, not {other:?}"),
+        other => panic!("expected a full state replacement, got {other:?}"),
     }
 }
 
@@ -129,8 +129,8 @@ fn snapshot_replaces_deltas_that_outgrow_it() {
                 );
                 (since, snapshots, size) = (0, snapshots + 1, bytes.len());
             }
-            Some(CursorRecord::Reset(_)) => panic!("no ack takes anything back"),
-            None => panic!("an ack leaves something to save"),
+            Some(CursorRecord::Reset(_)) => panic!("an ack must not replace the whole state"),
+            None => panic!("an ack should produce a record"),
         }
     }
     assert!(snapshots >= 2, "{snapshots} snapshots");
@@ -146,7 +146,7 @@ fn restore_keeps_sequence_and_delta_size() {
         deltas.push(delta(&mut cursor));
     }
     let Ok(mut restored) = Cursor::restore(&first, &deltas) else {
-        panic!("what was written reads")
+        panic!("the records should decode")
     };
     assert_eq!(
         restored.save_state,
@@ -165,7 +165,7 @@ fn restore_keeps_sequence_and_delta_size() {
 fn clamped_mark_delete_is_persisted() {
     let cursor = Cursor::at(at(5, 60_000));
     let Ok(mut restored) = Cursor::restore(&cursor.snapshot_bytes(), &[]) else {
-        panic!("it reads")
+        panic!("the snapshot should decode")
     };
     restored.clamp(&ranges());
     let again = Cursor::restore(&snapshot(&mut restored), &[]);
@@ -230,7 +230,7 @@ fn delta_omits_acks_covered_by_mark_delete() {
 
 #[test]
 fn out_of_range_entry_ids_are_rejected() {
-    // Sequence 0, mark 0:0, one ledger 0 with one part: a run from entry 0 of the length that follows.
+    // Sequence 0, mark-delete 0:0, and ledger 0 with one run from entry 0, whose length follows.
     let head = [0x01, 0, 0, 0, 1, 0, 1, 0];
     let tail = [0, 0, 0];
     let restore = |length: &[u8]| {

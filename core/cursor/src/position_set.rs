@@ -1,4 +1,4 @@
-//! Entries acknowledged ahead of the mark, by ledger.
+//! A set of positions grouped by ledger, used for individually acknowledged entries.
 
 use std::collections::{BTreeMap, btree_map};
 
@@ -9,36 +9,36 @@ use crate::entry_set::EntrySet;
 /// Entries `first..=last` of one ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Run {
-    /// The ledger.
+    /// The ledger id.
     pub ledger: i64,
-    /// Its first entry.
+    /// The first entry id of the run.
     pub first: i64,
-    /// Its last entry.
+    /// The last entry id of the run, inclusive.
     pub last: i64,
 }
 
-/// A set of entries of several ledgers.
+/// A set of entry positions across ledgers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PositionSet {
-    /// No set in here is empty.
+    /// Contains no empty sets.
     ledgers: BTreeMap<i64, EntrySet>,
     count: u64,
 }
 
 impl PositionSet {
-    /// How many entries are in it.
+    /// The number of entries in the set.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
-    /// Whether it is empty.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ledgers.is_empty()
     }
 
-    /// Whether this entry is in it.
+    /// Whether the set contains the position.
     #[must_use]
     pub fn contains(&self, position: Position) -> bool {
         self.ledgers
@@ -46,7 +46,7 @@ impl PositionSet {
             .is_some_and(|set| set.contains(position.entry))
     }
 
-    /// The lowest entry number of the position's ledger, from the position on, that is not in it.
+    /// The lowest entry id at or after `from`, in the same ledger, that is not in the set.
     #[must_use]
     pub fn next_absent(&self, from: Position) -> i64 {
         self.ledgers
@@ -54,13 +54,13 @@ impl PositionSet {
             .map_or(from.entry, |set| set.next_absent(from.entry))
     }
 
-    /// The lowest entry number of the position's ledger, from the position on, that is in it.
+    /// The lowest entry id at or after `from`, in the same ledger, that is in the set.
     #[must_use]
     pub fn next_present(&self, from: Position) -> Option<i64> {
         self.ledgers.get(&from.ledger)?.next_present(from.entry)
     }
 
-    /// Adds entries; says how many of them were new.
+    /// Inserts a run and returns the number of new entries.
     pub fn insert(&mut self, run: Run) -> u64 {
         let added = self
             .ledgers
@@ -95,7 +95,7 @@ impl PositionSet {
         self.count = self.count.saturating_add(set.count() - before);
     }
 
-    /// Removes what lies at or before the position; says how many entries that were.
+    /// Removes all entries at or before `up_to` and returns their number.
     pub fn remove_to(&mut self, up_to: Position) -> u64 {
         let mut removed = 0;
         while let Some(mut first) = self.ledgers.first_entry() {
@@ -133,7 +133,8 @@ impl PositionSet {
         })
     }
 
-    /// Keeps only entries that `last_of` (ledger → its last entry) says exist; says how many went.
+    /// Removes entries that do not exist according to `last_of` (ledger id to last entry id) and
+    /// returns their number.
     pub fn retain_existing(&mut self, last_of: impl Fn(i64) -> Option<i64>) -> u64 {
         let before = self.count;
         self.ledgers.retain(|ledger, set| {

@@ -12,7 +12,7 @@ fn ranges() -> EntryRanges {
     EntryRanges::new(vec![(3, 9), (5, 4), (8, 2)])
 }
 
-/// Somebody acked up to 5:2, 8:0 ahead of it and half of 8:1.
+/// Mark-delete position 5:2, with 8:0 and half of 8:1 acknowledged.
 fn cursor_with_acks() -> Cursor {
     let mut cursor = Cursor::at(at(5, 2));
     cursor.ack(&ranges(), at(8, 0), None, None).unwrap();
@@ -24,7 +24,7 @@ fn cursor_with_acks() -> Cursor {
     cursor
 }
 
-/// The first entry wanted after a seek there.
+/// The first unacknowledged entry after a seek to `target`.
 fn first_after(target: Position) -> Option<Position> {
     let mut cursor = cursor_with_acks();
     cursor.seek(&ranges(), target, None).unwrap();
@@ -76,7 +76,7 @@ fn seek_is_saved_as_snapshot() {
     let mut cursor = cursor_with_acks();
     cursor.seek(&ranges(), at(5, 1), Some(&half)).unwrap();
     let Some(CursorRecord::Reset(bytes)) = cursor.take_record(&ranges()) else {
-        panic!("the state anew");
+        panic!("expected a full state replacement");
     };
     let restored = Cursor::restore(&bytes, &[]).unwrap();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Two sets of entries seen together, block by block: what one has and the other lacks, where neither has anything.
+//! Block-wise operations on two entry sets: union, difference and searching for common gaps.
 
 use crate::block::{BLOCK, Block};
 use crate::codec::{CursorError, Reader, put_entry_set, put_number, put_signed};
@@ -15,7 +15,7 @@ impl PositionSet {
         }
     }
 
-    /// How many entries after this position it has that the other lacks.
+    /// The number of entries after `after` that are in this set but not in `other`.
     #[must_use]
     pub fn difference_count(&self, after: Position, other: &PositionSet) -> u64 {
         let empty = EntrySet::default();
@@ -31,7 +31,7 @@ impl PositionSet {
         counts.sum()
     }
 
-    /// The lowest entry number of the position's ledger, from the position on, that is in neither set.
+    /// The lowest entry id at or after `from`, in the same ledger, that is in neither set.
     #[must_use]
     pub fn next_absent_in_both(&self, other: &PositionSet, from: Position) -> i64 {
         match (
@@ -44,7 +44,7 @@ impl PositionSet {
         }
     }
 
-    /// The set as bytes: `number ledgers, each: signed id, entry set`, written as in `codec`.
+    /// Encodes the set as `number ledgers, each: signed id, entry set` (see `codec`).
     pub fn write(&self, out: &mut BytesMut) {
         put_number(out, self.ledgers().len() as u64);
         for (ledger, set) in self.ledgers() {
@@ -53,10 +53,10 @@ impl PositionSet {
         }
     }
 
-    /// Reads what [`PositionSet::write`] wrote.
+    /// Decodes the output of [`PositionSet::write`].
     ///
     /// # Errors
-    /// If the bytes are anything else.
+    /// If the data is malformed.
     pub fn read(bytes: &Bytes) -> Result<PositionSet, CursorError> {
         let mut reader = Reader::new(bytes);
         let mut all = PositionSet::default();
@@ -70,7 +70,7 @@ impl PositionSet {
 }
 
 impl EntrySet {
-    /// Adds all numbers of another set.
+    /// Adds all ids of another set.
     pub(crate) fn merge(&mut self, other: &EntrySet) {
         for part in other.parts() {
             match part {
@@ -80,7 +80,7 @@ impl EntrySet {
         }
     }
 
-    /// How many numbers from `from` on it has that the other lacks.
+    /// The number of ids at or after `from` that are in this set but not in `other`.
     fn difference_count(&self, from: i64, other: &EntrySet) -> u64 {
         let mut count = 0;
         for part in self.parts() {
@@ -106,7 +106,7 @@ impl EntrySet {
         count
     }
 
-    /// How many numbers of `first..=last` it has.
+    /// The number of ids in `first..=last` that are in the set.
     fn count_in(&self, first: i64, last: i64) -> u64 {
         let mut count = 0;
         for part in self.parts_from(first) {
@@ -135,7 +135,7 @@ impl EntrySet {
         count
     }
 
-    /// What it has of the block that begins at `base`.
+    /// The set's bitmap for the block that starts at `base`.
     fn block_at(&self, base: i64) -> Box<Block> {
         let mut found = Block::empty();
         for part in self.parts_from(base) {
@@ -162,14 +162,14 @@ impl EntrySet {
         found
     }
 
-    /// The lowest number from `from` on that is in neither set.
+    /// The lowest id at or after `from` that is in neither set.
     fn next_absent_in_both(&self, other: &EntrySet, mut from: i64) -> i64 {
         loop {
             let absent = other.next_absent(self.next_absent(from));
             if absent == self.next_absent(absent) {
                 return absent;
             }
-            // Where both have bits the two could take turns at every number.
+            // Two bitmaps could alternate at every id, so search them word by word.
             from = match (self.bits_of(absent), other.bits_of(absent)) {
                 (Some((base, one)), Some((_, other))) => {
                     match one.next_absent_in_both(other, (absent - base) as usize) {

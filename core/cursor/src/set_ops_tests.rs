@@ -1,4 +1,4 @@
-//! Two sets together, against sets of numbers.
+//! Checks the set operations against `BTreeSet`.
 
 use crate::position_set::{PositionSet, Run};
 use bytes::BytesMut;
@@ -6,7 +6,8 @@ use hulse_model::Position;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-/// Runs of two ledgers; where `step` is more than 1 only each such entry of a run.
+/// Generates `(ledger, first, length, step)` runs in two ledgers. Only every `step`th entry of a
+/// run is included.
 fn runs() -> impl Strategy<Value = Vec<(i64, i64, i64, i64)>> {
     proptest::collection::vec((0..2i64, 0..20_000i64, 0..6000i64, 1..4i64), 0..8)
 }

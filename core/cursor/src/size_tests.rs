@@ -1,4 +1,4 @@
-//! What a million holes cost: bytes stored, and nodes looked at (not time).
+//! The cost of a million ack holes, measured in stored bytes and visited nodes rather than time.
 
 use std::sync::LazyLock;
 
@@ -18,7 +18,7 @@ fn acked(cursor: &mut Cursor, ranges: &EntryRanges, entry: i64) {
     assert!(cursor.ack(ranges, at(entry), None, None).is_ok());
 }
 
-/// Every second of two million entries acknowledged.
+/// Two million entries with every second one acknowledged.
 static ALTERNATING_ACKS: LazyLock<(Cursor, EntryRanges)> = LazyLock::new(alternating_acks);
 
 fn alternating_acks() -> (Cursor, EntryRanges) {
@@ -114,7 +114,8 @@ fn all_acked_but_ten_entries_is_small() {
     assert!(stored < 1024, "{stored} bytes");
 }
 
-/// Fifty million entries in ledgers of Pulsar's size, between whose ids lie those of other topics.
+/// Fifty million entries in ledgers of Pulsar's default size, with ids interleaved with those of
+/// other topics.
 #[test]
 fn all_acked_but_a_few_holes_is_tiny_in_a_thousand_ledgers_too() {
     let id = |number: i64| 5_000_000 + number * 37;
@@ -160,7 +161,7 @@ fn bytes_written_are_proportional_to_acks() {
             Some(CursorRecord::Snapshot(bytes) | CursorRecord::Reset(bytes)) => {
                 snapshots += bytes.len()
             }
-            None => panic!("an ack leaves something to save"),
+            None => panic!("an ack should produce a record"),
         }
     }
     assert!(largest <= 20, "a delta of one ack has {largest} bytes");

@@ -1,11 +1,11 @@
-//! The whole state of a cursor as bytes.
+//! The snapshot format: the complete state of a cursor.
 //!
 //! ```text
 //! byte     0x01, or 0x02 if there are spans
 //! number   sequence: deltas up to this one are contained
-//! position mark
-//! number   spans, each:     signed first id, signed last id (only in 0x02; wholly acknowledged ledgers, see `spans`)
-//! number   ledgers, each:   signed id, entry set (acknowledged ahead of the mark)
+//! position mark-delete position
+//! number   spans, each:     signed first id, signed last id (only in 0x02; fully acknowledged ledgers, see `spans`)
+//! number   ledgers, each:   signed id, entry set (individually acknowledged)
 //! number   batches, each:   position, ack set (messages that remain)
 //! number   properties, each: text name, signed value
 //! number   texts, each:      text name, text value
@@ -21,13 +21,14 @@ use crate::codec::{
 use crate::cursor::Cursor;
 use crate::spans::Span;
 
-/// The newest form.
+/// The latest snapshot format version.
 pub const VERSION: u8 = 0x02;
 
-/// The form before it, written where it says all: older versions read it.
+/// The previous format. Written when there are no spans, so that older versions can read the
+/// snapshot.
 const VERSION_WITHOUT_SPANS: u8 = 0x01;
 
-/// `listed`: which ledgers are told one by one, beside `spans`.
+/// `listed` selects the ledgers whose entry sets are written in addition to `spans`.
 pub(crate) fn encode(
     cursor: &Cursor,
     sequence: u64,

@@ -1,7 +1,8 @@
-//! Ledgers that follow each other and are wholly acknowledged, as a snapshot tells them: by the first and the last.
+//! Consecutive fully acknowledged ledgers, stored in a snapshot as their first and last id.
 //!
-//! One forgotten message holds the mark while thousands of ledgers pass. So a snapshot grows with the holes, not with the
-//! backlog. Which ledgers lie between the two, and how long each is, the topic knows ([`EntryRanges`]).
+//! One unacknowledged message can pin the mark-delete position for thousands of ledgers. With
+//! spans, a snapshot grows with the number of holes, not with the backlog. The ledgers in a span
+//! and their lengths come from [`EntryRanges`].
 
 use std::ops::RangeInclusive;
 
@@ -10,10 +11,11 @@ use hulse_model::Position;
 use crate::entry_ranges::EntryRanges;
 use crate::position_set::{PositionSet, Run};
 
-/// Ids of ledgers. Those between them that are other topics' mean nothing.
+/// A range of ledger ids. Ids that belong to other topics are ignored.
 pub(crate) type Span = RangeInclusive<i64>;
 
-/// All spans of two ledgers or more, in order. The last ledger of the topic is in none: it may get more entries.
+/// Finds all spans of at least two ledgers, in order. The topic's last ledger is excluded because
+/// it may still grow.
 pub(crate) fn find(individually_acked: &PositionSet, ranges: &EntryRanges) -> Vec<Span> {
     let mut spans: Vec<Span> = Vec::new();
     let mut next_ledger = None;
@@ -35,13 +37,13 @@ pub(crate) fn find(individually_acked: &PositionSet, ranges: &EntryRanges) -> Ve
     spans
 }
 
-/// Whether one of these, which are in order, has that ledger.
+/// Whether any of the sorted `spans` contains the ledger.
 pub(crate) fn contains(spans: &[Span], ledger: i64) -> bool {
     let at = spans.partition_point(|span| *span.end() < ledger);
     spans.get(at).is_some_and(|span| span.contains(&ledger))
 }
 
-/// Adds the entries that a span stands for.
+/// Inserts all entries of the span's ledgers.
 pub(crate) fn expand(span: &Span, ranges: &EntryRanges, individually_acked: &mut PositionSet) {
     let mut next = ranges.at_or_after(Position::new(*span.start(), 0));
     while let Some(Position { ledger, .. }) = next

@@ -1,9 +1,9 @@
-//! What arrives at a dead-letter topic: what a client's own dead-letter producer would send there (Pulsar's
-//! `RetryMessageUtil` names the properties), one entry for each message. The payload is not made anew: as it was compressed
-//! or encrypted, so it stays.
+//! Builds the entries for a dead-letter topic, one per message, as a client-side dead-letter
+//! producer would (property names from Pulsar's `RetryMessageUtil`). Payloads keep their
+//! compression and encryption.
 //!
-//! A message out of a batch is taken out of it, which undoes the compression of the batch. One that cannot be taken out,
-//! because the batch is encrypted, damaged or far too large, goes with its whole batch.
+//! Batches are decompressed and split into single messages. A batch that is encrypted, corrupt or
+//! too large is published whole.
 
 use bytes::Bytes;
 use hulse_events::DeadLetterRequest;
@@ -13,33 +13,32 @@ use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::lenient;
 use hulse_pulsar_wire::proto::{CompressionType, KeyValue, MessageMetadata};
 
-/// Batches with more bytes than this are not opened. Clients make none larger than a message may be, 5 MB.
+/// Larger batches are not split. Clients limit batches to the maximum message size, 5 MB.
 const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Nor batches of more messages. Clients put a thousand into one; one that says nothing takes six bytes there, and some
-/// hundreds as an entry of its own.
+/// Batches with more messages are not split. Clients batch up to 1000; an empty message takes 6
+/// bytes in a batch but hundreds as its own entry.
 const BATCH_MESSAGES_MAX: u32 = 5000;
 
-/// What a message costs beside its payload when it is taken out of its batch: metadata, properties, a letter.
+/// Per-message overhead after splitting a batch: metadata, properties and the publish command.
 const ENTRY_OVERHEAD_BYTES: usize = 512;
 
 /// An entry for the dead-letter topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeadLetterEntry {
-    /// Its place in the batch that it comes from, 0 if there was none, after [`ProducerInfo::first_sequence_id`].
+    /// [`ProducerInfo::first_sequence_id`] plus the index in the original batch (0 if not batched).
     pub sequence_id: u64,
-    /// Messages in it.
+    /// Number of messages in the entry.
     pub messages: u32,
     pub entry: Bytes,
 }
 
-/// What stays the same for all messages of an entry.
+/// Values shared by all dead letters built from one entry.
 pub(crate) struct ProducerInfo<'a> {
-    /// The topic that gives it up.
+    /// The source topic.
     pub source: &'a TopicName,
     /// The producer's name.
     pub name: &'a str,
-    /// Of its messages.
     pub first_sequence_id: u64,
     /// Version of the schema at the dead-letter topic.
     pub schema_version: Option<Bytes>,
@@ -52,7 +51,7 @@ pub(crate) fn metadata_of(entry: &[u8]) -> Option<MessageMetadata> {
     lenient::message_metadata(headers.metadata).ok()
 }
 
-/// What goes to the dead-letter topic in place of an entry, in the order of its messages.
+/// Builds the dead-letter entries for one source entry, in message order.
 pub(crate) fn build_entries(
     request: &DeadLetterRequest,
     producer: &ProducerInfo<'_>,
@@ -60,7 +59,7 @@ pub(crate) fn build_entries(
     let body = &request.entry.body;
     let parts = EntryHeaders::parse(body).ok().zip(metadata_of(body));
     let Some((headers, metadata)) = parts else {
-        // Whoever reads it will find out what is wrong with it.
+        // Publish unparsable entries unchanged; the consumer will detect the problem.
         return vec![DeadLetterEntry {
             sequence_id: producer.first_sequence_id,
             messages: 1,
@@ -98,8 +97,8 @@ pub(crate) fn build_entries(
     messages.map(to_entry).collect()
 }
 
-/// What the messages of a batch take, bytes, when each is an entry of its own; `None`: it is no batch, or its messages are
-/// not taken out.
+/// Estimated size in bytes of a batch after splitting. `None` if the entry is not a batch or will
+/// not be split.
 pub(crate) fn unbatched_size(
     metadata: &MessageMetadata,
     request: &DeadLetterRequest,
@@ -107,7 +106,7 @@ pub(crate) fn unbatched_size(
 ) -> Option<usize> {
     let count = u32::try_from(metadata.num_messages_in_batch?).ok()?;
     let payload = metadata.uncompressed_size() as usize;
-    // Both names are in the name of the producer, and among the properties.
+    // Both names appear twice: in the producer name and in the properties.
     let names = 2 * (source.as_str().len() + request.subscription.len());
     let each = ENTRY_OVERHEAD_BYTES + names + metadata.schema_id().len();
     let repeated = each.saturating_mul(count as usize);
@@ -115,7 +114,7 @@ pub(crate) fn unbatched_size(
     (is_small && metadata.encryption_keys.is_empty()).then_some(payload + repeated)
 }
 
-/// The messages of a batch; `None`: they cannot be read.
+/// Returns `None` if the batch cannot be decoded.
 fn unpack_batch(metadata: &MessageMetadata, payload: &Bytes) -> Option<Vec<SingleMessage>> {
     let count = u32::try_from(metadata.num_messages_in_batch?).ok()?;
     let plain = match metadata.compression() {
@@ -130,8 +129,8 @@ fn unpack_batch(metadata: &MessageMetadata, payload: &Bytes) -> Option<Vec<Singl
     BatchIter::new(plain, count).collect::<Result<_, _>>().ok()
 }
 
-/// One message of a batch as an entry of its own. Of what the batch says it keeps only what is true of each: the rest may
-/// be megabytes, and there are thousands of messages.
+/// Encodes one batched message as its own entry. Copies only batch metadata that applies to each
+/// message: the rest can be megabytes and would be repeated thousands of times.
 fn unbatched_entry(
     index: u32,
     message: SingleMessage,
@@ -159,7 +158,7 @@ fn unbatched_entry(
     encode_entry(&metadata, &message.payload)
 }
 
-/// The metadata without what was true of the first sending only.
+/// Copies the metadata, replacing the fields specific to the original publish.
 fn republish_metadata(original: &MessageMetadata, producer: &ProducerInfo<'_>) -> MessageMetadata {
     MessageMetadata {
         producer_name: Some(producer.name.to_owned()),
@@ -177,8 +176,8 @@ fn republish_metadata(original: &MessageMetadata, producer: &ProducerInfo<'_>) -
     }
 }
 
-/// Expectation: these are how consumers of a dead-letter topic learn where a message comes from. What was there before,
-/// since the message came over a retry topic, stays.
+/// Expectation: dead-letter consumers identify a message's origin by these properties. Existing
+/// values, set by a retry topic, are kept.
 fn with_origin(
     mut properties: Vec<KeyValue>,
     request: &DeadLetterRequest,

@@ -48,7 +48,7 @@ fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> 
     build_entries(&request, &producer)
 }
 
-/// The metadata and payload of a copy whose checksum is right.
+/// Verifies the checksum and returns metadata and payload.
 fn read(copy: &DeadLetterEntry) -> (MessageMetadata, Bytes) {
     let headers = EntryHeaders::parse(&copy.entry).unwrap();
     assert!(headers.checksum.is_some());
@@ -101,7 +101,7 @@ fn message_is_preserved_and_gets_origin_properties() {
         properties: after.properties.clone(),
         ..before
     };
-    assert_eq!(after, expected, "everything else is as it was");
+    assert_eq!(after, expected, "other fields are unchanged");
 }
 
 /// A batch of three, compressed if wanted.
@@ -188,7 +188,7 @@ fn undecodable_batch_is_not_split() {
     }
 }
 
-/// A message that says nothing takes six bytes of its batch, and some hundreds by itself.
+/// An empty message takes 6 bytes in a batch but hundreds as its own entry.
 #[test]
 fn batch_over_message_limit_is_not_split() {
     let copies = |messages: u32| {
@@ -210,7 +210,7 @@ fn unparsable_entry_is_unchanged() {
     assert_eq!(entries_for(junk.clone(), None)[0].entry, junk);
 }
 
-/// Thousands of messages times what their batch says: a client could fill the memory with it.
+/// Otherwise a client could exhaust memory with large metadata on a large batch.
 #[test]
 fn batch_metadata_is_not_repeated_per_message() {
     let big = "x".repeat(1_000_000);
@@ -234,8 +234,12 @@ fn batch_metadata_is_not_repeated_per_message() {
     assert_eq!(copies.len(), 100);
     assert!(copies.iter().all(|copy| copy.entry.len() < 512));
     let (first, _) = read(&copies[0]);
-    assert_eq!(first.schema_id(), [1, 2], "this is true of each");
-    // It goes whole where even that is too much.
+    assert_eq!(
+        first.schema_id(),
+        [1, 2],
+        "the schema id is copied to each message"
+    );
+    // The batch is not split if the schema id is too large to repeat.
     let schema_id = Some(big.into());
     let copies = of(MessageMetadata {
         schema_id,

@@ -1,8 +1,10 @@
-//! Owns: messages on their way from one topic to another, which no client carries: dead letters.
-//! Never: decides what is given up, or forgets to answer. Keeps nothing that a crash would lose: the message stays where it is until it has arrived.
-//! Told: what a topic of its shard gives up, and the letters that the target writes back, as to any producer's session.
-//! Says: letters to topics, of any shard; and to who gave something up whether it has arrived.
-//! Read first: [`DeadLetterProducer`], then `copies`: what a dead letter looks like.
+//! Publishes dead letters from a source topic to its dead-letter topic, inside the broker.
+//!
+//! Topics decide which messages to dead-letter. This crate receives their requests, acts as a
+//! producer session on the target topic (on any shard), and always reports the outcome. It needs no
+//! durable state: the message stays in the source topic until its copy is stored.
+//!
+//! Start with [`DeadLetterProducer`]; `entry` defines the format of a dead letter.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

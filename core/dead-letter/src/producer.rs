@@ -1,8 +1,9 @@
-//! The courier of a shard. To topics it is a session that has a producer for each entry that it carries.
+//! The dead-letter producer of a shard. Topics see it as a session with one producer per entry in
+//! flight.
 //!
 //! ```text
-//!   Finding ─▶ Joining ─▶ (ReadingSchema ─▶ BringingSchema) ─▶ Publishing ─▶ Forwarded
-//!      any refusal, any loss of the producer on the way ─────────────────▶ Forwarded with an error
+//!   Lookup ─▶ AddingProducer ─▶ (ReadingSchema ─▶ RegisteringSchema) ─▶ Publishing ─▶ success
+//!      any rejection, or loss of the producer ──────────────────────────────────────▶ error
 //! ```
 
 use crate::entry::{DeadLetterEntry, ProducerInfo, build_entries, metadata_of, unbatched_size};
@@ -19,44 +20,44 @@ use hulse_model::{Now, RequestId, ShardId, TopicName};
 use hulse_pulsar_wire::proto::MessageMetadata;
 use std::collections::BTreeMap;
 
-/// Errands at a time. Who comes with more is told to try again.
+/// Maximum concurrent transfers. Further requests get `Busy`.
 const TRANSFERS_MAX: usize = 1000;
 
-/// What they may take together, bytes.
+/// Memory limit for all transfers of a shard, in bytes.
 pub const BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// What a courier is told.
+/// An input to the dead-letter producer.
 #[derive(Debug)]
 pub enum DeadLetterInput {
-    /// A topic of its shard gives something up.
+    /// A topic of this shard wants an entry dead-lettered.
     Request(TopicName, DeadLetterRequest),
-    /// A topic of its shard is about to close: what was not sent yet stays there.
+    /// A topic of this shard is closing: cancel its unsent transfers.
     Cancel(TopicName),
-    /// A topic, or a registry of schemas, wrote to it.
+    /// An event from a topic or a schema registry.
     Event(SessionEvent),
 }
 
-/// What a courier says.
+/// An output of the dead-letter producer.
 #[derive(Debug)]
 pub enum DeadLetterEffect {
-    /// Hand this to the topic's shard.
+    /// Send this command to the topic's shard.
     Command(ToTopic),
-    /// Tell the topic that gave something up.
+    /// Report the outcome to the source topic.
     Response(TopicName, DeadLetterResponse),
 }
 
-/// All errands of a shard.
+/// Runs the dead-letter transfers of a shard.
 #[derive(Debug)]
 pub struct DeadLetterProducer {
     shard: ShardId,
-    /// By the id of their producers, which is that of their requests, too.
+    /// Keyed by producer id, which is also the request id.
     transfers: BTreeMap<RequestId, Transfer>,
     bytes: usize,
     last_id: RequestId,
 }
 
 impl DeadLetterProducer {
-    /// Of this shard.
+    /// Creates the dead-letter producer of `shard`.
     #[must_use]
     pub fn new(shard: ShardId) -> DeadLetterProducer {
         DeadLetterProducer {
@@ -67,13 +68,13 @@ impl DeadLetterProducer {
         }
     }
 
-    /// Errands under way, and the bytes they carry. To be asked when nothing is under way; then there are none.
+    /// Transfers in flight plus their bytes. For leak checks: must be 0 when idle.
     #[must_use]
     pub fn leftover_state(&self) -> usize {
         self.transfers.len() + self.bytes
     }
 
-    /// Takes one input; what follows is added to `effects`, in order.
+    /// Handles one input and appends the resulting effects in order.
     pub fn handle(
         &mut self,
         now: Now,
@@ -105,7 +106,7 @@ impl DeadLetterProducer {
             };
             return effects.push(DeadLetterEffect::Response(source, response));
         }
-        // An entry may share its memory with everything that was read with it.
+        // Copy the entry so that it does not keep its whole read buffer alive.
         request.entry.body = Bytes::copy_from_slice(&request.entry.body);
         self.last_id += 1;
         let id = self.last_id;
@@ -138,7 +139,8 @@ impl DeadLetterProducer {
                 partitions,
             } => {
                 let text = format!(
-                    "it does not exist, and its namespace wants it to have {partitions} partitions: create it"
+                    "the topic does not exist and its namespace requires {partitions} \
+                     partitions; create it first"
                 );
                 self.finish(request_id, Err(text), effects);
             }
@@ -169,18 +171,18 @@ impl DeadLetterProducer {
             SessionEvent::Dropped { producer_id }
             | SessionEvent::CloseProducer { producer_id }
             | SessionEvent::UnloadedProducer { producer_id } => {
-                let text = "it was closed before the message was stored".to_owned();
+                let text = "the topic was closed before the message was stored".to_owned();
                 self.finish(producer_id, Err(text), effects);
             }
             SessionEvent::CheckLiveness { topic, token } => {
                 effects.push(self.command(&topic, TopicCommand::ConnectionAlive { token }));
             }
-            // Farewells, and what only those hear who ask for it.
+            // Close confirmations, and responses to commands that are never sent from here.
             _ => {}
         }
     }
 
-    /// Of several partitions each gets its share; what belongs together stays together.
+    /// Chooses a partition, if the target has any, and adds the producer.
     fn on_topic_found(
         &mut self,
         id: RequestId,
@@ -233,8 +235,9 @@ impl DeadLetterProducer {
         effects.push(self.schema_command(id, &schema_topic, SchemaRequest::Get { version }));
     }
 
-    /// A version means something at one topic only: the target is told the schema, and says which version it is there. Where
-    /// it has another schema already, the message goes without: consumers read it by their own.
+    /// Schema versions are per topic, so the schema is registered with the target to get its
+    /// version there. If the target's schema is incompatible, the message has no version and
+    /// consumers decode it with their own schema.
     fn on_schema(
         &mut self,
         now: Now,
@@ -306,7 +309,7 @@ impl DeadLetterProducer {
                 highest_sequence_id: None,
                 messages,
                 entry,
-                // A dead letter waits for nothing any more.
+                // Dead letters are never delayed.
                 deliver_at_ms: None,
             });
             effects.push(self.command(&target, command));
@@ -323,7 +326,7 @@ impl DeadLetterProducer {
         }
     }
 
-    /// It has arrived, or will not. Whatever the target still says of it is not for anybody.
+    /// Ends a transfer. Later events for it are ignored.
     fn finish(
         &mut self,
         id: RequestId,
@@ -338,7 +341,7 @@ impl DeadLetterProducer {
         self.respond(id, result, effects);
     }
 
-    /// Only receipts are waited for now.
+    /// Cancels a topic's transfers, except those already waiting for receipts.
     fn cancel_unsent(&mut self, source: &TopicName, effects: &mut Vec<DeadLetterEffect>) {
         let predicate =
             |transfer: &Transfer| transfer.source == *source && !transfer.stage.is_sent();
@@ -400,7 +403,7 @@ impl DeadLetterProducer {
     }
 }
 
-/// A number by which an entry finds its partition: the chunks of a message the same, and messages of a key.
+/// Selects the partition. Equal for all chunks of a message, and for messages with the same key.
 fn routing_hash(entry: &StoredEntry) -> u32 {
     let metadata = metadata_of(&entry.body);
     let routing_key = |metadata: MessageMetadata| metadata.uuid.or(metadata.partition_key);
@@ -410,14 +413,14 @@ fn routing_hash(entry: &StoredEntry) -> u32 {
     }
 }
 
-/// What an entry takes on its way, bytes: of a batch what is made of it, too.
+/// Bytes used by a transfer, including the entries split from a batch.
 fn memory_estimate(request: &DeadLetterRequest, source: &TopicName) -> usize {
     let metadata = metadata_of(&request.entry.body);
     let unbatched = metadata.and_then(|metadata| unbatched_size(&metadata, request, source));
     request.entry.body.len() + unbatched.unwrap_or(0)
 }
 
-/// The version of a schema as messages carry it; others have none that a registry here gave.
+/// Decodes a schema version. Anything but 8 bytes was not issued by this broker.
 fn version_of(bytes: &[u8]) -> Option<i64> {
     bytes.try_into().ok().map(i64::from_be_bytes)
 }

@@ -12,7 +12,7 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 
 struct Fixture {
     producer: DeadLetterProducer,
-    /// To whom it wrote, and what.
+    /// Emitted commands, with the local name of their topic.
     commands: Vec<(String, TopicCommand)>,
     responses: Vec<(u64, Result<(), DeadLetterError>)>,
 }
@@ -111,7 +111,7 @@ fn entry(bytes: usize, schema_version: Option<Vec<u8>>) -> Bytes {
     encode_entry(&metadata, &vec![b'x'; bytes])
 }
 
-/// The version of the schema that a published entry names.
+/// The schema version of a published entry.
 fn version(commands: &[(String, TopicCommand)]) -> Option<Vec<u8>> {
     let [(_, TopicCommand::Publish(Publish { entry, .. }))] = commands else {
         panic!("{commands:?}");
@@ -155,7 +155,7 @@ fn source_gets_response_after_entry_is_stored() {
     let [(to, TopicCommand::AddProducer(add))] = &commands[..] else {
         panic!("{commands:?}");
     };
-    assert_eq!(to, "graves-partition-2", "its share");
+    assert_eq!(to, "graves-partition-2", "routed by entry id");
     let name = add.name.as_deref().unwrap();
     assert!(
         name.starts_with("persistent://public/default/t-sub-"),
@@ -175,10 +175,10 @@ fn source_gets_response_after_entry_is_stored() {
         [(_, TopicCommand::CloseProducer { .. })]
     ));
     fixture.stored(1);
-    assert_eq!(fixture.responses.len(), 1, "nobody hears of it twice");
+    assert_eq!(fixture.responses.len(), 1, "only one response");
 }
 
-/// Somebody went back, and it was given up again: its first copy may be consumed long since.
+/// After a seek a message can be dead-lettered again, long after its first copy was consumed.
 #[test]
 fn repeated_dead_letter_is_not_deduplicated() {
     let mut fixture = Fixture::new();
@@ -200,7 +200,7 @@ fn repeated_dead_letter_is_not_deduplicated() {
     assert_ne!(names[0], names[1], "a topic that deduplicates takes both");
 }
 
-/// The clock was put back, and an errand has the name of one of an earlier process.
+/// If the clock is set back, a transfer can reuse a producer name of an earlier process.
 #[test]
 fn reused_producer_name_continues_sequence_ids() {
     let mut fixture = Fixture::new();
@@ -217,7 +217,7 @@ fn reused_producer_name_continues_sequence_ids() {
     assert_eq!(metadata.sequence_id, Some(8));
 }
 
-/// The chunks of a message are put together by whoever reads all of them.
+/// A consumer needs all chunks of a message to reassemble it.
 #[test]
 fn same_key_or_chunk_uuid_uses_same_partition() {
     let partition = |entry_id: u64, change: fn(&mut MessageMetadata)| {
@@ -348,7 +348,7 @@ fn schema_is_registered_with_target() {
     assert_eq!(
         published_version(Err(other)),
         None,
-        "consumers read it by their own"
+        "consumers use their own schema"
     );
 }
 
@@ -369,7 +369,7 @@ fn transfers_are_limited_by_count_and_bytes() {
         });
     }
     fixture.request(99, entry(5_000_000, None));
-    assert_eq!(fixture.responses.len(), 20, "there is room again");
+    assert_eq!(fixture.responses.len(), 20, "capacity is available again");
     for op_id in 100..2000 {
         fixture.request(op_id, entry(1, None));
     }
@@ -390,7 +390,7 @@ fn cancel_affects_only_unsent_transfers() {
     fixture.handle(DeadLetterInput::Cancel(TopicName::parse("t").unwrap()));
     let busy = Err(DeadLetterError::Busy);
     assert_eq!(fixture.responses, [(2, busy.clone()), (3, busy)]);
-    // Who was let in too late is not heard any more.
+    // A late `ProducerReady` for a cancelled transfer is ignored.
     fixture.commands.clear();
     fixture.ready(2, -1);
     assert!(fixture.commands.is_empty(), "{:?}", fixture.commands);

@@ -1,49 +1,48 @@
-//! One errand: an entry, and how far it is.
+//! The state of one dead-letter transfer.
 
 use hulse_events::DeadLetterRequest;
 use hulse_model::TopicName;
 
-/// An entry on its way.
+/// An entry being published to a dead-letter topic.
 #[derive(Debug)]
 pub(crate) struct Transfer {
-    /// The topic that gives it up.
     pub source: TopicName,
     pub request: DeadLetterRequest,
-    /// Where it goes: the dead-letter topic, or one of its partitions.
+    /// The dead-letter topic, or one of its partitions.
     pub target: TopicName,
-    /// Name of the producer. No errand since the start has had the same: a message that is given up again, because somebody
-    /// went back, has to arrive again, also at a topic that deduplicates.
+    /// The producer name, unique within this process. A message dead-lettered again after a seek
+    /// must be stored again, even if the target deduplicates.
     pub name: String,
-    /// By which it counts its messages. More than 0 if an earlier process had an errand of the same name, as it may when the
-    /// clock was put back.
+    /// Greater than 0 if an earlier process used the same producer name, which can happen when the
+    /// clock is set back.
     pub first_sequence_id: u64,
     pub stage: Stage,
-    /// Memory that it takes, bytes, at most.
+    /// Upper bound of the memory used.
     pub bytes: usize,
 }
 
-/// What is waited for.
+/// What a transfer is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Whether the target is there, and has partitions.
+    /// The target's existence and partition count.
     Lookup,
-    /// To be let in as a producer.
+    /// The target to accept the producer.
     AddingProducer,
-    /// The schema of the message, as its topic has it.
+    /// The message's schema in the source topic.
     ReadingSchema,
-    /// The version that the target gives it.
+    /// The schema's version in the target topic.
     RegisteringSchema,
-    /// So many receipts.
+    /// The remaining receipts.
     Publishing { left: usize },
 }
 
 impl Stage {
-    /// Whether the target has let it in, or is about to.
+    /// Whether a producer was added to the target, or is being added.
     pub fn has_producer(self) -> bool {
         self != Stage::Lookup
     }
 
-    /// Whether the message may be stored there already.
+    /// Whether the target may already have stored the message.
     pub fn is_sent(self) -> bool {
         matches!(self, Stage::Publishing { .. })
     }

@@ -1,4 +1,4 @@
-//! What a filter costs: nanoseconds for a message. `cargo bench -p entry-filter`.
+//! Measures filter evaluation in nanoseconds per message: `cargo bench -p hulse-entry-filter`.
 
 use bytes::Bytes;
 use hulse_entry_filter::{Filter, evaluate};
@@ -11,16 +11,16 @@ use std::time::Instant;
 const EXPRESSIONS: [(&str, &str); 5] = [
     ("one comparison", "properties.region == 'eu'"),
     (
-        "four of them",
+        "four comparisons",
         "properties.region == 'eu' && int(properties.price) > 100 && key.startsWith('k') && has(properties.kind)",
     ),
-    ("a pattern", "properties.region.matches('^e[a-z]$')"),
+    ("a simple regex", "properties.region.matches('^e[a-z]$')"),
     (
-        "a pattern that is hard to follow",
+        "a regex with many states",
         "properties.text.matches('(a|b)*a(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)(a|b)$')",
     ),
     (
-        "a pattern that is too dear",
+        "a regex over the work budget",
         "properties.text.matches('(a|b)*a(a|b){900}c')",
     ),
 ];
@@ -83,7 +83,11 @@ fn main() {
     let entries = [
         ("alone", 1, encode_entry(&single, &[7; 100])),
         ("in a batch of 100", 100, batch(100, CompressionType::None)),
-        ("in one with LZ4", 100, batch(100, CompressionType::Lz4)),
+        (
+            "in an LZ4 batch of 100",
+            100,
+            batch(100, CompressionType::Lz4),
+        ),
     ];
     for (label, text) in EXPRESSIONS {
         let filter = Filter::parse(text).expect("a filter");

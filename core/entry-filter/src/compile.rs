@@ -1,4 +1,4 @@
-//! From the text of an expression to the tree that is judged, or to what is wrong with it.
+//! Parses and type-checks an expression into an expression tree.
 
 use crate::pattern::Pattern;
 use crate::tree::{Arithmetic, Comparison, Node, TextTest};
@@ -7,22 +7,22 @@ use cel::Program;
 use cel::common::ast::{CallExpr, Expr, IdedExpr, LiteralValue, SelectExpr, operators};
 use std::fmt::{self, Display, Formatter};
 
-/// How deep parts may lie in each other: judging goes as deep, on the stack of whoever judges.
+/// Maximum nesting depth. Evaluation recurses this deep on the caller's stack.
 const DEPTH_MAX: usize = 64;
 
-/// Stack for reading an expression, bytes. The reader goes eight calls deeper with each bracket, and an expression can be
-/// nothing but brackets; what is not touched costs nothing.
+/// Stack size of the parser thread, in bytes. The parser uses eight frames per bracket, and an
+/// expression may consist entirely of brackets. Untouched stack pages cost nothing.
 const PARSER_STACK_BYTES: usize = 16 * 1024 * 1024;
 
-/// A filter, ready for use.
+/// A compiled filter.
 pub(crate) struct Compiled {
     pub text: String,
-    /// Properties that it names.
+    /// Names of the properties that the expression uses.
     pub names: Vec<String>,
     pub node: Node,
 }
 
-/// What a part comes to.
+/// The type of an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Bool,
@@ -34,15 +34,14 @@ enum Kind {
 impl Display for Kind {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
-            Kind::Bool => "yes or no",
-            Kind::Int => "a whole number",
-            Kind::Double => "a number",
-            Kind::Text => "a text",
+            Kind::Bool => "a boolean",
+            Kind::Int => "an integer",
+            Kind::Double => "a double",
+            Kind::Text => "a string",
         })
     }
 }
 
-/// A part, and what it comes to.
 type TypedNode = (Node, Kind);
 
 type CompileResult<T> = Result<T, FilterError>;
@@ -52,7 +51,8 @@ impl Compiled {
         if text.len() > TEXT_BYTES_MAX {
             return Err(FilterError::TooLong(text.len()));
         }
-        // Whoever asks has a small stack, and a deep expression would be the end of the process.
+        // The caller's stack is small, and overflowing it on a deeply nested expression would abort
+        // the process.
         std::thread::scope(|scope| {
             let parser = std::thread::Builder::new().stack_size(PARSER_STACK_BYTES);
             let parser = parser.spawn_scoped(scope, || Compiled::compile(text));
@@ -60,7 +60,7 @@ impl Compiled {
             match parser {
                 Ok(parser) => parser
                     .join()
-                    .unwrap_or_else(|_| parser_failed("its reader ran into a mistake")),
+                    .unwrap_or_else(|_| parser_failed("the parser panicked")),
                 Err(error) => parser_failed(&error.to_string()),
             }
         })
@@ -100,7 +100,7 @@ fn invalid(at: usize, problem: impl Into<String>) -> FilterError {
 struct Compiler<'a> {
     program: &'a Program,
     names: Vec<String>,
-    /// How many parts lie around the one being read.
+    /// Current nesting depth.
     depth: usize,
 }
 
@@ -114,7 +114,7 @@ impl Compiler<'_> {
     fn expect(&mut self, expr: &IdedExpr, expected: Kind) -> CompileResult<Node> {
         match self.compile_expr(expr)? {
             (node, kind) if kind == expected => Ok(node),
-            (_, kind) => self.reject(expr, format!("{expected} is wanted here, this is {kind}")),
+            (_, kind) => self.reject(expr, format!("expected {expected}, found {kind}")),
         }
     }
 
@@ -122,7 +122,7 @@ impl Compiler<'_> {
         if self.depth == DEPTH_MAX {
             return self.reject(
                 expr,
-                format!("more than {DEPTH_MAX} parts lie in each other"),
+                format!("the expression is nested more than {DEPTH_MAX} levels deep"),
             );
         }
         self.depth += 1;
@@ -135,23 +135,26 @@ impl Compiler<'_> {
         match &expr.expr {
             Expr::Literal(literal) => match constant(literal) {
                 Some(expr) => Ok(expr),
-                None => self.reject(expr, "only texts, numbers, true and false can stand here"),
+                None => self.reject(
+                    expr,
+                    "only string, integer, double and boolean literals are supported",
+                ),
             },
             Expr::Ident(name) if name == "key" => Ok((Node::Key, Kind::Text)),
             Expr::Ident(name) if name == "properties" => self.reject(
                 expr,
-                "say which property: properties.NAME or properties['NAME']",
+                "expected a property name: properties.NAME or properties['NAME']",
             ),
             Expr::Ident(name) => {
-                let text = format!("'{name}' is not known: there are properties.NAME and key");
+                let text = format!("unknown identifier '{name}': use properties.NAME or key");
                 self.reject(expr, text)
             }
             Expr::Select(select) => self.select(expr, select),
             Expr::Call(call) => self.call(expr, call),
-            Expr::Comprehension(_) => self.reject(expr, "loops are not served here"),
-            Expr::List(_) => self.reject(expr, "a list can only stand after 'in'"),
+            Expr::Comprehension(_) => self.reject(expr, "loops are not supported"),
+            Expr::List(_) => self.reject(expr, "a list is only allowed after 'in'"),
             Expr::Map(_) | Expr::Struct(_) | Expr::Unspecified => {
-                self.reject(expr, "objects are not served here")
+                self.reject(expr, "objects are not supported")
             }
         }
     }
@@ -159,7 +162,7 @@ impl Compiler<'_> {
     /// `properties.NAME`, or `has(properties.NAME)`.
     fn select(&mut self, expr: &IdedExpr, select: &SelectExpr) -> CompileResult<TypedNode> {
         if !is_properties(&select.operand) {
-            return self.reject(expr, "only properties have names below them");
+            return self.reject(expr, "only 'properties' has fields");
         }
         let number = self.property_index(&select.field);
         Ok(match select.test {
@@ -197,7 +200,7 @@ impl Compiler<'_> {
             operators::CONDITIONAL => "?:",
             name => name.trim_matches('_'),
         };
-        self.reject(expr, format!("'{name}' is not served here"))
+        self.reject(expr, format!("'{name}' is not supported"))
     }
 
     fn compile_unary(
@@ -212,18 +215,18 @@ impl Compiler<'_> {
             operators::NEGATE => match self.compile_expr(one)? {
                 (node, kind @ (Kind::Int | Kind::Double)) => (Node::Negative(Box::new(node)), kind),
                 (_, kind) => {
-                    return self.reject(one, format!("a number is wanted here, this is {kind}"));
+                    return self.reject(one, format!("expected a number, found {kind}"));
                 }
             },
             "int" => match self.compile_expr(one)? {
                 (node, Kind::Text | Kind::Int) => (Node::ToInt(Box::new(node)), Kind::Int),
                 (_, kind) => {
-                    return self.reject(one, format!("a text is wanted here, this is {kind}"));
+                    return self.reject(one, format!("expected a string, found {kind}"));
                 }
             },
             "double" => match self.compile_expr(one)? {
                 (_, Kind::Bool) => {
-                    return self.reject(one, "a text is wanted here, this is yes or no");
+                    return self.reject(one, "expected a string, found a boolean");
                 }
                 (node, _) => (Node::ToDouble(Box::new(node)), Kind::Double),
             },
@@ -298,7 +301,7 @@ impl Compiler<'_> {
         })
     }
 
-    /// Two of a kind, whatever that is.
+    /// Compiles two operands that must have the same type.
     fn same_type_operands(
         &mut self,
         one: &IdedExpr,
@@ -310,10 +313,10 @@ impl Compiler<'_> {
             (_, found) => {
                 let text = match (kind, found) {
                     (Kind::Text, Kind::Int) | (Kind::Int, Kind::Text) => {
-                        "; int(...) makes one of a text"
+                        "; convert the string with int(...)"
                     }
                     (Kind::Text, Kind::Double) | (Kind::Double, _) | (_, Kind::Double) => {
-                        "; double(...) makes one"
+                        "; convert with double(...)"
                     }
                     _ => "",
                 };
@@ -327,18 +330,15 @@ impl Compiler<'_> {
 
     fn property_name(&self, of: &IdedExpr, name: &IdedExpr) -> CompileResult<String> {
         match &name.expr {
-            _ if !is_properties(of) => self.reject(of, "only properties can be looked into"),
+            _ if !is_properties(of) => self.reject(of, "only 'properties' can be indexed"),
             Expr::Literal(LiteralValue::String(name)) => Ok(name.inner().to_owned()),
-            _ => self.reject(
-                name,
-                "the name of a property has to be written out, in quotes",
-            ),
+            _ => self.reject(name, "a property name must be a string literal"),
         }
     }
 
     fn compile_in_list(&mut self, one: &IdedExpr, list: &IdedExpr) -> CompileResult<Node> {
         let Expr::List(all) = &list.expr else {
-            return self.reject(list, "a list is wanted after 'in', such as ['a', 'b']");
+            return self.reject(list, "expected a list after 'in', such as ['a', 'b']");
         };
         let (node, expected) = self.compile_expr(one)?;
         let mut nodes = Vec::new();
@@ -346,9 +346,9 @@ impl Compiler<'_> {
             match &element.expr {
                 Expr::Literal(literal) => match constant(literal) {
                     Some((node, kind)) if kind == expected => nodes.push(node),
-                    _ => return self.reject(element, format!("{expected} is wanted here")),
+                    _ => return self.reject(element, format!("expected {expected}")),
                 },
-                _ => return self.reject(element, "what a list holds has to be written out"),
+                _ => return self.reject(element, "list elements must be literals"),
             }
         }
         Ok(Node::OneOf(Box::new(node), nodes))
@@ -356,10 +356,11 @@ impl Compiler<'_> {
 
     fn pattern(&self, expr: &IdedExpr) -> CompileResult<Box<Pattern>> {
         let Expr::Literal(LiteralValue::String(pattern)) = &expr.expr else {
-            return self.reject(expr, "a pattern has to be written out, in quotes");
+            return self.reject(expr, "a regular expression must be a string literal");
         };
         let pattern = Pattern::new(pattern.inner()).map(Box::new);
-        pattern.or_else(|problem| self.reject(expr, format!("no pattern: {problem}")))
+        pattern
+            .or_else(|problem| self.reject(expr, format!("invalid regular expression: {problem}")))
     }
 }
 

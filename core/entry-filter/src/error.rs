@@ -1,28 +1,28 @@
-//! What is wrong with an expression, and where.
+//! Filter compilation errors.
 
 use crate::{PREFIX, TEXT_BYTES_MAX};
 use thiserror::Error;
 
-/// Why an expression is no filter.
+/// The reason an expression is not a valid filter.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FilterError {
-    /// Each message would cost too much.
-    #[error("the filter has {0} bytes; at most {TEXT_BYTES_MAX} are possible")]
+    /// The expression exceeds the length limit, which bounds the cost per message.
+    #[error("the filter is {0} bytes long; the limit is {TEXT_BYTES_MAX}")]
     TooLong(usize),
-    /// Pulsar's filters are Java classes. The beginning is Pulsar's for one that it does not have.
+    /// A Java entry filter was named. The message starts with Pulsar's text for an unknown filter.
     #[error(
         "Entry filter '{0}' not found: filters are expressions here, such as {PREFIX}properties.region == 'eu'"
     )]
     JavaFilter(String),
-    /// There is no thread to read it, or it broke.
-    #[error("the filter cannot be read: {0}")]
+    /// The parser thread could not be started or panicked.
+    #[error("the filter cannot be parsed: {0}")]
     ParserFailed(String),
-    /// Something in it.
+    /// A syntax error, type error or unsupported feature.
     #[error("character {at} of the filter: {problem}")]
     Invalid {
-        /// Which character, from 1.
+        /// The character position, starting at 1.
         at: usize,
-        /// What is wrong there, and what would be right.
+        /// A description of the error.
         problem: String,
     },
 }

@@ -1,4 +1,4 @@
-//! Which messages of an entry several filters choose, all of them together.
+//! Evaluates the conjunction of several filters on the messages of an entry.
 
 use crate::Filter;
 use crate::tree::{EvalContext, EvalError, WorkBudget};
@@ -10,37 +10,37 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::borrow::Cow;
 
-/// What judging one entry may cost: about a millisecond. Messages that are left then count as chosen.
+/// Work budget per entry, about one millisecond. Messages left when it runs out are accepted.
 const WORK_MAX: usize = 1 << 20;
 
-/// Batches that are larger without compression are not looked into, bytes. Clients close theirs at 128 KB, unless told
-/// otherwise.
+/// Maximum uncompressed size of a batch that is decompressed for filtering, in bytes. Clients limit
+/// batches to 128 KB by default.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Finding one message in a batch.
+/// Cost of locating one message in a batch.
 const MESSAGE_COST: usize = 64;
 
-/// Reading one property, beside its bytes.
+/// Fixed cost of reading one property, in addition to its length.
 const PROPERTY_COST: usize = 16;
 
-/// What became of an entry's messages. Those that were not asked about are not counted.
+/// The result of filtering an entry. Messages outside `wanted` are not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FilterResult {
-    /// Messages that were judged.
+    /// Number of messages evaluated.
     pub evaluated: u32,
-    /// Those that nobody wants.
+    /// Number of messages rejected.
     pub rejected: u32,
-    /// Those that some filter could not judge: they count as chosen.
+    /// Number of messages on which a filter failed. They are accepted.
     pub failed: u32,
-    /// What is left of the entry, message by message. `None`: no message was rejected. Empty: all were.
+    /// The messages left to deliver. `None` if no message was rejected, empty if all were.
     pub remaining: Option<AckSet>,
-    /// What it cost. A unit is about a nanosecond.
+    /// Work spent, in units of about one nanosecond.
     pub work: usize,
 }
 
-/// Judges an entry; `wanted`: the messages of a batch that are asked about (`None`: all). A marker, and what is no entry
-/// at all, is nothing to judge. A batch that cannot be looked into (encrypted, damaged, very large) may hold what is
-/// wanted: all of it counts as failed.
+/// Evaluates the filters on an entry. `wanted` selects the messages of a batch to evaluate (`None`
+/// for all). Markers and malformed entries are skipped. An unreadable batch (encrypted, corrupt or
+/// very large) may contain matching messages, so all of its messages count as failed.
 #[must_use]
 pub fn evaluate<'a>(
     filters: impl Iterator<Item = &'a Filter> + Clone,
@@ -89,7 +89,7 @@ impl FilterResult {
     }
 }
 
-/// The payload as it was before compression, if it can be had.
+/// Returns `None` if the payload is encrypted, too large or cannot be decompressed.
 fn uncompressed_payload<'a>(
     metadata: &MetadataPeek<'_>,
     payload: &'a [u8],
@@ -107,7 +107,7 @@ fn uncompressed_payload<'a>(
     }
 }
 
-/// `None`: it is no batch of so many messages.
+/// Returns `None` if the payload is not a valid batch of `count` messages.
 fn evaluate_batch<'a>(
     filters: impl Iterator<Item = &'a Filter> + Clone,
     batch: &[u8],
@@ -142,7 +142,7 @@ fn evaluate_batch<'a>(
     Some(result)
 }
 
-/// One that says no decides, also where another one fails.
+/// A filter that rejects the message takes precedence over one that fails.
 fn are_all_true<'a>(
     filters: impl Iterator<Item = &'a Filter>,
     message: MetadataView<'_>,
@@ -166,7 +166,7 @@ fn is_true(
 ) -> Result<bool, EvalError> {
     let compiled = &*filter.0;
     let mut key = "";
-    // Of a thousand characters few name more than some properties.
+    // Most expressions use only a few properties, which avoids an allocation.
     let mut inline = [None; 8];
     let mut heap = Vec::new();
     let properties = match inline.get_mut(..compiled.names.len()) {

@@ -1,12 +1,14 @@
-//! Owns: expressions over a message's properties and key: what they mean, and which messages of an entry they choose.
-//! Never: decides what becomes of a message that was not chosen; runs for longer than a bounded time.
-//! Told: the text of an expression; entries. Says: what is wrong with the text, and where; what was chosen.
-//! Read first: [`Filter`], then `tree` (what there is), `compile` (from text to tree), [`evaluate`].
+//! Entry filters: expressions over a message's properties and key, evaluated in bounded time. The
+//! caller decides what happens to rejected messages.
 //!
-//! The language is the part of CEL (Common Expression Language) without loops and objects: `docs/filters.md` lists it. A
-//! crate reads the text, so that its grammar is the standard's; tests hold what comes out against that crate's interpreter.
-//! Judging is ours: types are checked when a filter is given and not when a message comes, patterns are compiled once,
-//! nothing is allocated for a message, and work is counted.
+//! Start with [`Filter`], then `tree` (the expression tree), `compile` (text to tree) and
+//! [`evaluate`].
+//!
+//! The language is CEL (Common Expression Language) without loops and objects; see
+//! `docs/filters.md`. A third-party crate parses the text, so the grammar is the standard one, and
+//! tests compare results with that crate's interpreter. Evaluation is implemented here so that
+//! types are checked when the filter is set, regexes are compiled once, nothing is allocated per
+//! message, and work is metered.
 
 mod compile;
 mod error;
@@ -22,32 +24,34 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Debug, Formatter};
 use std::sync::Arc;
 
-/// The property of a subscription, or of its consumers, that holds an expression.
+/// The subscription or consumer property that holds a filter expression.
 pub const PROPERTY: &str = "hulse.filter";
 
-/// How an expression begins where Pulsar expects the names of Java classes.
+/// The prefix that marks an expression in settings where Pulsar expects Java filter names.
 pub const PREFIX: &str = "hulse:";
 
-/// Longest expression, bytes: what a message costs grows with it.
+/// Maximum expression length in bytes. The cost per message grows with the length.
 pub const TEXT_BYTES_MAX: usize = 1024;
 
-/// An expression, read once. Copies share it.
+/// A compiled filter expression. Cheap to clone.
 #[derive(Clone)]
 pub struct Filter(Arc<Compiled>);
 
 impl Filter {
-    /// Reads an expression, or says what is wrong with it and where.
+    /// Compiles an expression.
     ///
     /// # Errors
-    /// If it is too long, is not CEL, uses what is not served here, or does not say yes or no.
+    /// If the expression is too long, is not valid CEL, uses an unsupported feature, or is not
+    /// boolean.
     pub fn parse(text: &str) -> Result<Filter, FilterError> {
         Compiled::new(text).map(|compiled| Filter(Arc::new(compiled)))
     }
 
-    /// Reads what stands where Pulsar expects the names of filters: [`PREFIX`] and an expression.
+    /// Parses a Pulsar entry filter names setting, which must be [`PREFIX`] followed by an
+    /// expression.
     ///
     /// # Errors
-    /// As [`Filter::parse`], and for names of Java classes, which cannot be had here.
+    /// As for [`Filter::parse`], or if the setting names Java filters, which are not supported.
     pub fn from_filter_names(names: &str) -> Result<Filter, FilterError> {
         match names.trim().strip_prefix(PREFIX) {
             Some(text) => Filter::parse(text),
@@ -63,7 +67,7 @@ impl Filter {
         }
     }
 
-    /// As it was given.
+    /// The source text of the expression.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0.text

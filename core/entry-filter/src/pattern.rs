@@ -1,9 +1,9 @@
-//! Patterns, and what one may cost.
+//! Regular expressions with bounded matching cost.
 //!
-//! A text is followed through states that are made as texts need them. Most patterns get by with a few; some need a new
-//! one for each character, and making those is what takes long. So states are paid for, and there is room for few. A
-//! text that needs more is followed another way, which is slow and whose cost is known before: if it is too much, the
-//! pattern says nothing of the text.
+//! Matching uses a lazy DFA. Most patterns need few states, but some need a new one per character,
+//! and building states dominates the cost. New states are therefore charged to the work budget, and
+//! the state cache is small. Input that overflows the cache falls back to the slower PikeVM, whose
+//! cost is known in advance. If that exceeds the budget, evaluation fails.
 
 use crate::tree::{EvalError, WorkBudget};
 use regex_automata::hybrid::dfa::{Cache, DFA};
@@ -14,44 +14,45 @@ use regex_automata::{Input, MatchError, MatchErrorKind};
 use std::error::Error;
 use std::fmt::{self, Debug, Formatter};
 
-/// Memory that one pattern may take as it was written, bytes.
+/// Maximum size of the compiled NFA, in bytes.
 const PATTERN_BYTES_MAX: usize = 128 * 1024;
 
-/// Longest text that a pattern is held against, bytes.
+/// Maximum input length, in bytes.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// Room for the states that texts need, bytes. To fill it takes about half of what judging an entry may cost.
+/// Cache capacity for DFA states, in bytes. Filling it takes about half of an entry's work budget.
 const STATES_BYTES_MAX: usize = 16 * 1024;
 
-/// Ordinary patterns need fewer states. The rows that say where each leads are cheap to make, and have room of their own: with
-/// Unicode's digits and letters they are much larger than the states.
+/// Cache capacity for transition table rows; ordinary patterns need fewer. Rows are counted
+/// separately because they are cheap to build but, with Unicode classes, much larger than the
+/// states.
 const ROWS_MAX: usize = 256;
 
-/// The smallest state takes so much, its row apart, bytes.
+/// Minimum size of a DFA state without its transition row, in bytes.
 const STATE_BYTES_MIN: usize = 48;
 
-/// What is kept for each part of the pattern whatever the texts are, bytes.
+/// Fixed cache overhead per NFA state, in bytes.
 const NFA_STATE_BYTES: usize = 24;
 
-/// Making a state, for each of its bytes.
+/// Cost of building a DFA state, per byte of the state.
 const STATE_BYTE_COST: usize = 32;
 
-/// Following a text through states, for each byte.
+/// Cost of DFA matching, per input byte.
 const DFA_BYTE_COST: usize = 8;
 
-/// Following it the slow way, for each byte and each part of the pattern.
+/// Cost of PikeVM matching, per input byte and NFA state.
 const PIKE_VM_BYTE_COST: usize = 8;
 
-/// A pattern, ready for use.
+/// A compiled regular expression.
 pub(crate) struct Pattern {
     text: Box<str>,
     dfa: DFA,
     pike_vm: PikeVM,
-    /// What says where one state leads, bytes.
+    /// Size of one state's transition row, in bytes.
     row_bytes: usize,
-    /// What states take before there is one, bytes.
+    /// Memory usage of an empty cache, in bytes.
     empty_bytes: usize,
-    /// One for each thread that judges at the same time.
+    /// One cache per concurrently evaluating thread.
     caches: Pool<Cache, Box<dyn Fn() -> Cache + Send + Sync>>,
 }
 
@@ -62,7 +63,7 @@ impl Debug for Pattern {
 }
 
 impl Pattern {
-    /// Reads a pattern, or says what is wrong with it.
+    /// Compiles a pattern, or returns an error message.
     pub fn new(text: &str) -> Result<Pattern, String> {
         let limits = thompson::Config::new()
             .nfa_size_limit(Some(PATTERN_BYTES_MAX))
@@ -76,7 +77,8 @@ impl Pattern {
         })?;
         let row_bytes = size_of::<u32>() << nfa.byte_classes().stride2();
         let config = DFA::config()
-            // Where words end is known of ASCII only: other texts go the slow way.
+            // The DFA handles word boundaries for ASCII input only; other input falls back to the
+            // PikeVM.
             .unicode_word_boundary(true)
             .cache_capacity(
                 STATES_BYTES_MAX + NFA_STATE_BYTES * nfa.states().len() + ROWS_MAX * row_bytes,
@@ -97,7 +99,7 @@ impl Pattern {
         })
     }
 
-    /// Whether it is found in a text.
+    /// Whether the pattern matches anywhere in `text`.
     pub fn is_match(&self, text: &str, work: &WorkBudget) -> Result<bool, EvalError> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(EvalError);
@@ -110,7 +112,8 @@ impl Pattern {
             && let Err(error) = &found
             && matches!(error.kind(), MatchErrorKind::GaveUp { .. })
         {
-            // Others may have filled the room: what a text comes to must not depend on those before it.
+            // Earlier inputs may have filled the cache. Retry with an empty one so that the result
+            // does not depend on them.
             cache.reset(&self.dfa);
             found = self.search_dfa(text, &mut cache, work);
         }

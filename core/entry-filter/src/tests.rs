@@ -60,7 +60,7 @@ fn filter(text: &str) -> Filter {
     Filter::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
-/// `None`: it cannot be judged.
+/// Returns `None` if evaluation fails.
 fn eval(text: &str, entry: &Bytes) -> Option<bool> {
     let result = evaluate([&filter(text)].into_iter(), entry, None);
     assert_eq!(result.evaluated, 1);
@@ -105,7 +105,7 @@ fn evaluation_failure_is_distinct_from_rejection() {
         eval("9223372036854775807 + size(properties.price) > 0", &order),
         None
     );
-    // One side decides alone, whatever the other is.
+    // One operand can decide the result even if the other fails.
     assert_eq!(
         eval("int(properties.price) > 11 && key == 'a'", &order),
         Some(false)
@@ -114,11 +114,11 @@ fn evaluation_failure_is_distinct_from_rejection() {
         eval("int(properties.price) > 11 || key == ''", &order),
         Some(true)
     );
-    // Nor does a filter that cannot judge keep another one from saying no.
+    // A failing filter does not prevent another filter from rejecting.
     let filters = [filter("int(properties.price) > 11"), filter("key == 'a'")];
     let result = evaluate(filters.iter(), &order, None);
     assert_eq!((result.rejected, result.failed), (1, 0));
-    // Of two with one name the later one counts.
+    // The last of two properties with the same name wins.
     assert_eq!(eval("properties.price == 'cheaper'", &order), Some(true));
 }
 
@@ -127,19 +127,23 @@ fn parse_errors_report_their_position() {
     for (text, at, part) in [
         ("properties.a ==", 16, "<EOF>"),
         ("a b", 3, "'b'"),
-        ("key == 'a' &&\n  keys == 'b'", 17, "'keys' is not known"),
+        (
+            "key == 'a' &&\n  keys == 'b'",
+            17,
+            "unknown identifier 'keys'",
+        ),
         ("properties.price > 5", 20, "int(...)"),
-        ("key", 1, "yes or no is wanted here, this is a text"),
+        ("key", 1, "expected a boolean, found a string"),
         ("properties == 'a'", 1, "properties.NAME"),
-        ("[1, 2].all(x, x > 0)", 0, "loops are not served"),
+        ("[1, 2].all(x, x > 0)", 0, "loops are not supported"),
         ("key.matches('(')", 13, "unclosed group"),
         ("key.matches('a{1000}{1000}')", 13, "size"),
-        ("key == 'a' ? true : false", 12, "'?:' is not served"),
-        ("key in 'abc'", 8, "a list is wanted"),
-        ("key.lower() == 'a'", 0, "'lower' is not served"),
-        ("properties[key] == 'a'", 12, "written out"),
-        ("key.a == 'b'", 0, "only properties have names"),
-        ("1u == 1u", 1, "only texts, numbers"),
+        ("key == 'a' ? true : false", 12, "'?:' is not supported"),
+        ("key in 'abc'", 8, "expected a list"),
+        ("key.lower() == 'a'", 0, "'lower' is not supported"),
+        ("properties[key] == 'a'", 12, "must be a string literal"),
+        ("key.a == 'b'", 0, "only 'properties' has fields"),
+        ("1u == 1u", 1, "only string, integer"),
         ("", 1, "<EOF>"),
     ] {
         let error = Filter::parse(text).unwrap_err();
@@ -174,7 +178,7 @@ fn batch_messages_are_evaluated_individually() {
         let result = evaluate([&eu].into_iter(), &entry, Some(&wanted));
         assert_eq!((result.evaluated, result.rejected), (3, 2));
         assert_eq!(result.remaining, Some(AckSet::from_wire(&[0b0100])));
-        // None is left, all are.
+        // All messages rejected, then all accepted.
         let none = evaluate(
             [&eu, &filter("properties.region == 'us'")].into_iter(),
             &entry,
@@ -244,7 +248,7 @@ fn filter_serializes_as_its_text() {
     assert!(postcard::from_bytes::<Filter>(&wrong).is_err());
 }
 
-/// The dearest that we know: long texts, many messages, a pattern whose states explode.
+/// The most expensive known inputs: long strings and many messages.
 #[test]
 fn the_work_for_an_entry_is_bounded() {
     let long = "a".repeat(2 << 20);
@@ -272,7 +276,7 @@ fn regex_matching_respects_work_budget() {
     let result = evaluate([&filter(expensive)].into_iter(), &message(&long, &[]), None);
     assert_eq!((result.evaluated, result.failed), (1, 1));
     assert_eq!(eval(expensive, &message("aabba", &[])), Some(false));
-    // Too many states as well, but a small pattern: it is followed the slow way.
+    // Also too many DFA states, but small enough for the PikeVM fallback.
     let mut bits = 1u32;
     let noise = std::iter::repeat_with(|| {
         bits = bits.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -284,7 +288,7 @@ fn regex_matching_respects_work_budget() {
         let outcome = eval("key.matches('(a|b)*a(a|b){13}$')", &entry);
         assert_eq!(outcome, Some(expected), "{end}");
     }
-    // Words beyond ASCII.
+    // Non-ASCII word boundaries.
     let word = |text| eval(r"key.matches('\\bκλειδί\\b')", &message(text, &[]));
     assert_eq!(word("το κλειδί μου"), Some(true));
     assert_eq!(word("το κλειδίμου"), Some(false));
@@ -292,7 +296,7 @@ fn regex_matching_respects_work_budget() {
 
 #[test]
 fn regex_result_does_not_depend_on_earlier_inputs() {
-    // Each text needs some states of its own, and the slow way would be too dear for all of them.
+    // Each input needs new DFA states, and the PikeVM would exceed the budget for all of them.
     let pattern = filter("key.matches('(a|b)*a(a|b){200}c')");
     for text in 0..100u64 {
         let noise = format!("{:064b}", text.wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -319,7 +323,7 @@ fn deep_nesting_does_not_overflow_the_stack() {
         }
         let sum = format!("1{} == 1", "+1".repeat(500));
         let error = Filter::parse(&sum).unwrap_err().to_string();
-        assert!(error.contains("64 parts lie in each other"), "{error}");
+        assert!(error.contains("nested more than 64 levels"), "{error}");
         let choices = vec!["key == 'a'"; 60].join(" || ");
         assert!(Filter::parse(&choices).is_ok());
     });
@@ -350,7 +354,7 @@ fn ordinary_regex_evaluates_whole_batch_within_budget() {
     assert_eq!((result.failed, result.rejected), (0, 500));
 }
 
-/// Go and C++ send keys of any bytes.
+/// Go and C++ clients send arbitrary bytes as keys.
 #[test]
 fn non_utf8_key_does_not_affect_property_filters() {
     let mut entry = message("k", &[("region", "us")]).to_vec();

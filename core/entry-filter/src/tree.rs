@@ -1,10 +1,10 @@
-//! An expression as it is judged: a tree whose types are known to fit.
+//! The type-checked expression tree and its evaluation.
 
 use crate::pattern::Pattern;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
-/// What a part of an expression comes to.
+/// The value of an expression.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Value<'a> {
     Bool(bool),
@@ -13,22 +13,24 @@ pub(crate) enum Value<'a> {
     Text(&'a str),
 }
 
-/// It comes to nothing for this message: a text is no number, a number too large, or the work too much.
+/// Evaluation failed for this message, for example on a non-numeric string, an overflow or an
+/// exhausted work budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EvalError;
 
-/// What is known of a message while it is judged.
+/// The message data available during evaluation.
 pub(crate) struct EvalContext<'a> {
     pub key: &'a str,
-    /// The properties that the expression names, by their number; `None`: the message does not have it.
+    /// Values of the properties that the expression uses, by index. `None` if the message lacks the
+    /// property.
     pub properties: &'a [Option<&'a str>],
     pub work: &'a WorkBudget,
 }
 
-/// What judging an entry may still cost. A unit is about a nanosecond, or a byte looked at.
+/// The remaining work budget for an entry. One unit is about a nanosecond or one scanned byte.
 pub(crate) struct WorkBudget(Cell<usize>);
 
-/// Looking at one part of an expression.
+/// Cost of evaluating one node.
 const NODE_COST: usize = 4;
 
 impl WorkBudget {
@@ -46,13 +48,14 @@ impl WorkBudget {
         Ok(())
     }
 
-    /// For what is known only afterwards; the next one has to do without.
+    /// Charges work whose cost is known only afterwards. Never fails, but leaves less for later
+    /// messages.
     pub fn spend_saturating(&self, units: usize) {
         self.0.set(self.0.get().saturating_sub(units));
     }
 }
 
-/// Part of an expression.
+/// A node of the expression tree.
 #[derive(Debug)]
 pub(crate) enum Node {
     Bool(bool),
@@ -60,7 +63,7 @@ pub(crate) enum Node {
     Double(f64),
     Text(Box<str>),
     Key,
-    /// By its number among those that the expression names. One that a message does not have is an empty text.
+    /// A property by index. A missing property evaluates to the empty string.
     Property(usize),
     Has(usize),
     Not(Box<Node>),
@@ -95,7 +98,7 @@ pub(crate) enum TextTest {
     Contains,
 }
 
-/// Of whole numbers.
+/// Integer arithmetic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arithmetic {
     Add,
@@ -106,7 +109,7 @@ pub(crate) enum Arithmetic {
 }
 
 impl Node {
-    /// Whether it says yes.
+    /// Evaluates a boolean expression.
     pub fn is_true(&self, ctx: &EvalContext<'_>) -> Result<bool, EvalError> {
         match self.value(ctx)? {
             Value::Bool(value) => Ok(value),
@@ -182,7 +185,8 @@ impl Node {
     }
 }
 
-/// Whether one of the two is this value, which then decides whatever the other one is, even if that fails (as in CEL).
+/// Whether either operand equals `value`. As in CEL, that decides the result even if the other
+/// operand fails.
 fn short_circuits(
     operands: &[Node; 2],
     value: bool,
@@ -200,7 +204,7 @@ fn short_circuits(
     }
 }
 
-/// `None`: neither comes first, as with what is no number.
+/// Returns `None` if the values are unordered (NaN).
 fn order(one: &Node, other: &Node, ctx: &EvalContext<'_>) -> Result<Option<Ordering>, EvalError> {
     Ok(match (one.value(ctx)?, other.value(ctx)?) {
         (Value::Bool(one), Value::Bool(other)) => Some(one.cmp(&other)),

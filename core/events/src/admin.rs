@@ -1,137 +1,138 @@
-//! What somebody who looks after a topic wants done with it, without being its producer or consumer.
+//! Admin operations on a topic.
 
 use crate::{SeekTarget, StoredEntry};
 use hulse_model::Position;
 use serde::{Deserialize, Serialize};
 
-/// A task. The topic is opened for it, if it exists.
+/// An admin operation. Loads the topic if it exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum AdminOp {
-    /// Nothing more than to be open. Answer: `Done`.
+    /// Only loads the topic. Result: `Done`.
     Open,
-    /// Nothing more than that lag is known, not guessed, as far as that takes a few seconds. Answer: `Done`.
+    /// Replaces lag estimates with exact counts, for at most a few seconds. Result: `Done`.
     ComputeLag,
-    /// Makes a durable subscription, and the topic where that may be made on use. Answer: `Done` when it is on disk, or
-    /// `NotDone` if there is one of that name.
+    /// Creates a durable subscription, and the topic if auto-creation allows. Result: `Done` once
+    /// durable, or `NotDone` if it exists.
     Subscribe {
         subscription: String,
         start: SeekTarget,
         properties: Vec<(String, String)>,
         is_replicated: bool,
     },
-    /// Ends a subscription, one that has consumers only with `force`. Answer: `Done`.
+    /// Deletes a subscription. Needs `force` if it has consumers. Result: `Done`.
     Unsubscribe { subscription: String, force: bool },
-    /// As SEEK. Answer: `Done`.
+    /// Same as SEEK. Result: `Done`.
     Seek {
         subscription: String,
         target: SeekTarget,
     },
-    /// Acknowledges the next so many entries, all for `None`. Answer: `Done` when that is on disk.
+    /// Acknowledges the next `entries` entries, or all for `None`. Result: `Done` once durable.
     Skip {
         subscription: String,
         entries: Option<u64>,
     },
-    /// Acknowledges everything that is older than something. Answer: `Done` when that is on disk, or `NotDone` if there
-    /// is nothing that could be.
+    /// Acknowledges all entries up to `until`. Result: `Done` once durable, or `NotDone` if there
+    /// is nothing to expire.
     Expire { subscription: String, until: Expiry },
-    /// The properties of a subscription. Answer: `Properties`.
+    /// Gets a subscription's properties. Result: `Properties`.
     Properties { subscription: String },
-    /// Replaces the properties of a subscription. Answer: `Done` when they are on disk.
+    /// Replaces a subscription's properties. Result: `Done` once durable.
     SetProperties {
         subscription: String,
         properties: Vec<(String, String)>,
     },
-    /// Remembers whether a subscription is to be replicated. Answer: `Done` when that is on disk.
+    /// Stores a subscription's replicated flag. Result: `Done` once durable.
     SetReplicated {
         subscription: String,
         is_replicated: bool,
     },
-    /// The properties of the topic itself. Answer: `Properties`.
+    /// Gets the topic's properties. Result: `Properties`.
     TopicProperties,
-    /// Keeps properties of the topic itself, and forgets some (`None`). Answer: `Done` when that is on disk.
+    /// Sets or removes (`None`) topic properties. Result: `Done` once durable.
     ChangeTopicProperties {
         changes: Vec<(String, Option<String>)>,
     },
-    /// One entry. Answer: `Entry`.
+    /// Reads one entry. Result: `Entry`.
     Read(EntrySelector),
-    /// Where a time begins: the first entry published at or after it, milliseconds since 1970. Answer: `Position`.
+    /// Finds the first entry published at or after a Unix time in milliseconds. Result: `Position`.
     FindTime { time_ms: u64 },
-    /// The last message. Answer: `LastMessageId`, a letter of its own.
+    /// Gets the last message id. Responds with the `LastMessageId` event instead of `AdminDone`.
     LastMessage,
-    /// Everybody is told to go, what is unsaved is saved, the log is closed. Answer: `Done`.
+    /// Disconnects all clients, persists state and closes the log. Result: `Done`.
     Unload,
-    /// Nothing is published any more. Answer: `Position`, of the last entry, when that is on disk.
+    /// Terminates the topic. Result: the last entry's `Position`, once durable.
     Terminate,
-    /// Why messages do not come: the first unacknowledged one of every subscription, or of one, or this one, which may be one
-    /// of a batch. Without a subscription also why producers wait. Answer: `Why`.
+    /// Explains why a message is not delivered: `message` (position and batch index), or else the
+    /// first unacknowledged one. Without `subscription`, covers all subscriptions and blocked
+    /// producers. Result: `Explanations`.
     Explain {
         subscription: Option<String>,
         message: Option<(Position, Option<u32>)>,
     },
-    /// What nobody needs goes at once as far as whole ledgers can; with `regardless`, also what retention keeps. Answer:
+    /// Deletes fully consumed ledgers now; with `ignore_retention`, also retained ones. Result:
     /// `Done`.
     Trim { ignore_retention: bool },
-    /// Makes a non-persistent topic, also where none is made on use: it is there until nobody has used it for a while.
-    /// Answer: `Done`.
+    /// Creates a non-persistent topic, even if auto-creation is off. It exists until it has been
+    /// idle for a while. Result: `Done`.
     CreateNonPersistent,
 }
 
-/// Up to where things are too old.
+/// Selects the messages to expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Expiry {
-    /// Published more than so many seconds ago; 0: none.
+    /// Published more than this many seconds ago. 0 expires nothing.
     OlderThanSeconds(u64),
     /// Up to and including this entry, if it is not beyond the last one.
     To(Position),
 }
 
-/// Which entry.
+/// Selects an entry to read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum EntrySelector {
-    /// This one.
+    /// The entry at this position.
     At(Position),
-    /// The nth (from 1) that a subscription has not acknowledged. A subscription that is not there is made, beginning at
-    /// the first entry, as in Pulsar.
+    /// A subscription's nth unacknowledged entry (from 1). As in Pulsar, a missing subscription is
+    /// created at the earliest position.
     Unacked { subscription: String, n: u64 },
-    /// The nth (from 1) of the topic; beyond the last one it is the last one.
+    /// The topic's nth entry (from 1), clamped to the last one.
     FromFirst(u64),
     /// The nth (from 1) from the end.
     FromLast(u64),
 }
 
-/// What came of a task.
+/// The result of an admin operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminResult {
-    /// It is done.
+    /// The operation succeeded.
     Done,
-    /// There was nothing to be done; the task's text says when.
+    /// There was nothing to do; see the operation's documentation.
     NotDone,
-    /// An entry; `None`: there is none.
+    /// The entry, if it exists.
     Entry(Option<StoredEntry>),
-    /// A place in the log.
+    /// A position in the log.
     Position(Position),
-    /// Reasons.
+    /// The reasons for stalled delivery or publishing.
     Explanations(Vec<Explanation>),
-    /// The properties of a subscription, and whether it is to be replicated; or those of the topic.
+    /// The properties of a subscription or topic.
     Properties {
-        /// By name.
+        /// The key-value pairs.
         properties: Vec<(String, String)>,
-        /// Whether it is to be replicated.
+        /// The subscription's replicated flag.
         is_replicated: bool,
     },
 }
 
-/// Why something does not go on.
+/// Why a subscription, producer or topic is not making progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// What: `subscription 'name'`, `producer 'name'`, or `topic` if it is not open.
+    /// The subject: `subscription 'name'`, `producer 'name'`, or `topic` if the topic is not open.
     pub about: String,
     /// The entry in question.
     pub position: Option<Position>,
-    /// For programs: a word that stays the same, such as `no-permits`.
+    /// A stable machine-readable code, such as `no-permits`.
     pub reason: String,
-    /// For people: a sentence.
+    /// A human-readable sentence.
     pub text: String,
 }

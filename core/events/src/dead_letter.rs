@@ -1,44 +1,45 @@
-//! A message on its way from one topic to another, which no client carries: what a subscription gives up goes to its
-//! dead-letter topic. The topic hands it to the courier of its shard, and acknowledges it when that says that it is there.
+//! Broker-side dead-lettering. A topic passes an entry to its shard's dead-letter producer and
+//! acknowledges it once the copy is stored.
 
 use crate::StoredEntry;
 use hulse_model::{AckSet, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// Property of a subscription: where it sends what it gives up.
+/// The subscription property that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "hulse.dead-letter.topic";
 
-/// What the courier is to carry. Answer: [`DeadLetterResponse`], always.
+/// A request to dead-letter an entry. Always gets a [`DeadLetterResponse`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DeadLetterRequest {
-    /// Chosen by the topic, echoed in the answer.
+    /// Chosen by the topic and echoed in the response.
     pub op_id: u64,
-    /// Where to.
+    /// The dead-letter topic.
     pub target: TopicName,
-    /// Whose subscription gives it up.
+    /// The source subscription.
     pub subscription: String,
-    /// A subscription that the target has to have before anything comes there.
+    /// A subscription to create on the target before publishing.
     pub initial_subscription: Option<String>,
-    /// The entry as it lies in the topic that gives it up.
+    /// The entry as stored in the source topic.
     pub entry: StoredEntry,
-    /// Which messages of a batch are meant; `None`: all.
+    /// The messages of a batch to dead-letter, or `None` for all.
     pub remaining: Option<AckSet>,
 }
 
-/// What came of it.
+/// The outcome of a dead-letter request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetterResponse {
-    /// Echoed.
+    /// The request's id.
     pub op_id: u64,
-    /// All of it is on disk there; or why not. After an error some or all of it may be there.
+    /// `Ok` if all messages are durable in the target. After an error, some or all may still have
+    /// been stored.
     pub result: Result<(), DeadLetterError>,
 }
 
-/// Why something is not where it was to go.
+/// Why a dead-letter request failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeadLetterError {
-    /// Too much is on its way already, or it was called back: nothing was sent.
+    /// Too many transfers are in flight, or this one was cancelled. Nothing was sent.
     Busy,
-    /// What the target said, for people.
+    /// The target's error message.
     Rejected(String),
 }

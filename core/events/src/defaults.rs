@@ -1,4 +1,4 @@
-//! Producers and consumers that ask for nothing in particular: what differs is written over it.
+//! Default `AddProducer` and `AddConsumer` commands, for use with struct update syntax.
 
 use crate::to_topic::{
     AccessMode, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy, SubscriptionType,
@@ -6,7 +6,7 @@ use crate::to_topic::{
 use hulse_model::{ConsumerId, ProducerId};
 
 impl AddProducer {
-    /// One that is named by the broker and publishes beside others. Its request has its own number.
+    /// A Shared producer with a generated name. The request id equals the producer id.
     #[must_use]
     pub fn with_defaults(producer_id: ProducerId) -> AddProducer {
         AddProducer {
@@ -28,7 +28,8 @@ impl AddProducer {
 }
 
 impl AddConsumer {
-    /// One without a name, of a durable subscription that begins at the first message. Its request has its own number.
+    /// An unnamed consumer of a durable subscription that starts at the earliest position. The
+    /// request id equals the consumer id.
     #[must_use]
     pub fn with_defaults(
         consumer_id: ConsumerId,

@@ -1,18 +1,18 @@
-//! A no, with the protocol's code for it.
+//! Errors returned to clients.
 
 use serde::{Deserialize, Serialize};
 
-/// Why something was refused; the session turns it into the error answer of the command that asked.
+/// A rejected request. The session converts it to the command's error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerError {
-    /// The protocol's error code; clients decide by it whether to try again.
+    /// The protocol's error code. Clients use it to decide whether to retry.
     pub code: ErrorCode,
-    /// What happened, to what; shown to users by their clients.
+    /// The message that clients show to users.
     pub message: String,
 }
 
 impl BrokerError {
-    /// A refusal with a code and a text.
+    /// Creates an error.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> BrokerError {
         BrokerError {
             code,
@@ -20,19 +20,19 @@ impl BrokerError {
         }
     }
 
-    /// Whether it is only the topic that is missing, not its namespace.
+    /// Whether the topic is missing but its namespace exists.
     #[must_use]
     pub fn is_missing_topic(&self) -> bool {
         self.code == ErrorCode::TopicNotFound && !self.message.starts_with("Namespace")
     }
 }
 
-/// Pulsar's `ServerError`, by its own names (SEMANTICS 5). The numbers are the wire's.
+/// Pulsar's `ServerError`, with the same names and wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[repr(i32)]
 #[expect(
     missing_docs,
-    reason = "the names are Pulsar's; when each is raised is said where it is raised"
+    reason = "the variants are Pulsar's and are documented where they are raised"
 )]
 pub enum ErrorCode {
     UnknownError = 0,

@@ -1,12 +1,11 @@
-//! Owns: the addressed values that rooms of the core exchange: session to topic, topic to session, topic to its log and back.
-//! Never: decides anything.
-//! Told: nothing. Says: nothing; it is what the others tell and say.
-//! Read first: [`to_topic`], [`to_session`], then [`log`], the seam behind which entries are kept; [`policies`] is what a
-//! namespace decides for its topics.
+//! The commands and events exchanged by sessions, topics and topic logs. Data types only.
 //!
-//! A session belongs to its connection, a topic to its shard. Neither calls the other: they exchange
-//! these letters, also where both live in one thread, so that a second shard is a setting. Letters
-//! between one session and one topic arrive in the order in which they were written.
+//! A session belongs to its connection and a topic to its shard. They communicate only through
+//! these values, even on the same thread, so the number of shards is just a setting. Delivery
+//! between one session and one topic is ordered.
+//!
+//! Start with [`to_topic`] and [`to_session`]. [`log`] is the storage interface, and [`policies`]
+//! has the namespace and topic policies.
 
 pub mod admin;
 pub mod dead_letter;

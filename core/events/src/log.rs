@@ -1,28 +1,29 @@
-//! The `topic-log` seam: what a topic needs from storage, as values.
+//! The topic log interface: the requests a topic sends to storage, and their replies.
 //!
-//! A topic has at most one log. Requests are answered as their text says; replies to appends come in
-//! the order of the appends. Positions are given by the log. A reply that an entry or a cursor record
-//! is stored means that it survives a power cut.
+//! A topic has at most one log. The log assigns positions and replies to appends in order. An entry
+//! or cursor record reported as stored survives a power loss.
 
 use bytes::Bytes;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
 
-/// Chosen by the topic, echoed in the reply, never interpreted.
+/// An opaque correlation id, chosen by the topic and echoed in the reply.
 pub type OpId = u64;
 
-/// Names a bucket of a log: blocks of bytes that are written once, read one by one, and forgotten together.
+/// Identifies a bucket: blocks that are written once, read individually and deleted together.
 pub type BucketId = i64;
 
-/// One thing asked of a topic's log.
+/// A request to a topic log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum LogRequest {
-    /// Answer `Found`: whether the topic is there, and its partitions. May be asked of a log that is not open.
+    /// Looks up whether the topic exists and its partition count. The log need not be open. Reply:
+    /// `Found`.
     Find { op_id: OpId },
-    /// Opens the log; creates it if `create` and its namespace exists. Answer: `Opened` or `OpenFailed`.
+    /// Opens the log, creating it if `create` is set and the namespace exists. Reply: `Opened` or
+    /// `OpenFailed`.
     Open { create: bool },
-    /// Adds an entry. Answer: `Stored` or `NotStored`, in the order asked.
+    /// Appends an entry. Reply: `Stored` or `NotStored`, in request order.
     Append {
         op_id: OpId,
         body: Bytes,
@@ -30,8 +31,8 @@ pub enum LogRequest {
         #[serde(default)]
         deliver_at_ms: Option<u64>,
     },
-    /// Reads existing entries from `from` (the first existing one at or after it) up to and including
-    /// `until`, at least one if there is any, then at most so many and so many bytes. Answer: `Read`.
+    /// Reads the existing entries in `from..=until`, limited by `entries_max` and `bytes_max`, but
+    /// at least one if any exists. Reply: `Read`.
     Read {
         op_id: OpId,
         from: Position,
@@ -39,98 +40,105 @@ pub enum LogRequest {
         entries_max: u32,
         bytes_max: usize,
     },
-    /// Reads exactly these entries (those trimmed meanwhile are left out). Answer: `Read`.
+    /// Reads the given entries, omitting trimmed ones. Reply: `Read`.
     ReadAt {
         op_id: OpId,
         positions: Vec<Position>,
     },
-    /// Makes a cursor with this first record (a snapshot, as the cursor room writes it). Answer: `CursorSaved`.
+    /// Creates a cursor with an initial snapshot. Reply: `CursorSaved`.
     CreateCursor {
         op_id: OpId,
         name: String,
         snapshot: Bytes,
     },
-    /// Keeps a change of a cursor. Answer: `CursorSaved`, when it is on disk. After a failed one the next
-    /// record of that cursor must be a snapshot.
+    /// Persists a cursor record. Reply: `CursorSaved`, once durable. After a failure, the cursor's
+    /// next record must be a snapshot.
     SaveCursor {
         op_id: OpId,
         name: String,
         record: CursorRecord,
     },
-    /// Forgets a cursor. Answer: `CursorDeleted`.
+    /// Deletes a cursor. Reply: `CursorDeleted`.
     DeleteCursor { op_id: OpId, name: String },
-    /// Keeps properties of the topic, each in place of an older one of its key, or forgets one (`None`). Answer:
-    /// `PropertiesSet`, when all are on disk. After a failed one either value may come back when the log is opened again.
+    /// Sets or removes (`None`) topic properties. Reply: `PropertiesSet`, once durable. After a
+    /// failure, reopening may return the old or the new value.
     SetProperties {
         op_id: OpId,
         changes: Vec<(String, Option<String>)>,
     },
-    /// Keeps these blocks (at least one) beside the log as one bucket, all or none of them. Answer: `BucketWritten`, when it
-    /// is on disk.
+    /// Atomically stores one or more blocks as a bucket. Reply: `BucketWritten`, once durable.
     WriteBucket { op_id: OpId, blocks: Vec<Bytes> },
-    /// Reads a block of a bucket, by its number from 0 on. Answer: `BlockRead`.
+    /// Reads a block of a bucket by its zero-based index. Reply: `BlockRead`.
     ReadBlock {
         op_id: OpId,
         bucket: BucketId,
         block: u32,
     },
-    /// Nobody needs these buckets any more. No answer.
+    /// Deletes buckets. No reply.
     DeleteBuckets { buckets: Vec<BucketId> },
-    /// Nobody needs entries at or before this position any more: whole ledgers below may go, when the
-    /// retention rules agree. A lower position than said before takes that back, for what has not gone yet: a
-    /// subscription went back. No answer but `Trimmed` if something went.
+    /// Allows ledgers entirely at or before `up_to` to be deleted, subject to retention. A lower
+    /// position than before (after a seek) protects the ledgers that still exist. Reply: `Trimmed`,
+    /// only if something was deleted.
     Trim {
         up_to: Position,
-        /// Nobody has subscribed so far: what could go is kept for a while for whoever comes first.
+        /// The topic has no subscription yet, so deletable data is kept for a grace period for the
+        /// first subscriber.
         no_subscription: bool,
     },
-    /// The same, once, for somebody who waits until what may go has gone; with `regardless`, also what the retention
-    /// rules would keep. What `Trim` said counts on. Answer: `TrimDone`, after `Trimmed` if something went.
+    /// Trims once, immediately; with `ignore_retention`, also retained data. The position set by
+    /// `Trim` stays in effect. Reply: `TrimDone`, preceded by `Trimmed` if something was deleted.
     TrimNow {
         op_id: OpId,
         up_to: Position,
         ignore_retention: bool,
-        /// The ledger that is open goes too, if nobody needs anything in it: the next entry begins another.
+        /// Also deletes the open ledger if none of its entries is needed. The next append starts a
+        /// new one.
         include_open_ledger: bool,
     },
-    /// The log grows no more: what was asked for before is stored, appends asked for later are refused. Answer:
-    /// `Terminated`, when that is on disk. After a failed one it grows no more either, but may again when it is opened
-    /// next; asking again may help.
+    /// Terminates the log: pending appends complete and later ones are rejected. Reply:
+    /// `Terminated`, once durable. After a failure, appends are still rejected but may be accepted
+    /// after reopening. Can be retried.
     Terminate,
-    /// Deletes the log with its entries, cursors and properties; it must be open, and is not afterwards. Answer: `Deleted`.
-    /// What a crash interrupts is finished when the log is next opened, which then finds nothing.
+    /// Deletes and closes an open log, with its entries, cursors and properties. Reply: `Deleted`.
+    /// If a crash interrupts the deletion, the next open completes it and finds no log.
     Delete,
-    /// Deletes a log that is not open without reading what it holds: for one that cannot be opened any more. Answer: `Deleted`.
+    /// Deletes a log without opening or reading it, for logs that can no longer be opened. Reply:
+    /// `Deleted`.
     DeleteUnopened,
-    /// Seals what is open. Answer: `Closed`; after it the log may be opened again.
+    /// Seals the open ledgers. Reply: `Closed`, after which the log can be reopened.
     Close,
 }
 
-/// A change of a cursor as bytes of the cursor room's own format.
+/// A cursor update, serialized by the cursor crate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CursorRecord {
     /// The whole state; all earlier records are obsolete.
     Snapshot(Bytes),
-    /// The whole state, which may say less than earlier records did: acks were taken back (a seek), or nobody knows
-    /// what was kept. No earlier record may count again, not even on the day on which this one cannot be read.
+    /// A snapshot that may acknowledge less than earlier records, after a seek or when the stored
+    /// state is unknown. Recovery must never fall back to earlier records, even if this one is
+    /// unreadable.
     Reset(Bytes),
-    /// What changed since the record before.
+    /// The changes since the previous record.
     Delta(Bytes),
 }
 
-/// One answer of a log.
+/// A reply from a topic log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum LogReply {
-    /// To `Find`. `partitions`: from the partitioned-topic metadata, `None` if there is none.
+    /// Reply to `Find`.
     Found {
         op_id: OpId,
         result: Result<TopicExistence, LogError>,
     },
-    /// To `Open`: the ledgers that hold entries, each with its last entry, in order, and the bytes of each; how many messages
-    /// those hold of which that is known (not of one that a dead process left open); the latest time, milliseconds since 1970,
-    /// that messages of those name that have any to be delivered later; when each was sealed, milliseconds since 1970; the cursors;
-    /// its buckets; the topic's properties; where it ended, if it was terminated.
+    /// Reply to `Open`. Pairs are keyed by ledger id; times are milliseconds since the Unix epoch.
+    ///
+    /// - `entry_ranges`: the last entry id of each non-empty ledger, in order
+    /// - `bytes`: each ledger's size
+    /// - `messages`: message counts, unknown for a ledger left open by a crash
+    /// - `delayed`: the latest delivery time in each ledger with delayed messages
+    /// - `sealed`: when each ledger was sealed
+    /// - `terminated`: the last position of a terminated topic
     Opened {
         entry_ranges: Vec<(i64, i64)>,
         bytes: Vec<(i64, u64)>,
@@ -145,116 +153,118 @@ pub enum LogReply {
         properties: Vec<(String, String)>,
         terminated: Option<Position>,
     },
-    /// To `Open`.
+    /// Reply to `Open`.
     OpenFailed { error: LogError },
-    /// To `Append`.
+    /// Reply to `Append`.
     Stored { op_id: OpId, position: Position },
-    /// To `Append`. All appends still waiting behind it fail too (each with its own reply); later ones may succeed.
+    /// Reply to `Append`. All appends queued after it also fail, each with its own reply. New ones
+    /// may succeed.
     NotStored { op_id: OpId, error: LogError },
-    /// To `Read` and `ReadAt`: entries in order. Damaged ones are listed apart, so that one bad entry stops nobody.
+    /// Reply to `Read` and `ReadAt`, in position order. Corrupt entries are listed in `damaged` so
+    /// that they do not fail the whole read.
     Read {
         op_id: OpId,
         result: Result<Vec<StoredEntry>, LogError>,
         damaged: Vec<Position>,
     },
-    /// To `CreateCursor` and `SaveCursor`.
+    /// Reply to `CreateCursor` and `SaveCursor`.
     CursorSaved {
         op_id: OpId,
         name: String,
         result: Result<(), LogError>,
     },
-    /// To `DeleteCursor`.
+    /// Reply to `DeleteCursor`.
     CursorDeleted {
         op_id: OpId,
         name: String,
         result: Result<(), LogError>,
     },
-    /// To `SetProperties`.
+    /// Reply to `SetProperties`.
     PropertiesSet {
         op_id: OpId,
         result: Result<(), LogError>,
     },
-    /// To `WriteBucket`. After an error it may be there all the same when the log is opened again.
+    /// Reply to `WriteBucket`. After an error, the bucket may still exist when the log is reopened.
     BucketWritten {
         op_id: OpId,
         result: Result<BucketId, LogError>,
     },
-    /// To `ReadBlock`.
+    /// Reply to `ReadBlock`.
     BlockRead {
         op_id: OpId,
         result: Result<Bytes, LogError>,
     },
-    /// To `Delete` and `Raze`. After an error part of it may be gone, and the next opening takes the rest away or finds it whole.
+    /// Reply to `Delete` and `DeleteUnopened`. After an error, the next open either completes the
+    /// deletion or finds the log intact.
     Deleted { result: Result<(), LogError> },
-    /// Ledgers before `first` are gone.
+    /// Ledgers before `first` were deleted.
     Trimmed { first: Position },
-    /// To `TrimNow`.
+    /// Reply to `TrimNow`.
     TrimDone {
         op_id: OpId,
         result: Result<(), LogError>,
     },
-    /// To `Terminate`: the last entry, or where there is none what stands for it.
+    /// Reply to `Terminate`: the last entry's position, or a placeholder if the log is empty.
     Terminated { result: Result<Position, LogError> },
-    /// To `Close`.
+    /// Reply to `Close`.
     Closed {
-        /// Then more of it may go, if nothing else happens: it is kept for its age alone. To open the log will do.
+        /// When retained data next expires. Opening the log then is enough to trim it.
         due: Option<Instant>,
     },
-    /// Another owner has taken the log, or it is beyond use: nothing more can be done with it here. All that was
-    /// asked and not answered has been answered with an error before; to a `Close` or
-    /// `Delete` this is the answer.
+    /// The log was fenced by another owner or is unusable. All pending requests have already
+    /// failed; this is the reply to a pending `Close` or `Delete`.
     Lost { error: LogError },
 }
 
-/// What is known of a topic without opening it.
+/// Topic metadata that is available without opening the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicExistence {
     /// Its log exists.
     pub exists: bool,
     /// Its namespace exists.
     pub namespace_exists: bool,
-    /// Number of partitions, if it is a partitioned topic; of a partition, how many its topic has, if that is known.
+    /// The partition count of a partitioned topic. For a partition, that of its parent, if known.
     pub partitions: Option<u32>,
 }
 
 /// An entry as read from a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredEntry {
-    /// Where it lies.
+    /// The entry's position.
     pub position: Position,
     /// The bytes that were appended.
     pub body: Bytes,
 }
 
-/// A cursor as it was kept.
+/// A recovered cursor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedCursor {
-    /// Its name, which is the subscription's.
+    /// The subscription name.
     pub name: String,
     /// The newest snapshot.
     pub snapshot: Bytes,
     /// The deltas after it, in order.
     pub deltas: Vec<Bytes>,
-    /// Newer records are lost, and why: what is here is older (its snapshot may be empty: nothing is known). The next
-    /// record must be a snapshot.
+    /// Set, with the reason, if newer records were lost. The state is then stale, or unknown if the
+    /// snapshot is empty. The next record must be a snapshot.
     pub lost: Option<String>,
 }
 
-/// A bucket as it was kept.
+/// A recovered bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedBucket {
-    /// Its name.
+    /// The bucket's id.
     pub bucket: BucketId,
-    /// How many blocks it has.
+    /// The number of blocks.
     pub blocks: u32,
-    /// The last of them.
+    /// The last block.
     pub last: Bytes,
 }
 
-/// Why a log said no.
+/// A topic log error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum LogError {
-    /// The topic does not exist and was not to be created.
+    /// The topic does not exist and creation was not requested.
     #[error("Topic {0} does not exist")]
     NoSuchTopic(String),
     /// The namespace does not exist.
@@ -262,26 +272,26 @@ pub enum LogError {
     NoSuchNamespace(String),
     /// The topic has partitions, and no log of its own.
     #[error(
-        "Topic {0} is a partitioned topic: its partitions are used instead. A client that does not know of them asks when it is \
-         started again"
+        "Topic {0} is a partitioned topic: use its partitions instead. Restart the client so \
+         that it discovers them"
     )]
     IsPartitioned(String),
-    /// Someone else owns the log now.
+    /// Another owner fenced the log.
     #[error("the log of {0} is fenced: another owner took over")]
     Fenced(String),
-    /// The log grows no more.
+    /// The log is terminated and accepts no appends.
     #[error("Topic {0} is terminated")]
     Terminated(String),
     /// No space for entries.
     #[error("no space left to store entries: {0}")]
     Full(String),
-    /// Unknown whether it happened; asking again may help.
-    #[error("storage did not answer in time: {0}")]
+    /// The outcome is unknown. A retry may succeed.
+    #[error("storage timed out: {0}")]
     Timeout(String),
-    /// What is stored cannot be understood.
-    #[error("what is stored is damaged: {0}")]
+    /// Stored data cannot be decoded.
+    #[error("stored data is corrupt: {0}")]
     Damaged(String),
-    /// The storage said no; asking again may help.
+    /// A storage operation failed. A retry may succeed.
     #[error("storage failed: {0}")]
     Io(String),
 }

@@ -1,17 +1,17 @@
-//! What a namespace decides for its topics, or one topic for itself, in place of the broker's settings.
+//! Namespace and topic policies, which override the broker's settings.
 
 use crate::SubscriptionType;
 use hulse_entry_filter::Filter;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The policies of a namespace or of one topic, as far as topics live by them. `None`: as the next above says, in the end
-/// the broker's settings.
+/// The namespace or topic policies that topics enforce. `None` inherits from the namespace, then
+/// from the broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policies {
-    /// `autoTopicCreationOverride`: what is made when a topic is missing.
+    /// `autoTopicCreationOverride`.
     pub auto_topics: Option<AutoTopics>,
-    /// `autoSubscriptionCreationOverride`: a missing subscription is made by its first consumer.
+    /// `autoSubscriptionCreationOverride`: whether subscribing creates a missing subscription.
     pub auto_subscriptions: Option<bool>,
     /// `max_producers_per_topic`; 0: no limit.
     pub producers_max: Option<usize>,
@@ -27,15 +27,15 @@ pub struct Policies {
     pub unacked_per_subscription_max: Option<u64>,
     /// `subscription_types_enabled`: no other type may subscribe.
     pub subscription_types: Option<Vec<SubscriptionType>>,
-    /// `publishMaxMessageRate`, of each topic.
+    /// `publishMaxMessageRate`, per topic.
     pub publish_rate: Option<Rate>,
-    /// `topicDispatchRate`, of all subscriptions of a topic together.
+    /// `topicDispatchRate`, across all subscriptions of a topic.
     pub dispatch_rate: Option<Rate>,
-    /// `subscriptionDispatchRate`, of each subscription.
+    /// `subscriptionDispatchRate`, per subscription.
     pub subscription_dispatch_rate: Option<Rate>,
-    /// Rates of single subscriptions, by their names, in place of the one above. Only topics have them.
+    /// Overrides of `subscription_dispatch_rate`, by subscription name. Topic level only.
     pub subscription_rate_overrides: Vec<(String, Rate)>,
-    /// `entryFilters`: subscriptions get only messages that this chooses.
+    /// `entryFilters`: subscriptions receive only matching messages.
     pub entry_filter: Option<Filter>,
     /// `clusterSubscribeRate`: how often one consumer may subscribe to a topic; only `messages` counts.
     pub subscribe_rate: Option<Rate>,
@@ -45,7 +45,7 @@ pub struct Policies {
     pub message_ttl: Option<Duration>,
     /// `deduplicationEnabled`.
     pub deduplication: Option<bool>,
-    /// `deduplicationSnapshotIntervalSeconds`; zero: sequence ids are not written down for their age.
+    /// `deduplicationSnapshotIntervalSeconds`; zero disables time-based snapshots.
     pub deduplication_snapshot_interval: Option<Duration>,
     /// `backlog_quota_map`, `destination_storage`: the limit is in bytes.
     pub backlog_bytes: Option<BacklogQuota>,
@@ -53,11 +53,11 @@ pub struct Policies {
     pub backlog_age: Option<BacklogQuota>,
     /// `retention_policies`.
     pub retention: Option<Retention>,
-    /// Its topics are in that cluster now: `migrated` of the namespace or of the whole cluster.
+    /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
 }
 
-/// Where clients reach the brokers of a cluster; at least one of the two is there.
+/// A cluster's service URLs. At least one is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterUrl {
     /// `brokerServiceUrl`.
@@ -66,28 +66,28 @@ pub struct ClusterUrl {
     pub broker_tls: Option<String>,
 }
 
-/// What is made when a topic is missing.
+/// The automatic topic creation policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AutoTopics {
-    /// Whether anything is.
+    /// Whether missing topics are created.
     pub allowed: bool,
-    /// Its number of partitions; 0: a topic without partitions.
+    /// The partition count of new topics; 0: non-partitioned.
     pub partitions: u32,
 }
 
-/// So much in each period; 0: no limit.
+/// A rate limit. 0 means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
-    /// Messages.
+    /// Messages per period.
     pub messages: u64,
-    /// Bytes.
+    /// Bytes per period.
     pub bytes: u64,
-    /// How long a period is.
+    /// The length of a period.
     pub period: Duration,
 }
 
 impl Rate {
-    /// As much as there is.
+    /// No limit.
     pub const UNLIMITED: Rate = Rate {
         messages: 0,
         bytes: 0,
@@ -95,56 +95,56 @@ impl Rate {
     };
 }
 
-/// What becomes of messages that name the time of their delivery.
+/// The delayed delivery policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DelayedDelivery {
-    /// Whether Shared subscriptions wait for it.
+    /// Whether Shared subscriptions honor delivery times.
     pub is_active: bool,
-    /// They may come so much earlier.
+    /// Messages may be delivered up to this much early.
     pub tick: Duration,
-    /// Messages that are to wait longer are refused; zero: none are.
+    /// Messages with a longer delay are rejected; zero: no limit.
     pub delay_max: Duration,
 }
 
-/// How much may wait to be acknowledged, and what happens beyond that.
+/// A backlog limit and how it is enforced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BacklogQuota {
-    /// The limit, which is exceeded when it is reached; `None`: there is none.
+    /// Reaching the limit counts as exceeding it. `None`: no limit.
     pub limit: Option<u64>,
-    /// What happens then.
+    /// The action when the limit is exceeded.
     pub policy: BacklogQuotaPolicy,
 }
 
 impl BacklogQuota {
-    /// Anything may wait.
+    /// No limit.
     pub const UNLIMITED: BacklogQuota = BacklogQuota {
         limit: None,
         policy: BacklogQuotaPolicy::ProducerRequestHold,
     };
 }
 
-/// What happens beyond a backlog quota (Pulsar's `RetentionPolicy` of a `BacklogQuota`).
+/// The action when a backlog quota is exceeded (Pulsar's `BacklogQuota.RetentionPolicy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BacklogQuotaPolicy {
-    /// Producers are sent away with an error after which clients try again.
+    /// Producers are disconnected with a retryable error.
     ProducerRequestHold,
-    /// Producers are sent away with an error that clients give to their user.
+    /// Producers are disconnected with an error that is reported to the application.
     ProducerException,
-    /// The oldest entries are taken as acknowledged.
+    /// The oldest entries are acknowledged.
     ConsumerBacklogEviction,
 }
 
-/// What is kept of ledgers in which everything is acknowledged.
+/// The retention policy for fully acknowledged ledgers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
-    /// How long after they were sealed; `None`: for ever.
+    /// How long to retain a ledger after it is sealed; `None`: forever.
     pub age: Option<Duration>,
-    /// While the topic has no more bytes than this; `None`: any number.
+    /// Retain only while the topic is within this size; `None`: no limit.
     pub bytes: Option<u64>,
 }
 
 impl Retention {
-    /// Whether anything stays that nobody needs: none of the two limits is zero.
+    /// Whether acknowledged data is retained: neither limit is zero.
     #[must_use]
     pub fn is_enabled(self) -> bool {
         self.age != Some(Duration::ZERO) && self.bytes != Some(0)
@@ -152,7 +152,7 @@ impl Retention {
 }
 
 impl BacklogQuotaPolicy {
-    /// By Pulsar's name, such as `producer_request_hold`.
+    /// Parses Pulsar's name, such as `producer_request_hold`.
     #[must_use]
     pub fn from_name(name: &str) -> Option<BacklogQuotaPolicy> {
         Some(match name {

@@ -1,43 +1,44 @@
-//! What sessions ask the registry of schemas, and what it answers.
+//! Schema registry requests and responses.
 //!
-//! A topic's schemas belong to its name without partition suffix and without domain; questions go to the shard of
-//! [`schema_owner`], so that all who ask about one topic ask the same registry.
+//! Schemas are keyed by topic name without domain or partition suffix. Requests go to the shard of
+//! [`schema_owner`], so all requests for a topic reach the same registry.
 
 use bytes::Bytes;
 use hulse_model::{Domain, NameError, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// A schema as clients bring it.
+/// A schema as sent by a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SchemaData {
-    /// Number of its type in the protocol's `Schema.Type`.
+    /// The protocol's `Schema.Type` value.
     pub kind: i32,
     /// Its definition; for AVRO and JSON an Avro schema in JSON.
     pub data: Bytes,
-    /// Key-value pairs of the client's own.
+    /// Client-defined properties.
     pub properties: Vec<(String, String)>,
 }
 
-/// What is asked.
+/// A request to the schema registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaRequest {
-    /// The version of an equal schema.
+    /// Returns the version of an equal schema.
     Put {
-        /// Which.
+        /// The schema to find or register.
         schema: SchemaData,
-        /// Whether it becomes the first version where there is none. Otherwise there must be an equal one.
+        /// Whether to register the schema if the topic has none. Otherwise an equal one must exist.
         may_register: bool,
     },
-    /// A version as it is stored.
+    /// Returns a stored version.
     Get {
         /// `None`: the newest.
         version: Option<i64>,
     },
-    /// All versions that count, oldest first. Answer: `Schemas`.
+    /// Returns all non-deleted versions, oldest first. Response: `Schemas`.
     All,
-    /// Nothing of what there is counts any more. Answer: the version that says so, without a definition.
+    /// Deletes all versions by appending a tombstone. Returns the tombstone's version, without a
+    /// definition.
     Delete {
-        /// Instead of saying so, forget all of it; there is no version then.
+        /// Removes the stored history instead of appending a tombstone. No version is returned.
         force: bool,
     },
 }
@@ -45,7 +46,7 @@ pub enum SchemaRequest {
 /// A version of a topic's schema.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionedSchema {
-    /// 0, 1, 2, ...
+    /// The version, starting at 0.
     pub version: i64,
     /// The schema.
     pub schema: SchemaData,
@@ -53,7 +54,7 @@ pub struct VersionedSchema {
     pub stored_ms: i64,
 }
 
-/// The topic to whose shard questions about a topic's schemas go.
+/// The topic whose shard handles schema requests for `topic`.
 pub fn schema_owner(topic: &TopicName) -> Result<TopicName, NameError> {
     let base = TopicName::parse(topic.base())?;
     if base.domain() == Domain::Persistent {
@@ -69,7 +70,7 @@ pub fn schema_owner(topic: &TopicName) -> Result<TopicName, NameError> {
 }
 
 impl SchemaData {
-    /// How much of memory it takes, about.
+    /// Approximate memory use.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let pairs = self.properties.iter();

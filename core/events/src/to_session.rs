@@ -1,4 +1,4 @@
-//! What a topic tells a session.
+//! Events sent from topics to sessions.
 
 use crate::{AdminResult, BrokerError, ClusterUrl, SubscriptionType, VersionedSchema};
 use bytes::Bytes;
@@ -7,79 +7,79 @@ use hulse_model::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A letter to a session.
+/// An event addressed to a session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ToSession {
-    /// Who it is for. A letter to a session that is gone is dropped.
+    /// The recipient. Events for a closed session are dropped.
     pub session: SessionId,
-    /// What it says.
+    /// The event.
     pub event: SessionEvent,
 }
 
-/// What it says.
+/// A response or notification for a session.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SessionEvent {
     /// The topic exists, or may be created on use.
     TopicFound {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
         /// Number of partitions, 0: not partitioned.
         partitions: u32,
     },
-    /// It does not exist, and would be made with so many partitions if it were used: the directory makes it. In answer to
-    /// who only wants to know where the topic is, this is as good as `TopicFound`.
+    /// The topic does not exist and would be auto-created as a partitioned topic, which the
+    /// resources layer must do. For a LOOKUP this is equivalent to `TopicFound`.
     TopicNeedsCreation {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// How many; at least 1.
+        /// The partition count, at least 1.
         partitions: u32,
     },
-    /// It does not, or cannot be known.
+    /// The topic does not exist, or the request failed.
     TopicRejected {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Why.
+        /// The reason.
         error: BrokerError,
     },
-    /// The topic is open, or cannot be.
+    /// Response to `Prepare`: the topic is open, or failed to open.
     Prepared {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whether nobody has settled what its messages are: no producer, no consumer (those that take any schema do
-        /// not count), no entry.
+        /// Whether the topic has no entries, producers or consumers. AUTO_CONSUME consumers do not
+        /// count.
         is_unused: Result<bool, BrokerError>,
     },
-    /// What the registry of schemas says; `None`: there is no such version.
+    /// A schema registry response.
     Schema {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// The version asked for, or the one that an equal schema has.
+        /// The requested version, or that of an equal schema. `None` if there is no such version.
         result: Result<Option<VersionedSchema>, BrokerError>,
     },
-    /// All versions of a topic's schema that count, oldest first.
+    /// All non-deleted versions of a topic's schema, oldest first.
     Schemas {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Empty: there is none.
+        /// Empty if the topic has no schema.
         result: Result<Vec<VersionedSchema>, BrokerError>,
     },
-    /// The topic is gone, with all that it held.
+    /// The topic and its data were deleted.
     TopicDeleted {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
     },
-    /// A [`crate::AdminOp`] was done, or refused.
+    /// An [`crate::AdminOp`] completed or was rejected.
     AdminDone {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// What came of it.
+        /// The outcome.
         result: Result<AdminResult, BrokerError>,
     },
-    /// The producer is in (or, with `ready` false, waits to be).
+    /// The producer was added, or queued if `ready` is false.
     ProducerReady {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
         /// Its name, given or generated.
         name: String,
@@ -87,233 +87,233 @@ pub enum SessionEvent {
         last_sequence_id: i64,
         /// The exclusive epoch, if the topic has one.
         topic_epoch: Option<u64>,
-        /// False: it waits for exclusive access and a second such letter will come.
+        /// If false, the producer is waiting for exclusive access and a second event follows.
         ready: bool,
     },
-    /// The producer is not in.
+    /// The producer was rejected.
     ProducerRejected {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
-        /// Why.
+        /// The reason.
         error: BrokerError,
     },
     /// An entry is on disk: send the receipt.
     Stored {
-        /// Whose.
+        /// The producer's id.
         producer_id: ProducerId,
-        /// As sent.
+        /// The sequence id of the SEND.
         sequence_id: u64,
-        /// As sent.
+        /// The highest sequence id of the SEND.
         highest_sequence_id: Option<u64>,
-        /// Where it lies.
+        /// The entry's position.
         position: Position,
     },
-    /// An entry is not stored, and the client must be told.
+    /// An entry was not stored: send SEND_ERROR.
     NotStored {
-        /// Whose.
+        /// The producer's id.
         producer_id: ProducerId,
-        /// As sent.
+        /// The sequence id of the SEND.
         sequence_id: u64,
-        /// As sent.
+        /// The highest sequence id of the SEND.
         highest_sequence_id: Option<u64>,
-        /// Why.
+        /// The reason.
         error: BrokerError,
     },
-    /// An entry is neither confirmed nor refused: its producer is gone from the topic (`CloseProducer`
-    /// follows, or came before). Only counts as no longer pending.
+    /// A publish gets no response because its producer was removed from the topic (`CloseProducer`
+    /// precedes or follows). Only releases the pending count.
     Dropped {
-        /// Whose.
+        /// The producer's id.
         producer_id: ProducerId,
     },
-    /// The producer left as it asked.
+    /// Response to the `CloseProducer` command.
     ProducerClosed {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
     },
-    /// The topic throws the producer out: the client shall look the topic up again.
+    /// The topic disconnected the producer. The client should repeat the lookup.
     CloseProducer {
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
     },
-    /// The topic was unloaded under the producer, and is still this broker's: the client shall come back.
+    /// The topic was unloaded but is still owned by this broker. The producer should reconnect.
     UnloadedProducer {
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
     },
-    /// The consumer is in.
+    /// The consumer was added.
     Subscribed {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The consumer is not in.
+    /// The consumer was rejected.
     SubscribeRejected {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// Why.
+        /// The reason.
         error: BrokerError,
     },
     /// Entries for a consumer, in order.
     Deliver {
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// What.
+        /// The entries.
         deliveries: Vec<Delivery>,
     },
     /// The consumer became, or did not become, the active one (Failover).
     ActiveConsumerChanged {
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
         /// Whether it is the active one now.
         is_active: bool,
     },
-    /// The consumer's subscription has nothing left, and nothing more will come: the topic is terminated.
+    /// The topic is terminated and the subscription has no backlog.
     ReachedEndOfTopic {
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The acks are on disk, or were refused.
+    /// The acks are durable, or were rejected.
     AckDone {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// By whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// Why not, if not.
+        /// Set if the acks were rejected.
         error: Option<BrokerError>,
     },
-    /// The consumer left as it asked.
+    /// Response to the `CloseConsumer` command.
     ConsumerClosed {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The topic throws the consumer out: the client shall look the topic up again.
+    /// The topic disconnected the consumer. The client should repeat the lookup.
     CloseConsumer {
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The topic was unloaded under the consumer, and is still this broker's: the client shall come back.
+    /// The topic was unloaded but is still owned by this broker. The consumer should reconnect.
     UnloadedConsumer {
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The subscription is deleted, and its consumer with it.
+    /// The subscription was deleted and the consumer removed.
     Unsubscribed {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asked.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The subscription is where SEEK wanted it, also after a power cut.
+    /// The seek completed and the new position is durable.
     SeekDone {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asked.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
     /// The last message that can be delivered.
     LastMessageId {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asked.
+        /// The consumer's id.
         consumer_id: ConsumerId,
         /// Its entry; (-1, -1) if there is none.
         position: Position,
         /// Its index, if the entry is a batch.
         batch_index: Option<u32>,
-        /// The asker's subscription has acknowledged everything up to here.
+        /// The subscription's mark-delete position.
         mark_delete: Position,
     },
-    /// How a consumer fares.
+    /// A consumer's statistics.
     ConsumerStats(Box<ConsumerReport>),
-    /// UNSUBSCRIBE, SEEK, GET_LAST_MESSAGE_ID or CONSUMER_STATS was refused.
+    /// UNSUBSCRIBE, SEEK, GET_LAST_MESSAGE_ID or CONSUMER_STATS was rejected.
     RequestRejected {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Why.
+        /// The reason.
         error: BrokerError,
     },
-    /// The topics of a namespace, sorted, as a [`crate::TopicListRequest`] asked for them.
+    /// Response to a [`crate::TopicListRequest`].
     TopicsListed {
-        /// Of the question.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whether only those of the question's pattern are here. Patterns that the directory cannot read are left to the
+        /// Whether the pattern was applied. Patterns that the broker cannot parse are left to the
         /// client.
         is_filtered: bool,
-        /// Full names; or why not.
+        /// Full topic names, sorted.
         result: Result<Vec<String>, BrokerError>,
     },
-    /// A watched list of topics is another one now. Never before the `TopicsListed` with which the watch began.
+    /// A watched topic list changed. Never precedes the watch's initial `TopicsListed`.
     TopicsChanged {
-        /// Whose watch.
+        /// The watcher's id.
         watcher_id: u64,
-        /// New in the list, sorted.
+        /// Added topics, sorted.
         created: Vec<String>,
-        /// No longer in it, sorted.
+        /// Removed topics, sorted.
         deleted: Vec<String>,
-        /// Of the whole list.
+        /// The hash of the whole list.
         hash: String,
     },
-    /// The topic is in another cluster. The letter that sends whom it concerns away follows.
+    /// The topic migrated to another cluster. An event that closes or rejects the client follows.
     Migrated {
-        /// Whom it concerns.
+        /// The affected producer or consumer.
         client: MigratedClient,
-        /// Where it is.
+        /// The new cluster.
         to: ClusterUrl,
     },
-    /// Somebody wants the place of one of this session's producers or consumers: is the peer alive?
-    /// Ping it; on any sign of life answer `StillHere`, on none within the probe time close the connection.
+    /// A new producer or consumer conflicts with one of this session's. Ping the peer and send
+    /// `ConnectionAlive` on any frame, or close the connection on timeout.
     CheckLiveness {
-        /// Which topic asks.
+        /// The requesting topic.
         topic: TopicName,
-        /// To be echoed.
+        /// Echoed in `ConnectionAlive`.
         token: u64,
     },
 }
 
-/// Who finds his topic in another cluster.
+/// A producer or consumer whose topic has migrated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MigratedClient {
-    /// A producer that is in.
+    /// A connected producer.
     Producer(ProducerId),
-    /// A consumer that is in.
+    /// A connected consumer.
     Consumer(ConsumerId),
-    /// Who wants to be one of them, by the request that asks for it.
+    /// A producer or consumer being added, identified by its request.
     Pending(RequestId),
 }
 
-/// A consumer as CONSUMER_STATS shows it.
+/// The statistics returned for CONSUMER_STATS.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConsumerReport {
-    /// Echoed.
+    /// The id of the request.
     pub request_id: RequestId,
-    /// Whom.
+    /// The consumer's id.
     pub consumer_id: ConsumerId,
-    /// Its name.
+    /// The consumer name.
     pub name: String,
-    /// How its subscription is shared.
+    /// The subscription type.
     pub subscription_type: SubscriptionType,
     /// Messages per second, averaged since it connected.
     pub messages_out_rate: f64,
     /// Bytes per second, averaged since it connected.
     pub bytes_out_rate: f64,
-    /// Entries per second that were asked for again, averaged since it connected.
+    /// Entries redelivered per second, averaged since it connected.
     pub redelivered_rate: f64,
-    /// Messages per second whose acks it sent, averaged since it connected.
+    /// Messages acknowledged per second, averaged since it connected.
     pub acks_rate: f64,
-    /// Messages it may still get; negative by up to a batch.
+    /// Available permits. Can be negative by up to one batch.
     pub permits: i64,
-    /// Messages it holds unacknowledged (Shared only).
+    /// Unacknowledged messages (Shared only).
     pub unacked_messages: u64,
-    /// It holds too many.
+    /// Whether the unacknowledged-message limit blocks the consumer.
     pub blocked_on_unacked: bool,
     /// Entries that its subscription has not acknowledged.
     pub backlog_entries: u64,
@@ -323,16 +323,17 @@ pub struct ConsumerReport {
     pub connected_since: WallTime,
 }
 
-/// One entry on its way to a consumer.
+/// An entry dispatched to a consumer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Delivery {
-    /// Where it lies.
+    /// The entry's position.
     pub position: Position,
-    /// How often it was asked for again.
+    /// How often redelivery was requested.
     pub redelivery_count: u32,
     /// Which messages of the batch are still to be delivered; `None`: all.
     pub ack_set: Option<AckSet>,
-    /// What this delivery costs (PIP-491's P), settled once: on the wire, off the balance and in every total.
+    /// The permit cost (P in PIP-491). Computed once and used on the wire, for the consumer's
+    /// permits and in all counters.
     pub permits: u32,
     /// The consumer's epoch (Exclusive and Failover, if the consumer has one).
     pub epoch: Option<u64>,

@@ -1,4 +1,4 @@
-//! What a session tells a topic.
+//! Commands sent from sessions to topics.
 
 use crate::{AdminOp, SchemaRequest};
 use bytes::Bytes;
@@ -6,216 +6,217 @@ use hulse_entry_filter::Filter;
 use hulse_model::{AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName};
 use serde::{Deserialize, Serialize};
 
-/// A letter to a topic, with both addresses.
+/// A command addressed to a topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ToTopic {
-    /// Who it is for; the desk of its shard knows the topic, or wakes it.
+    /// The recipient, which its shard loads if necessary.
     pub topic: TopicName,
-    /// Who wrote it, and gets the answers.
+    /// The sender, which receives the responses.
     pub session: SessionId,
-    /// What it says.
+    /// The command.
     pub command: TopicCommand,
 }
 
-/// What it says.
+/// A request or notification for a topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TopicCommand {
-    /// PARTITIONED_METADATA or LOOKUP asked whether this topic exists and how many partitions it has.
-    /// Answer: `TopicFound` or `TopicRefused`.
+    /// Looks up existence and partition count, for PARTITIONED_METADATA or LOOKUP. Response:
+    /// `TopicFound`, `TopicNeedsCreation` or `TopicRejected`.
     FindTopic {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// False: a topic that does not exist is refused with TopicNotFound instead of being promised.
+        /// If false, a missing topic fails with TopicNotFound even if it could be auto-created.
         may_create: bool,
     },
-    /// A producer or consumer with a schema is about to come: the topic is opened, or made. Answer: `Prepared`.
+    /// Opens or creates the topic before a client's schema is checked. Response: `Prepared`.
     Prepare {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// False: a topic that does not exist is refused with TopicNotFound.
+        /// If false, a missing topic fails with TopicNotFound.
         may_create: bool,
     },
-    /// A question to the registry of schemas, which lives beside the topics of its shard; the letter's topic is what
-    /// [`crate::schema_owner`] says. Answer: `Schema`.
+    /// A request to the shard's schema registry, addressed to the topic given by
+    /// [`crate::schema_owner`]. Response: `Schema`.
     Schema {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// What is asked.
+        /// The request.
         request: SchemaRequest,
     },
-    /// The topic is to end: nobody new is let in, everybody is told to go, what it holds is deleted. Answer: `TopicDeleted`
-    /// or `TopicRefused`.
+    /// Rejects new clients, disconnects existing ones and deletes the topic. Response:
+    /// `TopicDeleted` or `TopicRejected`.
     DeleteTopic {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Also if it has producers or consumers.
+        /// Delete even if producers or consumers are connected.
         force: bool,
     },
-    /// Somebody who looks after the topic wants something done. Answer: `TaskDone`, where the task's text says nothing else.
+    /// Runs an admin operation. Response: `AdminDone`, unless the operation documents another.
     Admin {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// What.
+        /// The operation.
         op: Box<AdminOp>,
     },
-    /// PRODUCER came. Answer: `ProducerReady` or `ProducerRefused`.
+    /// PRODUCER. Response: `ProducerReady` or `ProducerRejected`.
     AddProducer(Box<AddProducer>),
-    /// SEND came, its checksum verified (or added) and its metadata readable. Answers, in order of the
-    /// SENDs of this producer: `Stored` or `NotStored`; none if the producer was closed meanwhile.
+    /// SEND, with a verified or added checksum and valid metadata. Response, in the producer's SEND
+    /// order: `Stored` or `NotStored`; neither if the producer has been closed.
     Publish(Publish),
-    /// SENDs of this producer were dropped before they came here, because the connection had too many messages of
-    /// non-persistent topics under way: to be counted. Said before its next `Publish`. No answer.
+    /// Reports, for statistics, SENDs that the session dropped at its limit of pending
+    /// non-persistent messages. Sent before the producer's next `Publish`. No response.
     PublishesDropped {
-        /// Whose.
+        /// The producer's id.
         producer_id: ProducerId,
-        /// Messages in them.
+        /// The number of dropped messages.
         messages: u64,
     },
-    /// CLOSE_PRODUCER came. Answer: `ProducerLeft`, after all its outstanding publishes are answered.
+    /// CLOSE_PRODUCER. Response: `ProducerClosed`, after all pending publishes complete.
     CloseProducer {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The producer's id.
         producer_id: ProducerId,
     },
-    /// SUBSCRIBE came. Answer: `Subscribed` or `SubscribeRefused`.
+    /// SUBSCRIBE. Response: `Subscribed` or `SubscribeRejected`.
     AddConsumer(Box<AddConsumer>),
-    /// FLOW came: so many more messages may be sent (at least 1; checked by the session).
+    /// FLOW. The session ensures that `permits` is at least 1.
     Flow {
-        /// To whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
         /// How many messages (not entries).
         permits: u32,
     },
-    /// The connection has taken `bytes` of what was delivered to this consumer. A topic never has more
-    /// than [`UNWRITTEN_BYTES_MAX`] (or one entry) on its way to a consumer, so a reader that never
-    /// drains its socket costs a bounded amount.
+    /// Deliveries to this consumer were written to the socket. A topic keeps at most
+    /// [`UNWRITTEN_BYTES_MAX`] (or one entry) unwritten per consumer, which bounds the cost of a
+    /// client that stops reading.
     Written {
-        /// Whose deliveries.
+        /// The consumer's id.
         consumer_id: ConsumerId,
         /// Sum of entry bytes of deliveries that were written out.
         bytes: u64,
     },
-    /// ACK came. Answer `AckDone` if there is a request id, after the acks are on disk.
+    /// ACK. Response, if there is a request id: `AckDone`, once the acks are durable.
     Ack {
-        /// By whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// Present: the client waits for an ACK_RESPONSE.
+        /// Set if the client expects an ACK_RESPONSE.
         request_id: Option<RequestId>,
         /// Individual or cumulative.
         kind: AckKind,
-        /// What. Exactly one for a cumulative ack (checked by the session).
+        /// The message ids. The session ensures that a cumulative ack has exactly one.
         ids: Vec<AckId>,
     },
-    /// REDELIVER_UNACKNOWLEDGED_MESSAGES came.
+    /// REDELIVER_UNACKNOWLEDGED_MESSAGES.
     Redeliver {
-        /// By whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// Which; empty: all that this consumer holds.
+        /// The entries to redeliver. Empty means all of the consumer's unacknowledged entries.
         positions: Vec<Position>,
-        /// The consumer's new epoch, if it said one (Exclusive and Failover).
+        /// The consumer's new epoch, if sent (Exclusive and Failover).
         epoch: Option<u64>,
     },
-    /// CLOSE_CONSUMER came. Answer: `ConsumerLeft`.
+    /// CLOSE_CONSUMER. Response: `ConsumerClosed`.
     CloseConsumer {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// UNSUBSCRIBE came. Answer: `Unsubscribed`, after the subscription is deleted for good, or `RequestRefused`.
+    /// UNSUBSCRIBE. Response: `Unsubscribed` once the deletion is durable, or `RequestRejected`.
     Unsubscribe {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asks; gone with the subscription.
+        /// The requesting consumer, which is removed with the subscription.
         consumer_id: ConsumerId,
-        /// Also if others are connected: they are thrown out.
+        /// Disconnect other consumers instead of failing.
         force: bool,
     },
-    /// SEEK came. Answer: `SeekDone`, after the new position is on disk and after the `CloseConsumer` of whom it
-    /// disconnects, or `RequestRefused`.
+    /// SEEK. Response: `SeekDone`, once the position is durable and after `CloseConsumer` for each
+    /// disconnected consumer, or `RequestRejected`.
     Seek {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asks.
+        /// The consumer's id.
         consumer_id: ConsumerId,
-        /// Where to.
+        /// The new position.
         target: SeekTarget,
     },
-    /// GET_LAST_MESSAGE_ID came. Answer: `LastMessageId` or `RequestRefused`.
+    /// GET_LAST_MESSAGE_ID. Response: `LastMessageId` or `RequestRejected`.
     GetLastMessageId {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Who asks.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// CONSUMER_STATS came. Answer: `ConsumerStats` or `RequestRefused`.
+    /// CONSUMER_STATS. Response: `ConsumerStats` or `RequestRejected`.
     ReadConsumerStats {
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Of whom.
+        /// The consumer's id.
         consumer_id: ConsumerId,
     },
-    /// The connection of an older producer or consumer answered the probe `AreYouThere`.
+    /// Response to `CheckLiveness`: the existing client's connection is alive.
     ConnectionAlive {
         /// Echoed from the probe.
         token: u64,
     },
-    /// The connection is gone, with all its producers and consumers; no answer can be delivered.
+    /// The connection closed. Removes all its producers and consumers, without responses.
     SessionClosed,
 }
 
-/// Bytes of entries that may be on their way to one consumer's socket at a time.
+/// Maximum entry bytes dispatched to one consumer but not yet written to its socket.
 pub const UNWRITTEN_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Who may publish beside whom (Pulsar's `ProducerAccessMode`).
+/// Pulsar's `ProducerAccessMode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessMode {
-    /// Anybody may publish.
+    /// Any number of producers.
     Shared,
-    /// Only one; a second is refused.
+    /// One producer; others are rejected.
     Exclusive,
-    /// Only one; others wait their turn.
+    /// One producer; others are queued.
     WaitForExclusive,
-    /// Only one; a newcomer throws the old one out.
+    /// One producer; a new one fences the existing one.
     ExclusiveWithFencing,
 }
 
-/// PRODUCER, as far as a topic cares.
+/// The fields of PRODUCER that a topic needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddProducer {
-    /// Echoed.
+    /// The id of the request.
     pub request_id: RequestId,
     /// Unique in its session.
     pub producer_id: ProducerId,
-    /// The name asked for; `None`: the broker makes one.
+    /// The requested name. If `None`, the broker generates one.
     pub name: Option<String>,
     /// Whether a user chose the name (false also on a reconnect with a generated one).
     pub user_provided_name: bool,
     /// Counts the (re)connects of this producer.
     pub epoch: u64,
-    /// Who may publish beside it.
+    /// The access mode.
     pub access_mode: AccessMode,
-    /// The exclusive epoch it held before, if it says one.
+    /// The topic epoch from its previous exclusive access, if sent.
     pub topic_epoch: Option<u64>,
-    /// Whether the client says it encrypts.
+    /// Whether the client declares that it encrypts messages.
     pub encrypted: bool,
-    /// The client's own key-value pairs, for statistics.
+    /// Client-defined metadata, for statistics.
     pub metadata: Vec<(String, String)>,
-    /// A subscription to make at the earliest position before the producer is let in.
+    /// A subscription to create at the earliest position before adding the producer.
     pub initial_subscription: Option<String>,
-    /// It is the broker's own, and what it publishes was not consumed elsewhere: that is kept until somebody comes for it.
+    /// Set for the broker's dead-letter producer. Its messages were never consumed, so they are
+    /// kept until there is a subscription.
     pub carries_dead_letters: bool,
-    /// Protocol version of the client and its name, for statistics.
+    /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.
     pub address: String,
 }
 
-/// SEND, as far as a topic cares.
+/// The fields of SEND that a topic needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Publish {
-    /// Of which producer.
+    /// The producer's id.
     pub producer_id: ProducerId,
     /// The (lowest) sequence id, echoed in the receipt.
     pub sequence_id: u64,
@@ -223,27 +224,27 @@ pub struct Publish {
     pub highest_sequence_id: Option<u64>,
     /// How many messages the entry counts for (at least 1).
     pub messages: u32,
-    /// The time before which it is not to be delivered, milliseconds since 1970, if it names one.
+    /// The earliest delivery time of a delayed message, in milliseconds since the Unix epoch.
     pub deliver_at_ms: Option<u64>,
     /// The entry as it is stored and delivered: checksum section, metadata, payload.
     pub entry: Bytes,
 }
 
-/// How messages of a subscription are shared out (Pulsar's `SubType`).
+/// Pulsar's `SubType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SubscriptionType {
     /// One consumer.
     Exclusive,
-    /// Each message to one of many.
+    /// Each message goes to one of several consumers.
     Shared,
     /// One active consumer, others stand by.
     Failover,
-    /// Each key to one of many.
+    /// All messages with the same key go to the same consumer.
     KeyShared,
 }
 
 impl SubscriptionType {
-    /// All of them.
+    /// All subscription types.
     pub const ALL: [SubscriptionType; 4] = [
         SubscriptionType::Exclusive,
         SubscriptionType::Shared,
@@ -262,7 +263,7 @@ impl SubscriptionType {
         }
     }
 
-    /// By that name.
+    /// Parses the name used in Pulsar's configuration and policies.
     #[must_use]
     pub fn from_name(name: &str) -> Option<SubscriptionType> {
         SubscriptionType::ALL
@@ -271,15 +272,15 @@ impl SubscriptionType {
     }
 }
 
-/// How a consumer wants keys shared out (Pulsar's `KeySharedMeta`). All of a Key_Shared subscription want the same,
-/// except for the slots.
+/// Pulsar's `KeySharedMeta`. All consumers of a Key_Shared subscription must agree, except on the
+/// hash ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySharedPolicy {
-    /// Each consumer says which slots it takes (STICKY); otherwise the broker divides them (AUTO_SPLIT).
+    /// Whether consumers choose their hash ranges (STICKY) or the broker assigns them (AUTO_SPLIT).
     pub is_sticky: bool,
-    /// Messages of a key may overtake each other.
+    /// Whether messages with the same key may be delivered out of order.
     pub out_of_order: bool,
-    /// First and last slots. An Exclusive consumer that names some gets only messages of those.
+    /// Inclusive hash ranges. An Exclusive consumer that sets any receives only matching messages.
     pub hash_ranges: Vec<(i32, i32)>,
 }
 
@@ -288,79 +289,81 @@ pub struct KeySharedPolicy {
 pub enum InitialPosition {
     /// After the last message.
     Latest,
-    /// At the first message still there.
+    /// At the oldest retained message.
     Earliest,
 }
 
-/// SUBSCRIBE, as far as a topic cares.
+/// The fields of SUBSCRIBE that a topic needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct AddConsumer {
-    /// Echoed.
+    /// The id of the request.
     pub request_id: RequestId,
     /// Unique in its session.
     pub consumer_id: ConsumerId,
     /// The subscription's name.
     pub subscription: String,
-    /// How it is shared.
+    /// The subscription type.
     pub subscription_type: SubscriptionType,
-    /// Who gets which keys.
+    /// How keys are assigned to consumers.
     pub keys: KeySharedPolicy,
-    /// The consumer's own name ("" if it has none); orders Failover.
+    /// The consumer name, possibly empty. Determines the Failover order.
     pub name: String,
-    /// 0 is best.
+    /// 0 is the highest priority.
     pub priority_level: i32,
-    /// False for readers: no state is kept.
+    /// False for readers, whose cursor is not persisted.
     pub durable: bool,
     /// Where to begin if the subscription is new.
     pub initial_position: InitialPosition,
-    /// Where a non-durable subscription begins: the named entry is read again.
+    /// The inclusive start position of a non-durable subscription.
     pub start: Option<(Position, Option<AckSet>)>,
-    /// The subscription, new or not, first seeks to the messages of the last so many seconds.
+    /// First seeks the subscription, new or existing, back to this many seconds ago.
     pub start_rollback_seconds: Option<u64>,
     /// Whether a missing topic may be created.
     pub force_topic_creation: bool,
     /// The consumer's epoch, if it sent one (Exclusive and Failover).
     pub epoch: Option<u64>,
-    /// The client's own key-value pairs, for statistics.
+    /// Client-defined metadata, for statistics.
     pub metadata: Vec<(String, String)>,
-    /// Key-value pairs of the subscription, if it is made for this consumer.
+    /// The subscription's properties, used if this command creates it.
     pub properties: Vec<(String, String)>,
-    /// It wants only messages that this chooses; all consumers of a subscription want the same.
+    /// Only matching messages are delivered. All consumers of a subscription must use the same
+    /// filter.
     pub filter: Option<Filter>,
-    /// Whether it asked for the compacted view.
+    /// Whether the consumer requested the compacted view.
     pub read_compacted: bool,
-    /// It takes whatever schema the topic has (AUTO_CONSUME), so it does not settle which one that is.
+    /// The consumer accepts any schema (AUTO_CONSUME), so it does not constrain the topic's schema.
     pub uses_auto_consume: bool,
-    /// Protocol version of the client and its name, for statistics.
+    /// The client's version string, for statistics.
     pub client_version: String,
     /// The peer's network address as text, for statistics.
     pub address: String,
 }
 
-/// Where SEEK goes.
+/// The target of a SEEK.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SeekTarget {
-    /// The named entry is the next one delivered, of a batch the messages in the set. A position that does not exist
-    /// (any more) stands for the next one that does; `Position::EARLIEST` and `LATEST` mean what they say.
+    /// The next entry to deliver and, for a batch, the messages to include. A missing position
+    /// resolves to the next existing one. `Position::EARLIEST` and `LATEST` are allowed.
     Id(Position, Option<AckSet>),
-    /// The first entry published at or after this time, milliseconds since 1970 by the clocks of its producers.
+    /// The first entry whose producer-assigned publish time is at or after this Unix time in
+    /// milliseconds.
     Time(u64),
 }
 
-/// How far an ack reaches.
+/// The acknowledgement type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AckKind {
-    /// Just the ids named.
+    /// Only the listed ids.
     Individual,
-    /// Everything up to and including the one id named.
+    /// Everything up to and including the given id.
     Cumulative,
 }
 
-/// What is acked: an entry, or part of a batch.
+/// An acknowledged entry, or part of a batch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckId {
-    /// The entry.
+    /// The entry's position.
     pub position: Position,
-    /// Present: the messages of the batch that remain unacked after this ack.
+    /// If set, the messages of the batch that remain unacknowledged.
     pub remaining: Option<AckSet>,
 }

@@ -1,21 +1,21 @@
-//! What a session asks of the directory: what is above single topics.
+//! A session's request for the topics of a namespace.
 
 use hulse_model::{NamespaceName, RequestId};
 
-/// Which topics are there? Answered by [`crate::SessionEvent::TopicsListed`].
+/// Lists the topics of a namespace. Response: [`crate::SessionEvent::TopicsListed`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicListRequest {
-    /// Echoed.
+    /// The id of the request.
     pub request_id: RequestId,
-    /// Where.
+    /// The namespace to list.
     pub namespace: NamespaceName,
-    /// Whether persistent topics are wanted.
+    /// Whether to include persistent topics.
     pub persistent: bool,
-    /// Whether non-persistent topics are wanted: those that have producers or consumers.
+    /// Whether to include non-persistent topics that have producers or consumers.
     pub non_persistent: bool,
-    /// Only those whose names, without domain and partition, match this regular expression as a whole.
+    /// A regular expression that must match the whole name, without domain and partition suffix.
     pub pattern: Option<String>,
-    /// The client's number of the watch that begins with this list: whenever the list changes from then on,
-    /// [`crate::SessionEvent::TopicsChanged`] follows.
+    /// Starts a watch with this client-chosen id. Each later change produces
+    /// [`crate::SessionEvent::TopicsChanged`].
     pub watcher_id: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Appending: to the open ledger at once; while there is none, in a queue.
+//! Appends entries to the current ledger, or queues them while no ledger is open.
 
 use crate::context::{Caller, Context, Effect};
 use crate::rollover::{CurrentLedger, Outcome, PendingAdd};
@@ -43,7 +43,7 @@ impl ManagedLedger {
         }
     }
 
-    /// Hands an entry to the open ledger.
+    /// Writes an entry to the current ledger.
     pub(crate) fn add_to_current(&mut self, now: Now, add: PendingAdd, effects: &mut Vec<Effect>) {
         let Some(current) = &mut self.current else {
             return;
@@ -109,7 +109,8 @@ impl ManagedLedger {
         }
     }
 
-    /// Answers the appends that came too late; the last thing before a log is gone, or ends.
+    /// Rejects appends that arrived after `Close` or `Terminate`. Called last, so that replies stay
+    /// in order.
     pub(crate) fn reject_late_appends(&mut self, effects: &mut Vec<Effect>) {
         let error = match self.is_terminated() {
             true => LogError::Terminated(self.topic.to_string()),

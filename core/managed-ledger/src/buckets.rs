@@ -1,8 +1,10 @@
-//! Buckets: blocks that are written once and read one by one, each bucket in a ledger of its own.
+//! Storage for delayed-delivery buckets. Each bucket is one ledger, written once and read block by
+//! block.
 //!
-//! The list names the ledger before anything is written to it, and says how many blocks it has only when it is sealed:
-//! what a crash leaves half written is found by the next opening, and deleted. A bucket that is forgotten is named as
-//! unfinished until its ledger is gone, too.
+//! The ledger is registered in the ledger list before anything is written to it, and its block
+//! count is recorded only after it is sealed. The next open therefore finds and deletes a bucket
+//! that a crash left half written. A deleted bucket is also listed as incomplete until its ledger
+//! is gone.
 
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::formats::ledger_list::LedgerList;
@@ -14,25 +16,25 @@ use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// The property of the list that names the ledgers of buckets: `ledger:blocks`, with spaces between.
+/// The ledger list property that holds the buckets, as space-separated `ledger:blocks` pairs.
 pub(crate) const PROPERTY: &str = "hulse.buckets";
 
 /// The buckets of a log.
 #[derive(Debug, Default)]
 pub(crate) struct Buckets {
-    /// How many blocks each has; 0: it is not whole, or no longer wanted.
+    /// Blocks per bucket; 0 if the bucket is incomplete or being deleted.
     block_counts: BTreeMap<BucketId, u32>,
-    /// No longer wanted; the stored list does not say so yet.
+    /// Marked for deletion in memory, but not yet in the stored list.
     to_delete: Vec<BucketId>,
-    /// The list is being written without them.
+    /// Marked for deletion by the list write in flight.
     deleting: Vec<BucketId>,
     write: Option<BucketWrite>,
     waiting: VecDeque<PendingBucket>,
-    /// Blocks being read, and who waits for them.
+    /// Block reads in flight.
     pending_reads: BTreeSet<OpId>,
 }
 
-/// A bucket that is to be.
+/// A bucket that is not yet stored.
 #[derive(Debug)]
 struct PendingBucket {
     op_id: OpId,
@@ -51,7 +53,7 @@ enum Step {
         pending_call: CallId,
         tries: u32,
     },
-    /// The list is to name it. `is_written`: it does, in the write under way.
+    /// Adding the ledger to the list. `is_written`: the write in flight includes it.
     Registering {
         ledger: i64,
         is_written: bool,
@@ -64,7 +66,7 @@ enum Step {
         ledger: i64,
         pending_call: CallId,
     },
-    /// The list is to say that it is whole.
+    /// Recording the block count in the list, which marks the bucket complete.
     Committing {
         ledger: i64,
         is_written: bool,
@@ -72,7 +74,6 @@ enum Step {
 }
 
 impl Buckets {
-    /// Those that a stored list names.
     pub(crate) fn from_list(list: &LedgerList) -> Buckets {
         let stored = list.properties.iter().find(|(key, _)| key == PROPERTY);
         let named = stored.map_or("", |(_, value)| value).split_whitespace();
@@ -86,18 +87,18 @@ impl Buckets {
         }
     }
 
-    /// The ledgers of all of them.
+    /// The ledger ids of all buckets.
     pub(crate) fn ledgers(&self) -> impl Iterator<Item = i64> + '_ {
         self.block_counts.keys().copied()
     }
 
-    /// Those of which something is left, but not all.
+    /// Buckets that are partly written or awaiting deletion.
     pub(crate) fn incomplete(&self) -> impl Iterator<Item = i64> + '_ {
         let incomplete = self.block_counts.iter().filter(|(_, blocks)| **blocks == 0);
         incomplete.map(|(ledger, _)| *ledger)
     }
 
-    /// Those that can be read, and how many blocks each has.
+    /// Readable buckets and their block counts.
     pub(crate) fn complete(&self) -> impl Iterator<Item = (BucketId, u32)> + '_ {
         let all = self
             .block_counts
@@ -106,7 +107,7 @@ impl Buckets {
         all.filter(|(_, blocks)| *blocks > 0)
     }
 
-    /// The list is being written as it is now.
+    /// Records that a write of the current ledger list has started.
     pub(crate) fn on_write_started(&mut self) {
         self.deleting.append(&mut self.to_delete);
         if let Some(BucketWrite {
@@ -167,7 +168,6 @@ impl ManagedLedger {
         effects.push(Effect::Reply(LogReply::BlockRead { op_id, result }));
     }
 
-    /// A block was read.
     pub(crate) fn handle_block_reply(
         &mut self,
         op_id: OpId,
@@ -184,7 +184,7 @@ impl ManagedLedger {
             Ok(blocks) => blocks
                 .into_iter()
                 .next()
-                .ok_or_else(|| LogError::Damaged("storage gave no block".to_owned())),
+                .ok_or_else(|| LogError::Damaged("storage returned no block".to_owned())),
             Err(StorageError::NotFound(text)) => Err(LogError::Damaged(text)),
             Err(error) => Err(error.to_log_error(self.topic.as_str())),
         };
@@ -215,13 +215,13 @@ impl ManagedLedger {
         }
     }
 
-    /// It cannot be read.
+    /// Schedules an unreadable bucket for deletion.
     pub(crate) fn discard_bucket(&mut self, bucket: BucketId) {
         self.mark_buckets_deleted(&[bucket]);
         self.update_buckets_property();
     }
 
-    /// The list is to say what is known of buckets now.
+    /// Copies the bucket state into the ledger list and marks the list dirty.
     fn update_buckets_property(&mut self) {
         let named = self.buckets.block_counts.iter();
         let named: Vec<String> = named.map(|(id, blocks)| format!("{id}:{blocks}")).collect();
@@ -233,7 +233,7 @@ impl ManagedLedger {
         self.list_dirty = true;
     }
 
-    /// A ledger that was to go is gone. The list says so when it is next written.
+    /// Removes a bucket whose ledger was deleted. The next list write persists this.
     pub(crate) fn on_bucket_deleted(&mut self, ledger: i64) {
         let unfinished = self.buckets.block_counts.get(&ledger) == Some(&0);
         if unfinished && !self.is_closed() {
@@ -275,7 +275,7 @@ impl ManagedLedger {
         self.buckets.write = Some(BucketWrite { pending, step });
     }
 
-    /// Storage answered a call of the bucket that is being written.
+    /// Handles a storage reply for the bucket being written.
     pub(crate) fn handle_bucket_reply(
         &mut self,
         now: Now,
@@ -350,7 +350,7 @@ impl ManagedLedger {
         }
     }
 
-    /// The list is stored.
+    /// Continues bucket writes and deletions once the ledger list is stored.
     pub(crate) fn on_buckets_stored(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut ctx = Context {
             now,
@@ -409,7 +409,8 @@ impl ManagedLedger {
         self.next_bucket(now, effects);
     }
 
-    /// The log closes or is lost: nobody hears of a bucket any more. What is half written is left to the next opening.
+    /// Fails all bucket operations when the log closes or is lost. The next open cleans up
+    /// half-written buckets.
     pub(crate) fn fail_bucket_ops(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
         let write = self.buckets.write.take().map(|write| write.pending);
         for pending in write.into_iter().chain(self.buckets.waiting.drain(..)) {

@@ -1,5 +1,5 @@
-//! Closing a log: what is under way is finished, then everything is sealed and the list says so, so that
-//! the next opening has nothing to recover.
+//! Closes a log: finishes pending operations, seals all ledgers and stores the ledger list, so that
+//! the next open needs no recovery.
 
 use crate::context::{Context, Effect};
 use crate::cursor_writer::{CursorOp, WriterStatus};
@@ -9,7 +9,7 @@ use hulse_model::Now;
 use std::sync::Arc;
 
 impl ManagedLedger {
-    /// Seals everything, once what is under way is done.
+    /// Seals all ledgers once pending operations have finished.
     pub(crate) fn close(&mut self, now: Now, effects: &mut Vec<Effect>) {
         match self.phase {
             Phase::Open => {}

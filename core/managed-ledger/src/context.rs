@@ -1,5 +1,5 @@
-//! What the machines of one log share while they handle one input: the time, the numbering of calls
-//! with who waits for each, and the list that effects go to.
+//! The context shared by a log's state machines while they handle one input: the time, pending
+//! calls and the effect list.
 
 use crate::state_machine::ManagedLedger;
 use crate::storage::{CallId, StorageCall};
@@ -9,55 +9,55 @@ use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 use std::sync::Arc;
 
-/// What a log wants done.
+/// An action for the log's driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Ask storage.
+    /// Send a call to storage.
     Call(StorageCall),
-    /// Tell the topic.
+    /// Send a reply to the topic.
     Reply(LogReply),
 }
 
-/// Who waits for the answer to a call.
+/// The component that waits for a call's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
-    /// The machine of the list and its ledgers.
+    /// The state machine of the ledger list and data ledgers.
     Log,
-    /// The keeper (or restorer) of this cursor.
+    /// The writer or recovery of this cursor.
     Cursor(Arc<str>),
     /// The bucket that is being written.
     Bucket,
-    /// Who reads a block with this ticket.
+    /// The block read with this id.
     Block(hulse_events::log::OpId),
-    /// Nobody but the broom: a ledger that is no longer listed is being deleted.
+    /// The background deletion of a ledger that is no longer listed.
     Cleanup { ledger: i64, tries: u32 },
 }
 
-/// Calls under way.
+/// Storage calls in flight.
 #[derive(Debug, Default)]
 pub(crate) struct PendingCalls {
     next: CallId,
     callers: SmallMap<CallId, Caller>,
-    /// Whose appends a ledger takes.
+    /// The component that appends to each ledger.
     writers: SmallMap<i64, Caller>,
 }
 
 impl PendingCalls {
-    /// Who waits for this answer; from now on nobody does.
+    /// Removes a pending call and returns its caller.
     pub(crate) fn take(&mut self, call_id: CallId) -> Option<Caller> {
         self.callers.remove(&call_id)
     }
 
-    /// Who writes to this ledger.
+    /// The component that appends to this ledger.
     pub(crate) fn writer(&self, ledger: i64) -> Option<&Caller> {
         self.writers.get(&ledger)
     }
 }
 
-/// How often a failing call is tried in a row before its asker hears of it.
+/// Consecutive attempts of a call before its failure is reported.
 pub(crate) const TRIES_MAX: u32 = 3;
 
-/// One input being handled.
+/// The context for handling one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
     pub(crate) calls: &'a mut PendingCalls,
@@ -65,14 +65,14 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Asks storage; `build` gets the number of the call.
+    /// Emits a storage call; `build` receives its id.
     pub(crate) fn call(
         &mut self,
         caller: &Caller,
         build: impl FnOnce(CallId) -> StorageCall,
     ) -> CallId {
         let call_id = self.calls.next;
-        // One log never has 2^31 calls under way, so a number that comes round is free again.
+        // A log never has 2^31 calls in flight, so an id is free again when the counter wraps.
         self.calls.next = (call_id + 1) & (CallId::MAX >> 1);
         self.calls.callers.insert(call_id, caller.clone());
         self.effects.push(Effect::Call(build(call_id)));
@@ -101,12 +101,12 @@ impl Context<'_> {
         }));
     }
 
-    /// Forgets a ledger that nobody needs any more. Tried some times, then again when the list is written.
+    /// Deletes an obsolete ledger. Tried `TRIES_MAX` times, then again after the next list write.
     pub(crate) fn delete_in_background(&mut self, ledger: i64, tries: u32) {
         self.delete_ledger(&Caller::Cleanup { ledger, tries }, ledger);
     }
 
-    /// The same for somebody who wants to hear of it.
+    /// Deletes a ledger and routes the reply to `caller`.
     pub(crate) fn delete_ledger(&mut self, caller: &Caller, ledger: i64) -> CallId {
         self.calls.writers.remove(&ledger);
         self.call(caller, |call_id| StorageCall::DeleteLedger {
@@ -115,7 +115,7 @@ impl Context<'_> {
         })
     }
 
-    /// Seals a ledger of which every append was answered.
+    /// Seals a ledger that has no appends in flight.
     pub(crate) fn seal(
         &mut self,
         caller: &Caller,
@@ -132,12 +132,11 @@ impl Context<'_> {
         })
     }
 
-    /// Tells the topic.
+    /// Sends a reply to the topic.
     pub(crate) fn reply(&mut self, reply: LogReply) {
         self.effects.push(Effect::Reply(reply));
     }
 
-    /// Tells the topic that a cursor is kept or is not.
     pub(crate) fn reply_cursor_saved(
         &mut self,
         op_id: hulse_events::log::OpId,
@@ -153,7 +152,7 @@ impl Context<'_> {
 }
 
 impl ManagedLedger {
-    /// Asks storage, outside of what else shares a turn; `build` gets the number of the call.
+    /// Emits a storage call without an existing context; `build` receives its id.
     pub(crate) fn call(
         &mut self,
         now: Now,

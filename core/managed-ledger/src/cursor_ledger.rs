@@ -1,4 +1,4 @@
-//! An open cursor ledger: which records wait for it, in order, and whether it is still good.
+//! An open cursor ledger and its pending records.
 
 use crate::context::{Caller, Context};
 use crate::record::{self, Kind};
@@ -16,13 +16,12 @@ pub(crate) struct CursorLedger {
     confirmed: i64,
     bytes: u64,
     base: i64,
-    /// Last entry of each record under way, and whom to tell.
+    /// The last entry id of each record in flight, and the operation to reply to.
     pending: SmallQueue<(i64, Option<OpId>)>,
     failed: bool,
 }
 
 impl CursorLedger {
-    /// A new, empty one.
     pub(crate) fn new(ledger: i64) -> CursorLedger {
         CursorLedger {
             ledger,
@@ -35,7 +34,7 @@ impl CursorLedger {
         }
     }
 
-    /// Writes a record after those before it.
+    /// Appends a record.
     pub(crate) fn write(
         &mut self,
         ctx: &mut Context,
@@ -63,17 +62,17 @@ impl CursorLedger {
         self.pending.push_back((self.next_entry - 1, op_id));
     }
 
-    /// An entry was answered. Beside success: the records that are now stored. On the first failure:
-    /// all that wait, which fail with it.
+    /// Handles an append reply. Returns the records that are now stored or, on the first failure,
+    /// all pending records, which fail with it.
     pub(crate) fn handle_reply(
         &mut self,
         entry: i64,
         result: Result<(), StorageError>,
     ) -> Result<Vec<OpId>, (Vec<OpId>, StorageError)> {
-        // Invariant: answers come for entries that were appended.
+        // Invariant: replies arrive only for entries that were appended.
         assert!(
             entry < self.next_entry,
-            "an answer for entry {entry} of ledger {}, which has fewer",
+            "reply for entry {entry} of ledger {}, which was never appended",
             self.ledger
         );
         match result {
@@ -100,28 +99,28 @@ impl CursorLedger {
         }
     }
 
-    /// Whom to tell of the records under way.
+    /// The operations of the records in flight.
     pub(crate) fn into_pending(self) -> impl Iterator<Item = OpId> {
         self.pending.into_iter().filter_map(|(_, op_id)| op_id)
     }
 
-    /// Records are under way.
+    /// Whether records are in flight.
     pub(crate) fn is_busy(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// It takes no more records: one failed.
+    /// Whether an append failed; the ledger then accepts no more records.
     pub(crate) fn has_failed(&self) -> bool {
         self.failed
     }
 
-    /// Large enough to be left behind at the next snapshot.
+    /// Whether the ledger should roll over at the next snapshot.
     pub(crate) fn is_full(&self, settings: &Settings) -> bool {
         self.next_entry >= settings.cursor_ledger_entries_max
             || self.bytes >= settings.cursor_ledger_bytes_max
     }
 
-    /// Its last confirmed entry and the bytes written: what it is sealed with when nothing waits.
+    /// The last confirmed entry and the bytes written, for sealing once nothing is pending.
     pub(crate) fn end(&self) -> (i64, u64) {
         (self.confirmed, self.bytes)
     }

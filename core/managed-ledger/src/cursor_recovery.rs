@@ -1,5 +1,5 @@
-//! Finding a cursor's saved state: its node; if that names a cursor ledger, the last entry there,
-//! which names the entry where the newest snapshot begins; from there on everything.
+//! Recovers a cursor's state from its node. If the node refers to a cursor ledger, that ledger's
+//! last entry gives the start of the newest snapshot, and all entries from there on are read.
 
 use crate::context::{Caller, Context, TRIES_MAX};
 use crate::formats::cursor_node::CursorNode;
@@ -11,7 +11,7 @@ use hulse_events::LogError;
 /// How much of a cursor ledger is read at a time.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// One cursor being restored.
+/// The recovery of one cursor.
 #[derive(Debug)]
 pub(crate) struct CursorRecovery {
     caller: Caller,
@@ -21,20 +21,21 @@ pub(crate) struct CursorRecovery {
     tries: u32,
     version: i64,
     ledger: i64,
-    /// The ledger named by the node at this version was not there.
+    /// The node version whose cursor ledger was found missing.
     missing_at: Option<i64>,
-    /// What the node has for the case that the ledger cannot be read.
+    /// The node's snapshot, used if the ledger is unreadable.
     fallback: Bytes,
-    /// Ledgers before that one.
+    /// Earlier cursor ledgers.
     previous: Vec<i64>,
 }
 
-/// Why a cursor cannot be restored as it was.
+/// Why a cursor cannot be fully recovered.
 #[derive(Debug)]
 enum RecoveryError {
-    /// Its ledger, or what is in it, is gone: what the node remembers must do. Older is safe: messages come twice.
+    /// The ledger or its contents are gone, so the node's fallback is used. An older state is safe:
+    /// it only causes redelivery.
     Lost(String),
-    /// What is there is not understood; perhaps a newer version wrote it. Nothing is touched.
+    /// The data is not understood, perhaps because a newer version wrote it. Nothing is modified.
     Unrecognized(String),
 }
 
@@ -42,7 +43,7 @@ enum RecoveryError {
 enum Step {
     ReadNode,
     Recover,
-    /// Reading this one entry, up to which the ledger counts.
+    /// Reading this entry, the last one that may be valid.
     ReadLast(i64),
     /// Reading from the snapshot on.
     ReadRecords {
@@ -52,7 +53,6 @@ enum Step {
     },
 }
 
-/// What was found.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RecoveredCursor {
     pub(crate) state: State,
@@ -60,29 +60,28 @@ pub(crate) struct RecoveredCursor {
     pub(crate) version: i64,
     /// The cursor ledger, if there is one.
     pub(crate) ledger: Option<i64>,
-    /// Others that nobody needs, and that may be there yet.
+    /// Obsolete cursor ledgers that may still exist.
     pub(crate) previous: Vec<i64>,
-    /// The ledger cannot be read, and why: the state is an older one, or empty.
+    /// Why the ledger is unreadable. If set, the state is an older one or empty.
     pub(crate) lost: Option<String>,
 }
 
-/// How far it is.
 #[derive(Debug, PartialEq)]
 pub(crate) enum RecoveryProgress {
-    /// Not there yet.
     Pending,
-    /// The state.
     Found(RecoveredCursor),
-    /// The cursor is gone.
+    /// The cursor does not exist.
     Absent,
-    /// So it is, but these ledgers of it may be there yet, which its node names at this version.
-    Removed { version: i64, ledgers: Vec<i64> },
-    /// It cannot be restored.
+    /// The node is a tombstone at this version; these ledgers may still exist.
+    Removed {
+        version: i64,
+        ledgers: Vec<i64>,
+    },
     Failed(LogError),
 }
 
 impl CursorRecovery {
-    /// Begins with reading the node.
+    /// Starts by reading the node.
     pub(crate) fn begin(ctx: &mut Context, caller: Caller, path: String) -> CursorRecovery {
         let mut recovery = CursorRecovery {
             caller,
@@ -100,12 +99,12 @@ impl CursorRecovery {
         recovery
     }
 
-    /// The cursor's node.
+    /// The path of the cursor's node.
     pub(crate) fn into_path(self) -> String {
         self.path
     }
 
-    /// Takes the answer to the call it waits for.
+    /// Handles the reply to the pending call.
     pub(crate) fn handle_reply(
         &mut self,
         ctx: &mut Context,
@@ -230,13 +229,13 @@ impl CursorRecovery {
                 let last = *last;
                 let body = bodies.into_iter().next();
                 let body = body.ok_or_else(|| {
-                    RecoveryError::Unrecognized("storage gave no entry".to_owned())
+                    RecoveryError::Unrecognized("storage returned no entry".to_owned())
                 })?;
                 let part = Part::decode(last, body).map_err(|text| {
                     RecoveryError::Unrecognized(format!("cursor ledger {}: {text}", self.ledger))
                 })?;
                 self.step = match part.kind {
-                    // The newest snapshot was never completed: what came before it counts.
+                    // The newest snapshot is incomplete: use the records before it.
                     Kind::Snapshot if part.has_more_parts() && part.base == 0 => {
                         return Err(RecoveryError::Lost(
                             self.with_ledger_id("its only snapshot is incomplete"),
@@ -258,7 +257,7 @@ impl CursorRecovery {
             } => {
                 if bodies.is_empty() {
                     return Err(RecoveryError::Unrecognized(
-                        self.with_ledger_id("storage gave no entry"),
+                        self.with_ledger_id("storage returned no entry"),
                     ));
                 }
                 entries.extend(bodies);

@@ -1,8 +1,9 @@
-//! Keeping one cursor: its node and its cursor ledger.
+//! Persists one cursor in its metadata node and its cursor ledger.
 //!
-//! A new cursor costs one metadata write: a small first snapshot lies in the node. The first change
-//! makes a cursor ledger. A ledger takes the node's place only after the snapshot in it is durable,
-//! and the ledger before it goes only after that; so at any moment what the node names is complete.
+//! Creating a cursor costs one metadata write, because a small first snapshot is stored in the
+//! node. The first change creates a cursor ledger. The node is switched to a new ledger only after
+//! that ledger's snapshot is durable, and the previous ledger is deleted after the switch. The node
+//! therefore always refers to a complete state.
 
 mod delete;
 mod replies;
@@ -21,7 +22,7 @@ use hulse_events::{LogError, LogReply};
 use hulse_model::TopicName;
 use std::sync::Arc;
 
-/// One cursor of an open log.
+/// Persists one cursor of an open log.
 #[derive(Debug)]
 pub(crate) struct CursorWriter {
     name: Arc<str>,
@@ -29,33 +30,34 @@ pub(crate) struct CursorWriter {
     path: String,
     topic: TopicName,
     settings: Arc<Settings>,
-    /// The node's version; `None`: there is none.
+    /// The node's version, or `None` if there is no node.
     version: Option<i64>,
-    /// What a write of ours may have left in the node; `None`: it may have removed it.
+    /// Values of our own node writes whose outcome is unknown; `None` stands for a delete.
     unconfirmed_writes: Vec<Option<Bytes>>,
-    /// With what a new cursor ledger must begin if the first record for it is a delta.
+    /// The state that a new cursor ledger starts with if its first record is a delta.
     base_state: Option<State>,
-    /// The cursor ledger that the node names.
+    /// The cursor ledger that the node refers to.
     stored_ledger: Option<i64>,
-    /// Ledgers that the node may name instead, by a write of ours.
+    /// Other ledgers that the node may refer to as a result of our own writes.
     stale_ledgers: Vec<i64>,
     open: Option<CursorLedger>,
-    /// A record was lost: only a snapshot helps.
+    /// A record was lost, so the next one must be a snapshot.
     needs_snapshot: bool,
-    /// There is no such cursor: its node says so, and `doubtful` is left of it; or nobody was told that it is made.
+    /// The cursor does not exist: either its node is a tombstone and only `stale_ledgers` remain,
+    /// or its creation was never confirmed.
     is_removed: bool,
     step: Step,
     ops: SmallQueue<CursorOp>,
 }
 
 impl CursorWriter {
-    /// The cursor ledger that the node names.
+    /// The cursor ledger that the node refers to.
     pub(crate) fn stored_ledger(&self) -> Option<i64> {
         self.stored_ledger
     }
 }
 
-/// What a topic wants of a cursor.
+/// A cursor operation requested by the topic.
 #[derive(Clone, Debug)]
 pub(crate) enum CursorOp {
     Create {
@@ -69,18 +71,17 @@ pub(crate) enum CursorOp {
     Delete {
         op_id: OpId,
     },
-    /// Nothing comes after it.
+    /// Always the last operation.
     Close,
 }
 
-/// How the cursor fares.
+/// The writer's status after an operation or reply.
 #[derive(Debug, PartialEq)]
 pub(crate) enum WriterStatus {
-    /// Goes on.
     Active,
-    /// There is nothing more to keep.
+    /// The cursor is closed or deleted; the writer can be dropped.
     Finished,
-    /// Somebody else wrote here.
+    /// Another owner wrote the node or fenced the ledger.
     Fenced,
 }
 
@@ -90,43 +91,42 @@ struct Fenced;
 #[derive(Debug)]
 enum Step {
     Idle,
-    /// The first snapshot goes into the node.
+    /// Writing the first snapshot into the node.
     WritingInline {
         write: NodeWrite,
         op_id: OpId,
         state: State,
     },
-    /// A new ledger is being made.
     CreatingLedger {
         pending_call: CallId,
         tries: u32,
         op_id: OpId,
         records: Records,
     },
-    /// What it must begin with is being written.
+    /// Writing the initial records of a new ledger.
     InitializingLedger {
         ledger: CursorLedger,
-        /// The snapshot with which it begins, if the node has room for it.
+        /// The ledger's first snapshot, if it is small enough for the node.
         fallback: Option<Bytes>,
         op_id: OpId,
     },
-    /// The node is being pointed at it.
+    /// Pointing the node at the new ledger.
     SwitchingLedger {
         write: NodeWrite,
         ledger: CursorLedger,
         op_id: OpId,
     },
-    /// The node is being made to say that the cursor is gone.
+    /// Marking the cursor as deleted in its node.
     WritingTombstone {
         write: NodeWrite,
         op_id: OpId,
     },
-    /// Of a cursor that is gone, the last of the doubtful ledgers is being deleted.
+    /// Deleting the last of a deleted cursor's `stale_ledgers`.
     DeletingLedgers {
         pending_call: CallId,
         tries: u32,
     },
-    /// The node is being removed: read first, then deleted at the version found.
+    /// Reading the node, then deleting it at the version read.
     DeletingNode {
         pending_call: CallId,
         tries: u32,
@@ -167,8 +167,8 @@ impl CursorWriter {
         }
     }
 
-    /// A cursor that was restored. What was found is held until the next record, which may be a delta
-    /// and then has to begin a ledger of its own: the old one is sealed.
+    /// A restored cursor. Its state is kept until the next record: the old ledger is sealed, so a
+    /// delta has to start a new ledger from that state.
     pub(crate) fn restored(
         mut self,
         state: State,
@@ -181,8 +181,8 @@ impl CursorWriter {
         self
     }
 
-    /// A cursor whose ledger cannot be read: the next record must be a snapshot, and begins a ledger of its own. Then
-    /// the unreadable one goes.
+    /// A cursor whose ledger is unreadable. The next record must be a snapshot and starts a new
+    /// ledger, after which the unreadable one is deleted.
     pub(crate) fn restored_unreadable(mut self, version: i64, ledger: i64) -> CursorWriter {
         self.version = Some(version);
         self.stored_ledger = Some(ledger);
@@ -190,14 +190,14 @@ impl CursorWriter {
         self
     }
 
-    /// Takes a wish; wishes are met in order.
+    /// Queues an operation. Operations run in order.
     pub(crate) fn submit(&mut self, ctx: &mut Context, op: CursorOp) -> WriterStatus {
         self.ops.push_back(op);
         self.advance(ctx);
         self.status()
     }
 
-    /// Takes an answer to one of its calls.
+    /// Handles the reply to one of this writer's storage calls.
     pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StorageReply) -> WriterStatus {
         if let StorageReply::Appended {
             ledger,
@@ -215,7 +215,7 @@ impl CursorWriter {
         self.status()
     }
 
-    /// The log is lost: everything that waits fails.
+    /// Fails all pending operations when the log is lost.
     pub(crate) fn fail_pending(&mut self, ctx: &mut Context, error: &LogError) {
         let in_progress = match std::mem::replace(&mut self.step, Step::Finished) {
             Step::WritingInline { op_id, .. }
@@ -261,7 +261,7 @@ impl CursorWriter {
         }
     }
 
-    /// Meets wishes until one has to wait.
+    /// Runs queued operations until one has to wait.
     fn advance(&mut self, ctx: &mut Context) {
         while matches!(self.step, Step::Idle) {
             if self.open.as_ref().is_some_and(CursorLedger::has_failed) {
@@ -287,7 +287,7 @@ impl CursorWriter {
         match (&self.open, record) {
             (None, _) => true,
             (Some(open), CursorRecord::Snapshot(_)) => open.is_full(&self.settings),
-            // What the node keeps for the day on which the ledger cannot be read would be ahead of the cursor.
+            // Otherwise the node's fallback snapshot would be ahead of the rewound cursor.
             (Some(_), CursorRecord::Reset(_)) => true,
             (Some(_), CursorRecord::Delta(_)) => false,
         }
@@ -295,14 +295,16 @@ impl CursorWriter {
 
     fn begin(&mut self, ctx: &mut Context, op: CursorOp) {
         let is_new = matches!(op, CursorOp::Create { .. }) && !self.exists();
-        // Until it is made: whoever is told that it could not be may try again, though something of it is in the node.
+        // Counts as absent until creation succeeds, so that a failed create can be retried even if
+        // it reached the node.
         self.is_removed |= is_new;
         match op {
             CursorOp::Create { op_id, .. } if self.exists() => {
-                let error = LogError::Io(format!("cursor {} exists already", self.name));
+                let error = LogError::Io(format!("cursor {} already exists", self.name));
                 ctx.reply_cursor_saved(op_id, &self.name, Err(error));
             }
-            // Ledgers of a former cursor of this name stay named until they are gone, which only a ledger's node does.
+            // Ledgers of an earlier cursor with this name must stay referenced until deleted, which
+            // an inline node cannot do.
             CursorOp::Create { op_id, snapshot }
                 if snapshot.len() <= self.settings.node_snapshot_bytes_max
                     && self.stale_ledgers.is_empty() =>
@@ -341,7 +343,7 @@ impl CursorWriter {
             return ctx.reply_cursor_saved(op_id, &self.name, Err(error));
         }
         if self.needs_snapshot && kind == Kind::Delta {
-            let error = "a record before this one was not stored: the next one must be a snapshot";
+            let error = "an earlier cursor record was not stored: the next one must be a snapshot";
             return ctx.reply_cursor_saved(op_id, &self.name, Err(LogError::Io(error.to_owned())));
         }
         if !needs_new_ledger && let Some(open) = &mut self.open {
@@ -349,11 +351,12 @@ impl CursorWriter {
         }
         let mut records: Records = Vec::new();
         if kind == Kind::Delta {
-            // Invariant: without an open ledger and not broken, the state so far is held.
+            // Invariant: `base_state` is set when there is no open ledger and `needs_snapshot` is
+            // false.
             let base_state = self
                 .base_state
                 .as_ref()
-                .expect("the state of a cursor without open ledger is held");
+                .expect("a cursor without an open ledger has a base state");
             records.push((Kind::Snapshot, base_state.snapshot.clone()));
             records.extend(
                 base_state
@@ -380,7 +383,7 @@ impl CursorWriter {
         };
     }
 
-    /// What a ledger of this cursor says of itself, in Pulsar's words.
+    /// The cursor ledger's custom metadata, with Pulsar's keys.
     fn custom_metadata(&self) -> Vec<(String, Vec<u8>)> {
         vec![
             ("application".to_owned(), b"pulsar".to_vec()),

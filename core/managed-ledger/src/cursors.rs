@@ -1,4 +1,4 @@
-//! What the topic wants of its cursors, handed to their keepers.
+//! Routes cursor operations and storage replies to the cursor writers.
 
 use crate::context::{Context, Effect};
 use crate::cursor_writer::{CursorOp, CursorWriter, WriterStatus};

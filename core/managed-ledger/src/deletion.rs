@@ -1,8 +1,9 @@
-//! Deleting a log for good.
+//! Deletes a log permanently.
 //!
-//! It is closed first, so that nothing is under way. Then the list is marked by compare-and-set: from here on there is no
-//! way back, and whoever opens the log finishes the work. Then the cursors go, each with its ledger, then the ledgers,
-//! and the node with the list last: so at any moment everything that is still there is named by something.
+//! The log is closed first, so that nothing is in flight. The ledger list is then marked by
+//! compare-and-set; from that point the deletion is irreversible and the next open resumes it.
+//! Cursors and their ledgers are deleted first, then the data ledgers, and the list's node last, so
+//! everything that still exists stays referenced.
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
@@ -15,48 +16,45 @@ use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 
-/// The property of a list whose log is being deleted.
+/// The ledger list property that marks a log as being deleted.
 pub(crate) const PROPERTY: &str = "hulse.deleting";
 
-/// How far a deletion is.
+/// The progress of a deletion.
 #[derive(Debug)]
 pub(crate) struct Deletion {
-    /// It was begun by an earlier owner and found when the log was opened: whether the log is to be made anew.
+    /// Set if an open found an earlier owner's unfinished deletion: whether to create the log
+    /// afterwards.
     reopen: Option<bool>,
     step: Step,
     tries: u32,
-    /// Names of cursors' nodes that are still there.
+    /// Names of the remaining cursor nodes.
     cursors: Vec<String>,
-    /// Ledgers that are still there.
+    /// The remaining ledgers.
     ledgers: Vec<i64>,
 }
 
 #[derive(Debug)]
 enum Step {
     Marking(NodeWrite),
-    /// Cursors' names are being read.
     ListingCursors(CallId),
-    /// The last cursor's node is being read.
+    /// Reading the node of the last of `cursors`.
     ReadingCursor(CallId),
-    /// A ledger of the last cursor is being deleted; the node's version, and what else it names.
+    /// Deleting a ledger of that cursor. Holds the node's version and its remaining ledgers.
     DeletingCursorLedger(CallId, i64, Vec<i64>),
-    /// The last cursor's node is being removed.
     DeletingCursorNode(CallId),
-    /// The last ledger is being deleted.
+    /// Deleting the last of `ledgers`.
     DeletingLedger(CallId),
-    /// The list's node is being removed.
     DeletingListNode(CallId),
-    /// It was not clear whether the list's node is gone.
+    /// Reading the list's node after a delete with unknown outcome.
     CheckingListNode(CallId),
 }
 
-/// Whether a stored list says that its log is being deleted.
 pub(crate) fn is_marked_deleted(list: &LedgerList) -> bool {
     list.properties.iter().any(|(key, _)| key == PROPERTY)
 }
 
 impl ManagedLedger {
-    /// The topic wants its log deleted.
+    /// Closes the log, then deletes it.
     pub(crate) fn delete(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Open) {
             let error = LogError::Io(format!("the log of {} is not open", self.topic));
@@ -66,7 +64,7 @@ impl ManagedLedger {
         self.close(now, effects);
     }
 
-    /// Everything is closed: the list is marked.
+    /// Marks the ledger list, once the log is closed.
     pub(crate) fn start_deletion(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.list
             .properties
@@ -83,7 +81,8 @@ impl ManagedLedger {
         self.enter_deletion(Step::Marking(write), None);
     }
 
-    /// The list that was found is marked: what somebody began is finished. `opening`: whether the log is to be made anew then.
+    /// Resumes the deletion of a log whose list is already marked. `reopen`: whether to create the
+    /// log afterwards.
     pub(crate) fn resume_deletion(
         &mut self,
         now: Now,
@@ -111,7 +110,6 @@ impl ManagedLedger {
         });
     }
 
-    /// Storage answered a call of the deletion.
     pub(crate) fn handle_deletion_reply(
         &mut self,
         now: Now,
@@ -164,7 +162,7 @@ impl ManagedLedger {
                         return self.delete_next(now, effects);
                     }
                     Ok(Some((value, version))) => {
-                        // One that cannot be understood names no ledger that we could delete.
+                        // The ledgers of an undecodable node are unknown and cannot be deleted.
                         let ledgers = match CursorNode::decode(&value) {
                             Ok(CursorNode::InLedger {
                                 ledger,
@@ -199,7 +197,7 @@ impl ManagedLedger {
                         deletion.cursors.pop();
                         return self.delete_next(now, effects);
                     }
-                    // It is read again: gone, or at another version after a call that happened late.
+                    // The retry reads the node again: it may be gone, or changed by a delayed call.
                     Err(error) => error,
                 }
             }
@@ -242,7 +240,8 @@ impl ManagedLedger {
         self.retry_deletion(now, &error, effects);
     }
 
-    /// A step failed: it is tried again some times, from a read where it is not clear what happened.
+    /// Retries a failed step up to `TRIES_MAX` times, starting with a read if the outcome is
+    /// unknown.
     fn retry_deletion(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
         let Phase::Deleting(deletion) = &mut self.phase else {
             return;
@@ -273,7 +272,7 @@ impl ManagedLedger {
         self.set_deletion_step(Step::ListingCursors(call_id));
     }
 
-    /// A step is done.
+    /// Resets the retry count and starts the next step.
     fn delete_next(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Phase::Deleting(deletion) = &mut self.phase {
             deletion.tries = 0;
@@ -302,7 +301,7 @@ impl ManagedLedger {
         }
     }
 
-    /// The last cursor: first its ledgers, if it has any, then its node.
+    /// Deletes the last cursor: first its ledgers, then its node.
     fn delete_cursor_at(
         &mut self,
         now: Now,
@@ -367,7 +366,7 @@ impl ManagedLedger {
         }
     }
 
-    /// It cannot go on. What is left is found by the next opening.
+    /// Gives up. The next open finds what remains.
     fn fail_deletion(&mut self, error: LogError, effects: &mut Vec<Effect>) {
         let was_opening =
             matches!(&self.phase, Phase::Deleting(deletion) if deletion.reopen.is_some());

@@ -1,37 +1,37 @@
-//! A log seen closely, for those who ask what it is made of.
+//! A log's ledgers and cursor ledgers, for internal stats.
 
 use crate::rollover::CurrentLedger;
 use crate::state_machine::ManagedLedger;
 use hulse_model::Position;
 
-/// A log seen closely.
+/// The internal stats of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogDetails {
-    /// In order.
+    /// The data ledgers, oldest first.
     pub ledgers: Vec<LedgerDetails>,
-    /// Where the records of each cursor lie, if it has a ledger of its own.
+    /// Name and ledger id of each cursor that has a cursor ledger.
     pub cursor_ledgers: Vec<(String, i64)>,
-    /// The version of the node of the list.
+    /// The version of the ledger list's node.
     pub version: i64,
-    /// Where it ended, if it was terminated.
+    /// The last position, if the log is terminated.
     pub terminated: Option<Position>,
 }
 
 /// A ledger of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LedgerDetails {
-    /// Its id.
+    /// The ledger id.
     pub ledger: i64,
-    /// Entries that are confirmed.
+    /// Number of confirmed entries.
     pub entries: u64,
-    /// Sum of their bytes.
+    /// Total size of the confirmed entries.
     pub bytes: u64,
-    /// It takes entries.
+    /// Whether the ledger is open for writing.
     pub is_open: bool,
 }
 
 impl ManagedLedger {
-    /// What is known of its ledgers and cursors.
+    /// Describes the log's ledgers and cursors.
     #[must_use]
     pub fn details(&self) -> LogDetails {
         let ledgers = self.list.ledgers.iter().map(|listed| {

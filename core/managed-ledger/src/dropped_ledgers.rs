@@ -1,40 +1,43 @@
-//! Ledgers that nobody needs any more, until they are gone.
+//! Tracks obsolete ledgers until they are deleted.
 //!
-//! The list that is written without a ledger names it in a property instead, and only then is it deleted. A crash in
-//! between, or a deletion that fails, leaves it to the next opening or the next write of the list. That costs no write: when
-//! it is gone, the property says so with whatever is written next. The node of a cursor does the same for the ledger
-//! before the one it names, and when the cursor is removed, for all that it leaves. Only a cursor's ledger that a crash finds half
-//! made is named by nothing: to name it first would cost every first acknowledgement a write more, and it holds one snapshot.
+//! The write that removes a ledger from the list records it in a property, and only then is the
+//! ledger deleted. After a crash or a failed delete, the next open or list write retries. This
+//! costs no extra write: the next list write clears the property.
+//!
+//! A cursor's node does the same for its previous ledger and, when the cursor is deleted, for all
+//! its ledgers. Only a cursor ledger that is half initialized at a crash stays unreferenced:
+//! registering it first would add a write to every first acknowledgement, and it holds just one
+//! snapshot.
 
 use crate::context::{Context, Effect};
 use crate::formats::ledger_list::LedgerList;
 use crate::state_machine::ManagedLedger;
 use hulse_model::Now;
 
-/// The property of the list that names them, with spaces between.
+/// The ledger list property that holds the dropped ledger ids, separated by spaces.
 pub(crate) const PROPERTY: &str = "hulse.dropped";
 
-/// On their way out.
+/// Ledgers removed from the list but not yet deleted.
 #[derive(Debug, Default)]
 pub(crate) struct DroppedLedgers {
     /// To be deleted when the list is stored without them.
     waiting: Vec<i64>,
-    /// Being deleted.
     deleting: Vec<i64>,
 }
 
 impl DroppedLedgers {
-    /// It goes when the list is next stored.
+    /// Schedules a ledger for deletion after the next list write.
     pub(crate) fn push(&mut self, ledger: i64) {
         self.waiting.push(ledger);
     }
 
-    /// Not always the last one that was dropped: one whose deletion failed waits again.
+    /// The highest waiting id. Not always the last one pushed, because failed deletes are queued
+    /// again.
     pub(crate) fn highest(&self) -> Option<i64> {
         self.waiting.iter().copied().max()
     }
 
-    /// A list that is about to be written names them.
+    /// Records the dropped ledgers in a list that is about to be written.
     pub(crate) fn record_in(&self, list: &mut LedgerList) {
         list.properties.retain(|(key, _)| key != PROPERTY);
         let ids: Vec<String> = self
@@ -48,7 +51,7 @@ impl DroppedLedgers {
         }
     }
 
-    /// The deletion ended.
+    /// Queues the ledger again if the delete failed.
     pub(crate) fn on_delete_finished(&mut self, ledger: i64, is_deleted: bool) {
         self.deleting.retain(|deleting| *deleting != ledger);
         if !is_deleted {
@@ -57,7 +60,7 @@ impl DroppedLedgers {
     }
 }
 
-/// Those that a stored list names.
+/// The dropped ledgers recorded in a stored list.
 pub(crate) fn listed_in(list: &LedgerList) -> Vec<i64> {
     let stored = list.properties.iter().find(|(key, _)| key == PROPERTY);
     let ids = stored.map_or("", |(_, value)| value).split_whitespace();
@@ -65,7 +68,7 @@ pub(crate) fn listed_in(list: &LedgerList) -> Vec<i64> {
 }
 
 impl ManagedLedger {
-    /// The list is stored without them.
+    /// Deletes the dropped ledgers, once the list is stored without them.
     pub(crate) fn delete_dropped(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut ctx = Context {
             now,

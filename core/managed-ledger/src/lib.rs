@@ -1,7 +1,11 @@
-//! Owns: the endless log made of ledgers: when to roll, what to trim, where entries lie; and where cursors are kept beside it.
-//! Never: talks to a bookie or a metadata store: it says what to ask them.
-//! Told: [`Input`]s of one topic's log and [`StorageReply`]s of storage. Says: [`Effect`]s.
-//! Read first: [`state_machine`], then `appending`, `list_work` (rolling and trimming), `opening`, `cursor_keeper`, `buckets`; [`formats`] are the stored bytes.
+//! The managed ledger: a topic's log as a chain of ledgers, with rollover, trimming and cursor
+//! persistence.
+//!
+//! This crate does no I/O. It takes [`Input`]s from one topic and [`StorageReply`]s from the ledger
+//! and metadata stores, and emits [`Effect`]s.
+//!
+//! Start with [`state_machine`], then `append`, `list_update` (rollover and trimming), `open`,
+//! `cursor_writer` and `buckets`. [`formats`] defines the stored bytes.
 
 pub mod state_machine;
 

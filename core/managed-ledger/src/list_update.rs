@@ -1,8 +1,8 @@
-//! What is done to the list of ledgers, one step at a time: rolling, trimming, closing.
+//! Updates the ledger list one step at a time: rollover, trimming and closing.
 //!
-//! The order of a roll keeps BookKeeper's invariant of chained ledgers: seal the last one, make the
-//! next one, write the list by compare-and-set, and only then write entries. The list goes first
-//! also when ledgers are dropped (`dropping.rs`).
+//! A rollover follows BookKeeper's rule for chained ledgers: seal the last ledger, create the next,
+//! write the list by compare-and-set, and only then write entries. The list is also written before
+//! ledgers are deleted (`dropped_ledgers.rs`).
 
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::formats::ledger_list::ListedLedger;
@@ -13,7 +13,7 @@ use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
 use hulse_events::{LogError, LogReply};
 use hulse_model::{Now, Position};
 
-/// The step under way.
+/// The step in progress.
 #[derive(Debug)]
 pub(crate) enum Step {
     Idle,
@@ -22,12 +22,12 @@ pub(crate) enum Step {
         pending_call: CallId,
         tries: u32,
     },
-    /// The store did not like our sealing: somebody may have sealed the ledger, or an earlier try of ours did.
+    /// The store rejected the seal: another owner or an earlier attempt may have sealed the ledger.
     Recovering {
         pending_call: CallId,
         tries: u32,
     },
-    /// The next ledger is being made.
+    /// The next ledger is being created.
     Creating {
         pending_call: CallId,
         tries: u32,
@@ -41,7 +41,7 @@ pub(crate) enum Step {
 }
 
 impl ManagedLedger {
-    /// Begins the next step, if one is due and none is under way.
+    /// Starts the next step, if one is due and none is in progress.
     pub(crate) fn advance(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if !matches!(self.phase, Phase::Open | Phase::Closing) || self.is_paused(now) {
             return;
@@ -85,7 +85,7 @@ impl ManagedLedger {
         self.flush_and_trim(now, effects);
     }
 
-    /// Paused, and nothing has come that wants an answer before the pause is over.
+    /// Whether the retry pause is running and no operation is waiting for a reply.
     fn is_paused(&self, now: Now) -> bool {
         let closing = matches!(self.phase, Phase::Closing);
         self.paused_until.is_some_and(|until| now.instant < until)
@@ -96,7 +96,8 @@ impl ManagedLedger {
             && !closing
     }
 
-    /// The rest of [`advance`](ManagedLedger::advance) when the current ledger is fine or there is none.
+    /// The rest of [`advance`](ManagedLedger::advance) when the current ledger is writable or there
+    /// is none.
     fn flush_and_trim(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if self.current.is_some() {
             while self
@@ -222,7 +223,7 @@ impl ManagedLedger {
         };
     }
 
-    /// A ledger of which no entry was confirmed is not kept.
+    /// Drops a ledger that has no confirmed entry.
     fn drop_current(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(current) = self.current.take() {
             self.list
@@ -235,7 +236,6 @@ impl ManagedLedger {
         self.advance(now, effects);
     }
 
-    /// Storage answered the call of the step under way.
     pub(crate) fn handle_step_reply(
         &mut self,
         now: Now,
@@ -362,8 +362,8 @@ impl ManagedLedger {
         }
     }
 
-    /// The list counts what was confirmed, also if the ledger holds more: entries that somebody was
-    /// told are not stored must not come up later.
+    /// Records only the confirmed entries, even if the ledger holds more: entries reported as not
+    /// stored must not appear later.
     fn record_sealed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(current) = self.current.take() {
             let (last_entry, length) = current.confirmed();
@@ -396,7 +396,7 @@ impl ManagedLedger {
         match result {
             Ok(ledger) if ledger > last => {
                 if self.list.ledgers.is_empty() {
-                    // Most topics have one ledger, and a list would make room for four.
+                    // Most topics have one ledger, and `Vec` would allocate for four.
                     self.list.ledgers.reserve_exact(1);
                 }
                 self.list.ledgers.push(ListedLedger::open(ledger));
@@ -411,7 +411,7 @@ impl ManagedLedger {
                 }
                 .delete_in_background(ledger, 0);
                 let error = StorageError::Io(format!(
-                    "storage gave ledger id {ledger}, which is not above {last}"
+                    "storage returned ledger id {ledger}, which is not greater than {last}"
                 ));
                 self.retry_create(now, error, tries, effects);
             }
@@ -463,9 +463,9 @@ impl ManagedLedger {
         self.advance(now, effects);
     }
 
-    /// Storage failed too often in a row: what waits is told (unless earlier appends have to be
-    /// answered first), and the step rests for a while or until the next append. A log that closes
-    /// does not wait: opening it again mends everything.
+    /// Backs off after repeated storage failures, until `retry_pause` elapses or the next append.
+    /// Pending operations fail, unless earlier appends need their replies first. A closing log does
+    /// not wait, because the next open recovers it.
     fn pause(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
         self.paused_until = Some(now.instant.after(self.settings.retry_pause));
         let error = error.to_log_error(self.topic.as_str());

@@ -1,14 +1,14 @@
-//! Writing a metadata node by compare-and-set until it is known whether that happened.
+//! Writes a metadata node by compare-and-set, retrying until the outcome is known.
 //!
-//! A call that was not answered in time may have happened, so its node is read again: our value at a
-//! newer version means that it did; the old version means that it did not and may be tried again;
-//! anything else was written by somebody else.
+//! A call that timed out may have been applied, so the node is read again. Our value at a newer
+//! version means success, the old version means the write can be retried, and anything else is
+//! another writer's.
 
 use crate::context::{Caller, Context, TRIES_MAX};
 use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
 use bytes::Bytes;
 
-/// One write.
+/// One compare-and-set write.
 #[derive(Debug)]
 pub(crate) struct NodeWrite {
     caller: Caller,
@@ -18,27 +18,25 @@ pub(crate) struct NodeWrite {
     expect: Option<i64>,
     /// Other nodes that must be at these versions.
     only_if: Vec<(String, Option<i64>)>,
-    /// Values of our own writes of which we do not know whether they happened; `None`: a removal.
+    /// Values of our own writes whose outcome is unknown; `None` stands for a delete.
     unconfirmed_writes: Vec<Option<Bytes>>,
     pending_call: CallId,
     tries: u32,
 }
 
-/// How far it is.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Progress {
-    /// Not there yet.
     Pending,
-    /// It happened; this is the new version.
+    /// The write succeeded with this new version.
     Done(i64),
-    /// Somebody else wrote the node.
+    /// Another writer changed the node.
     Conflict(String),
-    /// Storage failed too often in a row; [`NodeWrite::retry`] goes on.
+    /// Storage failed too often in a row; [`NodeWrite::retry`] resumes.
     Stalled(StorageError),
 }
 
 impl NodeWrite {
-    /// One that has not begun.
+    /// Prepares a write without starting it.
     pub(crate) fn new(
         caller: Caller,
         path: String,
@@ -57,7 +55,7 @@ impl NodeWrite {
         }
     }
 
-    /// There were earlier writes to this node, with these values, whose fate is unknown.
+    /// Adds the values of earlier writes to this node whose outcome is unknown.
     pub(crate) fn with_unconfirmed(self, unconfirmed_writes: Vec<Option<Bytes>>) -> NodeWrite {
         NodeWrite {
             unconfirmed_writes,
@@ -65,30 +63,29 @@ impl NodeWrite {
         }
     }
 
-    /// It happens only while these other nodes are at the versions at which they were read.
+    /// Makes the write conditional on these other nodes being unchanged.
     pub(crate) fn only_if(self, only_if: Vec<(String, Option<i64>)>) -> NodeWrite {
         NodeWrite { only_if, ..self }
     }
 
-    /// Begins.
     pub(crate) fn begin(mut self, ctx: &mut Context) -> NodeWrite {
         self.put(ctx);
         self
     }
 
-    /// Goes on after [`Progress::Stalled`].
+    /// Resumes after [`Progress::Stalled`].
     pub(crate) fn retry(&mut self, ctx: &mut Context) {
         self.tries = 0;
         self.read(ctx);
     }
 
-    /// After [`Progress::Stalled`], for a writer that gives up: the version that was last known, and what else may be in
-    /// the node.
+    /// Gives up after [`Progress::Stalled`]. Returns the last known version and the other values
+    /// that the node may hold.
     pub(crate) fn into_known(self) -> (Option<i64>, Vec<Option<Bytes>>) {
         (self.expect, self.unconfirmed_writes)
     }
 
-    /// Takes the answer to the call it waits for; others are not its own.
+    /// Handles the reply to the pending call and ignores all others.
     pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StorageReply) -> Progress {
         if reply.call_id() != Some(self.pending_call) {
             return Progress::Pending;
@@ -146,7 +143,7 @@ impl NodeWrite {
             Ok(Some((_, version))) => {
                 Progress::Conflict(format!("{} is at version {version}", self.path))
             }
-            Ok(None) => Progress::Conflict(format!("{} is gone", self.path)),
+            Ok(None) => Progress::Conflict(format!("{} no longer exists", self.path)),
             Err(error) => self.reread_or_stall(ctx, error),
         }
     }

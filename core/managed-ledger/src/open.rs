@@ -1,8 +1,8 @@
-//! Opening a log.
+//! Opens a log.
 //!
-//! Read the node; recover the ledgers that no writer sealed, which fences that writer; write the list
-//! back, which claims the log: a former owner's next write of the list finds another version and it
-//! knows that it has lost. Then the cursors. If somebody else writes in between, begin again.
+//! Reads the ledger list, recovers unsealed ledgers (which fences their writer) and writes the list
+//! back. That write claims the log: a previous owner's next list write fails with a version
+//! conflict. Cursors are recovered next. A concurrent write to the list restarts the procedure.
 
 mod bucket_recovery;
 mod cursors;
@@ -26,20 +26,20 @@ use hulse_model::name::url_encode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How often opening begins again because somebody else wrote the node.
+/// Maximum restarts caused by concurrent writes to the node.
 const RESTARTS_MAX: u32 = 10;
 
-/// How far opening is.
+/// The progress of an open.
 #[derive(Debug)]
 pub(crate) struct Opening {
     create: bool,
     step: OpeningStep,
     tries: u32,
     restarts: u32,
-    /// The log was made just now, so it has no cursors.
+    /// The log was just created, so it has no cursors.
     is_new: bool,
-    /// What was read because the log is to be made, by path, with its version: it must be so still when that happens. Otherwise
-    /// its namespace could be deleted in between, or a topic of its name made with partitions.
+    /// Paths and versions that must be unchanged when the log is created. Otherwise the namespace
+    /// could be deleted, or a partitioned topic of the same name created, in between.
     preconditions: Vec<(String, Option<i64>)>,
     cursors: Vec<SavedCursor>,
     buckets: Vec<SavedBucket>,
@@ -49,16 +49,16 @@ pub(crate) struct Opening {
 enum OpeningStep {
     /// Reading the list.
     List(CallId),
-    /// Looking whether the namespace exists.
+    /// Checking that the namespace exists.
     Namespace(CallId),
-    /// Looking whether a topic of this name has partitions.
+    /// Checking for a partitioned topic of the same name.
     Partitions(CallId),
-    /// Recovering ledgers, and deleting those that were to go, by the number of the call.
+    /// Recovering open ledgers and deleting dropped ones.
     Ledgers(BTreeMap<CallId, i64>),
     Claim(NodeWrite),
     CursorNames(CallId),
     Cursors(BTreeMap<Arc<str>, CursorRecovery>),
-    /// Reading the last blocks of buckets, by the number of the call.
+    /// Reading the last block of each bucket.
     Buckets(BTreeMap<CallId, (i64, u32)>),
 }
 
@@ -153,7 +153,7 @@ impl ManagedLedger {
         }
     }
 
-    /// What stood in the way is deleted.
+    /// Restarts the open after an unfinished deletion has completed.
     pub(crate) fn reopen(&mut self, now: Now, create: bool, effects: &mut Vec<Effect>) {
         self.list = LedgerList::default();
         let mut ctx = Context {
@@ -196,7 +196,8 @@ impl ManagedLedger {
             Ok(Some((value, version))) => {
                 let list = match LedgerList::decode(&value) {
                     Ok(list) => list,
-                    // Who wants it gone need not know what it said. The space of what it named stays taken.
+                    // Deletion can proceed without the list, but the ledgers in it are not
+                    // reclaimed.
                     Err(_) if self.delete_requested => LedgerList::default(),
                     Err(error) => {
                         let error = LogError::Damaged(format!("{}: {error}", self.path));
@@ -238,7 +239,7 @@ impl ManagedLedger {
         format!("/admin/policies/{}", self.topic.namespace())
     }
 
-    /// Something that the making of the log depends on.
+    /// Records a node version that creating the log depends on.
     fn add_precondition(&mut self, path: String, version: Option<i64>) {
         if let Phase::Opening(opening) = &mut self.phase {
             opening.preconditions.push((path, version));
@@ -255,7 +256,7 @@ impl ManagedLedger {
             Ok(Some((_, version))) => {
                 self.add_precondition(self.namespace_path(), Some(version));
                 match self.topic.partition() {
-                    // What a partition belongs to was looked at before.
+                    // A partition's parent topic has already been checked.
                     Some(_) => self.create_log(now, effects),
                     None => self.read_partitions(now, effects),
                 }
@@ -271,7 +272,8 @@ impl ManagedLedger {
         }
     }
 
-    /// A client that asked before the topic had partitions would use it without: what it sends would reach nobody.
+    /// A client that looked up the topic before it was partitioned would use it as non-partitioned,
+    /// and its messages would reach no consumer.
     fn read_partitions(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let path = self.partitions_path();
         let mut ctx = Context {
@@ -303,7 +305,8 @@ impl ManagedLedger {
                 self.add_precondition(self.partitions_path(), None);
                 self.create_log(now, effects);
             }
-            // Also while it is being deleted: what comes now would lose what belongs to it with the others.
+            // Also while the partitioned topic is being deleted: that would remove the new topic's
+            // schemas and policies too.
             Ok(Some(_)) => {
                 self.fail_to_open(LogError::IsPartitioned(self.topic.to_string()), effects);
             }
@@ -350,7 +353,9 @@ impl ManagedLedger {
                 self.list = LedgerList::default();
                 if opening.restarts > RESTARTS_MAX {
                     return self.fail_to_open(
-                        LogError::Io(format!("others keep writing it: {text}")),
+                        LogError::Io(format!(
+                            "too many concurrent updates of the ledger list: {text}"
+                        )),
                         effects,
                     );
                 }

@@ -1,7 +1,7 @@
-//! Properties of the topic, kept in the node of its list.
+//! Topic properties, stored in the ledger list's node.
 //!
-//! A property is written with the list: by compare-and-set, one write at a time. Those that come
-//! while a write is under way go with the next one.
+//! They are written with the list by compare-and-set, one write at a time. Changes that arrive
+//! during a write go into the next one.
 
 use crate::context::Effect;
 use crate::state_machine::{ManagedLedger, Phase};
@@ -10,8 +10,8 @@ use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 
-/// The names that only the log itself writes: that it is being deleted, where its buckets are, what is to go. Others that begin
-/// in the same way are the topic's.
+/// Whether only the log itself may write this key. Other keys with the same prefix belong to the
+/// topic.
 pub(crate) fn is_reserved(key: &str) -> bool {
     [
         deletion::PROPERTY,
@@ -21,22 +21,21 @@ pub(crate) fn is_reserved(key: &str) -> bool {
     .contains(&key)
 }
 
-/// Properties on their way to the node.
+/// Property changes that are not yet stored.
 #[derive(Debug, Default)]
 pub(crate) struct PropertyWrites {
-    /// In the list, in no write yet.
+    /// Applied to the in-memory list, but not part of any write yet.
     queued: Vec<OpId>,
-    /// In the write under way.
+    /// Part of the write in flight.
     writing: Vec<OpId>,
 }
 
 impl PropertyWrites {
-    /// Something waits to be written.
     pub(crate) fn has_queued(&self) -> bool {
         !self.queued.is_empty()
     }
 
-    /// The list is being written with all of them.
+    /// Records that a list write with all queued changes has started.
     pub(crate) fn on_write_started(&mut self) {
         self.writing.append(&mut self.queued);
     }
@@ -58,7 +57,7 @@ impl ManagedLedger {
             return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
         if let Some((key, _)) = changes.iter().find(|(key, _)| is_reserved(key)) {
-            let result = Err(LogError::Io(format!("{key} is the log's own")));
+            let result = Err(LogError::Io(format!("property {key} is reserved")));
             return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
         let stored = &mut self.list.properties;
@@ -79,7 +78,7 @@ impl ManagedLedger {
         self.advance(now, effects);
     }
 
-    /// The list is stored with the properties it was written with.
+    /// Confirms the changes included in the completed list write.
     pub(crate) fn on_properties_stored(&mut self, effects: &mut Vec<Effect>) {
         for op_id in self.properties.writing.drain(..) {
             effects.push(Effect::Reply(LogReply::PropertiesSet {
@@ -89,7 +88,8 @@ impl ManagedLedger {
         }
     }
 
-    /// Whether they will be stored is unknown: the list holds them, and is written again when storage recovers.
+    /// Fails pending changes. They may still be stored: they stay in the list, which is written
+    /// again when storage recovers.
     pub(crate) fn fail_properties(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
         let properties = &mut self.properties;
         if properties.has_queued() {

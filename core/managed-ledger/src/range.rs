@@ -1,4 +1,4 @@
-//! Where the entries of a log lie.
+//! Maps positions to ranges of existing entries.
 
 use crate::formats::ledger_list::ListedLedger;
 use hulse_model::Position;
@@ -14,8 +14,8 @@ pub struct LedgerRange {
     pub last: i64,
 }
 
-/// The first run of existing entries at or after `from` and not after `until`. `open`: the ledger
-/// that takes entries, with its last confirmed one.
+/// The first contiguous range of entries within `from..=until`. `open` is the current ledger and
+/// its last confirmed entry.
 pub(crate) fn next_range(
     ledgers: &[ListedLedger],
     open: Option<(i64, i64)>,

@@ -1,4 +1,4 @@
-//! The entries of a cursor ledger. A record of the cursor room, which is opaque here, becomes one or
+//! The entries of a cursor ledger. A record of the cursor crate, which is opaque here, becomes one or
 //! more entries:
 //!
 //! ```text
@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 18;
 
-/// What a record is.
+/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// The whole state.
@@ -22,7 +22,7 @@ pub(crate) enum Kind {
     Delta = 2,
 }
 
-/// One entry, read.
+/// One decoded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) kind: Kind,
@@ -32,7 +32,7 @@ pub(crate) struct Part {
     pub(crate) bytes: Bytes,
 }
 
-/// Cuts a record into entries of at most `part_bytes_max` (of the room's bytes) each.
+/// Splits a record into entries with at most `part_bytes_max` payload bytes each.
 pub(crate) fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) -> Vec<Bytes> {
     let part_bytes_max = part_bytes_max.max(1);
     let parts = body.len().div_ceil(part_bytes_max).max(1);
@@ -53,7 +53,7 @@ pub(crate) fn split(kind: Kind, base: i64, body: &Bytes, part_bytes_max: usize) 
 }
 
 impl Part {
-    /// Reads an entry that stands at `entry` in its ledger.
+    /// Decodes the entry with id `entry`.
     pub(crate) fn decode(entry: i64, mut bytes: Bytes) -> Result<Part, String> {
         if bytes.len() < HEADER_BYTES {
             return Err(format!(
@@ -67,9 +67,7 @@ impl Part {
             (VERSION, 1) => Kind::Snapshot,
             (VERSION, 2) => Kind::Delta,
             (VERSION, other) => {
-                return Err(format!(
-                    "entry {entry} is of kind {other}, which is unknown"
-                ));
+                return Err(format!("entry {entry} has unknown kind {other}"));
             }
             (newer, _) => {
                 return Err(format!(
@@ -84,7 +82,7 @@ impl Part {
         };
         if base < 0 || part >= parts || !base_fits {
             return Err(format!(
-                "entry {entry} calls itself part {part} of {parts} with its snapshot at {base}"
+                "entry {entry} has an invalid header: part {part} of {parts}, snapshot at {base}"
             ));
         }
         Ok(Part {
@@ -109,8 +107,8 @@ pub(crate) struct State {
     pub(crate) deltas: Vec<Bytes>,
 }
 
-/// Puts the entries from `base` on together. A record cut short at the end was never confirmed and
-/// is left out.
+/// Reassembles the records from entry `base` on. A truncated last record was never confirmed and is
+/// skipped.
 pub(crate) fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> {
     let mut records: Vec<Bytes> = Vec::new();
     let mut open = BytesMut::new();
@@ -128,7 +126,7 @@ pub(crate) fn assemble(base: i64, entries: Vec<Bytes>) -> Result<State, String> 
         };
         if part.kind != kind || part.base != base || !part_fits {
             return Err(format!(
-                "entry {entry} does not follow from the one before it"
+                "entry {entry} is inconsistent with the previous entry"
             ));
         }
         if part.parts == 1 {

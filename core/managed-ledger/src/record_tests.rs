@@ -45,11 +45,11 @@ fn records_are_split_and_reassembled() {
     assert_eq!(
         assemble(0, all[..5].to_vec()),
         Ok(state(&[""])),
-        "a record cut short does not count"
+        "a truncated record is skipped"
     );
     assert!(
         assemble(0, all[..2].to_vec()).is_err(),
-        "a snapshot cut short is none"
+        "a truncated snapshot is an error"
     );
 }
 

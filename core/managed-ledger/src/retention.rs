@@ -1,22 +1,21 @@
-//! Which ledgers may go.
+//! Decides which ledgers retention allows to be trimmed.
 
 use crate::formats::ledger_list::ListedLedger;
 use crate::settings::Settings;
 use hulse_model::{Position, WallTime};
 use std::time::Duration;
 
-/// A verdict on the oldest ledgers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TrimDecision {
-    /// So many of the oldest may go.
+    /// How many of the oldest ledgers can be deleted.
     pub(crate) count: usize,
-    /// The next one is kept by its age alone; look again after that long.
+    /// Time until the retention of the next ledger expires.
     pub(crate) recheck_after: Option<Duration>,
 }
 
-/// Decides. `sealed`: the ledgers that take no more entries, in order. A ledger goes if everything in
-/// it is consumed and it is older than the retention time or the log is larger than the retention
-/// size. The first that stays keeps all after it: a log has no holes.
+/// `sealed` holds the sealed ledgers, oldest first. A ledger is trimmed if it is fully consumed and
+/// either it is older than the retention time or the log exceeds the retention size. Trimming stops
+/// at the first ledger that stays, because a log has no holes.
 pub(crate) fn decide(
     sealed: &[ListedLedger],
     bytes_open: u64,

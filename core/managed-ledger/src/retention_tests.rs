@@ -49,7 +49,7 @@ fn ledgers_without_subscription_are_kept_for_the_rollover_time() {
     assert_eq!(
         retention_without_subscription(&chosen),
         chosen,
-        "an operator's word"
+        "configured retention is unchanged"
     );
 }
 
@@ -102,8 +102,8 @@ fn retention_without_limit_keeps_everything() {
     assert_eq!(count((4, 0), &settings, u64::MAX), 0);
 }
 
-/// Ledgers are as old as the clock says: one that jumped a day forwards makes them a day older and no more, one that
-/// jumped back keeps them longer. Either way the log is looked at again within the time of retention.
+/// Ledger age follows the wall clock: a jump one day forward adds one day, and a jump back keeps
+/// ledgers longer. Either way the log is checked again within the retention time.
 #[test]
 fn a_clock_jump_shifts_retention_only_by_its_size() {
     const DAY: u64 = 24 * 60 * 60 * 1000;

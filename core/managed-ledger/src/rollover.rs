@@ -1,4 +1,4 @@
-//! The ledger that takes entries, and when it is full.
+//! The current ledger and the conditions for rollover.
 
 use crate::settings::Settings;
 use crate::storage::StorageError;
@@ -22,34 +22,34 @@ pub(crate) struct PendingAdd {
 pub(crate) struct CurrentLedger {
     pub(crate) ledger: i64,
     created_at: Instant,
-    /// From then on it is old enough to be full.
+    /// When the ledger reaches its maximum age.
     expires_at: Instant,
     next_entry: i64,
-    /// Highest entry whose appender was told.
+    /// The last entry confirmed to the topic.
     confirmed: i64,
-    /// Sum of body bytes given, and up to `confirmed`.
+    /// Body bytes submitted; `bytes_confirmed` counts those up to `confirmed`.
     bytes: u64,
     bytes_confirmed: u64,
     /// Messages of the entries up to `confirmed`.
     messages: u64,
-    /// The latest time that one of its entries names, if any does.
+    /// The latest delivery time of any delayed entry.
     delayed_until_ms: Option<u64>,
-    /// Entries given and not answered: whom to tell, the sum of bytes up to there, and its messages.
+    /// Appends awaiting a reply: operation, cumulative bytes and message count.
     pending: SmallQueue<(OpId, u64, u32)>,
-    /// Answers still to come (also after a failure, when nobody waits for them any more).
+    /// Outstanding storage replies, including those for appends that have already been failed.
     in_flight: u64,
-    /// It takes no more entries.
+    /// The ledger accepts no more entries.
     closing: bool,
 }
 
-/// What the answer to an append means.
+/// The result of an append reply.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Outcome {
-    /// The oldest that waits is stored there.
+    /// The oldest pending append is stored at this position.
     Stored(OpId, Position),
-    /// All that wait fail.
+    /// All pending appends fail.
     Failed(Vec<OpId>, StorageError),
-    /// Of an entry given up before.
+    /// The reply is for an append that was already failed.
     Ignored,
 }
 
@@ -73,7 +73,8 @@ impl CurrentLedger {
         }
     }
 
-    /// The number, the highest confirmed one and the sum of bytes for a new entry.
+    /// Registers an append. Returns its entry id, the last confirmed entry id and the cumulative
+    /// bytes.
     pub(crate) fn add_entry(&mut self, add: &PendingAdd) -> (i64, i64, u64) {
         let entry = self.next_entry;
         self.next_entry += 1;
@@ -81,18 +82,18 @@ impl CurrentLedger {
         self.pending
             .push_back((add.op_id, self.bytes, add.messages));
         self.in_flight += 1;
-        // Perhaps it will not be stored: then somebody looks for it in vain.
+        // If the append fails, this only causes a needless scan for delayed entries.
         self.delayed_until_ms = self.delayed_until_ms.max(add.deliver_at_ms);
         (entry, self.confirmed, self.bytes)
     }
 
-    /// An append was answered. The first failure fails all that wait: the entries after a lost one
-    /// must not be kept without it. It also ends the ledger, since nobody knows how it went on.
+    /// Handles an append reply. The first failure fails all pending appends, because entries after
+    /// a lost one must not be kept. It also closes the ledger, whose state is now unknown.
     pub(crate) fn handle_reply(&mut self, entry: i64, result: Result<(), StorageError>) -> Outcome {
-        // Invariant: an append is answered once, after those before it.
+        // Invariant: each append gets one reply, after those of earlier appends.
         assert!(
             self.in_flight > 0 && entry < self.next_entry,
-            "entry {entry} of ledger {} was not asked for",
+            "unexpected reply for entry {entry} of ledger {}",
             self.ledger
         );
         self.in_flight -= 1;
@@ -112,10 +113,10 @@ impl CurrentLedger {
             Ok(()) => match self.pending.pop_front() {
                 None => Outcome::Ignored,
                 Some((op_id, bytes, messages)) => {
-                    // Invariant: answers come in the order of the entries.
+                    // Invariant: replies arrive in entry order.
                     assert!(
                         entry == self.confirmed + 1,
-                        "entry {entry} was answered after {}",
+                        "entry {entry} was confirmed after {}",
                         self.confirmed
                     );
                     self.confirmed = entry;
@@ -127,7 +128,7 @@ impl CurrentLedger {
         }
     }
 
-    /// Everything that waits, in order; for a log that is lost.
+    /// Returns all pending appends in order, when the log is lost.
     pub(crate) fn abort(&mut self) -> Vec<OpId> {
         self.closing = true;
         std::mem::take(&mut self.pending)
@@ -136,7 +137,7 @@ impl CurrentLedger {
             .collect()
     }
 
-    /// Takes no more entries from now on.
+    /// Stops accepting entries.
     pub(crate) fn start_closing(&mut self) {
         self.closing = true;
     }
@@ -145,7 +146,7 @@ impl CurrentLedger {
         self.closing
     }
 
-    /// Every append was answered.
+    /// Whether every append has had its reply.
     pub(crate) fn is_drained(&self) -> bool {
         self.in_flight == 0
     }
@@ -160,12 +161,12 @@ impl CurrentLedger {
         self.messages
     }
 
-    /// The latest time that one of its entries names.
+    /// The latest delivery time of any delayed entry.
     pub(crate) fn delayed_until_ms(&self) -> Option<u64> {
         self.delayed_until_ms
     }
 
-    /// Full: large or old enough, and not too young for a roll at all.
+    /// Whether the ledger is due for rollover by size or age.
     pub(crate) fn is_full(&self, settings: &Settings, now: Instant) -> bool {
         let age = now.since(self.created_at);
         let large = self.next_entry >= settings.ledger_entries_max
@@ -175,13 +176,13 @@ impl CurrentLedger {
             || (large && age >= settings.rollover_age_min)
     }
 
-    /// When it is to be left for its age.
+    /// When the ledger rolls over by age.
     pub(crate) fn rollover_at(&self) -> Option<Instant> {
         (!self.closing).then_some(self.expires_at)
     }
 }
 
-/// Up to 5 % of the age, different from ledger to ledger.
+/// Up to 5% of `age`, derived from the ledger id.
 fn jitter(ledger: i64, age: Duration) -> Duration {
     let mixed = (ledger as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 54;
     age.mul_f64(0.05 * mixed as f64 / 1024.0)

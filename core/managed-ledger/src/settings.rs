@@ -1,35 +1,40 @@
-//! The numbers that an operator may choose, under Pulsar's names.
+//! Managed ledger settings and their Pulsar configuration keys.
 
 use std::time::Duration;
 
 /// Settings of managed ledgers and their cursors. The defaults are Pulsar's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `managedLedgerMaxEntriesPerLedger`: a ledger with as many is full.
+    /// `managedLedgerMaxEntriesPerLedger`: the entry count that triggers a rollover.
     pub ledger_entries_max: i64,
-    /// `managedLedgerMaxSizePerLedgerMbytes`, in bytes: a ledger with as many is full.
+    /// `managedLedgerMaxSizePerLedgerMbytes`, in bytes: the size that triggers a rollover.
     pub ledger_bytes_max: u64,
-    /// Hulse's own: a ledger with as many bytes is full at any age. Ledgers go as a whole, so the space of a fast topic
-    /// would not come back before `rollover_age_min`, which is there to spare a ZooKeeper.
+    /// Hulse only: the size that triggers a rollover at any age. Ledgers are deleted whole, so a
+    /// fast topic would otherwise free no space before `rollover_age_min`, which exists to limit
+    /// the load on ZooKeeper.
     pub ledger_bytes_max_at_any_age: u64,
-    /// `managedLedgerMaxLedgerRolloverTimeMinutes`: an older ledger is full. Up to 5 % more, by the ledger's id,
-    /// so that topics that began together do not roll together.
+    /// `managedLedgerMaxLedgerRolloverTimeMinutes`: the age that triggers a rollover. Up to 5%
+    /// jitter by ledger id keeps topics created together from rolling over together.
     pub rollover_age_max: Duration,
-    /// `managedLedgerMinLedgerRolloverTimeMinutes`: a younger ledger is not full, unless it is very large.
+    /// `managedLedgerMinLedgerRolloverTimeMinutes`: a younger ledger rolls over only at
+    /// `ledger_bytes_max_at_any_age`.
     pub rollover_age_min: Duration,
-    /// `defaultRetentionTimeInMinutes`: consumed ledgers are kept so long after they were sealed; `None` (-1): for ever.
+    /// `defaultRetentionTimeInMinutes`: how long consumed ledgers are kept after sealing; `None`
+    /// (-1) is unlimited.
     pub retention_age: Option<Duration>,
-    /// `defaultRetentionSizeInMB`, in bytes: consumed ledgers are kept while the log is no larger; `None` (-1): any size.
+    /// `defaultRetentionSizeInMB`, in bytes: the log size up to which consumed ledgers are kept;
+    /// `None` (-1) is unlimited.
     pub retention_bytes: Option<u64>,
-    /// `managedLedgerCursorMaxEntriesPerLedger`: a cursor ledger with as many is left for a new one at the next snapshot.
+    /// `managedLedgerCursorMaxEntriesPerLedger`: a cursor ledger with this many entries rolls over
+    /// at the next snapshot.
     pub cursor_ledger_entries_max: i64,
-    /// Hulse's own: the same by bytes.
+    /// Hulse only: a cursor ledger of this size rolls over at the next snapshot.
     pub cursor_ledger_bytes_max: u64,
-    /// Hulse's own: a snapshot up to so many bytes is kept in the cursor's node until something changes.
+    /// Hulse only: the largest snapshot that is stored in the cursor's node.
     pub node_snapshot_bytes_max: usize,
-    /// Hulse's own: a cursor record is cut into entries of at most so many bytes.
+    /// Hulse only: cursor records are split into entries of at most this size.
     pub cursor_part_bytes_max: usize,
-    /// How long to leave storage alone after it failed some times in a row.
+    /// The backoff after repeated storage failures.
     pub retry_pause: Duration,
 }
 

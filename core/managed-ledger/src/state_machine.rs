@@ -1,7 +1,8 @@
-//! One managed ledger: an endless log made of ledgers, of which the last one takes entries.
+//! The state machine of one managed ledger: a chain of ledgers, of which the last is open for
+//! writing.
 //!
-//! A log that is never written to makes no ledger: opening costs one read and one write of its node,
-//! the first append makes the first ledger. (Pulsar makes one at once; a client cannot tell.)
+//! The first append creates the first ledger, so opening costs only one read and one write of the
+//! metadata node. Pulsar creates a ledger on open; clients cannot tell the difference.
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, PendingCalls, TRIES_MAX};
@@ -26,17 +27,14 @@ use hulse_model::{Instant, Now, Position, TopicName};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What a topic asks of its log; the text of [`hulse_events::LogRequest`] says how it is answered.
+/// A topic's request to its log. [`hulse_events::LogRequest`] documents the replies.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "named after the requests of the topic-log seam"
-)]
+#[expect(missing_docs, reason = "the variants mirror LogRequest")]
 pub enum Input {
     Append {
         op_id: OpId,
         messages: u32,
-        /// When it may be delivered, milliseconds since 1970, if it names a time.
+        /// The delivery time of a delayed entry, in Unix milliseconds.
         deliver_at_ms: Option<u64>,
         body: Bytes,
     },
@@ -85,7 +83,7 @@ pub enum Input {
     Close,
 }
 
-/// The machine.
+/// The log of one topic.
 #[derive(Debug)]
 pub struct ManagedLedger {
     pub(crate) topic: TopicName,
@@ -93,62 +91,65 @@ pub struct ManagedLedger {
     pub(crate) settings: Arc<Settings>,
     pub(crate) calls: PendingCalls,
     pub(crate) phase: Phase,
-    /// The list as it should be; as it is stored unless `unlisted` or a write is under way.
+    /// The intended ledger list. Equals the stored list unless `list_dirty` is set or a write is in
+    /// flight.
     pub(crate) list: LedgerList,
     /// The version of the list's node.
     pub(crate) version: i64,
-    /// The stored list is behind.
+    /// The stored list is out of date.
     pub(crate) list_dirty: bool,
     pub(crate) current: Option<CurrentLedger>,
     pub(crate) step: Step,
-    /// Storage failed repeatedly in this step: leave it alone until then.
+    /// When to retry the current step after repeated storage failures.
     pub(crate) paused_until: Option<Instant>,
-    /// A ledger is kept by its age alone until then.
+    /// When the retention time of the oldest consumed ledger expires.
     pub(crate) trim_again_at: Option<Instant>,
-    /// Appends for which there is no ledger at the moment.
+    /// Appends waiting for an open ledger.
     pub(crate) queued_appends: VecDeque<PendingAdd>,
-    /// Appends that came after `Close`, while earlier ones still wait: refused in their turn.
+    /// Appends received after `Close` or `Terminate`. Rejected after earlier appends have their
+    /// replies.
     pub(crate) late_appends: Vec<OpId>,
     pub(crate) properties: PropertyWrites,
     pub(crate) termination: Termination,
-    /// Trims that somebody waits for; the first one is under way.
+    /// Pending `TrimNow` requests; the first is in progress.
     pub(crate) trims: VecDeque<TrimRequest>,
     /// Ledgers that are no longer in the list.
     pub(crate) dropped: DroppedLedgers,
-    /// Nobody needs anything up to here.
+    /// Entries up to this position are no longer needed.
     pub(crate) consumed: Option<Position>,
-    /// That is so because nobody has subscribed yet.
+    /// The entries count as consumed only because there is no subscription yet.
     pub(crate) no_subscription: bool,
-    /// Boxed: a tree makes room for eleven at once, and most logs have few.
+    /// Boxed, because a B-tree node allocates eleven slots and most logs have few cursors.
     pub(crate) cursors: SmallMap<Arc<str>, Box<CursorWriter>>,
     pub(crate) buckets: Buckets,
     pub(crate) counters: Counters,
-    /// It is closed in order to be deleted.
+    /// The log is being closed in order to be deleted.
     pub(crate) delete_requested: bool,
 }
 
-/// How a log lives.
+/// The lifecycle of a log.
 #[derive(Debug)]
 pub(crate) enum Phase {
     Opening(Opening),
     Open,
     Closing,
     Deleting(Deletion),
-    /// Closed, lost, or never opened: nothing is done any more.
+    /// Closed, deleted, lost or failed to open. This phase is final.
     Closed,
 }
 
-/// What happened so far.
+/// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Ledgers left for a new one.
+    /// Ledger rollovers.
     pub rollovers: u64,
     /// Ledgers removed because everything in them was consumed.
     pub trims: u64,
 }
 
 impl ManagedLedger {
-    /// Deletes a log without opening it. What it held may be beyond reading; only its list has to be there.
+    /// Deletes a log without opening it. Its contents may be unreadable; only the ledger list's
+    /// node has to exist.
     #[must_use]
     pub fn delete_unopened(
         now: Now,
@@ -162,8 +163,8 @@ impl ManagedLedger {
         }
     }
 
-    /// Begins to open the log of a topic; creates it if `create` and its namespace exists. Ends in
-    /// the reply `Opened` or `OpenFailed`.
+    /// Starts opening a topic's log, creating it if `create` is set and the namespace exists.
+    /// Replies with `Opened` or `OpenFailed`.
     #[must_use]
     pub fn open(
         now: Now,
@@ -214,31 +215,31 @@ impl ManagedLedger {
         format!("/managed-ledgers/{}", topic.persistence_name())
     }
 
-    /// Nothing more will come of it: closed, lost, or not opened.
+    /// Whether the log is closed, deleted, lost or failed to open.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed)
     }
 
-    /// `Opened` was said and nothing has ended it: entries can be read.
+    /// Whether entries can be read: the log has opened and has not finished closing.
     #[must_use]
     pub fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Open | Phase::Closing)
     }
 
-    /// What happened so far.
+    /// Counters since the log was opened.
     #[must_use]
     pub fn counters(&self) -> Counters {
         self.counters
     }
 
-    /// The ledger that takes entries, if there is one.
+    /// The ledger that is open for writing, if any.
     #[must_use]
     pub fn open_ledger(&self) -> Option<i64> {
         self.current.as_ref().map(|current| current.ledger)
     }
 
-    /// The first run of confirmed entries at or after `from` and not after `until`.
+    /// The first contiguous range of confirmed entries within `from..=until`.
     #[must_use]
     pub fn next_range(&self, from: Position, until: Position) -> Option<LedgerRange> {
         if !matches!(self.phase, Phase::Open | Phase::Closing) {
@@ -251,7 +252,7 @@ impl ManagedLedger {
         range::next_range(&self.list.ledgers, open, from, until)
     }
 
-    /// From now on other settings hold. What is consumed may go, or has to stay longer, by these.
+    /// Replaces the settings and applies the new retention to consumed ledgers.
     pub fn change_settings(
         &mut self,
         now: Now,
@@ -264,7 +265,7 @@ impl ManagedLedger {
         }
     }
 
-    /// Takes what the topic asks.
+    /// Handles a request from the topic.
     pub fn handle(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Append {
@@ -336,11 +337,12 @@ impl ManagedLedger {
         }
     }
 
-    /// Takes an answer of storage.
+    /// Handles a storage reply.
     pub fn handle_reply(&mut self, now: Now, reply: StorageReply, effects: &mut Vec<Effect>) {
         let caller = match (&reply, reply.call_id()) {
             (_, Some(call_id)) => self.calls.take(call_id),
-            // Nearly all answers are of this kind, and the ledger is looked at in any case.
+            // Fast path: nearly all replies are of this kind, and the current ledger is accessed
+            // anyway.
             (StorageReply::Appended { ledger, .. }, None) if self.is_current(*ledger) => {
                 Some(Caller::Log)
             }
@@ -373,7 +375,8 @@ impl ManagedLedger {
         }
     }
 
-    /// An append to this ledger will be answered soon; see [`shelving::prefetch()`].
+    /// Prefetches the state needed for an append reply from this ledger; see
+    /// [`shelving::prefetch()`].
     pub fn prefetch_for_reply(&self, ledger: i64) {
         self.list.ledgers.last().into_iter().for_each(prefetch);
         if !self.is_current(ledger)
@@ -388,7 +391,7 @@ impl ManagedLedger {
         self.open_ledger() == Some(ledger)
     }
 
-    /// When it wants to be told the time, as things are now.
+    /// When `handle_timeout` should next be called.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.is_closed() {
@@ -398,7 +401,8 @@ impl ManagedLedger {
         Instant::earliest(&[roll, self.paused_until, self.trim_again_at])
     }
 
-    /// The time that [`next_deadline`](ManagedLedger::wake_at) named has come, or any other.
+    /// Runs the work due at [`next_deadline`](ManagedLedger::next_deadline). May be called at any
+    /// time.
     pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(current) = &mut self.current
             && current.rollover_at().is_some_and(|at| now.instant >= at)
@@ -409,7 +413,8 @@ impl ManagedLedger {
         self.advance(now, effects);
     }
 
-    /// The log closes or has ended. If this is a ledger that was being made, nothing will ever name it.
+    /// Deletes a ledger whose creation completed after the log began closing; nothing would ever
+    /// refer to it.
     pub(crate) fn delete_orphan(
         &mut self,
         now: Now,
@@ -452,13 +457,13 @@ impl ManagedLedger {
         }
     }
 
-    /// Somebody else has the log now.
+    /// Another owner has taken over the log.
     pub(crate) fn on_fenced(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let error = LogError::Fenced(self.topic.to_string());
         self.fail_log(now, error, effects);
     }
 
-    /// Ends everything: what waits fails, and the topic is told.
+    /// Fails all pending operations and sends `Lost` to the topic.
     pub(crate) fn fail_log(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
         self.phase = Phase::Closed;
         self.step = Step::Idle;

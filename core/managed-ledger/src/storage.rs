@@ -1,26 +1,26 @@
-//! The lower face: what a machine asks of storage, and how storage answers.
+//! The managed ledger's calls to the ledger and metadata stores, and their replies.
 //!
-//! Every call gets exactly one answer. Calls with a [`CallId`] are answered with it, in any order;
-//! appends are answered in the order of their entries within one ledger.
+//! Every call gets exactly one reply. Replies that carry a [`CallId`] arrive in any order. Append
+//! replies arrive in entry order within each ledger.
 
 use bytes::Bytes;
 use hulse_events::LogError;
 
-/// Numbers the calls of one log.
+/// Correlates a storage call with its reply, within one log.
 pub type CallId = u32;
 
-/// One thing asked of storage.
+/// A request to the ledger store or the metadata store.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
 pub enum StorageCall {
-    /// Make a ledger. Answer: `Created`.
+    /// Creates a ledger. Reply: `Created`.
     CreateLedger {
         call_id: CallId,
         custom: Vec<(String, Vec<u8>)>,
     },
-    /// Fence whoever writes to it, find its end, seal it. Answer: `Recovered`.
+    /// Fences the ledger's writer, finds the last entry and seals the ledger. Reply: `Recovered`.
     RecoverLedger { call_id: CallId, ledger: i64 },
-    /// Add an entry; see the ledger store's seam. Answer: `Appended`.
+    /// Adds an entry; see `LedgerRequest::Append`. Reply: `Appended`.
     Append {
         ledger: i64,
         entry: i64,
@@ -28,7 +28,7 @@ pub enum StorageCall {
         length: u64,
         body: Bytes,
     },
-    /// Read entries. Answer: `Read`.
+    /// Reads entries. Reply: `Read`.
     ReadLedger {
         call_id: CallId,
         ledger: i64,
@@ -36,19 +36,19 @@ pub enum StorageCall {
         last: i64,
         bytes_max: usize,
     },
-    /// Seal a ledger that this log wrote. Answer: `Sealed`.
+    /// Seals a ledger that this log wrote. Reply: `Sealed`.
     SealLedger {
         call_id: CallId,
         ledger: i64,
         last_entry: i64,
         length: u64,
     },
-    /// Forget a ledger. Answer: `Deleted`.
+    /// Deletes a ledger. Reply: `Deleted`.
     DeleteLedger { call_id: CallId, ledger: i64 },
-    /// Read a metadata node. Answer: `Got`.
+    /// Reads a metadata node. Reply: `Got`.
     GetNode { call_id: CallId, path: String },
-    /// Write a node that is at version `expect` (`None`: that is absent), if these others are at theirs at that very moment.
-    /// Answer: `Put`; `Taken` if any of them is not.
+    /// Writes a node if it is at version `expect` (`None`: absent) and, atomically, the `only_if`
+    /// nodes are at theirs. Reply: `Put`, with `Fenced` on any mismatch.
     PutNode {
         call_id: CallId,
         path: String,
@@ -56,17 +56,17 @@ pub enum StorageCall {
         expect: Option<i64>,
         only_if: Vec<(String, Option<i64>)>,
     },
-    /// Remove a node that is at version `expect`. Answer: `NodeDeleted`.
+    /// Deletes a node that is at version `expect`. Reply: `NodeDeleted`.
     DeleteNode {
         call_id: CallId,
         path: String,
         expect: i64,
     },
-    /// The names below a node. Answer: `Listed`.
+    /// Lists a node's children. Reply: `Listed`.
     ListNodes { call_id: CallId, path: String },
 }
 
-/// How a call went.
+/// The result of a storage call.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant is named after its call")]
 pub enum StorageReply {
@@ -84,7 +84,7 @@ pub enum StorageReply {
         entry: i64,
         result: Result<(), StorageError>,
     },
-    /// The bodies from the first entry asked for on, at least one.
+    /// At least one body, starting at the first requested entry.
     Read {
         call_id: CallId,
         result: Result<Vec<Bytes>, StorageError>,
@@ -97,7 +97,7 @@ pub enum StorageReply {
         call_id: CallId,
         result: Result<(), StorageError>,
     },
-    /// The value and its version; `None`: certainly no such node.
+    /// The value and its version, or `None` if the node definitely does not exist.
     Got {
         call_id: CallId,
         result: Result<Option<(Bytes, i64)>, StorageError>,
@@ -117,34 +117,34 @@ pub enum StorageReply {
     },
 }
 
-/// Why a call failed, sorted by what follows from it. The texts come from the store.
+/// Why a call failed, classified by how the caller must react. The messages come from the store.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StorageError {
-    /// Certain: it does not exist.
+    /// The ledger or entry definitely does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// Certain: somebody else wrote here (a fenced ledger, a node at another version).
+    /// Another writer definitely intervened: a fenced ledger or a bad node version.
     #[error("{0}")]
     Fenced(String),
     /// No space.
     #[error("{0}")]
     Full(String),
-    /// It may or may not have happened.
+    /// The outcome is unknown.
     #[error("{0}")]
     Timeout(String),
-    /// What is stored does not match its checksum.
+    /// The stored data does not match its checksum.
     #[error("{0}")]
     Corrupt(String),
-    /// Against the store's rules.
+    /// The call violates the store's rules.
     #[error("{0}")]
     Rejected(String),
-    /// The store said no.
+    /// The store failed.
     #[error("{0}")]
     Io(String),
 }
 
 impl StorageError {
-    /// As a topic hears it. `of` names what was in the works.
+    /// Converts to the error reported to the topic. `subject` names the topic or node concerned.
     #[must_use]
     pub fn to_log_error(&self, subject: &str) -> LogError {
         match self {
@@ -160,7 +160,7 @@ impl StorageError {
 }
 
 impl StorageReply {
-    /// The number of the call it answers; none for an append.
+    /// The id of the call, or `None` for an append.
     #[must_use]
     pub fn call_id(&self) -> Option<CallId> {
         match self {

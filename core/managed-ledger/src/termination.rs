@@ -1,18 +1,19 @@
-//! The end of a log's growth: what was asked for before is stored, then the list says where the log ended.
+//! Topic termination: stores earlier appends, then records the last position in the ledger list.
 
 use crate::context::Effect;
 use crate::state_machine::{ManagedLedger, Phase};
 use hulse_events::{LogError, LogReply};
 use hulse_model::{Now, Position};
 
-/// How far the end is.
+/// The progress of a termination.
 #[derive(Debug, Default)]
 pub(crate) struct Termination {
-    /// No entry is taken any more, and the list does not say so yet.
+    /// Appends are rejected, but the list has no terminated position yet.
     pub(crate) is_requested: bool,
-    /// The topic waits for the list to say it.
+    /// The topic is waiting for a reply.
     pub(crate) is_awaited: bool,
-    /// It was not told yet that the list says it. That stays so when it heard of an error: the list may be written later.
+    /// Success has not been reported yet. Stays set after an error reply, because a later list
+    /// write may succeed.
     is_unreported: bool,
 }
 
@@ -28,18 +29,18 @@ impl ManagedLedger {
         self.termination.is_awaited = true;
         match self.list.terminated {
             None => self.termination.is_requested = true,
-            // Perhaps it is not stored yet; a second write does no harm.
+            // The position may not be stored yet; a second write is harmless.
             Some(_) => self.list_dirty = true,
         }
         self.advance(now, effects);
     }
 
-    /// Whether it takes no more entries, for good.
+    /// Whether the log permanently rejects appends.
     pub(crate) fn is_terminated(&self) -> bool {
         self.termination.is_requested || self.list.terminated.is_some()
     }
 
-    /// No ledger is open and nothing waits for one: this is the end, if there is to be one.
+    /// Sets the terminated position. Called when no ledger is open and no append is queued.
     pub(crate) fn terminate_if_requested(&mut self, effects: &mut Vec<Effect>) {
         if !self.termination.is_requested {
             return;
@@ -55,7 +56,7 @@ impl ManagedLedger {
         self.termination.is_unreported = true;
     }
 
-    /// The list is stored, with the end if there is one.
+    /// Reports the termination, if any, once the list is stored.
     pub(crate) fn on_termination_stored(&mut self, effects: &mut Vec<Effect>) {
         if let Some(last) = self.list.terminated
             && (self.termination.is_awaited || self.termination.is_unreported)
@@ -66,7 +67,8 @@ impl ManagedLedger {
         }
     }
 
-    /// Whether the end will be stored is unknown: the list has it, or will have it, and is written when storage recovers.
+    /// Fails the request. The termination may still be stored, because the list is written again
+    /// when storage recovers.
     pub(crate) fn fail_termination(&mut self, error: &LogError, effects: &mut Vec<Effect>) {
         if std::mem::take(&mut self.termination.is_awaited) {
             let result = Err(error.clone());

@@ -1,4 +1,4 @@
-//! When ledgers go: whenever they may, and at once where somebody waits for it.
+//! Trims ledgers automatically and on request.
 
 use crate::context::Effect;
 use crate::retention::{self, TrimDecision};
@@ -10,12 +10,11 @@ use hulse_events::{LogError, LogReply};
 use hulse_model::{Now, Position};
 use std::time::Duration;
 
-/// A trim that somebody waits for.
+/// A pending `TrimNow` request.
 #[derive(Debug)]
 pub(crate) struct TrimRequest {
     pub(crate) op_id: OpId,
     pub(crate) up_to: Position,
-    /// Retention keeps nothing.
     pub(crate) ignore_retention: bool,
 }
 
@@ -33,7 +32,8 @@ impl ManagedLedger {
         self.advance(now, effects);
     }
 
-    /// Ends the open ledger if everything in it is consumed: only closed ones can go.
+    /// Closes the current ledger if it is fully consumed, because only sealed ledgers can be
+    /// trimmed.
     pub(crate) fn close_consumed_ledger(&mut self, consumed: Position) {
         if let Some(current) = &mut self.current
             && self.queued_appends.is_empty()
@@ -45,11 +45,11 @@ impl ManagedLedger {
         }
     }
 
-    /// What may go now.
+    /// Decides which ledgers can be trimmed now.
     pub(crate) fn trim(&mut self, now: Now) -> TrimDecision {
         let request = self.trims.front();
         let consumed = match (request, self.consumed) {
-            // Somebody may have subscribed since that was asked for.
+            // A subscription may have been created since the request.
             (Some(request), Some(mark_delete)) if !request.ignore_retention => {
                 request.up_to.min(mark_delete)
             }
@@ -57,7 +57,7 @@ impl ManagedLedger {
             (None, Some(mark_delete)) => mark_delete,
             (None, None) => return TrimDecision::default(),
         };
-        // The last ledger of a terminated log stays: it says where the log ended.
+        // The last ledger of a terminated log is kept, because it holds the last position.
         let is_last_kept = self.current.is_some() || self.list.terminated.is_some();
         let sealed = self
             .list
@@ -83,7 +83,7 @@ impl ManagedLedger {
         trim
     }
 
-    /// Nothing more may go: whoever waited for that hears it, and the next one has its turn.
+    /// Replies to the first request once nothing more can be trimmed, and starts the next.
     pub(crate) fn complete_trim_request(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(TrimRequest { op_id, .. }) = self.trims.pop_front() {
             let result = Ok(());
@@ -100,8 +100,9 @@ impl ManagedLedger {
     }
 }
 
-/// What nobody subscribes to yet is kept for as long as an open ledger at most, however soon ledgers are closed: somebody
-/// who publishes, starts the broker again and only then subscribes finds everything.
+/// Without retention or a subscription, keeps entries for the maximum rollover time, however early
+/// their ledger was sealed. A user who publishes, restarts the broker and only then subscribes
+/// still finds all messages.
 pub(crate) fn retention_without_subscription(settings: &Settings) -> Settings {
     let no_retention = (Some(Duration::ZERO), Some(0));
     let mut settings = settings.clone();

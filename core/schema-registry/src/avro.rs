@@ -1,19 +1,20 @@
-//! Whether a definition is an Avro schema: what Avro's Java library cannot read would keep Java's clients from a topic.
+//! Validates Avro schema definitions. One that Avro's Java library cannot parse would lock Java
+//! clients out of the topic.
 //!
-//! In doubt it is one. Names are looked for in the whole definition, whatever their namespaces, and defaults are not
-//! held against their types (Pulsar's broker does not either).
+//! Validation is lenient. Names are resolved across the whole definition, ignoring namespaces, and
+//! defaults are not checked against their types (Pulsar's broker does not check them either).
 
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-/// Says what is wrong with it; else its type: `record`, `int`, `union`, ...
+/// Returns the schema's type (`record`, `int`, `union`, ...) or a description of the error.
 pub(crate) fn validate(definition: &Value) -> Result<String, String> {
     let mut validator = Validator::default();
     let kind = validator.schema(definition)?;
     let unknown = validator.used.difference(&validator.defined).next();
     match unknown {
         Some(name) => Err(format!(
-            "'{name}' is no type of Avro's, and the schema defines none of that name"
+            "'{name}' is not an Avro type and is not defined in the schema"
         )),
         None => Ok(kind),
     }
@@ -27,7 +28,7 @@ pub(crate) fn is_primitive(name: &str) -> bool {
     )
 }
 
-/// Names without their namespaces.
+/// Collects the defined and used names, without their namespaces.
 #[derive(Default)]
 struct Validator {
     defined: BTreeSet<String>,
@@ -35,7 +36,7 @@ struct Validator {
 }
 
 impl Validator {
-    /// What tells a schema from others in a union.
+    /// Validates a schema and returns the key that must be unique within a union.
     fn schema(&mut self, value: &Value) -> Result<String, String> {
         match value {
             Value::String(name) => Ok(self.named(name)),
@@ -55,7 +56,7 @@ impl Validator {
                 Some(name) => Ok(self.named(name)),
                 None => Err(missing(object, "a type")),
             },
-            other => Err(format!("{other} is no schema")),
+            other => Err(format!("{other} is not a schema")),
         }
     }
 
@@ -70,7 +71,7 @@ impl Validator {
         let name = text(object, "name").ok_or_else(|| missing(object, "a name"))?;
         check_names([Some(simple_name(name))].into_iter())?;
         self.defined.insert(simple_name(name).to_owned());
-        // Two of one name can differ in their namespaces.
+        // Two types with the same name can differ by namespace.
         let namespace = text(object, "namespace").unwrap_or_default();
         Ok(format!("{namespace}.{name}"))
     }
@@ -137,11 +138,11 @@ fn check_names<'a>(names: impl Iterator<Item = Option<&'a str>>) -> Result<(), S
             && name.chars().all(|one| one == '_' || one.is_alphanumeric());
         if !is_valid {
             return Err(format!(
-                "'{name}' is no name: letters, digits and _ are allowed, and no digit at its beginning"
+                "'{name}' is not a valid name: use letters, digits and _, and do not start with a digit"
             ));
         }
         if !known.insert(name) {
-            return Err(format!("'{name}' is there twice"));
+            return Err(format!("duplicate name '{name}'"));
         }
     }
     Ok(())

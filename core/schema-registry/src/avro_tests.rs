@@ -21,7 +21,7 @@ fn schemas_valid_in_java_are_accepted() {
             r#"{"type": "map", "values": {"type": "bytes", "logicalType": "decimal", "precision": 4}}"#,
             "map",
         ),
-        // A list that ends somewhere, with names of two namespaces, aliases and defaults.
+        // A recursive record with names in two namespaces, aliases and defaults.
         (
             r#"{"type": "record", "name": "Node", "namespace": "a.b", "aliases": ["Old"], "doc": "d", "fields": [
                 {"name": "next", "type": ["null", "Node"], "default": null},
@@ -33,7 +33,7 @@ fn schemas_valid_in_java_are_accepted() {
                 {"name": "größe", "type": {"type": "Hash"}}]}"#,
             "a.b.Node",
         ),
-        // Later versions find what is defined further on.
+        // Newer Avro versions resolve forward references.
         (
             r#"{"type": "record", "name": "R", "fields": [
                 {"name": "a", "type": "E"}, {"name": "b", "type": {"type": "enum", "name": "E", "symbols": []}}]}"#,
@@ -47,16 +47,16 @@ fn schemas_valid_in_java_are_accepted() {
 #[test]
 fn invalid_schemas_are_rejected_with_a_reason() {
     for (text, part) in [
-        (r#"{"type": "recrd"}"#, "'recrd' is no type"),
-        (r#""Int""#, "'Int' is no type"),
-        ("5", "5 is no schema"),
+        (r#"{"type": "recrd"}"#, "'recrd' is not an Avro type"),
+        (r#""Int""#, "'Int' is not an Avro type"),
+        ("5", "5 is not a schema"),
         ("{}", "lacks a type"),
         (r#"{"type": {"type": "int"}}"#, "lacks a type"),
         (r#"{"type": "record", "name": "R"}"#, "lacks fields"),
         (r#"{"type": "record", "fields": []}"#, "lacks a name"),
         (
             r#"{"type": "record", "name": "R-1", "fields": []}"#,
-            "'R-1' is no name",
+            "'R-1' is not a valid name",
         ),
         (
             r#"{"type": "record", "name": "R", "fields": [{"type": "int"}]}"#,
@@ -68,15 +68,18 @@ fn invalid_schemas_are_rejected_with_a_reason() {
         ),
         (
             r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": "int"}, {"name": "a", "type": "int"}]}"#,
-            "'a' is there twice",
+            "duplicate name 'a'",
         ),
         (r#"{"type": "enum", "name": "E"}"#, "lacks symbols"),
         (
             r#"{"type": "enum", "name": "E", "symbols": ["1"]}"#,
-            "'1' is no name",
+            "'1' is not a valid name",
         ),
         (r#"{"type": "array"}"#, "lacks items"),
-        (r#"{"type": "map", "values": "x"}"#, "'x' is no type"),
+        (
+            r#"{"type": "map", "values": "x"}"#,
+            "'x' is not an Avro type",
+        ),
         (
             r#"{"type": "fixed", "name": "F", "size": "2"}"#,
             "lacks a size",

@@ -1,15 +1,16 @@
-//! When two schemas are the same.
+//! Schema equality.
 //!
-//! Types must be the same. Avro schemas (also those of JSON and PROTOBUF) are compared as Avro's Java library compares
-//! what it parsed: names with their namespaces, fields in order with types and defaults, further properties; not white
-//! space, the order of keys, `doc` or `aliases`. All others are compared byte by byte, as Pulsar compares their hashes.
+//! The types must match. Avro definitions (also used by JSON and PROTOBUF) are compared as Avro's
+//! Java library compares parsed schemas: full names, fields in order with types and defaults, and
+//! extra properties. White space, key order, `doc` and `aliases` are ignored. Other definitions are
+//! compared byte by byte, as Pulsar compares their hashes.
 
 use crate::avro::is_primitive;
 use crate::schema_type::{STRING, is_avro};
 use hulse_events::SchemaData;
 use serde_json::{Map, Value, json};
 
-/// Whether both are one schema.
+/// Whether two schemas are equal.
 #[must_use]
 pub fn are_equal(one: &SchemaData, other: &SchemaData) -> bool {
     if one.kind != other.kind {
@@ -25,7 +26,7 @@ pub fn are_equal(one: &SchemaData, other: &SchemaData) -> bool {
         }
 }
 
-/// Expectation: a text has no definition, and Python clients write that as JSON.
+/// Expectation: a STRING schema has no definition, which Python clients send as JSON `null`.
 fn is_plain_string(schema: &SchemaData) -> bool {
     schema.kind == STRING && [&b""[..], b"null"].contains(&&schema.data[..])
 }
@@ -35,7 +36,8 @@ fn normalized(data: &[u8]) -> Option<Value> {
     Some(schema(&parsed, ""))
 }
 
-/// The same schema without what does not count; `namespace` is that of the schema around it.
+/// Normalizes a schema by dropping what equality ignores. `namespace` is that of the enclosing
+/// schema.
 fn schema(value: &Value, namespace: &str) -> Value {
     match value {
         Value::String(name) => json!(full_name(name, namespace)),

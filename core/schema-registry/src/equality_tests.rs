@@ -71,6 +71,6 @@ fn empty_and_null_string_definitions_are_equal() {
     assert!(!are_equal(&schema(1, ""), &schema(1, "{}")));
     assert!(
         !are_equal(&schema(6, ""), &schema(6, "null")),
-        "only a text's nothing has two ways of being written"
+        "only STRING treats null as an empty definition"
     );
 }

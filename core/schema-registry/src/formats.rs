@@ -1,7 +1,7 @@
-//! What is stored, in Pulsar's own bytes: a locator in the metadata, and each version as the one entry of a ledger.
+//! Stored formats, identical to Pulsar's: a locator in the metadata, and each version as the one entry of a ledger.
 //!
 //! ```text
-//! /schemas/<tenant>/<namespace>/<url-encoded local name>  SchemaLocator: the newest version, and where each one lies
+//! /schemas/<tenant>/<namespace>/<url-encoded local name>  SchemaLocator: the newest version, and each version's position
 //! ledger N, entry 0                                       SchemaEntry: a SchemaInfo, and the versions before it
 //! ```
 
@@ -63,7 +63,7 @@ struct SchemaInfo {
     schema_id: Option<String>,
     #[prost(string, optional, tag = "2")]
     user: Option<String>,
-    /// One more than in the protocol.
+    /// The protocol's schema type plus one.
     #[prost(int32, optional, tag = "3")]
     kind: Option<i32>,
     #[prost(bytes = "bytes", optional, tag = "4")]
@@ -76,37 +76,37 @@ struct SchemaInfo {
     props: Vec<KeyValuePair>,
 }
 
-/// Where one version lies.
+/// Where one version is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VersionLocation {
-    /// 0, 1, 2, ...
+    /// The schema version, starting at 0.
     pub version: i64,
-    /// Its ledger.
+    /// The ledger id.
     pub ledger: i64,
-    /// Its entry there.
+    /// The entry id.
     pub entry: i64,
     /// SHA-256 of the definition.
     pub hash: Bytes,
 }
 
-/// Where all versions lie, oldest first.
+/// The index of a topic's schema versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Locator {
-    /// All of them.
+    /// The location of each version, oldest first.
     pub locations: Vec<VersionLocation>,
 }
 
 /// A version as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSchema {
-    /// What it is; `None`: this version says that all before it are deleted.
+    /// The schema, or `None` for a tombstone that deletes all earlier versions.
     pub schema: Option<SchemaData>,
     /// When it was stored, milliseconds since 1970.
     pub stored_ms: i64,
 }
 
 impl VersionLocation {
-    /// Where a new version will lie.
+    /// The location of a new version: entry 0 of `ledger`.
     #[must_use]
     pub fn new(version: i64, ledger: i64, schema: &SchemaData) -> VersionLocation {
         VersionLocation {
@@ -162,7 +162,7 @@ impl Locator {
         }
     }
 
-    /// As Pulsar writes it.
+    /// Encodes the locator as Pulsar does.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let stored = SchemaLocator {
@@ -207,7 +207,7 @@ impl StoredSchema {
         })
     }
 
-    /// The entry of a new version, as Pulsar writes it; `None`: one that says that all before it are deleted.
+    /// Encodes the entry of a new version as Pulsar does. A `schema` of `None` encodes a tombstone.
     #[must_use]
     pub fn encode(id: &str, schema: Option<&SchemaData>, now_ms: u64, before: &Locator) -> Bytes {
         let deleted = schema.is_none();
@@ -233,7 +233,7 @@ impl StoredSchema {
             .map(VersionLocation::to_index_entry)
             .collect();
         if index.is_empty() {
-            // Pulsar's first version names itself, at no position.
+            // In Pulsar the first version's index holds the version itself, at position -1:-1.
             let itself = VersionLocation {
                 entry: -1,
                 ..VersionLocation::new(0, -1, schema)
@@ -247,7 +247,7 @@ impl StoredSchema {
         entry.encode_to_vec().into()
     }
 
-    /// As those who ask hear it.
+    /// The schema as returned to callers, or `None` for a tombstone.
     #[must_use]
     pub fn to_versioned(&self, version: i64) -> Option<VersionedSchema> {
         Some(VersionedSchema {

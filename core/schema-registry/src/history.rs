@@ -1,7 +1,7 @@
-//! The schemas of one topic, while somebody asks about them.
+//! The schema versions of one topic, loaded while requests for it are pending.
 //!
-//! A new version is written entry first: make a ledger, append, seal it, and only then name it in the locator, by
-//! compare-and-set. A crash in between leaves a ledger lying that nothing names.
+//! A new version is written in this order: create a ledger, append, seal, then add it to the
+//! locator by compare-and-set. A crash in between leaves an unreferenced ledger.
 
 use crate::equality::are_equal;
 use crate::formats::{Locator, StoredSchema, VersionLocation};
@@ -13,10 +13,10 @@ use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
 use hulse_model::{RequestId, SessionId};
 use std::collections::VecDeque;
 
-/// How often storage may fail in a row before those who ask hear of it.
+/// Consecutive storage failures before the pending requests fail.
 const TRIES_MAX: u32 = 3;
 
-/// A question and who asked it.
+/// A request and its caller.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
     pub session: SessionId,
@@ -31,27 +31,26 @@ pub(crate) struct SchemaHistory {
     step: Step,
     tries: u32,
     locator: Locator,
-    /// Of the locator's node; `None`: there is none.
+    /// The version of the locator's node, or `None` if there is no node.
     node_version: Option<i64>,
-    /// As far as they are read, in the order of the locator.
+    /// The versions read so far, in locator order.
     stored: Vec<StoredSchema>,
-    /// A ledger of ours of which it is not known whether the locator names it.
+    /// A ledger we wrote whose locator update has an unknown outcome.
     unconfirmed_ledger: Option<i64>,
 }
 
 #[derive(Debug)]
 enum Step {
-    /// Reading the locator.
     ReadingLocator,
     /// Reading the next version.
     Reading,
-    /// A new version: making its ledger.
+    /// Creating the ledger for a new version.
     Creating,
     Appending(i64),
     Sealing(i64),
-    /// Naming it in the locator.
+    /// Adding the new version to the locator.
     WritingLocator(VersionLocation, StoredSchema),
-    /// Everything goes.
+    /// Deleting the locator and all versions.
     Purging,
     Done,
 }
@@ -119,7 +118,7 @@ impl SchemaHistory {
                         self.confirm_delete(version, ctx);
                         self.process_queue(ctx);
                     }
-                    // Somebody else was faster, or it is not known whether it happened: read again and decide again.
+                    // A concurrent write, or an unknown outcome: read the locator and decide again.
                     Err(error) => {
                         self.unconfirmed_ledger = Some(location.ledger);
                         self.retry_or_fail(
@@ -193,7 +192,8 @@ impl SchemaHistory {
         }
     }
 
-    /// Whoever wants all of it gone goes first: he needs nothing that is stored, and perhaps it cannot be read.
+    /// Moves a purge to the front of the queue and starts it. It needs none of the stored versions,
+    /// which may be unreadable.
     fn start_queued_purge(&mut self, ctx: &mut Context<'_>) -> bool {
         let is_purge =
             |pending: &PendingRequest| pending.request == SchemaRequest::Delete { force: true };
@@ -245,7 +245,7 @@ impl SchemaHistory {
         }
     }
 
-    /// Answers who waits, in order, until one needs a new version.
+    /// Serves queued requests in order until one needs a write.
     fn process_queue(&mut self, ctx: &mut Context<'_>) {
         while let Some(pending) = self.waiting.pop_front() {
             let result = match &pending.request {
@@ -288,7 +288,7 @@ impl SchemaHistory {
         self.step = Step::Done;
     }
 
-    /// The versions that count: those after the last deletion, oldest first.
+    /// The versions after the last deletion, oldest first.
     fn live(&self) -> impl DoubleEndedIterator<Item = (i64, &StoredSchema)> {
         let deleted = self
             .stored
@@ -335,8 +335,8 @@ impl SchemaHistory {
                 kind_name(known.kind)
             )),
             Some(_) => Decision::Reject(format!(
-                "Incompatible schema: the {kind} schema differs from the one that {} has, \
-                 and whether it can follow it is not judged by this broker yet",
+                "Incompatible schema: the {kind} schema differs from the one that {} has, and \
+                 this broker does not support schema evolution yet",
                 self.id
             )),
         }
@@ -355,7 +355,7 @@ impl SchemaHistory {
         });
     }
 
-    /// Who waits first for a version that says that nothing counts hears that it is there.
+    /// Responds to the first queued request if it is the delete whose tombstone was just stored.
     fn confirm_delete(&mut self, version: i64, ctx: &mut Context<'_>) {
         let is_delete =
             |pending: &mut PendingRequest| matches!(pending.request, SchemaRequest::Delete { .. });
@@ -379,7 +379,7 @@ impl SchemaHistory {
         });
     }
 
-    /// The locator is gone; then nothing names the ledgers.
+    /// Deletes the ledgers, which are unreferenced now that the locator is gone.
     fn on_purged(&mut self, ctx: &mut Context<'_>) {
         self.tries = 0;
         self.node_version = None;
@@ -393,7 +393,7 @@ impl SchemaHistory {
         self.process_queue(ctx);
     }
 
-    /// What the first who waits wants to be stored: a schema, or that there is none (`None`).
+    /// What the first queued request stores: a schema, or a tombstone (`Some(None)`).
     fn schema_to_store(&self) -> Option<Option<&SchemaData>> {
         match &self.waiting.front()?.request {
             SchemaRequest::Put { schema, .. } => Some(Some(schema)),

@@ -1,7 +1,11 @@
-//! Owns: the schemas of topics: which two are equal, which version each has, and how versions are kept.
-//! Never: judges whether one schema can read what another wrote: whatever is not equal is incompatible, for now.
-//! Told: questions ([`hulse_events::SchemaRequest`]) and answers of storage. Says: answers and calls to storage ([`Effect`]).
-//! Read first: [`registry`], then [`equality`]; [`formats`] are the stored bytes, which are Pulsar's.
+//! The schema registry: compares, versions and stores the schemas of topics.
+//!
+//! Compatibility checks are not implemented: a schema that is not equal is incompatible. The crate
+//! does no I/O. It takes requests ([`hulse_events::SchemaRequest`]) and storage replies, and emits
+//! responses and storage calls ([`Effect`]).
+//!
+//! Start with [`registry`], then [`equality`]. [`formats`] defines the stored bytes, which match
+//! Pulsar's.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

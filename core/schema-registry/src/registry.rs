@@ -1,7 +1,8 @@
-//! All schemas of a shard: who asked about which topic, and which answer of storage is whose.
+//! The schema registry of one shard: routes requests and storage replies to each topic's schema
+//! history.
 //!
-//! Nothing is remembered between questions: what is stored is read when somebody asks, and questions about one topic
-//! that come meanwhile are answered from the same reading, in the order they came.
+//! Nothing is cached. Schemas are read on request, and requests for the same topic that arrive
+//! meanwhile are served from the same read, in arrival order.
 
 use crate::history::{PendingRequest, SchemaHistory};
 use hulse_events::{BrokerError, SchemaRequest, VersionedSchema};
@@ -10,46 +11,46 @@ use hulse_model::name::url_encode;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use std::collections::BTreeMap;
 
-/// What the registry wants done.
+/// An action for the registry's driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Ask storage.
+    /// Send a call to storage.
     Call(StorageCall),
-    /// Answer a session.
+    /// Respond to a session.
     Respond {
-        /// Which.
+        /// The requesting session.
         session: SessionId,
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// The version asked for or given; `None`: there is none.
+        /// The requested or assigned version, or `None` if there is none.
         result: Result<Option<VersionedSchema>, BrokerError>,
     },
-    /// Answer a session that asked for all versions.
+    /// Respond to a request for all versions.
     RespondAll {
-        /// Which.
+        /// The requesting session.
         session: SessionId,
-        /// Echoed.
+        /// The id of the request.
         request_id: RequestId,
-        /// Oldest first.
+        /// The versions, oldest first.
         result: Result<Vec<VersionedSchema>, BrokerError>,
     },
 }
 
-/// The machine.
+/// The schema registry's state machine.
 #[derive(Debug, Default)]
 pub struct Registry {
-    /// Of topics somebody asks about now.
+    /// The topics with pending requests, by schema id.
     histories: BTreeMap<String, SchemaHistory>,
     pub(crate) calls: PendingCalls,
 }
 
-/// Calls under way.
+/// Storage calls in flight.
 #[derive(Debug, Default)]
 pub(crate) struct PendingCalls {
     next: CallId,
-    /// Whose.
+    /// The schema id of each call.
     owners: BTreeMap<CallId, String>,
-    /// Who writes to a ledger.
+    /// The schema id of each ledger being written.
     writers: BTreeMap<i64, String>,
 }
 
@@ -61,7 +62,7 @@ impl PendingCalls {
         build: impl FnOnce(CallId) -> StorageCall,
     ) -> CallId {
         let call_id = self.next;
-        // Never 2^31 at once, so a number that comes round is free again.
+        // There are never 2^31 calls in flight, so an id is free again when the counter wraps.
         self.next = (call_id + 1) & (CallId::MAX >> 1);
         if let Some(owner) = owner {
             self.owners.insert(call_id, owner.to_owned());
@@ -71,7 +72,7 @@ impl PendingCalls {
     }
 }
 
-/// One input being handled.
+/// The context for handling one input.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub calls: &'a mut PendingCalls,
@@ -94,7 +95,7 @@ impl Context<'_> {
         }));
     }
 
-    /// Forgets a ledger that no locator names; nobody waits for the answer.
+    /// Deletes an unreferenced ledger and ignores the reply.
     pub fn delete_in_background(&mut self, ledger: i64) {
         self.calls
             .call(None, self.effects, |call_id| StorageCall::DeleteLedger {
@@ -132,8 +133,8 @@ impl Context<'_> {
     }
 }
 
-/// The name of a topic's schemas: `tenant/namespace/url-encoded local name`, the same for all its partitions. `home`
-/// is what [`hulse_events::schema_owner`] makes of the topic.
+/// A topic's schema id: `tenant/namespace/url-encoded local name`, shared by all its partitions.
+/// `base_topic` is the topic's persistent name without a partition suffix.
 #[must_use]
 pub fn schema_id(base_topic: &TopicName) -> String {
     format!(
@@ -144,25 +145,25 @@ pub fn schema_id(base_topic: &TopicName) -> String {
 }
 
 impl Registry {
-    /// Nobody has asked anything.
+    /// Creates an idle registry.
     #[must_use]
     pub fn new() -> Registry {
         Registry::default()
     }
 
-    /// Nobody waits for an answer.
+    /// Whether no request is pending.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.histories.is_empty()
     }
 
-    /// Whether this ledger is being written by the registry, so that the answer to an append is for it.
+    /// Whether the registry is writing this ledger and should receive its append reply.
     #[must_use]
     pub fn is_writing(&self, ledger: i64) -> bool {
         self.calls.writers.contains_key(&ledger)
     }
 
-    /// A session asks about the schemas of a topic.
+    /// Handles a session's schema request.
     pub fn handle_request(
         &mut self,
         now: Now,
@@ -197,7 +198,7 @@ impl Registry {
         }
     }
 
-    /// Storage answered.
+    /// Handles a storage reply.
     pub fn handle_reply(&mut self, now: Now, reply: StorageReply, effects: &mut Vec<Effect>) {
         let owner = match (&reply, reply.call_id()) {
             (_, Some(call_id)) => self.calls.owners.remove(&call_id),

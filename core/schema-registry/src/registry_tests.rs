@@ -1,4 +1,4 @@
-//! A registry on a storage that does as it is told.
+//! Registry tests on scripted storage.
 
 use crate::registry::{Effect, Registry};
 use bytes::Bytes;
@@ -14,13 +14,13 @@ struct Fixture {
     ledgers: BTreeMap<i64, (Bytes, bool)>,
     next_ledger: i64,
     calls: VecDeque<StorageCall>,
-    /// `request: version`, or the refusal.
+    /// Each response as `request: version`, or the error.
     responses: Vec<String>,
-    /// The next so many calls fail.
+    /// The number of upcoming calls that fail.
     failures: u32,
-    /// The next write of a node happens and is not answered in time.
+    /// The next node write is applied but times out.
     put_times_out: bool,
-    /// Somebody else writes this before the next write of a node.
+    /// Another writer stores this value just before the next node write.
     concurrent_write: Option<Bytes>,
 }
 
@@ -143,7 +143,7 @@ impl Fixture {
                 call_id, ledger, ..
             } => {
                 let (body, sealed) = self.ledgers[&ledger].clone();
-                assert!(sealed, "a version that is named is sealed");
+                assert!(sealed, "a ledger in the locator is sealed");
                 StorageReply::Read {
                     call_id,
                     result: result.map(|()| vec![body]),
@@ -193,7 +193,7 @@ impl Fixture {
                 }
                 StorageReply::NodeDeleted { call_id, result }
             }
-            other => panic!("not asked for: {other:?}"),
+            other => panic!("unexpected call: {other:?}"),
         }
     }
 
@@ -335,7 +335,7 @@ fn a_timed_out_write_is_read_back() {
     assert_eq!(
         fixture.ledgers.len(),
         1,
-        "what the locator names is not swept"
+        "a ledger in the locator is not deleted"
     );
 }
 
@@ -356,7 +356,7 @@ fn a_version_conflict_reevaluates_the_request() {
         fixture.settle(),
         ["1: Incompatible schema: exists schema type STRING, new schema type AVRO"]
     );
-    assert_eq!(fixture.ledgers.len(), 1, "our ledger is swept");
+    assert_eq!(fixture.ledgers.len(), 1, "our ledger is deleted");
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn unreadable_schemas_can_be_purged() {
         *body = Bytes::from_static(b"\xff\xff");
     }
     fixture.send(2, "t", SchemaRequest::Get { version: None });
-    // While it is being read, and before.
+    // The purge arrives during the read and is served first.
     fixture.step();
     fixture.send(3, "t", SchemaRequest::Delete { force: true });
     assert_eq!(fixture.settle(), ["3: none", "2: none"]);

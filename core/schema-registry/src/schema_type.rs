@@ -1,4 +1,4 @@
-//! The types of schemas, and what the definition of each may look like.
+//! Schema types and the validation of their definitions.
 
 use crate::avro;
 use hulse_events::{BrokerError, ErrorCode, SchemaData};
@@ -6,10 +6,10 @@ use serde_json::Value;
 
 /// The protocol's number for "no schema".
 pub const NONE: i32 = 0;
-/// The protocol's number for "whatever the topic has"; only consumers say it.
+/// The protocol's number for "use the topic's schema"; only consumers send it.
 pub const AUTO_CONSUME: i32 = 21;
 
-/// The protocol's number for texts.
+/// The protocol's number for string schemas.
 pub const STRING: i32 = 1;
 const JSON: i32 = 2;
 const PROTOBUF: i32 = 3;
@@ -51,19 +51,19 @@ pub fn kind_name(kind: i32) -> &'static str {
     }
 }
 
-/// A type by its name; `None`: there is none of that name, or topics cannot have it.
+/// Looks up a type by name. `None` if the name is unknown or topics cannot have that type.
 #[must_use]
 pub fn kind_of(name: &str) -> Option<i32> {
     let at = NAMES.iter().position(|known| *known == name)?;
     i32::try_from(at).ok().filter(|kind| *kind != NONE)
 }
 
-/// Its definition is an Avro schema in JSON.
+/// Whether definitions of this type are Avro schemas in JSON.
 pub(crate) fn is_avro(kind: i32) -> bool {
     matches!(kind, JSON | PROTOBUF | AVRO)
 }
 
-/// Refuses what cannot be the schema of anything.
+/// Rejects a schema with an unknown type or an invalid definition.
 pub(crate) fn check(schema: &SchemaData) -> Result<(), BrokerError> {
     let invalid = |text: String| Err(BrokerError::new(ErrorCode::IncompatibleSchema, text));
     let name = kind_name(schema.kind);
@@ -87,7 +87,7 @@ pub(crate) fn check(schema: &SchemaData) -> Result<(), BrokerError> {
     }
 }
 
-/// An Avro schema. Of the type JSON it can be a JSON Schema as well, which is what the first clients sent.
+/// Requires an Avro schema. The JSON type also accepts a JSON Schema, which early clients sent.
 fn validate_definition(schema: &SchemaData) -> Result<(), String> {
     let definition: Value =
         serde_json::from_slice(&schema.data).map_err(|error| error.to_string())?;

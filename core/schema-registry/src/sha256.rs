@@ -1,4 +1,4 @@
-//! SHA-256 (FIPS 180-4): Pulsar keeps it beside each version.
+//! SHA-256 (FIPS 180-4). Pulsar stores this hash with each schema version.
 
 #[rustfmt::skip]
 const ROUNDS: [u32; 64] = [

@@ -1,20 +1,23 @@
-//! The one question asked at every command: may this principal do that to this?
+//! Authorization of client commands.
 
 use hulse_events::BrokerError;
 use hulse_model::TopicName;
 
-/// Who asks.
+/// A client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Principal {
-    /// Nobody in particular: the connection did not authenticate, or needed not to.
+    /// An unauthenticated connection.
     Anonymous,
-    /// A role, as an authentication provider named it.
+    /// A role assigned by an authentication provider.
     Role(String),
 }
 
-/// What is asked for. Named after what a command does, since one permission may cover several.
+/// The action to authorize. Actions follow commands; one permission may cover several.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the names are the commands'")]
+#[expect(
+    missing_docs,
+    reason = "the variants are named after protocol commands"
+)]
 pub enum Action {
     Connect,
     FindPartitions,
@@ -38,7 +41,7 @@ pub enum Action {
     UseScalableTopics,
 }
 
-/// To what.
+/// The target of an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// The broker as a whole.
@@ -51,9 +54,10 @@ pub enum Resource<'a> {
     Subscription(&'a TopicName, &'a str),
 }
 
-/// Answers the question. It is asked in a session's turn, so it answers from what it knows, without waiting.
+/// Authorizes actions. Called synchronously by the session, so it must not block.
 pub trait AuthorizationProvider: Send + Sync {
-    /// Whether the principal may do that. A refusal's code and text reach the client in the answer of its command.
+    /// Checks whether `principal` may perform `action` on `resource`. An error is sent to the
+    /// client in the command's response.
     fn authorize(
         &self,
         principal: &Principal,
@@ -62,7 +66,7 @@ pub trait AuthorizationProvider: Send + Sync {
     ) -> Result<(), BrokerError>;
 }
 
-/// Everybody may do everything: Pulsar with authorization disabled, its default.
+/// Allows everything, like Pulsar with authorization disabled (its default).
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AllowAll;
 

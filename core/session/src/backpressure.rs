@@ -1,5 +1,5 @@
-//! How much of the peer's work is under way, and when it has to wait: reading pauses above a gauge's
-//! number and resumes when every gauge is at or below half of its own.
+//! Per-connection backpressure. Reading pauses when any gauge exceeds its limit and resumes when
+//! all are at or below half of theirs.
 
 use crate::settings::SessionSettings;
 
@@ -19,7 +19,7 @@ pub(crate) struct Gauge {
     max: u64,
 }
 
-/// What became of reading.
+/// A change of the reading state.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     Pause,
@@ -40,7 +40,7 @@ impl Gauge {
     }
 
     pub fn decrease(&mut self, by: u64) {
-        // What was never counted (a topic's stray letter) must not make room for more.
+        // Saturate, so that a stray event that was never counted cannot add capacity.
         self.level = self.level.saturating_sub(by);
     }
 }
@@ -57,15 +57,15 @@ impl Backpressure {
         }
     }
 
-    /// Each gauge: what it counts, how much there is, and above how much reading pauses.
+    /// The name, level and limit of each gauge.
     pub fn levels(&self) -> [(&'static str, u64, u64); 5] {
         let level = |name, gauge: &Gauge| (name, gauge.level, gauge.max);
         [
             level("publishes", &self.publishes),
-            level("bytes of publishes", &self.publish_bytes),
+            level("publish bytes", &self.publish_bytes),
             level("requests", &self.requests),
             level("large requests", &self.large_requests),
-            level("bytes of answers", &self.response_bytes),
+            level("response bytes", &self.response_bytes),
         ]
     }
 
@@ -73,7 +73,7 @@ impl Backpressure {
         self.paused
     }
 
-    /// To be asked once per turn.
+    /// Re-evaluates the gauges. Call once per input.
     pub fn update(&mut self) -> Option<Change> {
         let gauges = [
             &self.publishes,

@@ -1,5 +1,5 @@
-//! How each command is told no. The type of the answer belongs to the command: a client waits for that type and
-//! for no other.
+//! The error response for each command. Clients wait for a specific response type and accept no
+//! other.
 
 use crate::interface::{OutFrame, WriteToken};
 use hulse_events::{BrokerError, ErrorCode};
@@ -9,11 +9,11 @@ use hulse_pulsar_wire::proto::{
     command_lookup_topic_response, command_partitioned_topic_metadata_response, *,
 };
 
-/// The request id of answers to no request: -1.
+/// The request id (-1) of frames that do not respond to a request.
 pub(crate) const NO_REQUEST: u64 = u64::MAX;
 
-/// ERROR as a connection gets it that is refused before any request, for the door to write and then close:
-/// too many connections, or not ready.
+/// The ERROR frame for a connection rejected before any request (too many connections, or broker
+/// not ready). The caller writes it and closes the connection.
 pub fn handshake_error(code: ErrorCode, message: &str) -> OutFrame {
     let error = CommandError {
         request_id: Some(NO_REQUEST),
@@ -29,8 +29,8 @@ pub fn handshake_error(code: ErrorCode, message: &str) -> OutFrame {
     }
 }
 
-/// The answer that refuses a client's command; `None` where the protocol has none, or the client asked for none.
-/// SEND is not among them: its refusals wait their turn (see `commands/send`).
+/// The error response to `command`, or `None` if the protocol has none or the client requested
+/// none. SEND errors must be ordered and are handled in `commands/send`.
 pub(crate) fn for_command(command: &Cmd, cause: BrokerError) -> Option<Cmd> {
     let code = Some(cause.code as i32);
     let text = Some(cause.message);
@@ -52,8 +52,9 @@ pub(crate) fn for_command(command: &Cmd, cause: BrokerError) -> Option<Cmd> {
         Cmd::GetTopicsOfNamespace(c) => error(c.request_id()),
         Cmd::WatchTopicList(c) => error(c.request_id()),
         Cmd::WatchTopicListClose(c) => error(c.request_id()),
-        // `Expectation:` Java takes ERROR, not the typed response, as the final word on a coordinator. Where there is
-        // none, Pulsar refuses a client's other requests of transactions alike, but not those of other brokers.
+        // `Expectation:` the Java client treats ERROR, not the typed response, as a final
+        // coordinator failure. Without a coordinator, Pulsar rejects other client transaction
+        // requests the same way, but not broker-to-broker ones.
         Cmd::TcClientConnectRequest(c) => error(c.request_id()),
         Cmd::NewTxn(c) => error(c.request_id()),
         Cmd::AddPartitionToTxn(c) => error(c.request_id()),
@@ -114,7 +115,7 @@ pub(crate) fn for_command(command: &Cmd, cause: BrokerError) -> Option<Cmd> {
     }
 }
 
-/// Commands by which a coordinator ends its transactions, and those of scalable topics.
+/// Error responses for coordinator-to-broker and scalable-topic commands.
 fn for_txn_or_scalable_command(
     command: &Cmd,
     error: Option<i32>,

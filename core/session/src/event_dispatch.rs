@@ -1,4 +1,4 @@
-//! Letters of topics, each to the file of the command it belongs to.
+//! Routes topic events to the module of the command they belong to.
 
 use crate::commands::{
     ack, close_consumer, close_producer, consumer_stats, get_last_message_id, lookup, message,
@@ -168,7 +168,7 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             };
             watch_topic_list::on_changed(session, ctx, watcher_id, update);
         }
-        // No session deletes topics or looks after them.
+        // Client sessions never send admin requests.
         SessionEvent::TopicDeleted { .. }
         | SessionEvent::AdminDone { .. }
         | SessionEvent::Schemas { .. } => session.counters.events_dropped += 1,
@@ -200,7 +200,7 @@ fn on_request_rejected(
     }
 }
 
-/// Who asks for partitions has them made; who asks for the broker hears where it is.
+/// PARTITIONED_METADATA creates the topic; LOOKUP only returns the broker's address.
 fn on_topic_needs_creation(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -234,7 +234,8 @@ fn on_topic_found(
             request_id,
             address,
         }) => {
-            // A topic need not be there to have a place: clients that watch a pattern ask for that of the pattern.
+            // LOOKUP succeeds for a missing topic, because pattern watchers look up the pattern
+            // itself.
             let result = match result {
                 Err(error) if !error.is_missing_topic() => Err(error),
                 _ => Ok(address),

@@ -1,4 +1,4 @@
-//! The producers and consumers of one connection, by the ids the client gave them.
+//! The producers and consumers of one connection, by client-assigned id.
 
 use crate::pending::OpId;
 use hulse_collections::SmallQueue;
@@ -6,43 +6,42 @@ use hulse_model::{ConsumerId, Domain, Instant, ProducerId, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::{BTreeMap, VecDeque};
 
-/// How far a producer or consumer has come.
+/// The registration state of a producer or consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandleState {
-    /// Its topic was asked to let it in, under this ticket.
+    /// Waiting for the topic to add it.
     Pending(OpId),
-    /// It is in.
+    /// Added to the topic.
     Ready,
-    /// Its topic was asked to let it go, under this ticket.
+    /// Waiting for the topic to remove it.
     Closing(OpId),
 }
 
 #[derive(Debug)]
 pub(crate) struct Producer {
     pub topic: TopicName,
-    /// As its topic knows it; empty until it is ready.
+    /// The name confirmed by the topic; empty until then.
     pub name: String,
-    /// The exclusive epoch its topic gave it.
+    /// The topic epoch of its exclusive access.
     pub topic_epoch: Option<u64>,
-    /// Of the schema it brought.
     pub schema_version: Option<i64>,
     pub state: HandleState,
-    /// Its topic dropped a SEND: it is gone from there, and CLOSE is on its way.
+    /// The topic removed the producer and dropped a SEND. `CloseProducer` will follow.
     pub is_detached: bool,
-    /// What its topic keeps of what it said of itself.
+    /// The size of the metadata that the topic keeps for it.
     pub metadata_bytes: usize,
-    /// Messages dropped here that its topic has not heard of yet.
+    /// Messages dropped by the session and not yet reported to the topic.
     pub unreported_drops: u64,
-    /// SENDs without an answer, oldest first.
+    /// Pending SENDs, oldest first.
     pub sends: SmallQueue<PendingSend>,
 }
 
-/// A SEND without an answer.
+/// A SEND whose response has not been sent.
 #[derive(Debug)]
 pub(crate) enum PendingSend {
-    /// Its topic has it.
+    /// Forwarded to the topic.
     InFlight { bytes: u64 },
-    /// It was decided here; the client hears of it when all before it are answered.
+    /// Rejected or dropped by the session. The response waits for all earlier ones.
     LocalResponse { response: Box<Cmd> },
 }
 
@@ -51,22 +50,22 @@ pub(crate) struct Consumer {
     pub topic: TopicName,
     pub subscription: String,
     pub state: HandleState,
-    /// What its topic keeps of what it said of itself.
+    /// The size of the metadata that the topic keeps for it.
     pub metadata_bytes: usize,
-    /// Tells consumers apart that had the same id, one after the other.
+    /// Distinguishes successive consumers with the same id.
     pub incarnation: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Producers {
     open: BTreeMap<ProducerId, Producer>,
-    /// Sum over the open ones.
+    /// Total over all open producers.
     pub metadata_bytes: usize,
-    /// SENDs of open producers that non-persistent topics have and did not answer.
+    /// In-flight SENDs of open producers on non-persistent topics.
     pub non_persistent_sends: usize,
-    /// Sizes of SENDs that a topic still has to answer, of producers that are no longer open.
+    /// Sizes of the in-flight SENDs of removed producers.
     orphans: BTreeMap<ProducerId, VecDeque<u64>>,
-    /// Thrown out by their topics, and until when SENDs on their way are forgiven.
+    /// Producers closed by the broker, and until when their late SENDs are silently dropped.
     recently_closed: BTreeMap<ProducerId, Instant>,
 }
 
@@ -91,14 +90,15 @@ impl Producers {
         self.open.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// Puts a producer in, maybe in place of one that is leaving. Returns what `remove` returns for that one.
+    /// Adds a producer, possibly replacing a closing one. Returns the latter's discarded responses,
+    /// like `remove`.
     pub fn insert(&mut self, id: ProducerId, producer: Producer) -> u64 {
         self.metadata_bytes += producer.metadata_bytes;
         let old = self.open.insert(id, producer);
         old.map_or(0, |old| self.orphan(id, old))
     }
 
-    /// Takes a producer out. Returns how many of its SENDs were refused here and are now forgotten.
+    /// Removes a producer. Returns the number of queued local responses discarded.
     pub fn remove(&mut self, id: ProducerId) -> u64 {
         self.open
             .remove(&id)
@@ -121,7 +121,7 @@ impl Producers {
         discarded
     }
 
-    /// A topic answered a SEND of a producer that is no longer open: its size, if one is missing.
+    /// Completes the oldest in-flight SEND of a removed producer and returns its size.
     pub fn complete_orphan(&mut self, id: ProducerId) -> Option<u64> {
         let sizes = self.orphans.get_mut(&id)?;
         let bytes = sizes.pop_front();
@@ -153,7 +153,7 @@ impl Producers {
 #[derive(Debug, Default)]
 pub(crate) struct Consumers {
     open: BTreeMap<ConsumerId, Consumer>,
-    /// Sum over the open ones.
+    /// Total over all open consumers.
     pub metadata_bytes: usize,
     incarnations: u64,
 }
@@ -163,7 +163,7 @@ impl Consumers {
         self.open.get(&id)
     }
 
-    /// The consumer, if it is in.
+    /// Returns the consumer if it is ready.
     pub fn ready(&self, id: ConsumerId) -> Option<&Consumer> {
         self.get(id)
             .filter(|consumer| consumer.state == HandleState::Ready)

@@ -1,4 +1,4 @@
-//! What a session is told, and what it says.
+//! The inputs and effects of a session.
 
 use bytes::Bytes;
 use hulse_events::{SessionEvent, ToTopic, TopicListRequest};
@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use std::time::Duration;
 use thiserror::Error;
 
-/// What happened.
+/// An input to a session.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
@@ -18,28 +18,29 @@ use thiserror::Error;
 pub enum SessionInput {
     /// The peer sent a frame.
     Frame(Frame),
-    /// The peer sent something that is no frame.
+    /// The peer sent an invalid frame.
     InvalidFrame(FrameError),
-    /// A topic wrote.
+    /// An event from a topic.
     Event(SessionEvent),
-    /// The connection has taken frames that were handed over by `SendFrame`.
+    /// Frames from `SendFrame` were written to the socket.
     FramesWritten(WrittenFrames),
-    /// The moment of the last `WakeAt` has come, or any other: early calls do nothing.
+    /// The deadline of the last `WakeAt` was reached. Has no effect if sent early.
     Timeout,
-    /// The connection does not read for reasons of its own, or did not until now: that nothing came says nothing about the
+    /// The I/O layer is not reading, or has just resumed, so silence must not count against the
     /// peer.
     ReadSuspended,
-    /// A part of a frame has come. It may take long on a slow line; whoever asks whether the peer is there hears nothing of it, since
-    /// it may have died in the middle.
+    /// Part of a frame arrived. This satisfies the keepalive, since a frame can take long on a slow
+    /// link, but not a liveness probe, since the peer may have died mid-frame.
     PartialFrame,
     /// The connection is closed or broken; nothing can be sent any more.
     Disconnected,
-    /// The broker goes down: the session takes leave of its topics, tells the client to look elsewhere,
-    /// and says `Close` when all is answered. Whoever is in a hurry drops the connection earlier.
+    /// The broker is shutting down. The session closes its producers and consumers, notifies the
+    /// client, and emits `Close` when no requests are pending. The caller may drop the connection
+    /// earlier.
     Shutdown,
 }
 
-/// What to do.
+/// An action that the session's caller must perform.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
@@ -48,35 +49,35 @@ pub enum SessionInput {
 pub enum SessionEffect {
     /// Write a frame. Frames are written in the order of these effects.
     SendFrame(OutFrame),
-    /// Hand a letter to the desk of its topic's shard.
+    /// Send a command to its topic's shard.
     Command(ToTopic),
-    /// Ask the directory. There are never more of them unanswered than requests may be.
+    /// List a namespace's topics. Bounded by the limit on pending requests.
     ListTopics(TopicListRequest),
-    /// Have the directory make a topic with partitions, as using it does. It answers with `TopicFound` (somebody may have
-    /// made it otherwise meanwhile) or `TopicRefused`.
+    /// Auto-create a partitioned topic. Response: `TopicFound` (with another partition count if it
+    /// was created concurrently) or `TopicRejected`.
     CreatePartitionedTopic {
-        /// To be echoed.
+        /// Echoed in the response.
         request_id: RequestId,
-        /// Which.
+        /// The topic to create.
         topic: TopicName,
-        /// How many partitions.
+        /// The partition count.
         partitions: u32,
     },
-    /// A watch that began with a question to the directory ends. So do all of this session's when it is gone.
+    /// End a watch started by `ListTopics`. All watches end when the session closes.
     EndWatch {
-        /// Which.
+        /// The watcher's id.
         watcher_id: u64,
     },
-    /// Call `handle` with `TimeCame` at this moment. A later `WakeAt` replaces an earlier one.
+    /// Call `handle` with `Timeout` at this instant. Replaces the previous `WakeAt`.
     WakeAt(Instant),
-    /// Stop reading from the connection: the peer has to wait. Frames read already may still be handed in.
+    /// Stop reading from the socket. Frames already read may still be passed in.
     PauseReading,
-    /// Read again.
+    /// Resume reading from the socket.
     ResumeReading,
-    /// Write what was handed over so far, then close the connection. Nothing follows; letters to the
-    /// session may be dropped from here on.
+    /// Flush the queued frames and close the connection. This is the last effect; later events for
+    /// the session may be dropped.
     Close {
-        /// Why, for the log.
+        /// The reason, for logging.
         reason: CloseReason,
     },
 }
@@ -84,27 +85,26 @@ pub enum SessionEffect {
 /// A frame to write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutFrame {
-    /// Its command, whole (`BaseCommand::validate` agrees).
+    /// The command, which passes `BaseCommand::validate`.
     pub command: BaseCommand,
     /// The entry that follows the command; present exactly for MESSAGE.
     pub payload: Option<Bytes>,
-    /// To be handed back by `FramesWritten` when the connection has taken the frame.
+    /// Return this through `FramesWritten` once the frame is written.
     pub token: WriteToken,
 }
 
-/// What a written frame settles. Whoever writes frames keeps it beside the frame and needs to know nothing of it.
+/// Opaque flow-control data that the writer keeps with a frame until it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WriteToken {
-    /// Bytes of an answer; bytes of the entry if a consumer is named.
+    /// The response size, or the entry size for a delivery.
     pub(crate) bytes: u64,
-    /// The consumer an entry was delivered to, and the session's number of that consumer (ids are used again).
+    /// For a delivery, the consumer's id and incarnation (ids are reused).
     pub(crate) delivered_to: Option<(ConsumerId, u64)>,
-    /// Where that entry lies.
+    /// The delivered entry's position.
     pub(crate) position: Position,
 }
 
 impl WriteToken {
-    /// Of an answer with so many bytes.
     pub(crate) fn for_response(bytes: u64) -> WriteToken {
         WriteToken {
             bytes,
@@ -114,7 +114,7 @@ impl WriteToken {
     }
 }
 
-/// Tokens of frames that were written, summed up.
+/// The accumulated tokens of written frames.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WrittenFrames {
     pub(crate) response_bytes: u64,
@@ -122,12 +122,12 @@ pub struct WrittenFrames {
 }
 
 impl WrittenFrames {
-    /// Nothing written yet.
+    /// Creates an empty set.
     pub fn new() -> WrittenFrames {
         WrittenFrames::default()
     }
 
-    /// Adds a frame's token; each token once.
+    /// Adds a frame's token. Each token must be added only once.
     pub fn add(&mut self, token: WriteToken) {
         let Some((consumer, incarnation)) = token.delivered_to else {
             self.response_bytes += token.bytes;
@@ -150,7 +150,7 @@ impl WrittenFrames {
 /// Why a session closes its connection.
 #[derive(Clone, Debug, PartialEq, Error)]
 pub enum CloseReason {
-    /// What came is no frame, or no whole command.
+    /// The frame is malformed or lacks required fields.
     #[error("{0}")]
     InvalidFrame(FrameError),
     /// Only CONNECT may come first.
@@ -159,33 +159,33 @@ pub enum CloseReason {
     /// CONNECT may come only once.
     #[error("the client sent CONNECT a second time")]
     SecondConnect,
-    /// CONNECT was refused; the client was told why.
-    #[error("CONNECT was refused: {0}")]
+    /// CONNECT was rejected and the client was sent the error.
+    #[error("CONNECT was rejected: {0}")]
     ConnectRejected(String),
-    /// Credentials that nobody asked for.
+    /// AUTH_RESPONSE arrived without a challenge.
     #[error("the client sent AUTH_RESPONSE and was not challenged")]
     UnexpectedAuthResponse,
     /// No CONNECT within the keepalive interval.
-    #[error("no CONNECT came within {0:?} of the connection's opening")]
+    #[error("no CONNECT received within {0:?}")]
     ConnectTimeout(Duration),
-    /// PING was not answered, and nothing else came.
+    /// Nothing was received after a PING.
     #[error("the client sent nothing for {0:?} after a PING")]
     KeepaliveTimeout(Duration),
-    /// Another connection wants a place this one holds, and the peer did not answer the PING for it.
+    /// The peer failed a liveness check caused by a conflicting producer or consumer.
     #[error(
-        "the client did not answer within {0:?} whether it is alive, while another wants its place"
+        "liveness check timed out after {0:?} (triggered by a conflicting producer or consumer)"
     )]
     ProbeTimeout(Duration),
     /// A command only brokers send.
     #[error("the client sent {0}, which only brokers send")]
     BrokerCommand(&'static str),
-    /// SEND of a producer that does not exist, or does not exist yet.
-    #[error("SEND of producer {0}, which is not open on this connection")]
+    /// SEND for a producer that is unknown or not ready.
+    #[error("SEND for producer {0}, which is not open on this connection")]
     UnknownProducer(u64),
     /// The client does not understand CLOSE_PRODUCER or CLOSE_CONSUMER.
-    #[error("{0} left its topic, and this client cannot be told otherwise")]
+    #[error("{0} was closed, and this client does not support close notifications")]
     CloseUnsupported(&'static str),
-    /// The broker goes down.
+    /// The broker is shutting down.
     #[error("the broker is shutting down")]
     Shutdown,
 }

@@ -1,4 +1,4 @@
-//! Is the peer still there? A PING per interval, and anything it sends counts as an answer.
+//! Keepalive: one PING per interval. Any data from the peer counts as a response.
 
 use hulse_model::Instant;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use std::time::Duration;
 pub(crate) struct Keepalive {
     interval: Duration,
     next_tick: Instant,
-    /// A PING was sent at the last tick and nothing came since.
+    /// Nothing was received since the PING of the last tick.
     ping_outstanding: bool,
 }
 
-/// What a tick asks for.
+/// The outcome of a timer tick.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Tick {
     NotYet,
@@ -36,12 +36,13 @@ impl Keepalive {
         self.ping_outstanding = false;
     }
 
-    /// `deaf`: reading is paused, so that silence says nothing about the peer.
+    /// Never times out while `reading_paused`, because the peer's response would not be read.
     pub fn handle_timeout(&mut self, now: Instant, reading_paused: bool) -> Tick {
         if now < self.next_tick {
             return Tick::NotYet;
         }
-        // So late is no timer: the whole process was stopped, and what the peer said may still lie in the socket.
+        // A tick this late means that the process was suspended. The response may still be in the
+        // socket buffer.
         let was_suspended = now.since(self.next_tick) >= self.interval;
         self.next_tick = now.after(self.interval);
         if self.ping_outstanding && !reading_paused && !was_suspended {

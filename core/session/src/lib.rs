@@ -1,7 +1,11 @@
-//! Owns: one connection, broker side: handshake, keepalive, the ids of its producers and consumers, what is pending.
-//! Never: touches a topic's state, reads a clock, opens a socket; it writes letters to topics and is told theirs.
-//! Told: [`SessionInput`], frames and letters and time. Says: [`SessionEffect`], frames and letters and when to wake it.
-//! Read first: [`interface`], then [`session`]; a command's rules are in `commands/`, in the file named after it.
+//! The broker-side state machine of one connection: handshake, keepalive, producer and consumer
+//! ids, and pending requests.
+//!
+//! It takes a [`SessionInput`] (frames, topic events, timeouts) and produces [`SessionEffect`]s
+//! (frames, topic commands, deadlines). It does no I/O, reads no clock and never accesses topic
+//! state.
+//!
+//! Start with [`interface`], then [`session`]. Each protocol command has a file in `commands/`.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

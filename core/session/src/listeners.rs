@@ -1,25 +1,26 @@
-//! Under which addresses clients reach this broker. Networks see it differently, so addresses have the names of
-//! listeners, and a LOOKUP is answered with that of one.
+//! Advertised listeners: the broker's named addresses for different networks. LOOKUP returns one of
+//! them.
 
 use hulse_events::{BrokerError, ErrorCode};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Longest name of a listener that an answer repeats, characters.
+/// Maximum characters of a listener name echoed in an error.
 const NAME_MAX: usize = 256;
 
-/// An address; at least one of the two is there.
+/// A broker's service URLs. At least one is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceAddress {
     /// `pulsar://host:port`.
     pub url: Option<String>,
-    /// The same under TLS, `pulsar+ssl://host:port`.
+    /// `pulsar+ssl://host:port`.
     pub url_tls: Option<String>,
 }
 
 impl ServiceAddress {
-    /// Whether LOOKUP tells clients to keep to the address they used for the lookup. So it is for a loopback address,
-    /// which means something else on every machine: clients in containers and behind forwarded ports get through.
+    /// Whether LOOKUP sets `proxy_through_service_url`, so that clients keep the address they
+    /// connected to. True for loopback addresses, which would not work from containers or through
+    /// forwarded ports.
     #[must_use]
     pub fn is_proxied(&self) -> bool {
         let url = self.url.as_ref().or(self.url_tls.as_ref());
@@ -30,16 +31,16 @@ impl ServiceAddress {
 /// The addresses by listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listeners {
-    /// For who asks for none and came by a port that has none.
+    /// Used when neither the request nor the port selects a listener.
     pub main: Arc<ServiceAddress>,
     /// `advertisedListeners`.
     pub named: BTreeMap<String, Arc<ServiceAddress>>,
-    /// The listener of the port that a session's client came by (`bindAddresses`).
+    /// The listener of the port that the client connected to (`bindAddresses`).
     pub port_listener: Option<String>,
 }
 
 impl Listeners {
-    /// One address for all.
+    /// A single address for all clients.
     #[must_use]
     pub fn single(address: ServiceAddress) -> Listeners {
         Listeners {
@@ -49,16 +50,18 @@ impl Listeners {
         }
     }
 
-    /// The address for who has not asked, if there is no doubt which one he means.
+    /// The address for a client that has sent no LOOKUP, if only one can apply.
     pub(crate) fn unambiguous_address(&self) -> Option<&Arc<ServiceAddress>> {
         let is_unambiguous = self.port_listener.is_some() || self.named.len() <= 1;
         is_unambiguous.then(|| self.address("").ok())?
     }
 
-    /// The address for who asks for that listener; `Expectation:` Go always asks, for one without a name.
+    /// The address of the requested listener. `Expectation:` the Go client always sends a name,
+    /// empty by default.
     ///
     /// # Errors
-    /// There is no such listener. The words are Pulsar's: C++ clients know them.
+    ///
+    /// The listener does not exist. The message is Pulsar's, because C++ clients match on it.
     pub fn address(&self, requested: &str) -> Result<&Arc<ServiceAddress>, BrokerError> {
         let requested = Some(requested).filter(|name| !name.trim().is_empty());
         let Some(name) = requested.or(self.port_listener.as_deref()) else {
@@ -72,7 +75,6 @@ impl Listeners {
     }
 }
 
-/// Whether a service URL names the machine it is read on.
 fn is_loopback(url: &str) -> bool {
     let authority = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = match authority.strip_prefix('[') {

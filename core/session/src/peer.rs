@@ -1,18 +1,19 @@
-//! Who is at the other end, as it said in CONNECT.
+//! The client's identity and capabilities, from CONNECT.
 
 use crate::authorization::Principal;
 
 /// The newest protocol version this broker speaks.
 pub(crate) const PROTOCOL_VERSION: i32 = 21;
 
-/// Longest client version that is kept, characters; it is repeated in letters and statistics.
+/// The client version is truncated to this many characters, because it is copied into commands and
+/// statistics.
 const CLIENT_VERSION_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub address: String,
     pub principal: Principal,
-    /// As announced, below 1 if nothing was.
+    /// Below 1 if the client announced none.
     pub protocol_version: i32,
     pub client_version: String,
 }
@@ -36,8 +37,8 @@ impl Peer {
         self.protocol_version >= 1
     }
 
-    /// `Expectation:` pulsar-rs takes a CLOSE_PRODUCER from the broker for an answer nobody waits for, and its
-    /// producer never learns of it; a closed connection it understands.
+    /// `Expectation:` pulsar-rs treats the broker's CLOSE_PRODUCER as an unexpected response and
+    /// never notifies its producer. It does handle a closed connection.
     pub fn supports_close_producer(&self) -> bool {
         self.protocol_version >= 5 && !self.client_version.starts_with("pulsar-rs")
     }
@@ -46,9 +47,9 @@ impl Peer {
         self.protocol_version >= 5
     }
 
-    /// `Expectation:` the Go client forgets a consumer that was closed after it has told it so. One that knows where its topic is
-    /// may be back by then, on the same connection and with the same number: it is forgotten, and waits for good. To look the
-    /// topic up first takes long enough.
+    /// `Expectation:` the Go client unregisters a closed consumer only after notifying it. With an
+    /// assigned URL the consumer can resubscribe first, on the same connection with the same id,
+    /// and is then unregistered and hangs. A lookup delays it enough.
     pub fn supports_assigned_consumer_url(&self) -> bool {
         !self.client_version.starts_with("Pulsar-Go")
     }
@@ -61,8 +62,8 @@ impl Peer {
         self.protocol_version >= 20
     }
 
-    /// `Expectation:` the clients of Go and C++ (so those of Python and Node too) close their connection when they get a
-    /// REACHED_END_OF_TOPIC, come back, and get it again; without it they just wait.
+    /// `Expectation:` the Go and C++ clients (and so Python and Node) close the connection on
+    /// REACHED_END_OF_TOPIC and reconnect in a loop. Without it they just wait.
     pub fn supports_end_of_topic(&self) -> bool {
         let is_known = |name| self.client_version.starts_with(name);
         self.protocol_version >= 9 && ["Pulsar-Java", "pulsar-rs"].into_iter().any(is_known)

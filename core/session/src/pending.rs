@@ -1,40 +1,40 @@
-//! Requests that wait for a topic's answer, under tickets of our own.
+//! Requests waiting for a topic's response, keyed by a session-assigned `OpId`.
 //!
-//! Letters carry the ticket where they speak of a request id: clients choose theirs as they like, and some
-//! use one twice at a time (pulsar-flex starts at 0 with every producer and consumer).
+//! Commands and events carry the `OpId` as their `request_id`. Client request ids are not unique:
+//! pulsar-flex starts at 0 for every producer and consumer.
 
 use crate::listeners::ServiceAddress;
 use hulse_model::{ConsumerId, ProducerId, RequestId, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Number of a request in letters.
+/// Identifies a request in topic commands and events.
 pub(crate) type OpId = u64;
 
-/// Who waits for what. `request_id` is the client's.
+/// A pending request. `request_id` is the client's.
 #[derive(Debug, Clone)]
 pub(crate) enum PendingRequest {
     Partitions {
         request_id: RequestId,
         topic: TopicName,
     },
-    /// `address`: of the listener that was asked for.
+    /// `address` belongs to the requested listener.
     Lookup {
         request_id: RequestId,
         address: Arc<ServiceAddress>,
     },
-    /// `known_hash`: of the list that the client has.
+    /// `known_hash` is the hash of the client's current list.
     Topics {
         request_id: Option<RequestId>,
         known_hash: Option<String>,
     },
-    /// `known_hash`: of the list that the client has.
+    /// `known_hash` is the hash of the client's current list.
     Watch {
         request_id: RequestId,
         watcher_id: u64,
         known_hash: Option<String>,
     },
-    /// `told`: it was let in and waits for exclusive access.
+    /// `is_queued`: the client has been told that the producer waits for exclusive access.
     Producer {
         request_id: RequestId,
         producer_id: ProducerId,
@@ -65,7 +65,7 @@ pub(crate) enum PendingRequest {
         request_id: RequestId,
         consumer_id: ConsumerId,
     },
-    /// `incarnation`: of the consumer that goes with its subscription.
+    /// `incarnation` identifies the consumer to remove with the subscription.
     Unsubscribe {
         request_id: RequestId,
         consumer_id: ConsumerId,
@@ -84,7 +84,7 @@ pub(crate) enum PendingRequest {
 }
 
 impl PendingRequest {
-    /// Whether the answer may be as large as a frame.
+    /// Whether the response can fill a frame.
     pub fn has_large_response(&self) -> bool {
         matches!(
             self,
@@ -95,14 +95,14 @@ impl PendingRequest {
     }
 }
 
-/// What the client hears when a producer or consumer has left its topic.
+/// What to send the client once a producer or consumer is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CloseNotification {
-    /// SUCCESS to its CLOSE.
+    /// SUCCESS for the client's close command.
     Success(RequestId),
-    /// Nothing: it has its answer already.
+    /// The client already has its response.
     Nothing,
-    /// CLOSE from our side.
+    /// A broker-initiated close command.
     Close,
 }
 
@@ -119,17 +119,16 @@ impl PendingRequests {
         self.last_op_id
     }
 
-    /// The waiter, which goes on waiting.
     pub fn get(&self, op_id: OpId) -> Option<&PendingRequest> {
         self.open.get(&op_id)
     }
 
-    /// The waiter, which waits no more.
     pub fn take(&mut self, op_id: OpId) -> Option<PendingRequest> {
         self.open.remove(&op_id)
     }
 
-    /// The waiter, which goes on waiting for a second answer; `None` if it had its first one.
+    /// Marks a PRODUCER request as queued and returns it. It stays pending for its second response.
+    /// `None` if it was already queued.
     pub fn mark_queued(&mut self, op_id: OpId) -> Option<PendingRequest> {
         match self.open.get_mut(&op_id)? {
             request @ PendingRequest::Producer {

@@ -1,4 +1,5 @@
-//! Topics that ask whether the peer is alive, because somebody wants a place it holds.
+//! Pending liveness probes. A topic requests one when a new producer or consumer conflicts with one
+//! on this connection.
 
 use hulse_model::{Instant, TopicName};
 use std::time::Duration;
@@ -32,7 +33,6 @@ impl Probes {
         });
     }
 
-    /// The probes that are answered by a sign of life.
     pub fn take_all(&mut self) -> Vec<Probe> {
         std::mem::take(&mut self.open)
     }

@@ -1,4 +1,4 @@
-//! The session itself: what it holds, and how an input finds its rule.
+//! Session state and input dispatch.
 
 use crate::authorization::{Action, AuthorizationProvider, Resource};
 use crate::backpressure::{Backpressure, Change};
@@ -25,11 +25,11 @@ use hulse_pulsar_wire::proto::{BaseCommand, CommandError, CommandPing, CommandSu
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What an answer costs beside its command while it waits to be written: a PONG is four bytes long, and a million of them
-/// take more than four million.
+/// Memory overhead of a queued response. A PONG encodes to four bytes but takes far more in the
+/// queue.
 const RESPONSE_OVERHEAD_BYTES: u64 = 64;
 
-/// One connection, broker side.
+/// The broker-side state of one connection.
 pub struct Session {
     pub(crate) id: SessionId,
     pub(crate) settings: Arc<SessionSettings>,
@@ -39,29 +39,30 @@ pub struct Session {
     pub(crate) keepalive: Keepalive,
     pub(crate) probes: Probes,
     pub(crate) pending: PendingRequests,
-    /// Who waits for the registry of schemas before its topic hears of it.
+    /// Requests waiting for the schema registry before they are sent to their topic.
     pub(crate) schema_checks: BTreeMap<OpId, SchemaCheck>,
     pub(crate) producers: Producers,
     pub(crate) consumers: Consumers,
     pub(crate) backpressure: Backpressure,
     pub(crate) counters: SessionCounters,
-    /// Lists of topics that the client watches, by its own numbers: the last request that began each.
+    /// Topic list watches by watcher id, with the request that last started each.
     pub(crate) watches: BTreeMap<u64, OpId>,
-    /// What the last LOOKUP was answered with.
+    /// The address selected by the last LOOKUP.
     pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
     scheduled_deadline: Option<Instant>,
 }
 
-/// What happened that no answer tells of; for metrics and the log.
+/// Counts events that produce no response, for metrics and logging.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SessionCounters {
     /// Acks by which a client reported an entry it could not read.
     pub acks_with_validation_error: u64,
-    /// ACK, FLOW and REDELIVER that were passed over: consumer unknown, numbers impossible, or not allowed.
+    /// Ignored ACK, FLOW and REDELIVER commands: unknown consumer, invalid values or not
+    /// authorized.
     pub requests_ignored: u64,
-    /// SENDs of producers that had been closed a moment before.
+    /// SENDs for recently closed producers.
     pub sends_dropped: u64,
-    /// Letters for producers, consumers and requests that are no more.
+    /// Events for producers, consumers or requests that no longer exist.
     pub events_dropped: u64,
 }
 
@@ -69,20 +70,20 @@ pub struct SessionCounters {
 pub(crate) enum Phase {
     AwaitingConnect,
     Connected,
-    /// The broker shuts down; the session waits until its topics have let go.
+    /// The broker is shutting down; waiting for topics to confirm the closes.
     ShuttingDown,
     Closed,
 }
 
-/// One call of `handle`: the time it happens at and where its effects go.
+/// The time and effect buffer of one `handle` call.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<SessionEffect>,
 }
 
 impl Session {
-    /// A session for a connection that was just opened. Nothing is due before [`Session::next_deadline`]; the first call
-    /// of `handle`, with whatever input, says `WakeAt` too.
+    /// Creates the session of a new connection. Nothing is due before [`Session::next_deadline`].
+    /// The first `handle` call also emits `WakeAt`.
     pub fn new(
         id: SessionId,
         settings: Arc<SessionSettings>,
@@ -110,7 +111,7 @@ impl Session {
         }
     }
 
-    /// Tells the session what happened; what is to be done about it is pushed to `effects`.
+    /// Handles one input and appends the resulting effects.
     pub fn handle(&mut self, now: Now, input: SessionInput, effects: &mut Vec<SessionEffect>) {
         let ctx = &mut Context { now, effects };
         if self.phase == Phase::Closed {
@@ -133,19 +134,19 @@ impl Session {
         self.finish_input(ctx);
     }
 
-    /// What of the peer's work is under way: what is counted, how much there is, and above how much reading pauses.
+    /// The name, level and limit of each backpressure gauge.
     #[must_use]
     pub fn backpressure_levels(&self) -> [(&'static str, u64, u64); 5] {
         self.backpressure.levels()
     }
 
-    /// Requests that wait for an answer. None are left when nothing is under way.
+    /// The number of pending requests. 0 when the connection is idle.
     #[must_use]
     pub fn pending_requests(&self) -> usize {
         self.pending.len() + self.schema_checks.len()
     }
 
-    /// The moment at which `TimeCame` is due, if nothing else happens before.
+    /// When the next `Timeout` is due.
     pub fn next_deadline(&self) -> Instant {
         let tick = self.keepalive.next_tick();
         self.probes
@@ -153,27 +154,27 @@ impl Session {
             .map_or(tick, |deadline| deadline.min(tick))
     }
 
-    /// What happened that no answer tells of.
+    /// The session's counters.
     pub fn counters(&self) -> SessionCounters {
         self.counters
     }
 
-    /// How the client calls itself, empty before CONNECT.
+    /// The client's version string; empty before CONNECT.
     pub fn client_version(&self) -> &str {
         &self.peer.client_version
     }
 
-    /// Whether the client has said CONNECT and was let in. Before that it gets no room for large frames.
+    /// Whether the handshake is over. Large frames are not accepted before that.
     pub fn is_connected(&self) -> bool {
         self.phase != Phase::AwaitingConnect
     }
 
-    /// Bytes of messages that have no answer yet, and of those that wait for a schema.
+    /// Bytes of pending publishes and of schemas being checked.
     pub fn pending_publish_bytes(&self) -> u64 {
         self.backpressure.publish_bytes.level()
     }
 
-    /// How many producers and consumers the connection has, those on their way in or out included.
+    /// The numbers of producers and consumers, including pending and closing ones.
     pub fn handle_counts(&self) -> (usize, usize) {
         (self.producers.len(), self.consumers.len())
     }
@@ -182,12 +183,12 @@ impl Session {
         self.keepalive.record_activity();
         self.confirm_liveness(ctx);
         let Some(command) = frame.command.cmd else {
-            // A whole frame has a body; one that was put together by hand may not.
+            // Decoded frames always have a body, but frames built in code may not.
             return self.close(ctx, CloseReason::NotConnected("a command without body"));
         };
         let is_connect = matches!(command, Cmd::Connect(_));
         match (self.phase, is_connect) {
-            // Pulsar answers strangers that far: whoever watches a port need not introduce himself.
+            // As in Pulsar, PING is allowed before CONNECT, for health checks.
             (Phase::AwaitingConnect, false) if matches!(command, Cmd::Ping(_) | Cmd::Pong(_)) => {
                 commands::dispatch(self, ctx, command, None);
             }
@@ -208,7 +209,8 @@ impl Session {
             if !self.backpressure.paused() {
                 return self.close(ctx, CloseReason::ProbeTimeout(self.probes.timeout()));
             }
-            // We do not listen, so silence proves nothing: better to keep the old than to admit a second.
+            // Reading is paused, so silence proves nothing. Keeping the existing client is safer
+            // than admitting a second one.
             self.confirm_liveness(ctx);
         }
         let connecting = self.phase == Phase::AwaitingConnect;
@@ -238,7 +240,8 @@ impl Session {
         }
     }
 
-    /// Where the entry of a frame that was not written yet can be read again. `None`: nowhere, or its consumer has left.
+    /// Where the entry of an unwritten frame can be re-read. `None` if it is not stored or its
+    /// consumer has closed.
     #[must_use]
     pub fn stored_position(&self, token: &WriteToken) -> Option<(TopicName, Position)> {
         let (id, incarnation) = token.delivered_to?;
@@ -263,7 +266,7 @@ impl Session {
         }
     }
 
-    /// What is said at the end of every turn.
+    /// Updates shutdown, backpressure and timer state after each input.
     fn finish_input(&mut self, ctx: &mut Context<'_>) {
         if self.phase == Phase::ShuttingDown {
             shutdown::close_if_drained(self, ctx);
@@ -274,7 +277,7 @@ impl Session {
         match self.backpressure.update() {
             Some(Change::Pause) => ctx.effects.push(SessionEffect::PauseReading),
             Some(Change::Resume) => {
-                // The silence so far was ours.
+                // The pause must not count against the peer.
                 self.keepalive.record_activity();
                 ctx.effects.push(SessionEffect::ResumeReading);
             }
@@ -287,8 +290,8 @@ impl Session {
         }
     }
 
-    /// Where this client finds a topic that is still here, as a LOOKUP would tell it; `None`: it is not to be told, or
-    /// there are several addresses and it has not said which it means.
+    /// The address to send when a topic is unloaded, as LOOKUP would return it. `None` if the
+    /// feature is off or the client's listener is ambiguous.
     pub(crate) fn assigned_address(&self) -> Option<Arc<ServiceAddress>> {
         let enabled = self.settings.send_assigned_broker_url;
         let known = self.lookup_address.as_ref();
@@ -342,7 +345,7 @@ impl Session {
         self.send(ctx, Cmd::Error(error));
     }
 
-    /// Sends what a command is to be answered with when it is refused, if anything.
+    /// Sends the error response, or counts the command as ignored if it has none.
     pub(crate) fn reject(&mut self, ctx: &mut Context<'_>, response: Option<Cmd>) {
         match response {
             Some(response) => self.send(ctx, response),
@@ -364,7 +367,7 @@ impl Session {
         ctx.effects.push(SessionEffect::Command(command));
     }
 
-    /// Notes that a request waits for a topic.
+    /// Registers a request that waits for a topic's response.
     pub(crate) fn add_pending(&mut self, pending: PendingRequest) -> OpId {
         self.backpressure.requests.increase(1);
         if pending.has_large_response() {
@@ -373,12 +376,12 @@ impl Session {
         self.pending.add(pending)
     }
 
-    /// The request that waited under this ticket.
+    /// Removes a pending request and releases its backpressure.
     pub(crate) fn take_pending(&mut self, op_id: OpId) -> Option<PendingRequest> {
         let pending = self.pending.take(op_id);
         self.take_schema_check(op_id);
         match &pending {
-            // It counts no more since its first answer.
+            // Already released at its first response.
             Some(PendingRequest::Producer {
                 is_queued: true, ..
             }) => {}
@@ -393,7 +396,6 @@ impl Session {
         pending
     }
 
-    /// It waits for no schema any more.
     pub(crate) fn take_schema_check(&mut self, op_id: OpId) -> Option<SchemaCheck> {
         let check = self.schema_checks.remove(&op_id)?;
         self.backpressure.publish_bytes.decrease(check.bytes());

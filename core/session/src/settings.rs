@@ -1,61 +1,63 @@
-//! Numbers and addresses a session lives by, the same for all sessions of a broker.
+//! Settings shared by all sessions of a broker.
 
 use crate::listeners::{Listeners, ServiceAddress};
 use hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE;
 use std::time::Duration;
 
-/// Numbers and addresses a session lives by. Where Pulsar has a key, its name is given.
+/// Session limits and addresses. Fields name the corresponding Pulsar key, if any.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SessionSettings {
-    /// What CONNECTED says the server is; clients print it, none interprets it.
+    /// The server version in CONNECTED. Clients only print it.
     pub server_version: String,
     /// Largest entry (headers and payload), bytes: `maxMessageSize`.
     pub max_message_size: u32,
     /// Time between keepalive ticks, and the deadline of the handshake: `keepAliveIntervalSeconds`.
     pub keepalive_interval: Duration,
-    /// How long a peer may take to show that it is alive when another wants its place:
-    /// `connectionLivenessCheckTimeoutMillis`. Zero: it is not asked, and whoever holds a place keeps it.
+    /// Timeout of the liveness check on a producer or consumer conflict:
+    /// `connectionLivenessCheckTimeoutMillis`. Zero disables the check, and the existing client
+    /// always wins.
     pub liveness_probe_timeout: Duration,
-    /// SENDs without an answer at which reading pauses; it resumes at half:
+    /// Pending SENDs above which reading pauses; it resumes at half:
     /// `maxPendingPublishRequestsPerConnection`.
     pub pending_publishes_max: u64,
-    /// Bytes of SENDs without an answer at which reading pauses; it resumes at half.
+    /// Bytes of pending SENDs above which reading pauses; it resumes at half.
     pub pending_publish_bytes_max: u64,
-    /// SENDs to non-persistent topics without an answer; more are dropped:
+    /// Limit on pending SENDs to non-persistent topics; more are dropped:
     /// `maxConcurrentNonPersistentMessagePerConnection`.
     pub non_persistent_publishes_max: usize,
-    /// Other requests without an answer at which reading pauses; it resumes at half.
+    /// Other pending requests above which reading pauses; it resumes at half.
     pub pending_requests_max: u64,
-    /// The same for requests whose answers may be as large as a frame: lists of topics, schemas. Once asked, nothing
-    /// keeps their answers back.
+    /// The same limit for requests whose response can fill a frame (topic lists, schemas). Their
+    /// responses cannot be throttled once requested.
     pub pending_large_requests_max: u64,
-    /// Bytes of answers that the connection has not taken yet, what it takes to keep them included, at which reading pauses; it resumes at half.
+    /// Bytes of unwritten responses, including overhead, above which reading pauses; it resumes at
+    /// half.
     pub unwritten_response_bytes_max: u64,
-    /// Producers, and consumers, that one connection may hold.
+    /// Maximum producers per connection, and separately consumers.
     pub handles_max: usize,
-    /// Bytes of key-value pairs and hash ranges that the open producers of a connection may say of themselves, all together;
-    /// its consumers too.
+    /// Maximum total bytes of metadata and hash ranges for a connection's producers, and separately
+    /// its consumers.
     pub handles_metadata_bytes_max: usize,
-    /// Lists of topics that one connection may watch.
+    /// Maximum topic list watchers per connection.
     pub watches_max: usize,
-    /// Bytes of a consumer's own key-value pairs: `maxConsumerMetadataSize`.
+    /// Maximum size of a consumer's metadata: `maxConsumerMetadataSize`.
     pub consumer_metadata_bytes_max: usize,
     /// Whether the broker applies patterns of topic names for the client: `enableBrokerSideSubscriptionPatternEvaluation`.
     pub pattern_evaluation_enabled: bool,
-    /// Whether clients are told that they may watch lists of topics: `enableBrokerTopicListWatcher`.
+    /// Whether topic list watchers are advertised: `enableBrokerTopicListWatcher`.
     pub topic_watchers_enabled: bool,
     /// Longest pattern of topic names that the broker applies for the client, bytes: `subscriptionPatternMaxLength`.
     pub topics_pattern_length_max: usize,
-    /// Where clients reach this broker: what LOOKUP answers.
+    /// The advertised addresses that LOOKUP returns.
     pub listeners: Listeners,
-    /// Whether clients of an unloaded topic are told where it is, so that they need not look it up: `loadManagerClassName`
-    /// and `loadBalancerMultiPhaseBundleUnload`.
+    /// Whether unloading a topic sends clients the broker URL, which saves a lookup:
+    /// `loadManagerClassName` and `loadBalancerMultiPhaseBundleUnload`.
     pub send_assigned_broker_url: bool,
-    /// Whether producers may give a topic its schema: `isAllowAutoUpdateSchemaEnabled`.
+    /// Whether producers may register a schema: `isAllowAutoUpdateSchemaEnabled`.
     pub schema_updates_allowed: bool,
-    /// Whether topics with a schema refuse producers without one: `isSchemaValidationEnforced`.
+    /// Whether topics with a schema reject producers without one: `isSchemaValidationEnforced`.
     pub schema_validation_enforced: bool,
-    /// Whether MESSAGE says how many permits it costs (PIP-491).
+    /// Whether MESSAGE includes its permit cost (PIP-491).
     pub message_permits_enabled: bool,
 }
 

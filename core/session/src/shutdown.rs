@@ -1,4 +1,4 @@
-//! Taking leave: of the topics when the connection ends, of the client when the broker does.
+//! Cleanup on disconnect, and graceful disconnect on broker shutdown.
 
 use crate::commands::{close_consumer, close_producer};
 use crate::error_responses;
@@ -7,7 +7,8 @@ use crate::session::{Context, Phase, Session};
 use hulse_events::{BrokerError, ErrorCode, TopicCommand};
 use std::collections::BTreeSet;
 
-/// Tells every topic that this session is in, and every one that asked for it, that it is gone. Ends the session.
+/// Ends the session and notifies each topic where it has a producer, consumer or pending liveness
+/// probe.
 pub(crate) fn detach_from_topics(session: &mut Session, ctx: &mut Context<'_>) {
     session.phase = Phase::Closed;
     let producers = session
@@ -28,7 +29,7 @@ pub(crate) fn detach_from_topics(session: &mut Session, ctx: &mut Context<'_>) {
     }
 }
 
-/// Asks the topics to let everything go; the client is told to look elsewhere as they do (see the commands).
+/// Closes all producers and consumers. The client is notified as each topic confirms.
 pub(crate) fn begin_shutdown(session: &mut Session, ctx: &mut Context<'_>) {
     if session.phase == Phase::AwaitingConnect {
         let error = shutting_down_error();
@@ -50,14 +51,14 @@ pub(crate) fn begin_shutdown(session: &mut Session, ctx: &mut Context<'_>) {
     }
 }
 
-/// Closes the connection when nobody waits for anything any more.
+/// Closes the connection once no producers, consumers or pending requests remain.
 pub(crate) fn close_if_drained(session: &mut Session, ctx: &mut Context<'_>) {
     if session.producers.is_empty() && session.consumers.is_empty() && session.pending.is_empty() {
         session.close(ctx, CloseReason::Shutdown);
     }
 }
 
-/// What newcomers are told while the broker goes down: try again, elsewhere or later.
+/// The retryable error for new clients during shutdown.
 pub(crate) fn shutting_down_error() -> BrokerError {
     BrokerError::new(
         ErrorCode::ServiceNotReady,

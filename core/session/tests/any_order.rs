@@ -1,5 +1,6 @@
-//! Whatever a client sends and whenever topics answer: no panic, exactly one answer per request, receipts in order,
-//! and in the end the session and the topics agree on who is there.
+//! Property test over interleavings of client commands and topic events: no panics, one response
+//! per request, ordered receipts, and session and topics end up with the same producers and
+//! consumers.
 
 mod fixture;
 

@@ -1,5 +1,5 @@
-//! Plays `conversations/session/*.txt` and compares what the session says with what is written there.
-//! `UPDATE_CONVERSATIONS=1` writes down what it says now; read the difference before you commit it.
+//! Runs the transcripts in `conversations/session/*.txt` and checks the session's output.
+//! `UPDATE_CONVERSATIONS=1` rewrites the expectations; review the diff before committing.
 
 mod notation;
 
@@ -14,13 +14,13 @@ fn transcripts_match() {
     files.sort();
     assert!(
         files.len() >= 20,
-        "conversations are missing: {} found",
+        "transcripts are missing: {} found",
         files.len()
     );
     let update = std::env::var_os("UPDATE_CONVERSATIONS").is_some();
     let mut different = Vec::new();
     for file in files {
-        let expected = std::fs::read_to_string(&file).expect("a conversation");
+        let expected = std::fs::read_to_string(&file).expect("a readable transcript");
         let actual = play(&expected);
         if actual == expected {
             continue;
@@ -33,17 +33,17 @@ fn transcripts_match() {
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into_owned();
-            different.push(format!("{name}: now it goes\n{actual}"));
+            different.push(format!("{name}: actual output:\n{actual}"));
         }
     }
     assert!(
         different.is_empty(),
-        "{}\nUPDATE_CONVERSATIONS=1 writes it down",
+        "{}\nrun with UPDATE_CONVERSATIONS=1 to accept the changes",
         different.join("\n\n")
     );
 }
 
-/// The conversation with its expected lines replaced by what is said now.
+/// Returns the transcript with its expected lines replaced by the actual output.
 fn play(expected: &str) -> String {
     let mut runner = notation::TranscriptRunner::new();
     let mut out = String::new();

@@ -1,4 +1,4 @@
-//! What is no whole frame ends the session, and the session is woken when something is due.
+//! Invalid frames and session timers.
 
 use bytes::BytesMut;
 use hulse_events::SessionEvent;
@@ -48,7 +48,7 @@ fn frame(command: Cmd) -> SessionInput {
     })
 }
 
-/// The bytes of a command as a peer might send it, whole or not.
+/// Encodes a possibly invalid command and decodes it as a received frame.
 fn from_peer(command: &BaseCommand) -> SessionInput {
     let mut bytes = BytesMut::new();
     let length = command.encoded_len() as u32;
@@ -115,7 +115,7 @@ fn each_required_field_that_is_missing_ends_the_connection() {
             sub_type: None,
             ..subscribe.clone()
         }),
-        // A number its enum does not have counts as absent.
+        // An unknown enum value counts as absent.
         Cmd::Subscribe(CommandSubscribe {
             sub_type: Some(99),
             ..subscribe.clone()
@@ -186,7 +186,7 @@ fn session_reports_its_next_deadline() {
     assert_eq!(session.next_deadline(), seconds(30));
     let effects = handle(&mut session, 1_000, frame(connect()));
     assert_eq!(last_deadline(&effects), Some(seconds(30)));
-    // Said once.
+    // An unchanged deadline is not repeated.
     assert_eq!(
         last_deadline(&handle(
             &mut session,
@@ -197,7 +197,7 @@ fn session_reports_its_next_deadline() {
     );
     let effects = handle(&mut session, 30_000, SessionInput::Timeout);
     assert_eq!(last_deadline(&effects), Some(seconds(60)));
-    // A probe is due sooner, until it is answered.
+    // A pending probe has an earlier deadline.
     let topic = TopicName::parse("t").expect("a name");
     let probe = SessionInput::Event(SessionEvent::CheckLiveness { topic, token: 1 });
     assert_eq!(
@@ -245,7 +245,7 @@ fn ignored_requests_and_dropped_events_are_counted() {
     assert_eq!((counters.requests_ignored, counters.events_dropped), (1, 1));
 }
 
-/// A clock that was set makes nobody silent.
+/// A wall clock jump must not cause a keepalive timeout.
 #[test]
 fn keepalive_does_not_look_at_the_wall_clock() {
     const DAY: u64 = 24 * 60 * 60 * 1000;

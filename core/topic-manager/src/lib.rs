@@ -1,7 +1,11 @@
-//! Owns: all topics of one shard: which are awake, when each wants to be woken, who their letters go to.
-//! Never: awaits, reads a clock, holds a rule of Pulsar's (those live in `topic`).
-//! Told: letters of sessions, replies of logs, that time came. Says: letters to sessions, requests to logs, when to wake it.
-//! Read first: [`TopicManager::handle`], then [`recording`], which turns a desk's inputs into a file and back.
+//! Manages the topics of one shard: loads and unloads them, routes their inputs and runs their
+//! timers.
+//!
+//! Inputs are session commands, log replies and timeouts. Outputs are session events, log requests
+//! and the next deadline. This crate never blocks or reads a clock, and Pulsar's semantics are in
+//! the topic crate.
+//!
+//! Start with [`TopicManager::handle`]. [`recording`] records and replays inputs.
 
 mod maintenance;
 mod policy_hierarchy;
@@ -30,106 +34,106 @@ use timers::TimerQueue;
 #[cfg(test)]
 mod manager_tests;
 
-/// Topics that are woken for one [`ManagerInput::Timeout`]. A hundred thousand may want it at the same moment, and letters
-/// of others wait behind them.
+/// Maximum topic timers handled per [`ManagerInput::Timeout`]. 100,000 can expire together and
+/// would delay commands for other topics.
 const TIMEOUT_BATCH_SIZE: usize = 16;
 
-/// One thing that happened, as a desk is told it.
+/// An input to the topic manager.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ManagerInput {
-    /// A session wrote to a topic.
+    /// A command from a session to a topic.
     Command(ToTopic),
-    /// A log answered.
+    /// A reply from a topic log.
     LogReply {
-        /// Whose log.
+        /// The log's topic.
         topic: TopicName,
-        /// What it said.
+        /// The reply.
         reply: LogReply,
     },
-    /// The courier answered.
+    /// A response from the dead-letter producer.
     DeadLetterResponse {
-        /// Who gave something up.
+        /// The source topic.
         topic: TopicName,
-        /// What came of it.
+        /// The outcome.
         response: DeadLetterResponse,
     },
-    /// The moment asked for with [`TopicManager::next_deadline`] is here (or earlier: then nothing happens).
+    /// [`TopicManager::next_deadline`] was reached. Has no effect if sent early.
     Timeout,
-    /// A topic has something on disk that it may have kept for a while only: told of each after a start.
+    /// The topic scan found stored data that may be due for deletion. Sent for each such topic
+    /// after startup.
     LogFound {
-        /// Whose log.
+        /// The log's topic.
         topic: TopicName,
     },
-    /// The policies of a namespace are these now. A namespace of which nothing was said has none.
+    /// Replaces a namespace's policies. A namespace has none by default.
     PoliciesChanged {
         /// `tenant/namespace`.
         namespace: String,
-        /// What they say.
+        /// The new policies.
         policies: Box<Policies>,
     },
-    /// The policies of one topic are these now. A topic of which nothing was said has none of its own.
+    /// Replaces a topic's own policies. A topic has none by default.
     TopicPoliciesChanged {
-        /// Its full name, without a partition: all partitions live by them.
+        /// The full name without partition suffix. The policies apply to all partitions.
         topic: String,
-        /// What they say.
+        /// The new policies.
         policies: Box<Policies>,
     },
-    /// Somebody wants all topics held to their backlog quotas now.
+    /// Enforce backlog quotas on all loaded topics now.
     CheckBacklogQuotas,
-    /// The disk will be nearly full soon.
+    /// The disk is approaching its usage limit: free space where possible.
     ReclaimSpace,
-    /// The disk is nearly full from now on, or has room again.
+    /// The disk became nearly full, or has free space again.
     DiskChanged {
-        /// Which.
+        /// Whether the disk is nearly full.
         is_full: bool,
     },
-    /// All consumers of the broker together hold too many unacknowledged messages from now on, or no more.
+    /// The broker-wide limit on unacknowledged messages was exceeded, or no longer is.
     UnackedLimited {
-        /// What a subscription may hold while they do.
+        /// The per-subscription limit while it is exceeded.
         share: Option<u64>,
     },
-    /// The process is about to end: tell everyone, save everything.
+    /// The broker is shutting down: disconnect clients and persist all state.
     Shutdown,
 }
 
-/// One thing a desk says.
+/// An output of the topic manager.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ManagerEffect {
-    /// Hand this to its session.
+    /// Send an event to a session.
     Event(ToSession),
-    /// Hand this to the topic's log.
+    /// Send a request to a topic log.
     Log {
-        /// Whose log.
+        /// The log's topic.
         topic: TopicName,
-        /// What is asked.
+        /// The request.
         request: LogRequest,
     },
-    /// Hand this to the courier.
+    /// Send a request to the dead-letter producer.
     DeadLetterRequest {
-        /// Who gives it up.
+        /// The source topic.
         topic: TopicName,
-        /// What, and where to.
+        /// The entry and its target.
         request: Box<DeadLetterRequest>,
     },
-    /// The courier shall carry back what it has not sent yet.
+    /// Cancel a topic's unsent dead letters.
     CancelDeadLetters {
-        /// Of which topic.
+        /// The source topic.
         topic: TopicName,
     },
-    /// Something an operator should read: for the process's own log.
+    /// Write a message for the operator to the broker log.
     Report {
-        /// Whose story.
+        /// The topic concerned.
         topic: TopicName,
-        /// What happened, to what, and what to do.
+        /// The message.
         text: String,
     },
 }
 
-/// A topic in memory.
 struct LoadedTopic {
-    /// Boxed: when a shelf grows, all that lies on it is moved.
+    /// Boxed because a growing hash map moves its values.
     topic: Box<Topic>,
-    /// Where it stands in the queue of those that want to be woken.
+    /// The topic's key in the timer queue.
     deadline: Option<Instant>,
 }
 
@@ -139,7 +143,7 @@ pub struct TopicManager {
     names: Arc<ProducerNameGenerator>,
     topics: SegmentedMap<TopicName, LoadedTopic>,
     registry: StatsRegistry,
-    /// Who wants to be woken.
+    /// Timers of loaded topics.
     timers: TimerQueue,
     maintenance: MaintenanceSchedule,
     topic_effects: Vec<TopicEffect>,
@@ -149,7 +153,7 @@ pub struct TopicManager {
 }
 
 impl TopicManager {
-    /// A desk without topics; they wake when a letter comes for them.
+    /// Creates an empty manager. Topics are loaded on their first command.
     #[must_use]
     pub fn new(settings: Arc<TopicSettings>, names: Arc<ProducerNameGenerator>) -> TopicManager {
         TopicManager {
@@ -166,12 +170,12 @@ impl TopicManager {
         }
     }
 
-    /// Takes one input and decides; what it says is added to `effects`, in order.
+    /// Handles one input and appends the resulting effects in order.
     pub fn handle(&mut self, now: Now, input: ManagerInput, effects: &mut Vec<ManagerEffect>) {
         match input {
             ManagerInput::Command(command) => self.handle_command(now, command, effects),
             ManagerInput::LogReply { topic, reply } => {
-                // A reply for a topic that went to sleep has nobody left who waits for it.
+                // Replies for an unloaded topic are dropped.
                 self.with_topic(&topic, effects, |topic, topic_effects| {
                     topic.handle(now, TopicInput::Log(reply), topic_effects);
                 });
@@ -235,7 +239,7 @@ impl TopicManager {
         }
     }
 
-    /// When this desk next wants [`ManagerInput::Timeout`].
+    /// When the next [`ManagerInput::Timeout`] is due.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         let maintenance = self
@@ -245,24 +249,24 @@ impl TopicManager {
         Instant::earliest(&[self.timers.next_deadline(), maintenance])
     }
 
-    /// Topics that are in memory, in no order.
+    /// The loaded topics, in arbitrary order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.iter().map(|(_, loaded)| loaded.topic.as_ref())
     }
 
-    /// A topic, if it is in memory.
+    /// Returns the topic if it is loaded.
     #[must_use]
     pub fn topic(&self, name: &TopicName) -> Option<&Topic> {
         self.topics.get(name).map(|loaded| loaded.topic.as_ref())
     }
 
-    /// How many topics are in memory.
+    /// The number of loaded topics.
     #[must_use]
     pub fn loaded_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// True when no topic is in memory: after a shutdown, everything is saved.
+    /// Whether no topic is loaded. After a shutdown this means that all state is persisted.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.topics.is_empty()
@@ -281,7 +285,7 @@ impl TopicManager {
             }
         });
         let command = match command {
-            // A farewell to a topic that is not awake wakes nobody.
+            // A disconnect does not load the topic.
             None | Some(TopicCommand::SessionClosed) => return,
             Some(command) => command,
         };
@@ -312,8 +316,8 @@ impl TopicManager {
         self.topics.insert(name.clone(), loaded);
     }
 
-    /// Something happens to a topic, if it is awake, and what it says is carried out. Looks the name up once: of many topics,
-    /// most of what one visit costs is finding it and its parts in memory.
+    /// Runs `action` on the topic, if loaded, and processes its effects. Looks the name up only
+    /// once: with many topics, cache misses dominate the cost.
     fn with_topic(
         &mut self,
         name: &TopicName,
@@ -360,7 +364,7 @@ impl TopicManager {
         }
     }
 
-    /// Nothing wakes it any more but a letter, or what it left on disk.
+    /// Unloads the topic until its next command, or until maintenance is `due`.
     fn unload(&mut self, name: &TopicName, due: Option<Instant>) {
         let loaded = self.topics.remove(name);
         let unloaded_stats = loaded.and_then(|mut loaded| loaded.topic.take_unloaded_stats());
@@ -371,8 +375,8 @@ impl TopicManager {
     }
 
     fn handle_timeout(&mut self, now: Now, effects: &mut Vec<ManagerEffect>) {
-        // Those who ask again for a moment that is already here are served in the next turn, so that a
-        // topic that is always in a hurry cannot keep the desk from everybody else. So is who comes behind a crowd.
+        // Timers that are re-armed for now, or exceed the batch size, wait for the next iteration
+        // so that they cannot starve other topics.
         for name in self.timers.take_due(now.instant, TIMEOUT_BATCH_SIZE) {
             if let Some(loaded) = self.topics.get_mut(&name) {
                 loaded.deadline = None;
@@ -392,7 +396,7 @@ impl TopicManager {
         }
     }
 
-    /// Other settings hold for the topics that are meant.
+    /// Applies the current settings to all matching topics.
     fn settings_changed(
         &mut self,
         now: Now,
@@ -424,7 +428,7 @@ impl TopicManager {
         names
     }
 
-    /// Does something with each topic in memory that is meant, in the order of their names.
+    /// Runs `action` on each matching loaded topic, in name order.
     fn for_each_topic(
         &mut self,
         effects: &mut Vec<ManagerEffect>,

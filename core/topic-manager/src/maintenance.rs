@@ -1,18 +1,18 @@
-//! Topics that are not in memory, but keep something on disk for a while: when each wants to be looked after.
+//! Schedules background loads of unloaded topics whose stored data expires.
 //!
-//! They are woken a few at a time. A hundred thousand may have gone to sleep in the same hour, and nobody waits for them.
+//! Topics are loaded in small batches: 100,000 can be due in the same hour, and no client is
+//! waiting for them.
 
 use crate::timers::TimerMap;
 use hulse_model::{Instant, TopicName};
 use std::time::Duration;
 
-/// So many are woken together.
 const LOAD_BATCH_SIZE: usize = 16;
 
-/// Then others have the desk for so long.
+/// Delay between batches of background topic loads.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// Those who sleep and have something to do. All others cost nothing.
+/// Deadlines of the unloaded topics that need maintenance. Other topics cost nothing.
 #[derive(Default)]
 pub(crate) struct MaintenanceSchedule {
     timers: TimerMap,
@@ -24,12 +24,12 @@ impl MaintenanceSchedule {
         self.timers.set(topic, due);
     }
 
-    /// It is awake, and looks after itself. Says what it wanted.
+    /// Removes and returns the deadline. A loaded topic schedules its own maintenance.
     pub(crate) fn cancel(&mut self, topic: &TopicName) -> Option<Instant> {
         self.timers.cancel(topic)
     }
 
-    /// These may have something to do already: room is needed, or other policies hold.
+    /// Makes matching topics due now, because disk space is needed or policies changed.
     pub(crate) fn schedule_now(&mut self, predicate: impl Fn(&TopicName) -> bool, now: Instant) {
         self.timers.bring_forward(predicate, now);
     }
@@ -40,7 +40,7 @@ impl MaintenanceSchedule {
             .map(|due| due.max(self.next_batch_at))
     }
 
-    /// Who is to be woken now.
+    /// Takes the next batch of topics to load.
     pub(crate) fn take_due(&mut self, now: Instant) -> Vec<TopicName> {
         if self.next_deadline().is_none_or(|due| due > now) {
             return Vec::new();

@@ -232,7 +232,7 @@ fn loaded_topics_receive_policy_updates() {
     assert_eq!((limit("a"), limit("b")), (Some(5), None));
 }
 
-/// How long after its last visitor left a topic closes its log, with so many others awake.
+/// Time from a topic's last disconnect until it closes its log, with `others` other topics loaded.
 fn unload_delay_ms(others: u32) -> u64 {
     let settings = TopicSettings {
         loaded_topics_threshold: 3,
@@ -297,7 +297,7 @@ fn maintenance_loads_topics_in_batches() {
         topic: name(&format!("t{number}")),
     });
     handle_all(&mut manager, 0, found.collect());
-    // Who has come by himself need not be woken.
+    // A topic loaded by a command needs no background load.
     let prepare = command(
         "t7",
         TopicCommand::Prepare {
@@ -352,7 +352,7 @@ fn closed_log_reopens_when_due_or_disk_is_full() {
     }
 }
 
-/// They may keep less from now on.
+/// The new policies may retain less data.
 #[test]
 fn namespace_policy_change_loads_its_topics() {
     for (namespace, is_loaded) in [("public/default", true), ("public/other", false)] {
@@ -369,7 +369,6 @@ fn namespace_policy_change_loads_its_topics() {
     }
 }
 
-/// While all consumers of the broker together hold too many messages, topics wake as at other times.
 #[test]
 fn topic_loads_while_broker_unacked_limit_is_exceeded() {
     let mut manager = manager();

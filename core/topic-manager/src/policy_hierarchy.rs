@@ -1,4 +1,4 @@
-//! Whose word holds: a topic's own policies before its namespace's, those before the broker's settings.
+//! Policy precedence: topic policies override namespace policies, which override broker settings.
 
 use foldhash::fast::FixedState;
 use hulse_events::Policies;
@@ -7,12 +7,12 @@ use hulse_topic::TopicSettings;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// What every topic of a shard lives by, in memory or not.
+/// Resolves the settings of any topic of a shard, loaded or not.
 pub(crate) struct PolicyHierarchy {
     broker: Arc<TopicSettings>,
-    /// The settings of topics in namespaces whose policies say something of their own. Never walked.
+    /// Effective settings of namespaces that have policies. Never iterated.
     namespaces: HashMap<String, Arc<TopicSettings>, FixedState>,
-    /// The policies of topics that have their own, by name without a partition. Never walked.
+    /// Topic-level policies, by name without partition suffix. Never iterated.
     topics: HashMap<String, Policies, FixedState>,
 }
 
@@ -25,7 +25,7 @@ impl PolicyHierarchy {
         }
     }
 
-    /// What holds for a topic. Its partitions live by the same.
+    /// The effective settings of a topic. All its partitions have the same.
     pub fn settings_for(&self, topic: &TopicName) -> Arc<TopicSettings> {
         let inherited = self.namespaces.get(topic.namespace().as_str());
         let inherited = inherited.unwrap_or(&self.broker);
@@ -35,7 +35,7 @@ impl PolicyHierarchy {
         }
     }
 
-    /// The policies of a namespace are these now.
+    /// Replaces a namespace's policies.
     pub fn set_namespace(&mut self, namespace: String, policies: &Policies) {
         match *policies == Policies::default() {
             true => self.namespaces.remove(&namespace),
@@ -46,7 +46,7 @@ impl PolicyHierarchy {
         };
     }
 
-    /// The policies of a topic are these now.
+    /// Replaces a topic's policies.
     pub fn set_topic(&mut self, topic: String, policies: Policies) {
         match policies == Policies::default() {
             true => self.topics.remove(&topic),

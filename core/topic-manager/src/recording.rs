@@ -1,30 +1,30 @@
-//! A desk's inputs as bytes, so that what a desk did can be done again, to the letter.
+//! Records a topic manager's inputs for exact replay.
 //!
 //! Layout: the magic `HDR1`, then per input a `u32` length (little-endian) and that many bytes of
-//! postcard: `(Now, DeskInput)`. A desk is told the time and draws no dice, so the same inputs give the
-//! same effects; a test holds it to that.
+//! postcard: `(Now, ManagerInput)`. The manager reads no clock and uses no randomness, so the same
+//! inputs produce the same effects.
 
 use crate::{ManagerEffect, ManagerInput, TopicManager};
 use hulse_model::Now;
 
 const MAGIC: &[u8; 4] = b"HDR1";
 
-/// Writes inputs to a growing buffer, which the owner may take away piece by piece.
+/// Appends inputs to a buffer that the caller can drain incrementally.
 pub struct Recorder {
     bytes: Vec<u8>,
 }
 
-/// Why bytes are no recording.
+/// An invalid recording.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordingError {
-    /// Not made by [`Recorder`], or by a later version of it.
-    #[error("not a desk recording of a known version: it must begin with 'HDR1'")]
+    /// Not written by this version of [`Recorder`].
+    #[error("unknown input recording format: expected the magic 'HDR1'")]
     Magic,
     /// Ends in the middle of an input.
-    #[error("the desk recording is cut off {0} bytes in")]
+    #[error("the input recording is truncated at byte {0}")]
     Truncated(usize),
-    /// An input cannot be understood.
-    #[error("the desk recording is damaged {0} bytes in: {1}")]
+    /// An input cannot be decoded.
+    #[error("the input recording is corrupt at byte {0}: {1}")]
     Corrupt(usize, String),
 }
 
@@ -37,7 +37,7 @@ impl Default for Recorder {
 }
 
 impl Recorder {
-    /// Adds one input, before the desk is told it.
+    /// Records one input. Call before the manager handles it.
     pub fn record(&mut self, now: Now, input: &ManagerInput) -> Result<(), RecordingError> {
         let at = self.bytes.len();
         let body = postcard::to_stdvec(&(now, input))
@@ -49,7 +49,7 @@ impl Recorder {
         Ok(())
     }
 
-    /// What was recorded since the last call (with the magic the first time).
+    /// Takes the bytes recorded since the last call. The first result starts with the magic.
     pub fn take(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.bytes)
     }
@@ -74,7 +74,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<(Now, ManagerInput)>, RecordingError> {
     Ok(inputs)
 }
 
-/// Tells a desk all of a recording and returns what it said.
+/// Feeds recorded inputs to `manager` and returns its effects.
 pub fn replay(manager: &mut TopicManager, inputs: Vec<(Now, ManagerInput)>) -> Vec<ManagerEffect> {
     let mut effects = Vec::new();
     for (now, input) in inputs {

@@ -1,10 +1,10 @@
-//! What a desk answers for topics that sleep while the process is going away.
+//! Responses on behalf of unloaded topics during shutdown.
 
 use crate::ManagerEffect;
 use hulse_events::{SessionEvent, ToSession, TopicCommand};
 use hulse_model::{SessionId, TopicName};
 
-/// Answers what needs an answer while the process is going away: the client shall try again elsewhere, or later.
+/// Responds to a command during shutdown so that the client retries later or elsewhere.
 pub(crate) fn reject_at_shutdown(
     topic: &TopicName,
     session: SessionId,
@@ -14,13 +14,13 @@ pub(crate) fn reject_at_shutdown(
     let error = || {
         hulse_events::BrokerError::new(
             hulse_events::ErrorCode::ServiceNotReady,
-            format!("{topic} is not served any more: the broker is shutting down"),
+            format!("{topic} is unavailable: the broker is shutting down"),
         )
     };
     let message = match *message {
         TopicCommand::FindTopic { request_id, .. }
         | TopicCommand::DeleteTopic { request_id, .. } => {
-            // ServiceNotReady in a lookup answer makes clients drop the whole connection (SEMANTICS 5).
+            // ServiceNotReady in a lookup response makes clients drop the whole connection.
             let code = hulse_events::ErrorCode::MetadataError;
             let error = hulse_events::BrokerError { code, ..error() };
             SessionEvent::TopicRejected { request_id, error }

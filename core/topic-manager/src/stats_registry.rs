@@ -1,5 +1,6 @@
-//! All topics that have something to say for themselves, in the order of their names: those that are awake, and of those that
-//! sleep what was kept of them. A hundred thousand may sleep, so it is kept as bytes: most of its numbers are small.
+//! The topics that have statistics, in name order: loaded topics, and unloaded ones with retained
+//! statistics. There can be 100,000 unloaded topics, so their mostly small numbers are kept
+//! serialized.
 
 use crate::TopicManager;
 use hulse_model::{Now, TopicName};
@@ -7,32 +8,31 @@ use hulse_topic::{TopicStats, UnloadedStats};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// The figures of one topic.
+/// The statistics of one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicStatsEntry {
-    /// Which.
+    /// The topic's name.
     pub topic: TopicName,
-    /// Whether it is in memory. One that sleeps has nobody connected; its figures are those it fell asleep with.
+    /// Whether the topic is loaded. An unloaded topic has no clients and reports its statistics as
+    /// of unloading.
     pub is_loaded: bool,
-    /// What its own room counts.
+    /// The statistics.
     pub stats: TopicStats,
 }
 
-/// What is known of each.
 #[derive(Default)]
 pub(crate) struct StatsRegistry {
     topics: BTreeMap<TopicName, Entry>,
 }
 
-/// Whether it is awake.
 enum Entry {
     Loaded,
-    /// Written with postcard.
+    /// `UnloadedStats`, encoded with postcard.
     Unloaded(Box<[u8]>),
 }
 
 impl StatsRegistry {
-    /// Gives back what was kept of it.
+    /// Returns the statistics retained while the topic was unloaded.
     pub(crate) fn mark_loaded(&mut self, topic: &TopicName) -> Option<UnloadedStats> {
         match self.put(topic, Entry::Loaded)? {
             Entry::Loaded => None,
@@ -40,7 +40,7 @@ impl StatsRegistry {
         }
     }
 
-    /// Without a keepsake nothing is left of it here.
+    /// Removes the topic if it has no statistics to retain.
     pub(crate) fn mark_unloaded(
         &mut self,
         topic: &TopicName,
@@ -56,14 +56,14 @@ impl StatsRegistry {
         }
     }
 
-    /// The name goes too: it is shared with those who know the topic now, and an older one would be a copy.
+    /// Also replaces the key, so that it shares its allocation with the name's current users.
     fn put(&mut self, topic: &TopicName, entry: Entry) -> Option<Entry> {
         let before = self.topics.remove(topic);
         self.topics.insert(topic.clone(), entry);
         before
     }
 
-    /// Those whose names come after `last`; `None` as the second: it is awake.
+    /// The topics after `last`, with their retained statistics (`None` if loaded).
     pub(crate) fn after(
         &self,
         last: Option<&TopicName>,
@@ -90,8 +90,8 @@ impl StatsRegistry {
 }
 
 impl TopicManager {
-    /// The figures of topics, in the order of their names, from the first after `last`: of those in memory, and of those that
-    /// sleep and have counted anything or have a backlog. Each costs some microseconds when it is taken.
+    /// Statistics of the topics after `last`, in name order. Includes unloaded topics with non-zero
+    /// counters or a backlog. Each item takes a few microseconds to compute.
     pub fn stats(
         &self,
         now: Now,
@@ -101,14 +101,14 @@ impl TopicManager {
         all.filter_map(move |(name, unloaded_stats)| self.build_stats(now, name, unloaded_stats))
     }
 
-    /// The same of one of them.
+    /// The statistics of one topic.
     #[must_use]
     pub fn stats_of(&self, now: Now, topic: &TopicName) -> Option<TopicStatsEntry> {
         let (name, unloaded_stats) = self.registry.entry(topic)?;
         self.build_stats(now, name, unloaded_stats)
     }
 
-    /// The names of the same topics, from the first after `last`.
+    /// The names of the topics after `last` that have statistics.
     pub fn known_topics(&self, last: Option<&TopicName>) -> impl Iterator<Item = &TopicName> {
         self.registry.range(last).map(|(name, _)| name)
     }
@@ -141,7 +141,8 @@ fn decode_entry<'a>(
     }
 }
 
-/// They were written in this process: that they cannot be read does not happen, and would cost only figures.
+/// This process encoded the bytes, so decoding should not fail; a failure would only lose
+/// statistics.
 fn decode(bytes: &[u8]) -> Option<UnloadedStats> {
     postcard::from_bytes(bytes).ok()
 }

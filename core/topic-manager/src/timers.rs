@@ -1,15 +1,15 @@
-//! When each topic wants to be woken: one moment a topic, the one it asked for last.
+//! Per-topic timers. Each topic has at most one deadline, the one set last.
 
 use hulse_collections::SegmentedMap;
 use hulse_model::{Instant, TopicName};
 use std::collections::BTreeSet;
 
-/// Those who wait, by their moments. Costs grow with the logarithm of their number.
+/// Topics ordered by deadline. Operations are O(log n).
 #[derive(Default)]
 pub(crate) struct TimerQueue(BTreeSet<(Instant, TopicName)>);
 
 impl TimerQueue {
-    /// Moves `topic` from where it stands, if it does, to where it wants to stand, if it does.
+    /// Moves the deadline of `topic`. `None` means not scheduled.
     pub(crate) fn reschedule(
         &mut self,
         topic: &TopicName,
@@ -24,12 +24,11 @@ impl TimerQueue {
         }
     }
 
-    /// The earliest moment that anyone waits for.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.0.first().map(|(instant, _)| *instant)
     }
 
-    /// Those whose moment is here, no more than `most`, in order of moment, then name; they no longer stand here.
+    /// Removes and returns up to `max` due topics, ordered by deadline, then name.
     pub(crate) fn take_due(&mut self, now: Instant, max: usize) -> Vec<TopicName> {
         let mut due = Vec::new();
         while due.len() < max && self.next_deadline().is_some_and(|instant| instant <= now) {
@@ -39,7 +38,7 @@ impl TimerQueue {
     }
 }
 
-/// The same for topics that nobody else remembers.
+/// A timer queue that also stores each topic's deadline, for unloaded topics.
 #[derive(Default)]
 pub(crate) struct TimerMap {
     queue: TimerQueue,
@@ -47,20 +46,20 @@ pub(crate) struct TimerMap {
 }
 
 impl TimerMap {
-    /// Asks for `topic` to be woken at `moment`, in place of what it asked for before.
+    /// Sets or replaces the deadline of `topic`.
     pub(crate) fn set(&mut self, topic: &TopicName, instant: Instant) {
         let before = self.by_topic.insert(topic.clone(), instant);
         self.queue.reschedule(topic, before, Some(instant));
     }
 
-    /// Forgets what `topic` asked for, and says it.
+    /// Removes and returns the deadline of `topic`.
     pub(crate) fn cancel(&mut self, topic: &TopicName) -> Option<Instant> {
         let before = self.by_topic.remove(topic);
         self.queue.reschedule(topic, before, None);
         before
     }
 
-    /// None of these waits for longer than until `moment`.
+    /// Moves later deadlines of matching topics to `instant`.
     pub(crate) fn bring_forward(
         &mut self,
         predicate: impl Fn(&TopicName) -> bool,
@@ -74,12 +73,11 @@ impl TimerMap {
         }
     }
 
-    /// The earliest moment that anyone waits for.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.queue.next_deadline()
     }
 
-    /// Those whose moment is here, no more than `most`, in order of moment, then name; their wishes are used up.
+    /// Removes and returns up to `max` due topics, ordered by deadline, then name.
     pub(crate) fn take_due(&mut self, now: Instant, max: usize) -> Vec<TopicName> {
         let due = self.queue.take_due(now, max);
         for topic in &due {

@@ -1,5 +1,5 @@
-//! What Key_Shared costs beside Shared: 50 consumers, 100 000 keys, processor time of this thread per message, from
-//! publishing to acknowledging, with the log in memory. `cargo bench -p topic`, on Linux.
+//! Compares Key_Shared with Shared: thread CPU time per message from publish to ack, with 50
+//! consumers, 100 000 keys and an in-memory log. Run `cargo bench -p hulse-topic` on Linux.
 
 use bytes::Bytes;
 use hulse_events::{
@@ -15,19 +15,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[path = "../src/tests/log.rs"]
-#[allow(dead_code, reason = "the tests ask more of it")]
+#[allow(dead_code, reason = "the benchmark uses only part of the test helper")]
 mod log;
 
 const CONSUMERS: u64 = 50;
 const KEYS: usize = 100_000;
 const MESSAGES: usize = 400_000;
-/// Published before anything is delivered: what a shard finds in its queue under load.
+/// Messages published before each dispatch, like a shard's queue under load.
 const PUBLISH_BURST: usize = 200;
 const ROUNDS: usize = 7;
 
-/// A consumer's receiver queue: what clients have if nobody says otherwise.
+/// The client default.
 const RECEIVER_QUEUE_SIZE: u32 = 1000;
-/// Clients gather acks for 100 ms: at 1000 messages a second for each, so many.
+/// Clients group acks for 100 ms, which gives this many at 1000 messages per second per consumer.
 const ACK_GROUP_SIZE: usize = 100;
 
 #[derive(Default)]
@@ -117,8 +117,8 @@ impl Bench {
 }
 
 impl Client {
-    /// What a connection and a client say when they got something: it is written at once, acknowledged in groups, and as
-    /// much more may come when half of the queue is used up.
+    /// Simulates a connection and its client: writes immediately, groups acks, and sends permits
+    /// when half of the receiver queue is used.
     fn on_deliveries(
         &mut self,
         session: SessionId,
@@ -181,7 +181,7 @@ fn entries() -> Vec<Bytes> {
     (0..MESSAGES).map(entry).collect()
 }
 
-/// Of this thread, as the scheduler counts it.
+/// CPU time of this thread according to the scheduler.
 fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = stat.split_whitespace().next().map(str::parse);
@@ -219,7 +219,7 @@ fn measure(kind: SubscriptionType, entries: &[Bytes]) -> f64 {
 fn main() {
     let entries = entries();
     let (mut shared, mut key_shared) = (Vec::new(), Vec::new());
-    // In turns, so that whatever else the machine does falls on both.
+    // Alternate the runs so that background load affects both equally.
     for _ in 0..ROUNDS {
         shared.push(measure(SubscriptionType::Shared, &entries));
         key_shared.push(measure(SubscriptionType::KeyShared, &entries));

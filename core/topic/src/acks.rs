@@ -1,4 +1,5 @@
-//! Acks: what is acknowledged leaves the consumer that holds it, whoever sent the ack.
+//! Acknowledgement handling. An acknowledged entry is removed from the pending acks of the consumer
+//! that holds it, even if another consumer sent the ack.
 
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context, broker_error};
@@ -9,19 +10,19 @@ use hulse_events::{AckId, AckKind, BrokerError, ErrorCode};
 use hulse_model::{Position, WallTime};
 use std::borrow::Cow;
 
-/// Who holds what an ACK speaks of.
+/// State for finding the consumers that hold the entries named in one ACK.
 struct OwnerLookup {
-    /// The index of the consumer that sent it.
+    /// Index of the consumer that sent the ACK.
     sender: Option<usize>,
-    /// How many others were asked for entries that it does not hold.
+    /// Number of consumers probed so far for entries that the sender does not hold.
     probes: u64,
-    /// Once that has cost more than looking through everything, what that found.
+    /// Index of all pending acks, built once probing has cost more than building it.
     index: Option<Vec<(Position, usize)>>,
 }
 
 impl Subscription {
-    /// ACK came from one of the subscription's consumers. Acks of what is acknowledged already, or was never there,
-    /// change nothing and succeed.
+    /// Handles an ACK from one of the subscription's consumers. Acks of unknown or already
+    /// acknowledged entries succeed without effect.
     pub fn ack(
         &mut self,
         sender_key: ClientKey,
@@ -142,7 +143,7 @@ impl Subscription {
         Ok(acked)
     }
 
-    /// The index of the consumer that holds an entry; mostly the one that speaks of it.
+    /// Index of the consumer that holds an entry, usually the sender of the ack.
     fn owner_of(
         &self,
         position: Position,
@@ -172,7 +173,7 @@ impl Subscription {
         found.ok().and_then(|at| Some(all.get(at)?.1)).filter(holds)
     }
 
-    /// Each entry that a consumer holds, and the consumer's index; in order.
+    /// All pending acks with the index of their consumer, sorted by position.
     fn pending_ack_index(&self) -> Vec<(Position, usize)> {
         let consumers = self.consumers.iter().enumerate();
         let held = consumers.flat_map(|(at, consumer)| {
@@ -186,7 +187,7 @@ impl Subscription {
         held
     }
 
-    /// An entry that no consumer has to see.
+    /// Acknowledges an entry that does not need to be delivered.
     pub(crate) fn ack_by_broker(
         &mut self,
         position: Position,
@@ -203,7 +204,7 @@ impl Subscription {
         self.untrack(position);
     }
 
-    /// An entry was acknowledged, and matters to nobody any more.
+    /// Removes an acknowledged entry from all dispatch state.
     fn untrack(&mut self, position: Position) {
         self.replay.on_acked(position);
         self.chunks.on_acked(position);
@@ -219,7 +220,7 @@ impl Subscription {
         self.requeue_all(freed);
     }
 
-    /// Nobody holds what lies up to the mark, and it matters to nobody.
+    /// Removes all entries up to the mark-delete position from pending acks and dispatch state.
     pub(crate) fn release_to_mark_delete(&mut self, settings: &TopicSettings) {
         let mark_delete = self.cursor.mark_delete();
         for at in 0..self.consumers.len() {
@@ -240,7 +241,7 @@ impl Subscription {
         }
     }
 
-    /// The same of everything up to here.
+    /// Removes all entries up to `mark_delete` from the replay, chunk and retry state.
     pub(crate) fn untrack_up_to(&mut self, mark_delete: Position) {
         self.replay.on_mark_delete(mark_delete);
         self.chunks.on_mark_delete(mark_delete);
@@ -255,8 +256,9 @@ impl Subscription {
     }
 }
 
-/// What an ack comes to: where `acknowledgmentAtBatchIndexLevelEnabled` is off, an individual ack of part of a batch
-/// is nothing (the client acks the whole entry in the end), a cumulative one reaches up to the entry before.
+/// Applies `acknowledgmentAtBatchIndexLevelEnabled`. If it is off, an individual ack of part of a
+/// batch is ignored (the client eventually acks the whole entry), and a cumulative one extends only
+/// to the previous entry.
 fn effective_ack<'a>(
     kind: AckKind,
     id: &'a AckId,

@@ -1,4 +1,4 @@
-//! Tasks: what is done to a topic and its subscriptions by somebody who is neither producer nor consumer.
+//! Admin operations on a topic and its subscriptions.
 
 mod cursors;
 mod entries;
@@ -16,15 +16,15 @@ use hulse_cursor::Cursor;
 use hulse_events::{AdminOp, AdminResult, BrokerError, ErrorCode, LogError, SessionEvent};
 use hulse_model::{ConsumerId, RequestId, SessionId};
 
-/// The consumer id under which a task waits for an answer that consumers get too; no consumer has it, since a session
-/// that gives tasks has none.
+/// The consumer id that admin operations use on code paths shared with consumers. It cannot
+/// collide, because admin sessions have no consumers.
 pub(crate) const NO_CONSUMER: ConsumerId = u64::MAX;
 
-/// Property of a subscription's cursor that Pulsar keeps for "is to be replicated".
+/// The cursor property with which Pulsar marks a replicated subscription.
 pub(crate) const REPLICATED_PROPERTY: &str = "pulsar.replicated.subscription";
 
 impl Topic {
-    /// Somebody has a task.
+    /// Runs an admin operation, opening the topic first if necessary.
     pub(crate) fn handle_admin_op(
         &mut self,
         session: SessionId,
@@ -41,7 +41,7 @@ impl Topic {
         }
         if !self.ensure_ready(ctx) {
             if self.has_waiting_producers() && is_topic_explain(&op) {
-                // Perhaps it is asked because the topic does not open.
+                // The caller may be asking precisely because the topic does not open.
                 return self.explain(caller, None, None, ctx);
             }
             let request = AdmissionRequest::Admin {
@@ -55,7 +55,7 @@ impl Topic {
         self.run_admin_op(session, request_id, *op, ctx);
     }
 
-    /// The topic is open.
+    /// The topic must be open.
     pub(crate) fn run_admin_op(
         &mut self,
         session: SessionId,
@@ -74,7 +74,7 @@ impl Topic {
         );
         if self.is_non_persistent() && !supports_non_persistent {
             let text = format!(
-                "{} is a non-persistent topic: nothing is kept of it that this could be done to",
+                "{} is a non-persistent topic and does not support this operation",
                 self.name
             );
             return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
@@ -146,7 +146,8 @@ impl Topic {
                 message,
             } => {
                 let known = match &subscription {
-                    // Without consumers it is not there, and that is the answer.
+                    // The subscription does not exist without consumers, which is itself the
+                    // explanation.
                     _ if self.is_non_persistent() => true,
                     Some(name) => self.require_subscription(caller, name, ctx).is_some(),
                     None => true,
@@ -177,7 +178,7 @@ impl Topic {
                     self.update_subscription(caller, &name, ctx, |subscription, _| {
                         replace_properties(&mut subscription.cursor, properties);
                         subscription.reload_retry_policy();
-                        // Whoever gives this task has looked at the filter.
+                        // The caller has already validated the filter.
                         let _ = subscription.load_filter();
                         Ok(())
                     });
@@ -201,7 +202,7 @@ impl Topic {
         }
     }
 
-    /// The subscription's name, if it is there; otherwise that is said.
+    /// Returns the name if the subscription exists. Otherwise responds with an error.
     fn require_subscription(
         &self,
         caller: Caller,
@@ -221,8 +222,8 @@ impl Topic {
         }
     }
 
-    /// Everybody is told to go, producers after their last receipt: what they have none for they send again. The log is closed
-    /// when nothing is on its way to it.
+    /// Disconnects all clients and closes the log once it is drained. Producers are closed after
+    /// their last receipt, because they resend unconfirmed messages.
     fn unload(&mut self, caller: Caller, ctx: &mut Context<'_>) {
         self.unloading.push(caller);
         let text = "The topic is being unloaded; try again";
@@ -235,7 +236,7 @@ impl Topic {
         self.drain(ctx);
     }
 
-    /// The log is gone: what tasks look for in it is not found.
+    /// Fails pending admin operations when the log is closed or lost.
     pub(crate) fn fail_pending_ops(reason: &str, ctx: &mut Context<'_>) {
         for op in std::mem::take(&mut ctx.shared.pending_ops).into_values() {
             let callers = match op {
@@ -258,7 +259,7 @@ impl Topic {
         }
     }
 
-    /// The log is closed, in whichever way: who waited for that hears of it.
+    /// Responds to pending unload requests, however the log was closed.
     pub(crate) fn finish_unload(&mut self, ctx: &mut Context<'_>) {
         for caller in std::mem::take(&mut self.unloading) {
             caller.respond(Ok(AdminResult::Done), ctx);
@@ -267,7 +268,7 @@ impl Topic {
 }
 
 impl Caller {
-    /// Answers a task.
+    /// Sends the result of an admin operation.
     pub(crate) fn respond(self, result: Result<AdminResult, BrokerError>, ctx: &mut Context<'_>) {
         let request_id = self.request_id;
         ctx.send_event(
@@ -304,7 +305,7 @@ fn properties_of(cursor: &Cursor) -> AdminResult {
     }
 }
 
-/// Whether somebody wants the subscription to be replicated.
+/// Whether the subscription is marked as replicated.
 pub(crate) fn is_replicated(cursor: &Cursor) -> bool {
     cursor.properties().contains_key(REPLICATED_PROPERTY)
 }

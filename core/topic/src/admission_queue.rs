@@ -1,4 +1,5 @@
-//! Producers and consumers that wait to be admitted: for the log, for a place that is taken, for a new subscription.
+//! Producers, consumers and admin operations waiting for admission: for the log to open, a conflict
+//! to resolve or a subscription to be created.
 
 use crate::Topic;
 use crate::context::{ClientKey, Context, broker_error};
@@ -7,7 +8,7 @@ use hulse_events::{AddConsumer, AddProducer, AdminOp, ErrorCode, SessionEvent};
 use hulse_model::{Instant, RequestId, SessionId};
 use std::collections::BTreeMap;
 
-/// Somebody who waits.
+/// A queued request.
 #[derive(Debug)]
 pub(crate) struct PendingAdmission {
     pub session: SessionId,
@@ -15,48 +16,48 @@ pub(crate) struct PendingAdmission {
     pub waits_for: WaitsFor,
 }
 
-/// What it wants to be.
 #[derive(Debug)]
 pub(crate) enum AdmissionRequest {
     Producer(Box<AddProducer>),
     Consumer(Box<AddConsumer>),
-    /// Only that the topic is open.
+    /// Only requires the topic to be open.
     Open {
         request_id: RequestId,
         may_create: bool,
     },
-    /// Something done to the topic.
+    /// An admin operation.
     Admin {
         request_id: RequestId,
         op: Box<AdminOp>,
-        /// When it began to wait.
+        /// When it was queued.
         since: Instant,
     },
 }
 
-/// What it waits for.
+/// What a queued request is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum WaitsFor {
-    /// How old the oldest message is that was not acknowledged.
+    /// The age of the oldest unacknowledged message.
     BacklogAge,
     /// The log to be open.
     Log,
-    /// The end of the appends that were under way when one failed.
+    /// Completion of the appends that were in flight when one failed.
     Unfencing,
     /// The first record of this subscription's cursor.
     Subscription(String),
-    /// Whether the session that has the place it wants is alive.
+    /// A liveness probe of the session that it conflicts with.
     Probe(SessionId),
-    /// The sequence ids of all producers to be known.
+    /// Recovery of the producers' sequence ids.
     Deduplication,
-    /// What the last producer of its name has sent to be on disk: it is told how far that got.
+    /// Pending appends of the previous producer with this name, which determine the last sequence
+    /// id.
     PreviousProducer,
-    /// The topic for itself. It was told that it has to wait.
+    /// Exclusive access. The client has been notified that it is queued.
     Exclusive,
 }
 
 impl WaitsFor {
-    /// The answer to appends.
+    /// Whether the wait ends when appends complete.
     pub fn depends_on_appends(&self) -> bool {
         matches!(self, WaitsFor::Unfencing | WaitsFor::PreviousProducer)
     }
@@ -81,7 +82,7 @@ impl PendingAdmission {
         }
     }
 
-    /// Of the request by which a client wants to use the topic.
+    /// The client's request id. `None` for admin operations.
     pub fn request_id(&self) -> Option<RequestId> {
         match &self.request {
             AdmissionRequest::Producer(add) => Some(add.request_id),
@@ -91,7 +92,7 @@ impl PendingAdmission {
         }
     }
 
-    /// By which a producer wants to be known.
+    /// The requested producer name.
     pub fn producer_name(&self) -> Option<&str> {
         match &self.request {
             AdmissionRequest::Producer(add) => add.name.as_deref(),
@@ -101,18 +102,18 @@ impl PendingAdmission {
         }
     }
 
-    /// Waits because this producer name is taken.
+    /// Whether it is waiting because this producer name is in use.
     pub fn conflicts_on_producer_name(&self, name: &str) -> bool {
         self.producer_name() == Some(name) && matches!(self.waits_for, WaitsFor::Probe(_))
     }
 
-    /// Waits because this subscription has a consumer.
+    /// Whether it is waiting because of another consumer on this subscription.
     pub fn conflicts_on_subscription(&self, subscription: &str) -> bool {
         let named = matches!(&self.request, AdmissionRequest::Consumer(add) if add.subscription == subscription);
         named && matches!(self.waits_for, WaitsFor::Probe(_))
     }
 
-    /// Whether the topic may be made for it.
+    /// Whether the request may create the topic.
     pub fn may_create(&self) -> bool {
         match &self.request {
             AdmissionRequest::Producer(_) => true,
@@ -127,12 +128,12 @@ impl PendingAdmission {
         }
     }
 
-    /// Whether it is nothing but to make the topic.
+    /// Whether this is an explicit request to create the topic.
     pub fn is_create_request(&self) -> bool {
         matches!(&self.request, AdmissionRequest::Admin { op, .. } if **op == AdminOp::CreateNonPersistent)
     }
 
-    /// Since when it waits to hear why something waits, and under which number, if it asks that.
+    /// For a `why` request, when it was queued and its request id.
     pub fn explain_request(&self) -> Option<(Instant, RequestId)> {
         match &self.request {
             AdmissionRequest::Admin {
@@ -144,7 +145,7 @@ impl PendingAdmission {
         }
     }
 
-    /// Says no.
+    /// Responds with an error.
     pub fn reject(self, code: ErrorCode, message: &str, ctx: &mut Context<'_>) {
         let error = broker_error(code, message);
         let is_explain = self.explain_request().is_some();
@@ -175,11 +176,11 @@ impl PendingAdmission {
     }
 }
 
-/// Who waits, in the order they came, and who was asked whether they live.
+/// Queued requests in arrival order, and outstanding liveness probes.
 #[derive(Debug, Default)]
 pub(crate) struct AdmissionQueue {
     list: Vec<PendingAdmission>,
-    /// Sessions that were asked, with the token they will echo.
+    /// Probed sessions, with the token that each will echo.
     probes: BTreeMap<SessionId, u64>,
 }
 
@@ -208,14 +209,14 @@ impl AdmissionQueue {
             .any(|pending| pending.consumer_key() == Some(client_key))
     }
 
-    /// Somebody waits for the topic to be free of others.
+    /// Whether a producer is waiting for exclusive access.
     pub fn has_exclusive_waiter(&self) -> bool {
         self.list
             .iter()
             .any(|pending| pending.waits_for == WaitsFor::Exclusive)
     }
 
-    /// Takes out who waits longest for the topic to be free of others.
+    /// Removes the producer that has waited longest for exclusive access.
     pub fn take_first_for_exclusive(&mut self) -> Option<PendingAdmission> {
         let first = self
             .list
@@ -224,7 +225,7 @@ impl AdmissionQueue {
         Some(self.list.remove(first))
     }
 
-    /// Takes out those that match, in the order they came.
+    /// Removes the matching requests, in arrival order.
     pub fn take(&mut self, matches: impl Fn(&PendingAdmission) -> bool) -> Vec<PendingAdmission> {
         if !self.list.iter().any(&matches) {
             return Vec::new();
@@ -238,7 +239,7 @@ impl AdmissionQueue {
 }
 
 impl Topic {
-    /// Somebody with a schema is about to come.
+    /// Opens the topic ahead of the schema check for a producer or consumer.
     pub(crate) fn prepare(
         &mut self,
         session: SessionId,
@@ -285,7 +286,7 @@ impl Topic {
         );
     }
 
-    /// Somebody has to wait; no more than a bounded number may. Whether it does.
+    /// Queues a request. Rejects it and returns false if the queue is full.
     pub(crate) fn enqueue_admission(
         &mut self,
         session: SessionId,
@@ -300,7 +301,7 @@ impl Topic {
         };
         if self.admission_queue.len() >= self.settings.pending_admissions_max {
             let text = format!(
-                "{}: {} producers and consumers wait to be admitted already; try again later",
+                "{}: {} producers and consumers are already waiting for admission; try again later",
                 self.name,
                 self.admission_queue.len()
             );
@@ -311,7 +312,7 @@ impl Topic {
         true
     }
 
-    /// Somebody has to wait until it is known whether the session that has its place is alive.
+    /// Queues a request until the conflicting session `owner` is known to be alive or gone.
     pub(crate) fn wait_for_probe(
         &mut self,
         session: SessionId,
@@ -339,7 +340,7 @@ impl Topic {
         }
     }
 
-    /// A session that was asked is alive: who wants a place that it still has is refused.
+    /// The probed session is alive, so requests that still conflict with it are rejected.
     pub(crate) fn on_probe_reply(&mut self, session: SessionId, token: u64, ctx: &mut Context<'_>) {
         if self.admission_queue.probes.get(&session) != Some(&token) {
             return;
@@ -353,7 +354,7 @@ impl Topic {
         }
     }
 
-    /// A session is gone: so are its newcomers and the probe of it.
+    /// Drops the queued requests and the probe of a closed session.
     pub(crate) fn drop_admissions_of(&mut self, session: SessionId) {
         self.admission_queue.probes.remove(&session);
         drop(
@@ -362,7 +363,7 @@ impl Topic {
         );
     }
 
-    /// What some waited for has come.
+    /// Re-evaluates the matching requests.
     pub(crate) fn retry_admissions(
         &mut self,
         matches: impl Fn(&PendingAdmission) -> bool,
@@ -373,7 +374,7 @@ impl Topic {
         }
     }
 
-    /// `alive`: a session known to be alive, whose places are not up for grabs.
+    /// `live_session` has just passed a liveness probe, so a conflict with it is final.
     fn admit(
         &mut self,
         pending: PendingAdmission,
@@ -381,7 +382,8 @@ impl Topic {
         ctx: &mut Context<'_>,
     ) {
         if !self.ensure_ready(ctx) {
-            // Somebody before him had the topic unloaded: he would be in a topic that forgets everybody.
+            // An earlier request started an unload, which would silently drop a client admitted
+            // now.
             self.enqueue_admission(pending.session, pending.request, WaitsFor::Log, ctx);
             return self.open_if_needed(ctx);
         }
@@ -401,7 +403,7 @@ impl Topic {
         }
     }
 
-    /// CLOSE_PRODUCER for one that waits: it is not admitted.
+    /// Handles CLOSE_PRODUCER for a producer that is still pending.
     pub(crate) fn cancel_producer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         let waiting = self
             .admission_queue
@@ -416,7 +418,7 @@ impl Topic {
         }
     }
 
-    /// CLOSE_CONSUMER for one that waits: it is not admitted.
+    /// Handles CLOSE_CONSUMER for a consumer that is still pending.
     pub(crate) fn cancel_consumer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         for pending in self
             .admission_queue
@@ -430,7 +432,6 @@ impl Topic {
         }
     }
 
-    /// Nobody who waits will be admitted.
     pub(crate) fn reject_pending_admissions(
         &mut self,
         code: ErrorCode,

@@ -1,9 +1,9 @@
-//! What is too old to wait any longer: for the time that messages live, or for the backlog quota.
+//! Finds entries that exceed the message TTL or the backlog age quota.
 //!
-//! Producers say when they published, and some of their clocks are wrong. One such entry must not take everybody's backlog
-//! along: as in Pulsar each subscription is judged by what it has before it, and there the oldest comes first. What the
-//! topic has stored since the time in question is not old, whatever it says. An entry that says a time to come is as old as its
-//! ledger; where that is too coarse, those behind it tell.
+//! Publish times come from producer clocks, which may be wrong. One bad timestamp must not discard
+//! every backlog, so as in Pulsar each subscription's own backlog is searched, oldest entry first.
+//! An entry stored after the cutoff is never old, whatever its publish time. An entry with a future
+//! publish time takes the age of its ledger; if that is too coarse, the entries after it decide.
 
 use crate::Topic;
 use crate::context::{Context, PendingOp};
@@ -15,34 +15,32 @@ use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 
-/// Clocks of producers may be ahead by so much, and nobody minds.
+/// How far a producer's clock may be ahead before it is distrusted.
 const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 
-/// Why entries are too old to wait any longer.
+/// The limit that a search enforces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AgeLimit {
-    /// The backlog quota says so.
     BacklogQuota,
-    /// They have lived as long as messages may.
     Ttl,
 }
 
-/// A look for them under way.
+/// A search in progress.
 #[derive(Debug)]
 pub(crate) struct AgeSearch {
     reason: AgeLimit,
-    /// Those published before are.
+    /// The cutoff: entries published earlier are too old.
     time_ms: u64,
-    /// Entries from here on are not.
+    /// Entries from here on are known to be newer.
     until: Position,
-    /// Behind these is still to be looked, one after the other: subscriptions with the same mark are judged together.
+    /// Subscriptions still to be searched. Those with the same mark-delete position share a search.
     by_mark_delete: BTreeMap<Position, Vec<Arc<str>>>,
-    /// Behind the first of them.
+    /// The search for the first group.
     search: Option<TimeSearch>,
 }
 
 impl Topic {
-    /// Looks for entries that were published before a time, to take them as acknowledged.
+    /// Starts finding and acknowledging entries published before `time_ms`.
     pub(crate) fn start_age_search(
         &mut self,
         time_ms: u64,
@@ -76,7 +74,8 @@ impl Topic {
         self.continue_age_search(Box::new(search), ctx);
     }
 
-    /// The first entry that was stored too late to be older than this; the one after the last where that is not known.
+    /// The first entry known to have been stored at or after `time_ms`, or else the position after
+    /// the last entry.
     pub(crate) fn age_search_bound(&self, time_ms: u64) -> Position {
         let newer = self.message_counts.stored_since(time_ms);
         newer.unwrap_or_else(|| self.entry_ranges.end().after())
@@ -95,8 +94,8 @@ impl Topic {
         }
     }
 
-    /// By when an entry was stored, milliseconds since 1970 (now, if nobody knows), if it says that it was published at a time that
-    /// is still to come.
+    /// For an entry with a future publish time, an upper bound on when it was stored (Unix
+    /// milliseconds; now if unknown).
     pub(crate) fn store_time_if_skewed(
         &self,
         position: Position,
@@ -144,7 +143,7 @@ impl Topic {
         }
     }
 
-    /// Entries that the search asked for. One that fails is left for the next look.
+    /// Continues the search. A failed read abandons it until the next check.
     pub(crate) fn on_age_search_read(
         &mut self,
         mut age_search: Box<AgeSearch>,
@@ -158,8 +157,8 @@ impl Topic {
         }
     }
 
-    /// Everything up to an entry is too old, for these subscriptions, which had this mark when the search began. They may have
-    /// come further since; one that went back will be judged anew.
+    /// Acknowledges entries up to `up_to` for subscriptions that were at `mark_delete` when the
+    /// search began. They may have advanced since; one that moved back is left for the next check.
     fn discard_old_entries(
         &mut self,
         (mark_delete, mut names): (Position, Vec<Arc<str>>),
@@ -176,7 +175,7 @@ impl Topic {
         }
     }
 
-    /// Durable subscriptions whose marks can be moved now.
+    /// Durable subscriptions whose mark-delete position can be advanced now.
     fn advanceable_subscriptions(&self) -> impl Iterator<Item = &Subscription> {
         let all = self
             .subscriptions
@@ -187,7 +186,7 @@ impl Topic {
         })
     }
 
-    /// Those with such marks.
+    /// The advanceable subscriptions whose mark-delete position is in `range`.
     pub(crate) fn subscriptions_in_range(
         &self,
         range: impl RangeBounds<Position>,

@@ -1,9 +1,8 @@
-//! The backlog quota: how much the durable subscription that is furthest behind may have before it, and what happens
-//! beyond that.
+//! Enforces the backlog quota on the slowest durable subscription.
 //!
-//! Who wants to publish is held to the quota as it is at that moment. Producers that are there, and what waits to be
-//! acknowledged, are looked at every `backlogQuotaCheckIntervalInSeconds`, and only while something could have changed:
-//! a topic at rest is not woken.
+//! New producers are checked at admission. Disconnecting producers and evicting entries happen
+//! every `backlogQuotaCheckIntervalInSeconds`, but only while the result can change, so an idle
+//! topic needs no timer.
 
 use crate::Topic;
 use crate::admission_queue::WaitsFor;
@@ -17,25 +16,25 @@ use hulse_events::{
 use hulse_model::{Instant, Position, WallTime};
 use std::sync::Arc;
 
-/// What is known of the backlog, and when it is looked at.
+/// The state of the periodic quota check.
 #[derive(Debug, Default)]
 pub(crate) struct BacklogCheck {
-    /// When to look next.
+    /// When the next check is due.
     pub due: Option<Instant>,
-    /// The first entry that somebody has not acknowledged, and when it was published, milliseconds since 1970.
+    /// The oldest unacknowledged entry and its publish time, in Unix milliseconds.
     oldest: Option<(Position, u64)>,
-    /// When the entry was published whose reading is being answered.
+    /// The publish time from the read that is currently being handled.
     just_read: Option<u64>,
-    /// That entry is being read.
+    /// The oldest entry is being read.
     is_reading: bool,
-    /// Its age decides what happens to those who are here.
+    /// The periodic check is waiting for that read.
     is_checking: bool,
-    /// Times that entries were taken as acknowledged: for too many bytes, for their age.
+    /// Number of evictions by size and by age.
     pub evictions: (u64, u64),
 }
 
 impl BacklogCheck {
-    /// Only what was counted remains.
+    /// Clears everything except the counters.
     pub fn reset(&mut self) {
         *self = BacklogCheck {
             evictions: self.evictions,
@@ -54,7 +53,7 @@ pub(crate) enum QuotaStatus {
 }
 
 impl Topic {
-    /// The durable subscription that is furthest behind, and its mark.
+    /// The name and mark-delete position of the slowest durable subscription.
     pub(crate) fn slowest_subscription(&self) -> Option<(&Arc<str>, Position)> {
         self.subscriptions
             .values()
@@ -63,7 +62,7 @@ impl Topic {
             .min_by_key(|(_, mark_delete)| *mark_delete)
     }
 
-    /// Bytes that the durable subscription furthest behind has before it.
+    /// The backlog size of the slowest durable subscription.
     pub(crate) fn backlog_bytes(&self) -> u64 {
         self.backlog_start().map_or(0, |mark_delete| {
             self.ledger_sizes
@@ -77,7 +76,7 @@ impl Topic {
         self.entry_ranges.next_valid(mark_delete)
     }
 
-    /// When that entry was published, if it was looked at.
+    /// The publish time of the oldest unacknowledged entry, if it has been read.
     pub(crate) fn oldest_published_ms(&self) -> Option<u64> {
         let (position, published_ms) = self.backlog.oldest?;
         (self.oldest_unacked() == Some(position)).then_some(published_ms)
@@ -100,7 +99,7 @@ impl Topic {
         }
     }
 
-    /// Whether somebody who comes to publish may.
+    /// Whether the quota allows a new producer.
     pub(crate) fn quota_status(&self, now: WallTime) -> QuotaStatus {
         let exceeded = |quota: &BacklogQuota| match quota.policy {
             BacklogQuotaPolicy::ConsumerBacklogEviction => QuotaStatus::Within,
@@ -120,7 +119,7 @@ impl Topic {
         }
     }
 
-    /// The limit in bytes, if it is what keeps producers out. Where entries are evicted for it, it never is.
+    /// The size limit, if it currently blocks producers. With the eviction policy it never does.
     pub(crate) fn blocking_size_limit(&self) -> Option<u64> {
         let quota = &self.settings.backlog_bytes;
         let limit = quota.limit?;
@@ -136,14 +135,14 @@ impl Topic {
         if self.oldest_unacked().is_none() {
             return Some(false);
         }
-        // Whoever waits for the age just read is judged by it, though the entry was acknowledged meanwhile: a busy consumer
-        // would have him wait for ever.
+        // Use the age just read even if that entry has since been acknowledged. Otherwise a busy
+        // consumer could keep a producer waiting forever.
         let published_ms = self.oldest_published_ms().or(self.backlog.just_read)?;
         let age_ms = now.0.saturating_sub(published_ms);
         Some(age_ms > limit.saturating_mul(1000))
     }
 
-    /// Reads the entry whose age is asked for.
+    /// Reads the oldest unacknowledged entry to learn its age.
     pub(crate) fn read_oldest(&mut self, ctx: &mut Context<'_>) {
         let Some(position) = self.oldest_unacked().filter(|_| !self.backlog.is_reading) else {
             return;
@@ -157,7 +156,8 @@ impl Topic {
         ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 
-    /// It was read. One that cannot be, or does not say when it was published, counts as published now.
+    /// Records the oldest entry's age. An entry that is unreadable or has no publish time counts as
+    /// published now.
     pub(crate) fn on_oldest_read(
         &mut self,
         position: Position,
@@ -167,7 +167,7 @@ impl Topic {
         let entries = result.unwrap_or_default();
         let time_ms = entries.first().and_then(|entry| publish_time(&entry.body));
         let published_ms = time_ms.unwrap_or(ctx.now.wall.0);
-        // The producer's clock may be ahead: then its message would be young for ever.
+        // If the producer's clock is ahead, its message would otherwise never age.
         let stored_ms = self.store_time_if_skewed(position, published_ms, ctx.now.wall);
         let published_ms = stored_ms.unwrap_or(published_ms);
         self.backlog.oldest = Some((position, published_ms));
@@ -180,7 +180,7 @@ impl Topic {
         self.backlog.just_read = None;
     }
 
-    /// Something was stored, or the quota changed: the backlog is looked at in a while.
+    /// Call when an entry is stored or the quota changes.
     pub(crate) fn schedule_backlog_check(&mut self, ctx: &Context<'_>) {
         let interval = self.settings.backlog_check_interval;
         let is_limited = self.settings.backlog_bytes.limit.is_some()
@@ -196,7 +196,7 @@ impl Topic {
         }
     }
 
-    /// Looks at the backlog now.
+    /// Enforces the quota now.
     pub(crate) fn check_backlog(&mut self, ctx: &mut Context<'_>) {
         self.backlog.due = None;
         if !self.is_open() || self.is_non_persistent() {
@@ -210,7 +210,7 @@ impl Topic {
                     self.evict_by_size(bytes, limit, ctx)
                 }
                 _ => self.disconnect_producers_for_quota(
-                    &format!("{bytes} bytes wait to be acknowledged, the quota is {limit}"),
+                    &format!("the backlog is {bytes} bytes, the quota is {limit}"),
                     ctx,
                 ),
             }
@@ -235,7 +235,7 @@ impl Topic {
             (Some(true), Some(limit)) => match quota.policy {
                 BacklogQuotaPolicy::ConsumerBacklogEviction => self.evict_by_age(limit, ctx),
                 _ => self.disconnect_producers_for_quota(
-                    &format!("a message waits to be acknowledged for more than {limit} seconds"),
+                    &format!("the oldest unacknowledged message is older than {limit} seconds"),
                     ctx,
                 ),
             },
@@ -243,7 +243,7 @@ impl Topic {
         }
     }
 
-    /// Takes the oldest entries as acknowledged until nine tenths of the quota are left.
+    /// Acknowledges the oldest entries until the backlog is at 90% of the quota.
     fn evict_by_size(&mut self, bytes: u64, limit: u64, ctx: &mut Context<'_>) {
         let Some(mark_delete) = self.backlog_start() else {
             return;
@@ -254,19 +254,19 @@ impl Topic {
                 .position_after_bytes(mark_delete, surplus, &self.entry_ranges)
         {
             self.backlog.evictions.0 += 1;
-            let reason = format!("{bytes} bytes waited, the backlog quota is {limit}");
+            let reason = format!("the backlog was {bytes} bytes, the quota is {limit}");
             self.evict(self.subscriptions_in_range(..up_to), up_to, &reason, ctx);
         }
     }
 
-    /// Looks for the entries that are older than nine tenths of the quota.
+    /// Starts a search for entries older than 90% of the age quota.
     fn evict_by_age(&mut self, limit: u64, ctx: &mut Context<'_>) {
         let age_ms = eviction_target(limit.saturating_mul(1000));
         let time_ms = ctx.now.wall.0.saturating_sub(age_ms);
         self.start_age_search(time_ms, AgeLimit::BacklogQuota, ctx);
     }
 
-    /// Entries are too old for the quota, for these subscriptions.
+    /// Evicts the entries that the search found from the named subscriptions.
     pub(crate) fn finish_age_eviction(
         &mut self,
         names: Vec<Arc<str>>,
@@ -274,7 +274,7 @@ impl Topic {
         ctx: &mut Context<'_>,
     ) {
         self.backlog.evictions.1 += 1;
-        let reason = "their age is beyond the backlog quota";
+        let reason = "their age exceeds the backlog quota";
         self.evict(names, up_to, reason, ctx);
     }
 
@@ -292,7 +292,7 @@ impl Topic {
             });
             match moved {
                 Some(Ok(())) => ctx.report(format!(
-                    "{}: subscription '{name}': entries up to {up_to} are taken as acknowledged: {reason}",
+                    "{}: subscription '{name}': evicted entries up to {up_to}: {reason}",
                     self.name
                 )),
                 Some(Err(error)) => {
@@ -303,23 +303,26 @@ impl Topic {
         }
     }
 
-    /// Producers are told to go once what they have under way is answered; they are refused when they come back.
+    /// Closes producers once their pending publishes complete. They are rejected when they
+    /// reconnect.
     fn disconnect_producers_for_quota(&mut self, reason: &str, ctx: &mut Context<'_>) {
         if self.producers.is_empty() {
             return;
         }
         let count = self.producers.len();
         ctx.report(format!(
-            "{}: {reason}: {count} producers are sent away",
+            "{}: {reason}: disconnecting {count} producers",
             self.name
         ));
-        // Or the first of those who wait for them to go would publish until the next look.
+        // Otherwise a producer waiting for exclusive access would be promoted and publish until the
+        // next check.
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Exclusive, ctx);
         self.disconnect_producers_gracefully(ctx);
     }
 }
 
-/// The error of a producer that may not publish now. Clients try again after the first, and tell their user of the second.
+/// The error for a blocked producer. Clients retry after `ProducerBlockedQuotaExceededError` and
+/// pass the `Exception` variant to the application.
 pub(crate) fn quota_exceeded_error(policy: BacklogQuotaPolicy) -> (ErrorCode, String) {
     let code = match policy {
         BacklogQuotaPolicy::ProducerException => ErrorCode::ProducerBlockedQuotaExceededException,
@@ -329,7 +332,7 @@ pub(crate) fn quota_exceeded_error(policy: BacklogQuotaPolicy) -> (ErrorCode, St
     (code, text.to_owned())
 }
 
-/// Pulsar evicts down to this share of a quota, so that the next entry is not one too many again.
+/// Pulsar evicts down to 90% of a quota, so that the next entry does not exceed it again.
 fn eviction_target(limit: u64) -> u64 {
     limit / 10 * 9 + limit % 10 * 9 / 10
 }

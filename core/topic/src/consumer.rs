@@ -1,4 +1,4 @@
-//! One consumer: its permits, what is on its way to it, and what it holds unacknowledged.
+//! Per-consumer state: permits, unwritten bytes and pending acks.
 
 use crate::context::ClientKey;
 use crate::dispatch::permits::PermitCost;
@@ -7,39 +7,39 @@ use hulse_collections::SmallMap;
 use hulse_events::{AddConsumer, Delivery, StoredEntry};
 use hulse_model::{Instant, Now, Position, WallTime};
 
-/// A consumer that was admitted. Lives as long as its seat: what it was granted dies with it.
+/// An admitted consumer. Its permits are discarded when it disconnects.
 #[derive(Debug)]
 pub(crate) struct Consumer {
     pub client_key: ClientKey,
     pub name: String,
     pub priority_level: i32,
-    /// The slots it named, if any: of an Exclusive subscription it gets only those.
+    /// Requested hash ranges, if any. On an Exclusive subscription they filter what is delivered.
     pub hash_ranges: Vec<(i32, i32)>,
-    /// Only Exclusive and Failover use it.
+    /// Consumer epoch (Exclusive and Failover only).
     pub epoch: Option<u64>,
-    /// It does not settle which schema the topic has.
+    /// The consumer does not constrain the topic's schema.
     pub accepts_any_schema: bool,
-    /// How far behind the topic it is on the ring that chooses among Failover consumers.
+    /// Distance from the topic on the hash ring that selects the active Failover consumer.
     pub ring_distance: u32,
-    /// It was told that nothing more will come.
+    /// REACHED_END_OF_TOPIC has been sent.
     pub end_of_topic_sent: bool,
-    /// It was told whether it is the active one.
+    /// ACTIVE_CONSUMER_CHANGE has been sent at least once.
     pub active_state_sent: bool,
-    /// Messages it may still get; negative by up to a batch.
+    /// Available permits. Can be negative by up to one batch.
     pub permits: i64,
-    /// When they were used up, or it came; of use while there are none.
+    /// When the permits ran out, or the consumer connected. Only meaningful while it has none.
     pub out_of_permits_since: Instant,
-    /// Granted while it was blocked; counted into `permits` when it no longer is.
+    /// Permits granted while blocked; added to `permits` on unblocking.
     pub permits_while_blocked: u64,
-    /// It holds too many unacknowledged messages.
+    /// Blocked by the limit on unacknowledged messages.
     pub blocked: bool,
-    /// Bytes delivered that its connection has not taken yet.
+    /// Bytes dispatched but not yet written to the connection.
     pub unwritten_bytes: u64,
-    /// No more than that, or one entry.
+    /// Limit for `unwritten_bytes`. A single entry may exceed it.
     unwritten_bytes_max: u64,
-    /// What it holds (Shared and Key_Shared).
+    /// Delivered, unacknowledged entries (Shared and Key_Shared).
     pub pending_acks: SmallMap<Position, PendingAck>,
-    /// Messages in `pending`.
+    /// Number of messages in `pending_acks`.
     pub unacked: u64,
     pub totals: ConsumerTotals,
     pub last: LastActivity,
@@ -47,7 +47,7 @@ pub(crate) struct Consumer {
     pub info: ConsumerInfo,
 }
 
-/// When something last happened, as people see it; 0: it did not.
+/// Wall-clock times of the latest activity; 0 means never.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LastActivity {
     pub granted: WallTime,
@@ -58,17 +58,17 @@ pub(crate) struct LastActivity {
 /// An entry delivered and not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingAck {
-    /// Messages of the entry.
+    /// Number of messages in the entry.
     pub batch_size: u32,
-    /// Messages of it that this consumer was given and has not acknowledged.
+    /// Messages of the entry that were delivered to this consumer and are unacknowledged.
     pub remaining: u32,
     /// Size of the entry.
     pub bytes: u32,
-    /// Where its key belongs (Key_Shared only).
+    /// Sticky key hash (Key_Shared only).
     pub hash: u16,
 }
 
-/// Sums over the consumer's life.
+/// Counters over the consumer's lifetime.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ConsumerTotals {
     pub granted: u64,
@@ -79,13 +79,13 @@ pub(crate) struct ConsumerTotals {
     pub entries_out: u64,
     pub bytes_out: u64,
     pub redelivered: u64,
-    /// Messages, or entries where that is all that is known.
+    /// Acknowledged messages, or entries where the batch size is unknown.
     pub acked: u64,
-    /// Slots that were somebody else's and that it has nothing more of (Key_Shared).
+    /// Reassigned hashes that this consumer has finished draining (Key_Shared).
     pub hashes_drained: u64,
 }
 
-/// What the consumer said of itself.
+/// Descriptive data about the client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerInfo {
     pub metadata: Vec<(String, String)>,
@@ -131,7 +131,7 @@ impl Consumer {
         }
     }
 
-    /// FLOW came. A blocked consumer's grant is put aside.
+    /// Handles FLOW. Permits granted while blocked are deferred.
     pub fn add_permits(&mut self, permits: u32, now: WallTime) {
         self.last.granted = now;
         self.totals.granted += u64::from(permits);
@@ -142,42 +142,44 @@ impl Consumer {
         }
     }
 
-    /// It no longer holds too many: what it was granted meanwhile counts.
+    /// Unblocks the consumer and applies the deferred permits.
     pub fn unblock(&mut self) {
         self.blocked = false;
         self.permits += std::mem::take(&mut self.permits_while_blocked) as i64;
     }
 
-    /// The connection has taken so much.
+    /// Records bytes written to the connection.
     pub fn on_written(&mut self, bytes: u64) {
         self.unwritten_bytes = self.unwritten_bytes.saturating_sub(bytes);
     }
 
-    /// Whether it can get anything now.
+    /// Whether the consumer can receive anything now.
     pub fn is_available(&self) -> bool {
         self.permits > 0 && !self.blocked && self.unwritten_bytes < self.unwritten_bytes_max
     }
 
-    /// Whether it can get an entry of this size now: within the byte credit, or alone.
+    /// Whether the consumer can receive an entry of this size now: it fits the byte credit, or
+    /// nothing else is unwritten.
     pub fn has_capacity_for(&self, bytes: usize) -> bool {
         let within = self.unwritten_bytes.saturating_add(bytes as u64) <= self.unwritten_bytes_max;
         self.is_available() && (self.unwritten_bytes == 0 || within)
     }
 
-    /// Whether it could get an entry after so many messages, with so many bytes altogether.
+    /// Whether the consumer could receive an entry after `messages` earlier messages, for a total
+    /// of `bytes`.
     pub fn has_capacity_after(&self, messages: u32, bytes: u32) -> bool {
         let is_first = messages == 0 && self.has_capacity_for(bytes as usize);
         let within = self.unwritten_bytes + u64::from(bytes) <= self.unwritten_bytes_max;
         is_first || (self.is_available() && self.permits > i64::from(messages) && within)
     }
 
-    /// Bytes that may still be sent on their way.
+    /// Bytes that may still be dispatched before the connection must catch up.
     pub fn credit_bytes(&self) -> u64 {
         self.unwritten_bytes_max
             .saturating_sub(self.unwritten_bytes)
     }
 
-    /// Debits an entry that will be emitted, and only such: the one price goes into everything.
+    /// Charges for an entry that is certain to be sent. All counters use the same cost.
     pub fn debit(
         &mut self,
         entry: StoredEntry,
@@ -209,25 +211,26 @@ impl Consumer {
         }
     }
 
-    /// Remembers a delivered entry as unacknowledged (Shared and Key_Shared).
+    /// Records a delivered entry as unacknowledged (Shared and Key_Shared).
     pub fn add_pending_ack(&mut self, position: Position, pending: PendingAck) {
         self.unacked += u64::from(pending.remaining);
         let before = self.pending_acks.insert(position, pending);
-        // Invariant: an entry that a consumer holds is not delivered again before it was given back.
+        // Invariant: an entry is not redelivered while it is a pending ack.
         assert!(
             before.is_none(),
             "{position} was delivered twice to the consumer that holds it"
         );
     }
 
-    /// Gives up an entry, acknowledged or to be delivered again.
+    /// Removes an entry that was acknowledged or will be redelivered.
     pub fn remove_pending_ack(&mut self, position: Position) -> Option<PendingAck> {
         let pending = self.pending_acks.remove(&position)?;
         self.unacked -= u64::from(pending.remaining);
         Some(pending)
     }
 
-    /// Part of an entry was acknowledged: `left` messages remain. Answers how many went.
+    /// Applies a partial batch ack that leaves `remaining` messages. Returns how many were
+    /// acknowledged.
     pub fn reduce_pending_ack(&mut self, position: Position, remaining: u32) -> u32 {
         let Some(pending) = self.pending_acks.get_mut(&position) else {
             return 0;
@@ -238,10 +241,10 @@ impl Consumer {
         removed
     }
 
-    /// Granted = emitted + available, and what is held adds up.
+    /// Asserts that permits (granted = spent + available) and the unacked count balance.
     pub fn check(&self) {
         let accounted = self.permits + self.permits_while_blocked as i64 + self.totals.spent as i64;
-        // Invariant: permits are neither lost nor made (PIP-491).
+        // Invariant: permits are conserved (PIP-491).
         assert!(
             self.totals.granted as i64 == accounted,
             "consumer {:?}: granted {}, accounted for {accounted}",
@@ -260,10 +263,10 @@ impl Consumer {
             self.client_key,
             self.unacked
         );
-        // Invariant: permits are parked only while blocked.
+        // Invariant: permits are deferred only while blocked.
         assert!(
             self.blocked || self.permits_while_blocked == 0,
-            "consumer {:?} has parked permits",
+            "consumer {:?} has deferred permits but is not blocked",
             self.client_key
         );
     }

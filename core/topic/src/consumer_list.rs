@@ -1,4 +1,4 @@
-//! The consumers of one subscription, in the order in which they get entries, and found by their seats.
+//! The consumers of one subscription, in dispatch order.
 
 use crate::consumer::Consumer;
 use crate::context::ClientKey;
@@ -6,12 +6,12 @@ use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
 
-/// A slice of consumers that knows where each one is.
+/// A slice of consumers with lookup by client key.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerList {
     consumers: Vec<Consumer>,
-    /// Their seats, in the same order. Every command of a client looks for one: in so little memory a thousand are looked
-    /// through in less time than a message takes otherwise.
+    /// The consumers' keys, in the same order. Every client command needs a lookup; the array is
+    /// compact enough that scanning a thousand keys costs less than handling a message.
     client_keys: SmallVec<[ClientKey; 1]>,
 }
 
@@ -24,21 +24,21 @@ impl ConsumerList {
 
     pub fn insert(&mut self, at: usize, consumer: Consumer) {
         if self.consumers.is_empty() {
-            // Most subscriptions have one, and a list would make room for four.
+            // Most subscriptions have one consumer, and `Vec` would allocate four.
             self.consumers.reserve_exact(1);
         }
         self.client_keys.insert(at, consumer.client_key);
         self.consumers.insert(at, consumer);
     }
 
-    /// Takes out those who have these seats.
+    /// Removes and returns the consumers with these keys.
     pub fn extract(&mut self, client_keys: &BTreeSet<ClientKey>) -> Vec<Consumer> {
         let is_leaving = |consumer: &mut Consumer| client_keys.contains(&consumer.client_key);
         let removed: Vec<Consumer> = self.consumers.extract_if(.., is_leaving).collect();
         self.client_keys
             .retain(|client_key| !client_keys.contains(client_key));
         if self.consumers.is_empty() {
-            // Most topics are at rest most of the time.
+            // Release the memory: most topics are idle most of the time.
             *self = ConsumerList::default();
         }
         removed

@@ -1,4 +1,4 @@
-//! CONSUMER_STATS: how one consumer fares.
+//! The CONSUMER_STATS command.
 
 use crate::Topic;
 use crate::consumer::Consumer;
@@ -7,7 +7,6 @@ use hulse_events::{ConsumerReport, ErrorCode, SessionEvent};
 use hulse_model::WallTime;
 
 impl Topic {
-    /// CONSUMER_STATS came.
     pub(crate) fn handle_consumer_stats(&mut self, caller: Caller, ctx: &mut Context<'_>) {
         let (session, consumer_id) = caller.client_key;
         let subscription = self
@@ -46,7 +45,7 @@ impl Topic {
     }
 }
 
-/// Averaged since the consumer came, over at least a second.
+/// The average rate since the consumer connected, over at least one second.
 fn per_second(count: u64, consumer: &Consumer, now: WallTime) -> f64 {
     let millis = now.0.saturating_sub(consumer.info.connected_since.0);
     count as f64 * 1000.0 / millis.max(1000) as f64

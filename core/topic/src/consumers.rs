@@ -1,4 +1,4 @@
-//! Who may consume, and what consumers say.
+//! Consumer admission and the handlers for consumer commands.
 
 use crate::Topic;
 use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor};
@@ -14,7 +14,7 @@ use hulse_model::{ConsumerId, Position, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Names that Pulsar's brokers use for cursors of their own.
+/// Names that Pulsar brokers reserve for internal cursors.
 const RESERVED_NAMES: [&str; 4] = [
     "__compaction",
     "pulsar.dedup",
@@ -28,7 +28,7 @@ pub(crate) fn is_reserved(name: &str) -> bool {
     RESERVED_NAMES.contains(&name) || name.starts_with(RESERVED_PREFIX)
 }
 
-/// What becomes of a newcomer.
+/// The admission decision for a consumer.
 enum Admission {
     Admit,
     Reject(ErrorCode, String),
@@ -37,7 +37,7 @@ enum Admission {
 }
 
 impl Topic {
-    /// SUBSCRIBE came.
+    /// Handles SUBSCRIBE.
     pub(crate) fn add_consumer(
         &mut self,
         session: SessionId,
@@ -87,7 +87,8 @@ impl Topic {
         self.admit_consumer(session, add, None, ctx);
     }
 
-    /// `alive`: a session known to be alive, whose places are not up for grabs.
+    /// `live_session` has just passed a liveness probe, so a conflict with one of its consumers is
+    /// final.
     pub(crate) fn admit_consumer(
         &mut self,
         session: SessionId,
@@ -140,7 +141,7 @@ impl Topic {
         }
     }
 
-    /// Lets a consumer in; one that starts by time after a seek to there.
+    /// Attaches a consumer. If it requested a start rollback duration, seeks to that time first.
     fn attach_or_roll_back(
         &mut self,
         session: SessionId,
@@ -258,7 +259,7 @@ impl Topic {
         self.evaluate_key_sharing(session, add, live_session)
     }
 
-    /// The last question, about a subscription that is there.
+    /// The final admission check, for an existing subscription.
     fn evaluate_key_sharing(
         &self,
         session: SessionId,
@@ -283,7 +284,7 @@ impl Topic {
         }
     }
 
-    /// FLOW came.
+    /// Handles FLOW.
     pub(crate) fn handle_flow(
         &mut self,
         session: SessionId,
@@ -305,7 +306,7 @@ impl Topic {
         });
     }
 
-    /// The connection has taken some of what was delivered.
+    /// Returns byte credit after the connection has written dispatched entries.
     pub(crate) fn handle_written(
         &mut self,
         session: SessionId,
@@ -324,7 +325,7 @@ impl Topic {
         });
     }
 
-    /// ACK came.
+    /// Handles ACK.
     pub(crate) fn handle_ack(
         &mut self,
         session: SessionId,
@@ -396,7 +397,7 @@ impl Topic {
         });
     }
 
-    /// REDELIVER_UNACKNOWLEDGED_MESSAGES came.
+    /// Handles REDELIVER_UNACKNOWLEDGED_MESSAGES.
     pub(crate) fn handle_redeliver(
         &mut self,
         session: SessionId,
@@ -420,7 +421,7 @@ impl Topic {
         });
     }
 
-    /// CLOSE_CONSUMER came.
+    /// Handles CLOSE_CONSUMER.
     pub(crate) fn close_consumer(
         &mut self,
         session: SessionId,
@@ -440,8 +441,8 @@ impl Topic {
         self.remove_consumers(&[client_key], ctx);
     }
 
-    /// Consumers are gone, all at once, so that none is given what another of them held; who wanted a place of theirs
-    /// may have it.
+    /// Removes consumers in one step, so that none receives the pending acks of another. Then
+    /// retries admissions that conflicted with them.
     pub(crate) fn remove_consumers(&mut self, client_keys: &[ClientKey], ctx: &mut Context<'_>) {
         let mut leaving: BTreeMap<Arc<str>, BTreeSet<ClientKey>> = BTreeMap::new();
         for client_key in client_keys {
@@ -459,7 +460,7 @@ impl Topic {
     }
 }
 
-/// What cannot be served whatever the topic's state.
+/// Rejects requests that are invalid regardless of the topic's state.
 fn validate_request(add: &AddConsumer) -> Result<(), (ErrorCode, &'static str)> {
     if add.subscription.is_empty() {
         return Err((ErrorCode::ProducerBusy, "Empty subscription name"));
@@ -470,7 +471,7 @@ fn validate_request(add: &AddConsumer) -> Result<(), (ErrorCode, &'static str)> 
             "Subscription with reserved subscription name attempted",
         ));
     }
-    // No topic is ever compacted here, and of one that was not the compacted view is all there is. Table views ask for it.
+    // Topics are never compacted, so the compacted view is the whole topic. Table views request it.
     let is_single_active = matches!(
         add.subscription_type,
         SubscriptionType::Exclusive | SubscriptionType::Failover

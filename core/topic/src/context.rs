@@ -1,4 +1,4 @@
-//! One input being handled: the time, the list of effects, and the next ticket.
+//! The context for handling one input: the current time, the effect list and pending operations.
 
 use crate::TopicEffect;
 use crate::admin::AdminTimeSearch;
@@ -12,57 +12,54 @@ use hulse_model::{Instant, Now, Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A producer or consumer of a topic: its session, and its id there.
+/// Identifies a producer or consumer by its session and its id within that session.
 pub(crate) type ClientKey = (SessionId, u64);
 
-/// Tickets for the log, and who asked with those of reads.
+/// Mutable state shared by a topic and its subscriptions: operation ids, pending operations and
+/// dispatch limits.
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
     last_op_id: u64,
-    /// Reads under way: the subscription that asked. One per subscription.
+    /// The subscription that issued each read in flight.
     pub reads: SmallMap<u64, Arc<str>>,
-    /// Entries on their way to dead-letter topics: the subscription that gave each up.
+    /// The subscription that issued each dead-letter request in flight.
     pub dead_letters: BTreeMap<u64, Arc<str>>,
-    /// How long the closing of the log waits for them.
+    /// How long closing the log waits for dead-letter responses.
     pub dead_letters_until: Option<Instant>,
-    /// Reads under way that look for something.
+    /// Other log operations in flight.
     pub pending_ops: BTreeMap<u64, PendingOp>,
-    /// What all subscriptions together may deliver.
+    /// The topic's dispatch rate limiter.
     pub dispatch_limiter: RateLimiter,
-    /// Who delivered last, where that is limited: the others come before it next.
+    /// The subscription that last used the topic's dispatch rate. The others go first next time.
     pub last_dispatched: Option<Arc<str>>,
-    /// A subscription has set aside enough delayed messages for another bucket of the index.
+    /// A subscription tracks enough delayed messages for another index bucket.
     pub should_index_delayed: bool,
-    /// The latest time that a message named which was delivered as due since anybody consumes, milliseconds since 1970.
+    /// The latest delivery time (Unix milliseconds) of any message dispatched since the topic last
+    /// had no consumers.
     pub delivered_until: u64,
 }
 
-/// What a read looks for.
+/// The purpose of a log operation in flight.
 #[derive(Debug)]
 pub(crate) enum PendingOp {
-    /// Where a time begins, for this subscription's seek.
+    /// A search by time for this subscription's seek.
     SeekSearch(Arc<str>),
-    /// The last message.
     LastMessageId,
-    /// Where a time begins, for a task.
     AdminTimeSearch(Box<AdminTimeSearch>),
-    /// One entry, for a task.
     AdminRead(Caller),
-    /// How old this entry is, which somebody has not acknowledged for longest.
+    /// Reads the age of the oldest unacknowledged entry.
     BacklogAge(Position),
-    /// Where entries begin that are not too old.
+    /// A search for entries past the TTL or the age quota.
     AgeSearch(Box<AgeSearch>),
-    /// The sequence ids of producers.
     DeduplicationReplay,
-    /// How many messages there are, for a task.
     Recount(Box<Recount>),
-    /// Not a read: a trim that somebody waits for.
+    /// An admin trim.
     Trim(Caller),
-    /// No read: properties of the topic on their way to the disk, for a task.
+    /// An admin write of topic properties.
     Properties(Caller, PropertyChanges),
 }
 
-/// A consumer that waits for the answer to a request.
+/// A consumer or admin client waiting for a response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
     pub client_key: ClientKey,
@@ -70,7 +67,7 @@ pub(crate) struct Caller {
 }
 
 impl Caller {
-    /// Says no.
+    /// Responds with an error.
     pub fn reject(self, code: ErrorCode, text: impl Into<String>, ctx: &mut Context<'_>) {
         let event = SessionEvent::RequestRejected {
             request_id: self.request_id,
@@ -79,14 +76,14 @@ impl Caller {
         ctx.send_event(self.client_key.0, event);
     }
 
-    /// Nobody sits there, in Pulsar's words.
+    /// Responds with Pulsar's error for an unknown consumer.
     pub fn reject_unknown_consumer(self, ctx: &mut Context<'_>) {
         self.reject(ErrorCode::MetadataError, "Consumer not found", ctx);
     }
 }
 
 impl SharedState {
-    /// Counts tickets from here.
+    /// Operation ids start after `base`.
     pub fn new(base: u64, dispatch_limiter: RateLimiter) -> SharedState {
         SharedState {
             last_op_id: base,
@@ -102,7 +99,7 @@ impl SharedState {
     }
 }
 
-/// What everybody needs while one input is handled.
+/// Passed to every handler while one input is processed.
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<TopicEffect>,
@@ -110,7 +107,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// A ticket never used before by this topic.
+    /// Returns an operation id that this topic has not used before.
     pub fn next_op_id(&mut self) -> u64 {
         self.shared.last_op_id += 1;
         self.shared.last_op_id
@@ -125,13 +122,13 @@ impl Context<'_> {
         self.effects.push(TopicEffect::Log(request));
     }
 
-    /// Something an operator should read.
+    /// Logs a message for the operator.
     pub fn report(&mut self, text: String) {
         self.effects.push(TopicEffect::Report { text });
     }
 }
 
-/// A refusal in one word less.
+/// Shorthand for `BrokerError::new`.
 pub(crate) fn broker_error(code: ErrorCode, message: impl Into<String>) -> BrokerError {
     BrokerError::new(code, message)
 }

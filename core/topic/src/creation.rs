@@ -1,4 +1,4 @@
-//! How a subscription begins.
+//! Creation of durable subscriptions.
 
 use crate::Topic;
 use crate::context::Context;
@@ -14,7 +14,8 @@ impl Topic {
         max > 0 && self.subscriptions.len() >= max
     }
 
-    /// As [`Topic::create_subscription`], with what its first consumer says of it.
+    /// Like [`Topic::create_subscription`], with the first consumer's initial position and
+    /// properties.
     pub(crate) fn create_subscription_for(
         &mut self,
         add: &AddConsumer,
@@ -25,7 +26,7 @@ impl Topic {
         self.create_subscription_at(&add.subscription, cursor, ctx)
     }
 
-    /// Begins to make a subscription; false if there are too many.
+    /// Starts creating a subscription. Returns false if the subscription limit is reached.
     pub(crate) fn create_subscription(
         &mut self,
         name: &str,
@@ -37,8 +38,8 @@ impl Topic {
 
     pub(crate) fn cursor_at(&self, position: InitialPosition) -> Cursor {
         Cursor::at(match position {
-            // What a dead-letter topic has kept until now was kept for whoever comes first. Few say where to begin, and with "latest"
-            // all of it would be gone before anybody had seen it.
+            // A dead-letter topic retains messages for its first subscription. Few clients set an
+            // initial position, and the default, Latest, would discard them all unseen.
             InitialPosition::Latest => self
                 .dead_letters_retained_after()
                 .unwrap_or_else(|| self.entry_ranges.end()),
@@ -46,7 +47,8 @@ impl Topic {
         })
     }
 
-    /// Begins to make a subscription that has acknowledged what this cursor says; false if there are too many.
+    /// Starts creating a subscription from `cursor`. Returns false if the subscription limit is
+    /// reached.
     pub(crate) fn create_subscription_at(
         &mut self,
         name: &str,

@@ -1,4 +1,5 @@
-//! A subscription's cursor on its way to disk: one record at a time; what changes meanwhile goes into the next.
+//! Persists a subscription's cursor, one record at a time. Changes made during a write go into the
+//! next record.
 
 use crate::context::{ClientKey, Context, broker_error};
 use crate::subscription::{Subscription, TopicView};
@@ -9,25 +10,25 @@ use std::time::Duration;
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(500);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
-/// How far the saving of a cursor is.
+/// The persistence state of a cursor.
 #[derive(Debug)]
 pub(crate) struct CursorPersistence {
     created: bool,
     in_flight: Option<PendingSave>,
-    /// Who waits for the next record to be on disk.
+    /// Ack receipts waiting for the next record.
     waiting: Vec<AckWaiter>,
-    /// When a change that nobody waits for is saved at the latest.
+    /// Deadline for saving changes that need no receipt.
     due_at: Option<Instant>,
-    /// Acks came in this turn.
+    /// The current input contained acks.
     pub acked_just_now: bool,
-    /// No attempt before this moment: the last one failed.
+    /// When to retry after a failed write.
     retry_at: Option<Instant>,
     failures: u32,
-    /// Save at once, whoever waits: the log is about to be closed.
+    /// Save immediately, because the log is about to be closed.
     flushing: bool,
-    /// The mark as it is on disk: entries up to here are never wanted again by this subscription.
+    /// This subscription no longer needs entries up to here, even after a crash.
     pub persisted_mark_delete: Position,
-    /// Records saved and not saved.
+    /// Number of successful writes. `failed` counts the others.
     pub saved: u64,
     pub failed: u64,
 }
@@ -61,13 +62,13 @@ impl AckWaiter {
 }
 
 impl CursorPersistence {
-    /// Who waits for a record, one under way or the next.
+    /// Number of receipts waiting for the current or the next record.
     pub fn waiters(&self) -> usize {
         let in_flight = self.in_flight.as_ref();
         self.waiting.len() + in_flight.map_or(0, |save| save.waiters.len())
     }
 
-    /// Of a cursor that was found on disk.
+    /// For a cursor loaded from disk.
     pub fn restored(mark_delete: Position) -> CursorPersistence {
         CursorPersistence {
             created: true,
@@ -84,7 +85,7 @@ impl CursorPersistence {
         }
     }
 
-    /// Of a cursor whose first record is on its way.
+    /// For a cursor whose first record is in flight.
     pub fn creating(op_id: u64, mark_delete: Position) -> CursorPersistence {
         let in_flight = Some(PendingSave {
             op_id,
@@ -98,12 +99,13 @@ impl CursorPersistence {
         }
     }
 
-    /// Of a subscription in memory: there is never anything to save.
+    /// For a non-durable cursor, which is never saved.
     pub fn non_durable() -> CursorPersistence {
         CursorPersistence::restored(Position::EARLIEST)
     }
 
-    /// A record is on its way that is not made of acks. Who waits for acks that it undoes is answered with it.
+    /// Registers the write of a seek. Receipts for the acks that it supersedes are sent when it
+    /// completes.
     pub fn begin(&mut self, save: PendingSave) {
         self.due_at = None;
         self.retry_at = None;
@@ -111,7 +113,7 @@ impl CursorPersistence {
         self.in_flight = Some(PendingSave { waiters, ..save });
     }
 
-    /// The subscription is deleted: who waits for acks is told that they hold.
+    /// Confirms all waiting acks when the subscription is deleted.
     pub fn confirm_all(&mut self, ctx: &mut Context<'_>) {
         let in_flight = self
             .in_flight
@@ -127,16 +129,15 @@ impl CursorPersistence {
         self.created
     }
 
-    /// Whether a record is on its way.
     pub fn is_in_flight(&self) -> bool {
         self.in_flight.is_some()
     }
 
-    /// Somebody waits for what was acknowledged so far to be on disk.
+    /// Queues a receipt until all acks so far are persisted.
     pub fn add_waiter(&mut self, waiter: AckWaiter, max: usize, ctx: &mut Context<'_>) {
         if self.waiting.len() >= max {
             let text = format!(
-                "{} acks wait for storage already; this one counts, but has no receipt",
+                "{} acks are already waiting for storage; this ack is applied but gets no receipt",
                 self.waiting.len()
             );
             waiter.respond(Some(broker_error(ErrorCode::TooManyRequests, text)), ctx);
@@ -145,12 +146,12 @@ impl CursorPersistence {
         }
     }
 
-    /// From now on every change is saved at once.
+    /// While on, every change is saved immediately.
     pub fn set_flushing(&mut self, on: bool) {
         self.flushing = on;
     }
 
-    /// When something is due.
+    /// When the next write or retry is due.
     pub fn due_at(&self) -> Option<Instant> {
         if self.in_flight.is_some() {
             None
@@ -159,7 +160,7 @@ impl CursorPersistence {
         }
     }
 
-    /// The log is gone: nobody gets a receipt any more.
+    /// Fails all waiting receipts when the log is closed or lost.
     pub fn fail_all(&mut self, reason: &str, ctx: &mut Context<'_>) {
         let in_flight = self
             .in_flight
@@ -173,14 +174,14 @@ impl CursorPersistence {
 }
 
 impl Subscription {
-    /// Whether nothing is on its way, and nothing more will be tried before the log is closed.
+    /// Whether nothing is in flight or still to be written before the log is closed.
     pub(crate) fn is_drained(&self) -> bool {
         let to_be_saved = self.persistence.flushing && self.cursor.is_dirty();
         let is_idle = self.seek.is_none() && self.deletion.is_none();
         is_idle && !to_be_saved && !self.persistence.is_in_flight()
     }
 
-    /// Sends the next record, if somebody waits for it or its time has come.
+    /// Writes the next record if a receipt is waiting or the deadline has passed.
     pub(crate) fn save_if_due(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.is_halted() {
             return;
@@ -204,8 +205,8 @@ impl Subscription {
         persistence.retry_at = None;
         let delay = view.settings.ack_save_delay;
         let due_at = *persistence.due_at.get_or_insert(now.after(delay));
-        // With ten thousand topics, waking each for its save costs as much as a message. Who comes with another ack when half
-        // of the time is over takes the save along, and the next one finds nothing to do.
+        // With ten thousand topics, a timer wakeup per save costs as much as a message. So an ack
+        // in the second half of the delay triggers the save early and avoids the wakeup.
         let soon = if acked_just_now {
             now.after(delay / 2)
         } else {
@@ -232,7 +233,7 @@ impl Subscription {
         });
     }
 
-    /// A record is on disk, or not.
+    /// Handles the result of a cursor write.
     pub(crate) fn on_cursor_saved(
         &mut self,
         op_id: u64,
@@ -263,7 +264,8 @@ impl Subscription {
             }
             Err(error) => {
                 persistence.failed += 1;
-                // One attempt is made before the log is closed; what nobody has a receipt for may come again.
+                // Only one attempt is made before the log closes. Messages acknowledged without a
+                // receipt may be redelivered.
                 persistence.flushing = false;
                 let after = RETRY_AFTER_MIN
                     .saturating_mul(1 << persistence.failures.min(10))
@@ -281,7 +283,7 @@ impl Subscription {
                 self.on_reset_saved(Err(&error), view, ctx);
                 self.cursor.save_failed();
                 ctx.report(format!(
-                    "{}: subscription '{}': acks not stored: {error}",
+                    "{}: subscription '{}': failed to store acks: {error}",
                     view.topic, self.name
                 ));
             }

@@ -1,6 +1,6 @@
-//! What a dead-letter topic holds before anybody has subscribed to it. On other topics nobody needs such messages; here
-//! somebody will come to see what went wrong. They are kept as if a subscription had all of them before it: for as long as
-//! `hulse.deadLettersKeptMinutes` says or messages live, and within the backlog quota.
+//! Retention on dead-letter topics without a subscription. Other topics discard such messages, but
+//! dead letters are meant to be inspected later. They are retained like a subscription's backlog,
+//! subject to `hulse.deadLettersKeptMinutes`, the message TTL and the backlog quota.
 
 use crate::Topic;
 use crate::context::Context;
@@ -9,13 +9,14 @@ use hulse_events::LogRequest;
 use hulse_model::Position;
 use std::time::Duration;
 
-/// A topic that has it is one for dead letters although its name may not say so: the broker has brought some. Its value:
-/// the place after which they are kept, once somebody has had those before and is gone (`7:3`); otherwise `true`.
+/// Marks a topic that the broker has sent dead letters to, whatever its name. The value is `true`,
+/// or the position after which entries are retained (`7:3`) if a deleted subscription consumed the
+/// earlier ones.
 pub(crate) const DEAD_LETTERS_PROPERTY: &str = "hulse.dead-letters";
 
 impl Topic {
-    /// The broker comes with dead letters. They wait here for somebody also if the topic has a name of its own; should the
-    /// property not be stored, the next ones bring it again.
+    /// Called when the broker's dead-letter producer connects, so that topics with custom names
+    /// also retain messages. If the property is not persisted, later dead letters set it again.
     pub(crate) fn mark_as_dead_letter_topic(&mut self, ctx: &mut Context<'_>) {
         let is_dead_letter_topic = is_dead_letter_or_retry_topic(&self.name)
             || self.properties.contains_key(DEAD_LETTERS_PROPERTY);
@@ -25,7 +26,8 @@ impl Topic {
         }
     }
 
-    /// The last durable subscription is gone. What lies up to its mark is nobody's any more; the rest waits for the next one.
+    /// When the last durable subscription is deleted, retains only the entries after its
+    /// mark-delete position.
     pub(crate) fn retain_dead_letters_after(
         &mut self,
         mark_delete: Position,
@@ -48,7 +50,7 @@ impl Topic {
         ctx.send_log_request(LogRequest::SetProperties { op_id, changes });
     }
 
-    /// The log is open: from where on it keeps what nobody has had.
+    /// Restores the retention position from the properties after the log is opened.
     pub(crate) fn restore_dead_letter_retention(&mut self) {
         let position = self.properties.get(DEAD_LETTERS_PROPERTY);
         let position = position.and_then(|value| value.split_once(':'));
@@ -58,7 +60,8 @@ impl Topic {
         self.dead_letters_released_to = position.unwrap_or(Position::EARLIEST);
     }
 
-    /// Entries after this one are kept for whoever subscribes first; `None`: somebody has, or no one is waited for.
+    /// Entries after this position are retained for the first subscription. `None` if a durable
+    /// subscription exists or dead-letter retention does not apply.
     pub(crate) fn dead_letters_retained_after(&self) -> Option<Position> {
         let has_retention = self.settings.dead_letter_retention != Some(Duration::ZERO);
         let is_dead_letter_topic = is_dead_letter_or_retry_topic(&self.name)
@@ -70,7 +73,8 @@ impl Topic {
         is_unsubscribed.then(|| self.dead_letters_released_to.max(self.entry_ranges.start()))
     }
 
-    /// Entries after this one are waited for: by the durable subscription that is furthest behind, or by the first one.
+    /// The position after which the backlog starts, for the slowest durable subscription or for
+    /// retained dead letters.
     pub(crate) fn backlog_start(&self) -> Option<Position> {
         let slowest = self
             .slowest_subscription()
@@ -78,7 +82,7 @@ impl Topic {
         slowest.or_else(|| self.dead_letters_retained_after())
     }
 
-    /// How long messages live that nobody acknowledges; zero: for ever.
+    /// The lifetime of unacknowledged messages; zero means unlimited.
     pub(crate) fn effective_ttl(&self) -> Duration {
         let ttl = self.settings.message_ttl;
         let retention = self.settings.dead_letter_retention;
@@ -89,7 +93,7 @@ impl Topic {
         }
     }
 
-    /// Nobody came for them in time.
+    /// Stops retaining dead letters that have expired or been evicted.
     pub(crate) fn release_dead_letters(&mut self, up_to: Position, ctx: &mut Context<'_>) {
         if self
             .dead_letters_retained_after()
@@ -97,7 +101,7 @@ impl Topic {
         {
             self.dead_letters_released_to = up_to;
             ctx.report(format!(
-                "{}: nobody has subscribed to these dead letters: those up to {up_to} may go",
+                "{}: the dead-letter topic has no subscription; messages up to {up_to} can now be deleted",
                 self.name
             ));
             self.update_trim_position(ctx);

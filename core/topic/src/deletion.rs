@@ -1,4 +1,4 @@
-//! The end of a topic: nobody new is let in, everybody is told to go, and what it holds is deleted.
+//! Topic deletion: rejects new clients, disconnects existing ones and deletes the log.
 
 use crate::Topic;
 use crate::context::{Context, broker_error};
@@ -6,17 +6,18 @@ use crate::phase::Phase;
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
 use hulse_model::{RequestId, SessionId};
 
-/// Who waits for the end.
+/// A pending deletion request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TopicDeletion {
     session: SessionId,
     request_id: RequestId,
-    /// It is to go whatever it holds, and whoever uses it.
+    /// Delete even if the topic is in use or unreadable.
     force: bool,
 }
 
 impl Topic {
-    /// The topic is to end. One that is in use (subscriptions without consumers do not count) only with `force`.
+    /// Starts deleting the topic. A topic in use requires `force`; subscriptions without consumers
+    /// do not count as use.
     pub(crate) fn delete(
         &mut self,
         session: SessionId,
@@ -40,7 +41,7 @@ impl Topic {
         match self.phase {
             Phase::Unloaded => self.open_for_deletion(ctx),
             Phase::Ready | Phase::Draining => self.delete_log(ctx),
-            // It goes on when the log has answered.
+            // Deletion continues when the log replies.
             Phase::Opening { .. } | Phase::Closing => {}
         }
     }
@@ -64,7 +65,7 @@ impl Topic {
         Ok(())
     }
 
-    /// What is told to whoever comes while the topic ends. Trying again helps: it may be made anew.
+    /// The error for requests during deletion. It is retriable because the topic may be recreated.
     pub(crate) fn deletion_error(&self) -> Option<BrokerError> {
         self.deletion.map(|_| {
             let text = format!("Topic {} is being deleted; try again", self.name);
@@ -84,12 +85,13 @@ impl Topic {
         ctx.send_log_request(LogRequest::Open { create: false });
     }
 
-    /// The log that is to be deleted cannot be opened. Trying again may help, but not for ever: who insists gets rid of it.
+    /// Handles a failure to open the log for deletion. The failure may be permanent, so `force`
+    /// deletes the log without opening it.
     pub(crate) fn on_open_for_deletion_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let is_unreadable = matches!(error, LogError::Damaged(_) | LogError::Io(_));
         if is_unreadable && self.deletion.is_some_and(|deletion| deletion.force) {
             ctx.report(format!(
-                "{}: it cannot be opened ({error}), and is deleted as it is",
+                "{}: cannot open the topic ({error}); deleting it without opening",
                 self.name
             ));
             self.phase = Phase::Closing;
@@ -98,7 +100,7 @@ impl Topic {
         self.finish_deletion(Err(error.clone()), ctx);
     }
 
-    /// The log is open: it goes, and all that was known of it.
+    /// Deletes the open log and clears the state derived from it.
     pub(crate) fn delete_log(&mut self, ctx: &mut Context<'_>) {
         self.clear_log_state(ctx, "The topic was deleted");
         self.phase = Phase::Closing;
@@ -108,7 +110,7 @@ impl Topic {
         }
     }
 
-    /// The log is deleted, or is not and is closed.
+    /// Handles the result of the deletion. On failure the log is closed.
     pub(crate) fn on_log_deleted(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
         if self.phase != Phase::Closing {
             return;
@@ -121,7 +123,7 @@ impl Topic {
         self.finish_deletion(result, ctx);
     }
 
-    /// Whoever waits for the end hears of it.
+    /// Responds to the pending deletion request, if any.
     pub(crate) fn finish_deletion(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
         let Some(TopicDeletion {
             session,

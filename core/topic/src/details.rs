@@ -1,4 +1,5 @@
-//! What somebody may see who looks at one topic closely: more than `stats`, and too much for every page of metrics.
+//! Internal statistics of one topic: more detailed than `stats`, and too costly for every metrics
+//! scrape.
 
 use crate::Topic;
 use crate::admin::is_replicated;
@@ -6,39 +7,39 @@ use crate::subscription::Subscription;
 use hulse_cursor::{EntryRanges, Run};
 use hulse_model::Position;
 
-/// Runs of acknowledged entries that are listed; there may be millions.
+/// Maximum number of acknowledged ranges listed. A cursor may have millions.
 const RUNS_MAX: usize = 1000;
 
-/// A topic seen closely.
+/// Internal statistics of a topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicDetails {
-    /// Entries that are there.
+    /// Number of stored entries.
     pub entries: u64,
-    /// Appends under way.
+    /// Number of appends in flight.
     pub pending_appends: usize,
-    /// By name.
+    /// Subscriptions, sorted by name.
     pub subscriptions: Vec<SubscriptionDetails>,
 }
 
-/// A subscription seen closely.
+/// Internal statistics of a subscription.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubscriptionDetails {
-    /// Its name.
+    /// The subscription name.
     pub name: String,
-    /// Its own key-value pairs.
+    /// The subscription properties.
     pub properties: Vec<(String, String)>,
-    /// Somebody wants it to be replicated.
+    /// Whether the subscription is marked as replicated.
     pub is_replicated: bool,
     /// The entry that is read next.
     pub read_position: Position,
-    /// The runs of entries acknowledged ahead of the mark, the first thousand.
+    /// The first thousand individually acknowledged ranges after the mark-delete position.
     pub individually_acked: Vec<Run>,
-    /// A read for it is under way.
+    /// Whether a read is in flight.
     pub is_reading: bool,
 }
 
 impl Topic {
-    /// The topic as it is now, closely.
+    /// Returns the current internal statistics.
     #[must_use]
     pub fn details(&self) -> TopicDetails {
         TopicDetails {

@@ -1,12 +1,13 @@
-//! The disk under all topics: while it is nearly full nobody publishes, so that what is left serves those who read,
-//! acknowledge and delete. Clients keep what they want to send and come back by themselves.
+//! Disk pressure handling. While the disk is nearly full, producers are rejected so that the
+//! remaining space serves reads, acks and deletions. Clients keep their pending messages and
+//! reconnect automatically.
 
 use crate::Topic;
 use crate::context::{Context, broker_error};
 use hulse_events::{BrokerError, ErrorCode, LogRequest};
 
 impl Topic {
-    /// The disk is nearly full now, or has room again.
+    /// Sets whether the disk is nearly full.
     pub fn set_disk_full(
         &mut self,
         now: hulse_model::Now,
@@ -29,8 +30,8 @@ impl Topic {
         });
     }
 
-    /// The disk will be short soon. What nobody subscribes to is kept for a while for those who may still come; it goes first, so
-    /// that nobody has to stop.
+    /// Frees space before the disk fills up. A topic without subscriptions normally keeps its data
+    /// for a while for future subscribers; dropping that first may avoid blocking producers.
     pub fn trim_if_unsubscribed(
         &mut self,
         now: hulse_model::Now,
@@ -41,7 +42,7 @@ impl Topic {
             return;
         }
         self.with_context(now, effects, |topic, ctx| {
-            // Not what comes later: somebody may have subscribed by then.
+            // Exclude later entries: a subscription may exist by the time they are stored.
             let up_to = topic.trim_position().min(topic.entry_ranges.end());
             let op_id = ctx.next_op_id();
             ctx.send_log_request(LogRequest::TrimNow {
@@ -53,9 +54,9 @@ impl Topic {
         });
     }
 
-    /// Lets go of what nobody needs, where that takes more than waiting: an open ledger that is consumed, which would stay
-    /// until it is full or old, and what nobody subscribes to, which is kept for a while for those who may still come.
-    /// While anything is being stored nothing can go; the last answer to that asks again.
+    /// Deletes unneeded data that normal trimming would keep: a fully consumed open ledger (kept
+    /// until rollover) and data without subscriptions (kept for future subscribers). Does nothing
+    /// while appends are in flight; the last append reply calls it again.
     pub(crate) fn trim_if_disk_full(&mut self, ctx: &mut Context<'_>) {
         let is_settled = self.producers.pending_appends.is_empty() && !self.entry_ranges.is_empty();
         if !self.producers.disk_is_full || !is_settled {
@@ -73,12 +74,12 @@ impl Topic {
         }
     }
 
-    /// Why nobody may come to publish now. Of Pulsar's two errors for a topic that is too full this is the one after
-    /// which clients try again.
+    /// The error for new producers while the disk is nearly full. Of Pulsar's two quota errors,
+    /// this is the one that clients retry.
     pub(crate) fn disk_full_error(&self) -> Option<BrokerError> {
         (self.producers.disk_is_full && !self.is_non_persistent()).then(|| {
             let text =
-                "the broker's disk is nearly full: it takes messages again when there is room";
+                "the broker's disk is nearly full: publishing resumes when space is available";
             broker_error(ErrorCode::ProducerBlockedQuotaExceededError, text)
         })
     }

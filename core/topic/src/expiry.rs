@@ -1,7 +1,9 @@
-//! Expiry (`ttlDurationDefaultInSeconds`, message TTL): what nobody has acknowledged in time is taken as acknowledged.
+//! Message TTL (`ttlDurationDefaultInSeconds`): the broker acknowledges messages that stay
+//! unacknowledged for too long.
 //!
-//! As in Pulsar it is looked for every few minutes, so a message may live longer by that. A topic that is opened is looked
-//! through at once, and one with something left to expire stays open for it, unless it is one of very many.
+//! As in Pulsar, the check runs every few minutes, so a message can outlive its TTL by that
+//! interval. A topic is also checked when it is opened. It stays loaded while messages can still
+//! expire, unless very many topics are loaded.
 
 use crate::Topic;
 use crate::age_search::AgeLimit;
@@ -9,10 +11,10 @@ use crate::context::Context;
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
 
-/// When messages are looked for that are too old.
+/// The schedule of the expiry check.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryCheck {
-    /// The next time; `None`: nothing can be too old.
+    /// The next check; `None` if nothing can expire.
     pub due: Option<Instant>,
 }
 
@@ -21,7 +23,7 @@ impl Topic {
         !self.effective_ttl().is_zero() && !self.is_non_persistent()
     }
 
-    /// Something waits, or the settings say something else.
+    /// Call when the backlog grows or the settings change.
     pub(crate) fn schedule_expiry_check(&mut self, ctx: &Context<'_>) {
         self.expiry.due = match (self.has_ttl(), self.expiry.due) {
             (false, _) => None,
@@ -30,7 +32,7 @@ impl Topic {
         };
     }
 
-    /// The topic was opened: what became too old meanwhile need not wait.
+    /// Immediately expires messages that aged out while the topic was unloaded.
     pub(crate) fn expire_on_open(&mut self, ctx: &mut Context<'_>) {
         self.expiry.due = self.has_ttl().then_some(ctx.now.instant);
         self.expire_if_due(ctx);
@@ -52,7 +54,7 @@ impl Topic {
         }
     }
 
-    /// Takes them as acknowledged by these subscriptions.
+    /// Acknowledges entries up to `up_to` on the named subscriptions.
     pub(crate) fn expire_to(
         &mut self,
         names: Vec<Arc<str>>,
@@ -70,7 +72,7 @@ impl Topic {
                         subscription.totals.expired_at = ctx.now.wall;
                     }
                     Err(error) => ctx.report(format!(
-                        "{}: subscription '{}': old messages cannot expire: {error}",
+                        "{}: subscription '{}': failed to expire messages: {error}",
                         view.topic, subscription.name
                     )),
                 }

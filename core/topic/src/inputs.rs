@@ -1,4 +1,4 @@
-//! Which room takes which letter, and which answer of the log.
+//! Routes session commands and log replies to their handlers.
 
 use crate::Topic;
 use crate::context::{Caller, Context, PendingOp};
@@ -11,7 +11,6 @@ use hulse_events::{LogReply, TopicCommand};
 use hulse_model::SessionId;
 
 impl Topic {
-    /// A session wrote.
     pub(crate) fn handle_command(
         &mut self,
         session: SessionId,
@@ -27,7 +26,7 @@ impl Topic {
                 request_id,
                 may_create,
             } => self.prepare(session, request_id, may_create, ctx),
-            // For the registry beside the topics.
+            // Handled by the schema registry.
             TopicCommand::Schema { .. } => {}
             TopicCommand::DeleteTopic { request_id, force } => {
                 self.delete(session, request_id, force, ctx);
@@ -138,7 +137,6 @@ impl Topic {
         }
     }
 
-    /// The log answered.
     pub(crate) fn handle_log_reply(&mut self, reply: LogReply, ctx: &mut Context<'_>) {
         match reply {
             LogReply::Found { op_id, result } => {
@@ -199,7 +197,7 @@ impl Topic {
                     }
                     Some(PendingOp::Trim(_) | PendingOp::Properties(..)) | None => {}
                 }
-                // An answer that nobody waits for is of a log that was lost.
+                // An unexpected reply belongs to a log that was lost.
                 let Some(name) = ctx.shared.reads.remove(&op_id) else {
                     return;
                 };

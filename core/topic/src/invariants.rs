@@ -1,4 +1,4 @@
-//! What must hold after every input, and what must hold when nothing is under way any more.
+//! Invariants that hold after every input, and stall detection for a quiescent topic.
 
 use crate::Topic;
 use crate::subscription::{Subscription, TopicView};
@@ -6,30 +6,31 @@ use hulse_events::SubscriptionType;
 use std::collections::BTreeSet;
 
 impl Topic {
-    /// Asserts everything that must hold between two inputs. Costs as much as the topic holds: for tests and
-    /// simulations; the cheap parts are asserted where they happen, always.
+    /// Asserts all invariants that hold between inputs. The cost grows with the topic's state, so
+    /// this is for tests and simulations; cheap invariants are always asserted inline.
     ///
     /// # Panics
-    /// If anything does not hold.
+    /// If an invariant is violated.
     pub fn check(&self) {
         self.producers.check();
         let free = self.producers.exclusive.owner().is_none()
             && self.producers.is_empty()
             && !self.producers.fenced
             && self.disk_full_error().is_none();
-        // Invariant: who waits for exclusive access waits for somebody, or for room on the disk.
+        // Invariant: a producer waits for exclusive access only while other producers or a full
+        // disk block it.
         assert!(
             !free || !self.admission_queue.has_exclusive_waiter(),
-            "{}: somebody waits for exclusive access, and nobody has it",
+            "{}: a producer is waiting for exclusive access although it is free",
             self.name
         );
         for (client_key, name) in self.consumers.iter() {
             let subscription = self.subscriptions.get(name);
-            // Invariant: each consumer sits in its subscription.
+            // Invariant: every registered consumer is attached to its subscription.
             assert!(
                 subscription
                     .is_some_and(|subscription| subscription.index_of(*client_key).is_some()),
-                "{client_key:?} sits nowhere"
+                "{client_key:?} is not attached to a subscription"
             );
         }
         let attached: usize = self
@@ -37,10 +38,10 @@ impl Topic {
             .values()
             .map(|subscription| subscription.consumers.len())
             .sum();
-        // Invariant: nobody sits in a subscription that the topic does not know.
+        // Invariant: every attached consumer is registered with the topic.
         assert!(
             attached == self.consumers.len(),
-            "{attached} consumers sit, {} are known",
+            "{attached} consumers are attached, {} are registered",
             self.consumers.len()
         );
         for subscription in self.subscriptions.values() {
@@ -51,12 +52,12 @@ impl Topic {
             .values()
             .filter_map(|subscription| Some((subscription.timer?, subscription.name.clone())))
             .collect();
-        // Invariant: every subscription that wants to be woken will be.
+        // Invariant: every subscription deadline has a timer.
         assert!(self.timers.equals(&timers), "timers differ");
     }
 
-    /// Says which entry could be delivered to whom and is not, though no answer and no moment is waited for. To be
-    /// asked when nothing is under way; then it must find nothing.
+    /// Describes an entry that is deliverable but undelivered although no reply or timer is
+    /// pending. Must return `None` for a quiescent topic.
     #[must_use]
     pub fn find_stalled(&self) -> Option<String> {
         let view = self.view();
@@ -71,7 +72,7 @@ impl Subscription {
         for consumer in self.consumers.iter() {
             consumer.check();
             for (position, pending) in consumer.pending_acks.iter() {
-                // Invariant: what is acknowledged is held by nobody.
+                // Invariant: an acknowledged entry is not a pending ack.
                 assert!(
                     !self.cursor.is_acked(*position),
                     "'{}': {position} is acknowledged and pending",
@@ -92,7 +93,7 @@ impl Subscription {
             }
         }
         let unacked: u64 = self.consumers.iter().map(|consumer| consumer.unacked).sum();
-        // Invariant: the subscription's unacked count is its consumers'.
+        // Invariant: the subscription's unacked count is the sum over its consumers.
         assert!(
             unacked == self.unacked,
             "'{}': unacked {}, consumers hold {unacked}",
@@ -118,7 +119,7 @@ impl Subscription {
         let sorted = self
             .consumers
             .is_sorted_by_key(|consumer| consumer.priority_level);
-        // Invariant: better levels come first.
+        // Invariant: consumers are sorted by priority level.
         assert!(sorted, "'{}': consumers are not in order", self.name);
         match self.kind {
             Some(SubscriptionType::Shared | SubscriptionType::KeyShared) => {}
@@ -133,13 +134,17 @@ impl Subscription {
             ),
         }
         let by_key = self.kind == Some(SubscriptionType::KeyShared) && !self.consumers.is_empty();
-        // Invariant: keys are shared out where consumers share them.
-        assert!(by_key == self.key_shared.is_some(), "'{}': keys", self.name);
+        // Invariant: Key_Shared state exists exactly while Key_Shared consumers are connected.
+        assert!(
+            by_key == self.key_shared.is_some(),
+            "'{}': Key_Shared state does not match the consumers",
+            self.name
+        );
         if let Some(keys) = &self.key_shared {
             keys.check(&self.consumers);
         }
         if self.is_single_active() && self.is_ready() {
-            // Invariant: whoever is active sits here; where somebody sits, somebody is active.
+            // Invariant: if any consumer is connected, one of the connected consumers is active.
             let is_connected = self
                 .active
                 .client_key
@@ -155,22 +160,23 @@ impl Subscription {
         let exclusive = self.kind == Some(SubscriptionType::Exclusive);
         assert!(
             !exclusive || self.consumers.len() <= 1,
-            "'{}' is exclusive to several",
+            "'{}' is Exclusive but has several consumers",
             self.name
         );
-        // Invariant: a subscription in memory has a consumer, or waits for it to come back from its seek.
+        // Invariant: a non-durable subscription has a consumer, or is waiting for it to reconnect
+        // after a seek.
         assert!(
             self.cursor.is_durable()
                 || !self.consumers.is_empty()
                 || self.seek.is_some()
                 || self.reconnect_deadline.is_some(),
-            "'{}' should have vanished",
+            "non-durable subscription '{}' should have been removed",
             self.name
         );
-        // Invariant: nothing that was not stored is marked on disk.
+        // Invariant: the persisted mark-delete position is never after the one in memory.
         assert!(
             self.persistence.persisted_mark_delete <= self.cursor.mark_delete(),
-            "'{}': the durable mark is ahead",
+            "'{}': the persisted mark-delete position is after the one in memory",
             self.name
         );
     }
@@ -198,10 +204,11 @@ impl Subscription {
                 self.name
             ));
         }
-        // They are read after those that were read already, whose first may be too large for now.
+        // Unread replays follow the buffered ones, and the first buffered entry may be too large to
+        // send now.
         if self.replay.buffer.is_empty() && self.replay.has_unread() {
             return Some(format!(
-                "'{}': replays wait while somebody has permits",
+                "'{}': replays are waiting although a consumer has permits",
                 self.name
             ));
         }
@@ -223,7 +230,7 @@ impl Subscription {
             };
             return recipient.then(|| {
                 format!(
-                    "'{}': {} waits while somebody has permits",
+                    "'{}': {} is waiting although a consumer has permits",
                     self.name, entry.position
                 )
             });
@@ -233,7 +240,7 @@ impl Subscription {
         let has_delayed = self.is_individual_ack_mode() && self.delayed.has_any(view);
         if !stopped && has_delayed && self.delayed.deadline.is_none() {
             return Some(format!(
-                "'{}': delayed messages wait for no moment while somebody has permits",
+                "'{}': delayed messages have no timer although a consumer has permits",
                 self.name
             ));
         }
@@ -241,7 +248,7 @@ impl Subscription {
         let next = self.next_to_read(view).filter(|_| !stopped);
         next.map(|(from, _)| {
             format!(
-                "'{}': {from} is not read while somebody has permits",
+                "'{}': {from} is not being read although a consumer has permits",
                 self.name
             )
         })

@@ -1,7 +1,7 @@
-//! Lag: how far a subscription is behind, in messages and in time.
+//! Subscription lag, in messages and in time.
 //!
-//! Worked out from what is not acknowledged whenever somebody looks, so it is true at that moment. `tally` says what of it
-//! is guessed.
+//! Lag is computed on demand from the unacknowledged entries, so it is always current.
+//! `message_counts` determines which part is estimated.
 
 use crate::delayed_index::DelayedIndex;
 use crate::message_counts::{Count, MessageCounts};
@@ -11,36 +11,37 @@ use hulse_cursor::EntryRanges;
 use hulse_model::Position;
 use serde::{Deserialize, Serialize};
 
-/// Runs of entries that are looked at for one subscription; what lies behind them counts as they do.
+/// Maximum number of unacknowledged ranges examined per subscription. The rest is extrapolated.
 pub(crate) const HOLES_MAX: usize = 10_000;
 
-/// How far a subscription is behind. Every message that it has not acknowledged is in one of the first four.
+/// The lag of a subscription. Each unacknowledged message is counted in one of the first four
+/// fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lag {
-    /// Messages that whoever has permits can get now. Those that an entry filter will leave out are among them.
+    /// Messages that can be delivered now, including those that an entry filter will reject.
     pub deliverable: u64,
-    /// Messages that wait for the time they name.
+    /// Messages waiting for their delivery time.
     pub delayed: u64,
-    /// Messages that rest after they were given back, or are on their way to the dead-letter topic.
+    /// Messages in redelivery backoff or being dead-lettered.
     pub in_backoff: u64,
-    /// Messages that consumers have and have not acknowledged.
+    /// Messages delivered but not acknowledged.
     pub in_flight: u64,
-    /// How many of all these are guessed.
+    /// How many of the messages above are estimated.
     pub estimated: u64,
-    /// The first entry that is not acknowledged, and when it was stored, milliseconds since 1970, if that is known.
+    /// The first unacknowledged entry and, if known, when it was stored (Unix milliseconds).
     pub oldest: Option<(Position, Option<u64>)>,
-    /// Where that is not known: when it was stored about, if that is.
+    /// An estimate of that time if it is not known exactly.
     pub oldest_estimated_ms: Option<u64>,
 }
 
 impl Lag {
-    /// Everything that is not acknowledged.
+    /// The total number of unacknowledged messages.
     #[must_use]
     pub fn messages(&self) -> u64 {
         self.deliverable + self.delayed + self.in_backoff + self.in_flight
     }
 
-    /// Until nothing is left, if so many messages go on coming and being acknowledged each second. `None`: never.
+    /// Time until the backlog is empty at these rates, in messages per second. `None` means never.
     #[must_use]
     pub fn seconds_to_drain(&self, publish_rate: f64, ack_rate: f64) -> Option<f64> {
         match self.messages() {
@@ -53,8 +54,8 @@ impl Lag {
 }
 
 impl TopicStats {
-    /// Messages that came since an earlier look at the same topic, and those that a subscription has acknowledged since. A
-    /// subscription that was not there then has acknowledged none.
+    /// The messages published, and those acknowledged by `subscription`, since an earlier snapshot
+    /// of the same topic. The latter is 0 if the subscription did not exist then.
     #[must_use]
     pub fn progress_since(&self, before: &TopicStats, subscription: &str) -> (u64, u64) {
         let lag_of = |stats: &TopicStats| {
@@ -70,7 +71,7 @@ impl TopicStats {
 }
 
 impl Topic {
-    /// `due_until`: messages for a later time, milliseconds since 1970, are not due yet.
+    /// Messages due after `delivery_cutoff` (Unix milliseconds) count as delayed.
     pub(crate) fn lag(&self, subscription: &Subscription, delivery_cutoff: u64) -> Lag {
         let delayed_index = self.delayed_index.as_deref();
         subscription.lag(
@@ -98,7 +99,7 @@ impl Subscription {
                 all.messages.saturating_sub(undelivered.messages)
             }
         };
-        // Clients send messages that name a time one by one.
+        // Clients do not batch delayed messages, so entries equal messages.
         let delayed = self.delayed_count(delayed_index, delivery_cutoff);
         let in_backoff = self.retried_messages(message_counts);
         let oldest = self
@@ -119,7 +120,7 @@ impl Subscription {
         }
     }
 
-    /// Messages of entries that nobody gets now because they were given back.
+    /// Number of messages in backoff or being dead-lettered.
     fn retried_messages(&self, message_counts: &MessageCounts) -> u64 {
         let Some(retries) = &self.retries else {
             return 0;
@@ -135,7 +136,7 @@ impl Subscription {
         packed + left.map(u64::from).sum::<u64>()
     }
 
-    /// Where the active consumer is.
+    /// The position up to which the active consumer has been sent entries.
     pub(crate) fn delivered_to(&self) -> Position {
         let held = self.reader.buffer.front();
         let read_to = match self.consumers.is_empty() {
@@ -145,7 +146,7 @@ impl Subscription {
         held.map_or(read_to, |first| first.position.before())
     }
 
-    /// Messages in entries after a position that are not acknowledged.
+    /// Counts the unacknowledged messages after a position.
     fn messages_after(
         &self,
         after: Position,
@@ -169,10 +170,10 @@ impl Subscription {
         for (position, left) in self.cursor.partially_acked(after).take(HOLES_MAX) {
             let whole = message_counts.count(position.ledger, position.entry, position.entry);
             let size = u32::try_from(whole.messages).unwrap_or(u32::MAX);
-            // Something is left of it, also where the guess is too small for that.
+            // At least one message remains, even if the estimated batch size is too small.
             let acked = size.saturating_sub(left.count_within(size).max(1));
             sum.messages = sum.messages.saturating_sub(u64::from(acked));
-            // The sum may be known, and not what this one has of it.
+            // The total may be exact while this entry's share is not.
             sum.estimated += whole.estimated;
         }
         sum.estimated = sum.estimated.min(sum.messages);

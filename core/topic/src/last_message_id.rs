@@ -1,5 +1,5 @@
-//! GET_LAST_MESSAGE_ID: the last entry that a consumer can get. Markers for servers at the end are skipped, and so are
-//! entries that cannot be read: who waits for one of those would wait for ever.
+//! GET_LAST_MESSAGE_ID: finds the last entry that a consumer can receive. Trailing server markers
+//! and unreadable entries are skipped, because a client would wait for them forever.
 
 use crate::Topic;
 use crate::admin::NO_CONSUMER;
@@ -9,15 +9,15 @@ use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 
-/// Entries looked at in one read, after the first.
+/// Entries per read, after the first read.
 const READ_ENTRIES_MAX: usize = 100;
 
-/// Who wants to know, and what is known.
+/// Pending requests and the cached result.
 #[derive(Debug, Default)]
 pub(crate) struct LastMessageLookup {
     cached: Option<CachedResult>,
     search: Option<Search>,
-    /// With the last entry at the time of asking.
+    /// Each caller with the last entry at the time of its request.
     waiting: Vec<(Caller, Position)>,
 }
 
@@ -38,12 +38,12 @@ struct LastMessage {
 struct Search {
     op_id: u64,
     up_to: Position,
-    /// The first of the entries asked for.
+    /// The first position of the read in flight.
     from: Position,
 }
 
 impl LastMessageLookup {
-    /// The log is gone.
+    /// Fails all pending requests when the log is closed or lost.
     pub fn fail_all(&mut self, reason: &str, ctx: &mut Context<'_>) {
         for (caller, _) in std::mem::take(self).waiting {
             caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
@@ -52,7 +52,7 @@ impl LastMessageLookup {
 }
 
 impl Topic {
-    /// GET_LAST_MESSAGE_ID came.
+    /// Handles GET_LAST_MESSAGE_ID.
     pub(crate) fn get_last_message_id(&mut self, caller: Caller, ctx: &mut Context<'_>) {
         match self.last_readable() {
             Some(last) => {
@@ -69,7 +69,7 @@ impl Topic {
             .at_or_before(last.min(self.max_read_position))
     }
 
-    /// Answers who can be answered and looks further for the others.
+    /// Responds to the requests that the cache covers and starts a search for the rest.
     fn continue_last_message_lookup(&mut self, ctx: &mut Context<'_>) {
         if self.last_message_lookup.search.is_some() {
             return;
@@ -112,7 +112,6 @@ impl Topic {
         ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 
-    /// A read that was asked for here was answered.
     pub(crate) fn on_last_entries_read(
         &mut self,
         op_id: u64,
@@ -153,7 +152,7 @@ impl Topic {
         self.continue_last_message_lookup(ctx);
     }
 
-    /// The last entries after the one and before the other, in order.
+    /// The last entries strictly between `after` and `before`, in order.
     fn entries_between(&self, after: Position, before: Position) -> Vec<Position> {
         let earlier = |at: &Position| self.entry_ranges.last_before(*at).filter(|at| *at > after);
         let mut positions: Vec<Position> = std::iter::successors(earlier(&before), earlier)
@@ -179,7 +178,7 @@ impl Topic {
             None if consumer_id == NO_CONSUMER => Position::EARLIEST,
             None => return caller.reject_unknown_consumer(ctx),
         };
-        // What was found may have been trimmed since; then nothing is left before it either.
+        // The cached message may have been trimmed, along with everything before it.
         let message = message.filter(|found| self.entry_ranges.contains(found.position));
         ctx.send_event(
             session,
@@ -188,7 +187,8 @@ impl Topic {
                 consumer_id,
                 position: message.map_or(Position::EARLIEST, |found| found.position),
                 batch_index: message.and_then(|found| found.batch_index),
-                // Before the first entry there is no such thing as "nothing yet": a mark of (-1, -1) would not be said.
+                // Report at least the start of the log: a mark-delete position of (-1, -1) would
+                // not be sent.
                 mark_delete: mark_delete.max(self.entry_ranges.start()),
             },
         );

@@ -1,36 +1,27 @@
-//! What is left when everything is done: nothing that grows with what was done.
+//! Leak detection: once all work is done, no per-operation or per-entry state may remain.
 
 use crate::Topic;
 use crate::subscription::Subscription;
 
-/// What is kept, and how much of it.
+/// The name and size of a collection that should be empty.
 pub type Leak = (&'static str, usize);
 
 impl Topic {
-    /// What is kept for things under way. To be asked when nothing is, and everything is acknowledged; then it must find
-    /// nothing. (Which chunked messages were never whole is remembered, up to a limit.)
+    /// Returns leftover state. Must be `None` when nothing is in flight and everything is
+    /// acknowledged. (A bounded record of incomplete chunked messages is exempt.)
     #[must_use]
     pub fn find_leak(&self) -> Option<Leak> {
         let own = [
-            ("newcomers", self.admission_queue.len()),
-            ("questions for a topic", self.lookups.len()),
-            ("reads of subscriptions", self.shared.reads.len()),
+            ("pending admissions", self.admission_queue.len()),
+            ("pending lookups", self.lookups.len()),
+            ("subscription reads", self.shared.reads.len()),
+            ("pending internal operations", self.shared.pending_ops.len()),
+            ("dead letters in flight", self.shared.dead_letters.len()),
             (
-                "reads that look for something",
-                self.shared.pending_ops.len(),
-            ),
-            (
-                "entries on their way to other topics",
-                self.shared.dead_letters.len(),
-            ),
-            (
-                "appends without an answer",
+                "pending appends",
                 self.producers.pending_appends.len() + self.producers.pending_bytes as usize,
             ),
-            (
-                "publishes that wait for a rate",
-                self.producers.throttled.len(),
-            ),
+            ("throttled publishes", self.producers.throttled.len()),
         ];
         let own = own.into_iter().find(|(_, count)| *count > 0);
         let mut subscriptions = self.subscriptions.values();
@@ -46,28 +37,31 @@ impl Subscription {
             .iter()
             .map(|consumer| consumer.pending_acks.len());
         let all = [
-            ("entries that consumers hold", pending.sum()),
+            ("pending acks", pending.sum()),
             ("entries read and not delivered", self.reader.buffer.len()),
             (
                 "entries to replay, or their counts",
                 self.replay.len() + self.replay.counts(),
             ),
-            ("entries given back", self.retried_entries()),
             (
-                "delayed entries known as taken",
+                "entries in backoff or being dead-lettered",
+                self.retried_entries(),
+            ),
+            (
+                "delayed entries tracked as taken",
                 self.delayed.taken_count() as usize,
             ),
-            ("chunks that wait", self.chunks.parked_count()),
-            ("chunks of known messages", self.chunked_messages.len()),
+            ("parked chunks", self.chunks.parked_count()),
+            ("tracked chunks", self.chunked_messages.len()),
             (
                 "entries that wait for the consumer of their key",
                 keys.map_or(0, |keys| keys.waiting.len()),
             ),
             (
-                "slots that are held",
+                "pending hashes",
                 keys.map_or(0, |keys| keys.pending_hashes.iter().count()),
             ),
-            ("acks that wait for the disk", self.persistence.waiters()),
+            ("pending ack receipts", self.persistence.waiters()),
         ];
         all.into_iter().find(|(_, count)| *count > 0)
     }

@@ -1,4 +1,4 @@
-//! How many bytes a topic holds, ledger by ledger, so that a backlog can be weighed without reading it.
+//! The size of each ledger, for estimating the backlog size without reading entries.
 
 use hulse_collections::SmallMap;
 use hulse_cursor::EntryRanges;
@@ -11,30 +11,30 @@ pub(crate) struct LedgerSizes {
 }
 
 impl LedgerSizes {
-    /// From what the log says when it opens.
+    /// Takes the sizes reported by the opened log.
     pub fn new(ledgers: Vec<(i64, u64)>) -> LedgerSizes {
         LedgerSizes {
             ledgers: ledgers.into_iter().collect(),
         }
     }
 
-    /// An entry was stored.
     pub fn on_stored(&mut self, position: Position, bytes: u64) {
         let before = self.ledgers.get(&position.ledger).copied().unwrap_or(0);
         self.ledgers.insert(position.ledger, before + bytes);
     }
 
-    /// The ledgers before this position's are gone.
+    /// Drops the ledgers before that of `first`.
     pub fn on_trimmed(&mut self, first: Position) {
         self.ledgers.retain(|ledger, _| *ledger >= first.ledger);
     }
 
-    /// All of them.
+    /// The total size.
     pub fn bytes(&self) -> u64 {
         self.ledgers.values().sum()
     }
 
-    /// Bytes of the entries after `mark`. Within the ledger of the mark entries are taken to be of one size.
+    /// The size of the entries after `mark_delete`. Within its ledger, entries are assumed to be
+    /// equally large.
     pub fn bytes_after(&self, mark_delete: Position, entry_ranges: &EntryRanges) -> u64 {
         let later = self.ledgers.range(mark_delete.ledger.saturating_add(1)..);
         let later: u64 = later.map(|(_, bytes)| bytes).sum();
@@ -46,8 +46,8 @@ impl LedgerSizes {
         later + share(*bytes, remaining, entries)
     }
 
-    /// The last entry that has at least so many bytes before and in it, counted from after `mark`: whoever has
-    /// acknowledged it has no more than the rest to do.
+    /// The position up to which entries must be acknowledged to shrink the backlog after
+    /// `mark_delete` by at least `bytes`.
     pub fn position_after_bytes(
         &self,
         mark_delete: Position,
@@ -66,7 +66,7 @@ impl LedgerSizes {
                 left = left.saturating_sub(available);
                 continue;
             }
-            // As many entries as have these bytes, rounded up, at least one.
+            // Convert bytes to entries, rounding up to at least one.
             let wanted = u128::from(left) * u128::from(entries);
             let count = wanted.div_ceil(u128::from((*size).max(1))).max(1);
             let count = u64::try_from(count).unwrap_or(u64::MAX);

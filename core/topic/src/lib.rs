@@ -1,8 +1,12 @@
-//! Owns: one topic - its producers and the order of their entries, its subscriptions, consumers, permits, redelivery.
-//! Never: knows where entries are kept, a socket, or a clock.
-//! Told: [`TopicInput`]: letters of sessions, answers of the log, that a moment has come.
-//! Says: [`TopicEffect`]: letters to sessions, requests to the log, when to wake it, that it sleeps.
-//! Read first: [`topic`](Topic), `inputs`, `phase`, then `producers`, `consumers`, `subscription`, `dispatch`, `acks`, `saving`.
+//! The state machine of one topic: producers, publish ordering, subscriptions, consumers, permits
+//! and redelivery.
+//!
+//! The crate performs no I/O, reads no clock and does not know where entries are stored. A topic
+//! consumes [`TopicInput`] (session commands, topic log replies, timeouts) and emits
+//! [`TopicEffect`] (session events, topic log requests, the notice that it is unloaded).
+//!
+//! Start at [`Topic`], `inputs` and `phase`, then read `producers`, `consumers`, `subscription`,
+//! `dispatch`, `acks` and `cursor_persistence`.
 
 mod inputs;
 mod topic;

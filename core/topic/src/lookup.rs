@@ -1,4 +1,4 @@
-//! Whether the topic exists, for PARTITIONED_METADATA and LOOKUP. Answered without opening the log.
+//! Checks whether the topic exists, for PARTITIONED_METADATA and LOOKUP, without opening the log.
 
 use crate::Topic;
 use crate::context::{Context, broker_error};
@@ -6,7 +6,7 @@ use hulse_events::log::TopicExistence;
 use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
 use hulse_model::{RequestId, SessionId, TopicName};
 
-/// A question that waits for the log.
+/// A lookup waiting for the log's reply.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingLookup {
     session: SessionId,
@@ -14,16 +14,15 @@ pub(crate) struct PendingLookup {
     may_create: bool,
 }
 
-/// What there is.
 enum LookupResult {
-    /// A topic, or the promise of one, with so many partitions.
+    /// The topic exists, or will be created on use, with this many partitions.
     Exists(u32),
-    /// Nothing, and so many partitions to be made.
+    /// A partitioned topic must be created with this many partitions.
     ToCreate(u32),
 }
 
 impl Topic {
-    /// PARTITIONED_METADATA or LOOKUP came.
+    /// Handles PARTITIONED_METADATA and LOOKUP.
     pub(crate) fn handle_lookup(
         &mut self,
         session: SessionId,
@@ -33,7 +32,7 @@ impl Topic {
     ) {
         if self.lookups.len() >= self.settings.pending_lookups_max {
             let text = format!(
-                "{}: {} lookups wait for metadata already; try again later",
+                "{}: {} lookups are already waiting for metadata; try again later",
                 self.name,
                 self.lookups.len()
             );
@@ -53,7 +52,6 @@ impl Topic {
         ctx.send_log_request(LogRequest::Find { op_id });
     }
 
-    /// The log knows.
     pub(crate) fn on_lookup_reply(
         &mut self,
         op_id: u64,
@@ -82,7 +80,8 @@ impl Topic {
         ctx.send_event(session, event);
     }
 
-    /// Expectation: Java, Go and C++ close the connection on ServiceNotReady here, so it is never said.
+    /// Expectation: Java, Go and C++ clients close the connection on ServiceNotReady here, so it is
+    /// never returned.
     fn resolve_lookup(
         &self,
         result: Result<TopicExistence, LogError>,
@@ -100,7 +99,8 @@ impl Topic {
                 return Err(broker_error(ErrorCode::MetadataError, text));
             }
         };
-        // A partition has no partitions of its own. It may be made if its topic has so many, and only then.
+        // A partition has no partitions itself. It may be created exactly if its index is below the
+        // partition count.
         let (partitions, is_valid_partition) = match self.name.partition() {
             Some(index) => (None, existence.partitions.map(|count| index < count)),
             None => (existence.partitions, None),
@@ -133,8 +133,8 @@ impl Topic {
     }
 }
 
-/// Expectation: clients make topics with these endings for messages that were not consumed, and take them to have no
-/// partitions.
+/// Expectation: clients create dead-letter and retry topics with these suffixes and assume that
+/// they are not partitioned.
 pub(crate) fn is_dead_letter_or_retry_topic(name: &TopicName) -> bool {
     let name = name.base();
     name.ends_with("-DLQ") || name.ends_with("-RETRY")

@@ -1,5 +1,5 @@
-//! Being woken without a visitor: what was kept for a while may go by now, or room is needed. Opening the log does all that
-//! is to be done; then the topic sleeps again soon.
+//! Loads a topic without a client, because retention has expired or disk space is needed. Opening
+//! the log does all the work, and the topic is unloaded again soon after.
 
 use crate::phase::Phase;
 use crate::{Topic, TopicEffect};
@@ -7,17 +7,17 @@ use hulse_events::LogRequest;
 use hulse_model::{Instant, Now};
 use std::time::Duration;
 
-/// A log that could not be opened is looked after again then.
+/// Retry delay if the log cannot be opened.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl Topic {
-    /// Its log wants to be looked after then. A visitor may come and go before without opening it, as one who only looks the
-    /// topic up; when it is closed next, it says anew.
+    /// Records when the log next needs maintenance. The deadline survives requests that do not open
+    /// the log, such as lookups, and is replaced when the log is next closed.
     pub fn schedule_maintenance(&mut self, due: Option<Instant>) {
         self.maintenance_due = Instant::earliest(&[self.maintenance_due, due]);
     }
 
-    /// Opens the log of a topic that sleeps.
+    /// Opens the log if the topic is unloaded.
     pub fn open_for_maintenance(&mut self, now: Now, effects: &mut Vec<TopicEffect>) {
         self.with_context(now, effects, |topic, ctx| {
             if topic.phase == Phase::Unloaded && !topic.is_non_persistent() {

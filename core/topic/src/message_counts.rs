@@ -1,63 +1,63 @@
-//! How many messages lie where, and since when: entries are batches, and a backlog is told in messages.
+//! Message counts and store times by entry range. Entries are batches, but a backlog is reported in
+//! messages.
 //!
-//! Entries are taken together as they were stored, second by second. What is known of them is exact where all have the same
-//! number of messages, and for the newest of the others; of older ones the sum remains. Of what was stored before the topic was
-//! loaded the sum of each ledger is known. Only where a dead process left a ledger open nothing is: there an entry counts as
-//! many messages as others have on average, until somebody asks (`counting`).
+//! Entries are grouped into spans of one second. Counts are exact for spans with a uniform batch
+//! size and for the newest other spans; older spans keep only their sum. For entries stored before
+//! the topic was loaded, the sum per ledger is known, except for a ledger left open by a crash.
+//! There the average batch size is assumed until a `recount`.
 
 mod refinement;
 
 use hulse_model::Position;
 use std::collections::VecDeque;
 
-/// Entries that were stored within so long are taken together, milliseconds.
+/// Entries stored within this interval share a span.
 const SPAN_MS: u64 = 1000;
 
-/// Spans that are kept; of more, older neighbours become one. As many take 48 KB.
+/// Above this many spans (48 KB), older adjacent spans are merged.
 const SPANS_MAX: usize = 512;
 
-/// Entries whose own number of messages is remembered, where it is not that of their neighbours.
+/// Maximum number of per-entry batch sizes kept across all spans.
 const BATCH_SIZES_MAX: usize = 1 << 16;
 
-/// Spans from which the number of messages in other entries is guessed.
+/// Number of recent spans used to estimate unknown batch sizes.
 const SAMPLE_SPANS: usize = 16;
 
-/// Those of one span, which are forgotten together.
+/// Maximum number of per-entry batch sizes in one span. They are evicted together.
 const SPAN_BATCH_SIZES_MAX: usize = 1 << 12;
 
-/// What is known of the entries of a topic. Nothing while nobody publishes.
+/// The message counts of one topic.
 #[derive(Debug, Default)]
 pub(crate) struct MessageCounts {
     spans: VecDeque<Span>,
-    /// Numbers that all spans together remember entry by entry.
+    /// Number of per-entry batch sizes across all spans.
     batch_sizes_len: usize,
-    /// So many spans were left when neighbours were joined: those of different ledgers are none.
+    /// Number of spans after the last merge. Spans of different ledgers cannot be merged.
     len_after_merge: usize,
 }
 
-/// Entries that follow each other.
+/// Consecutive entries of one ledger.
 #[derive(Debug)]
 struct Span {
     ledger: i64,
     first: i64,
     last: i64,
-    /// When the first of them was stored, milliseconds since 1970, if somebody was there.
+    /// When the first entry was stored (Unix milliseconds), if the topic has stayed loaded since.
     since_ms: Option<u64>,
-    /// When the last ones of them were, to a second.
+    /// When the last entry was stored, to within a second.
     until_ms: Option<u64>,
-    /// All of them were stored by then for certain, which the two above are not once a span was told apart; 0: not known.
+    /// A guaranteed upper bound on the store times, whereas the two fields above become estimates
+    /// after a split. 0 if unknown.
     stored_by_ms: u64,
     messages: u64,
     batch_sizes: BatchSizes,
 }
 
-/// How many messages single ones have.
+/// The number of messages in each entry of a span.
 #[derive(Debug, PartialEq, Eq)]
 enum BatchSizes {
-    /// All the same.
     Uniform,
     PerEntry(Vec<u32>),
-    /// Only the sum is known.
     SumOnly,
 }
 
@@ -65,7 +65,7 @@ enum BatchSizes {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     pub messages: u64,
-    /// How many of them are guessed.
+    /// How many of them are estimated.
     pub estimated: u64,
 }
 
@@ -104,7 +104,7 @@ impl Span {
         }
     }
 
-    /// Takes in the one that follows.
+    /// Absorbs the following span.
     fn merge(&mut self, next: &Span) {
         if !self.has_same_batch_size(next) {
             self.batch_sizes = BatchSizes::SumOnly;
@@ -115,7 +115,7 @@ impl Span {
         self.messages += next.messages;
     }
 
-    /// When one of its entries was stored, if they came evenly.
+    /// Interpolates the store time of an entry linearly.
     fn estimated_store_time_ms(&self, entry: i64) -> Option<u64> {
         let since = self.since_ms?;
         let duration = self.until_ms.unwrap_or(since).saturating_sub(since);
@@ -131,7 +131,7 @@ impl Span {
         are_uniform && self.messages / self.entries() == next.messages / next.entries()
     }
 
-    /// The messages of each, none of which is forgotten.
+    /// The batch size of each entry. The span must not be `SumOnly`.
     fn expand_batch_sizes(&self) -> Vec<u32> {
         match &self.batch_sizes {
             BatchSizes::PerEntry(batch_sizes) => batch_sizes.clone(),
@@ -146,7 +146,7 @@ impl Span {
         (self.ledger, self.last + 1) == (position.ledger, position.entry)
     }
 
-    /// Messages of the entries from `first` to `last`, all of which are its own.
+    /// Counts the messages in `first..=last`, which must be within the span.
     fn count(&self, first: i64, last: i64) -> Count {
         let entries = (last - first).unsigned_abs() + 1;
         if entries == self.entries() {
@@ -169,7 +169,7 @@ impl Span {
 }
 
 impl MessageCounts {
-    /// An entry will be stored soon.
+    /// Prefetches the span that the next stored entry will update.
     pub fn prefetch(&self) {
         self.spans
             .back()
@@ -177,7 +177,8 @@ impl MessageCounts {
             .for_each(hulse_collections::prefetch);
     }
 
-    /// Of ledgers that were filled before: the last entry of each, and the messages of all its entries where known.
+    /// Builds the counts for existing ledgers from their last entry ids and, where known, their
+    /// message totals.
     pub fn new(entry_ranges: &[(i64, i64)], messages: &[(i64, u64)]) -> MessageCounts {
         let known = entry_ranges.iter().filter_map(|(ledger, last)| {
             let at = messages.binary_search_by_key(ledger, |(of, _)| *of).ok()?;
@@ -207,7 +208,7 @@ impl MessageCounts {
         }
     }
 
-    /// An entry was stored. They come in order.
+    /// Records a stored entry. Entries must arrive in order.
     pub fn on_stored(&mut self, position: Position, messages: u32, now_ms: u64) {
         let last = self.spans.back_mut();
         let last = last.filter(|last| {
@@ -253,14 +254,14 @@ impl MessageCounts {
             self.batch_sizes_len -= oldest.batch_sizes_len();
             oldest.batch_sizes = BatchSizes::SumOnly;
         }
-        // Not at each entry, where there is little to join.
+        // Avoid merging on every entry when few spans can be merged.
         if self.spans.len() > SPANS_MAX.max(self.len_after_merge + SPANS_MAX / 8) {
             self.merge_older_spans();
             self.len_after_merge = self.spans.len();
         }
     }
 
-    /// Of all but the newest each two become one.
+    /// Merges adjacent spans pairwise, except for the newest.
     fn merge_older_spans(&mut self) {
         let newer = self.spans.split_off(self.spans.len() - SPANS_MAX / 2);
         let mut older = std::mem::take(&mut self.spans).into_iter().peekable();
@@ -276,14 +277,15 @@ impl MessageCounts {
         self.spans.extend(newer);
     }
 
-    /// Ledgers before this position's are gone.
+    /// Drops the spans of ledgers before that of `first`.
     pub fn on_trimmed(&mut self, first: Position) {
         while let Some(span) = self.spans.pop_front_if(|span| span.ledger < first.ledger) {
             self.batch_sizes_len -= span.batch_sizes_len();
         }
     }
 
-    /// Everybody has acknowledged everything up to here. Whoever goes back finds a guess, made of the newest.
+    /// Drops spans that all subscriptions have acknowledged. After a backward seek, their counts
+    /// are estimated from the newest spans.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         while self.spans.len() > SAMPLE_SPANS
             && let Some(span) = self.spans.pop_front_if(|span| {
@@ -297,7 +299,7 @@ impl MessageCounts {
         }
     }
 
-    /// Messages of the entries of a ledger from `first` to `last`, which all exist.
+    /// Counts the messages in entries `first..=last` of a ledger, which must all exist.
     pub fn count(&self, ledger: i64, first: i64, last: i64) -> Count {
         let mut count = Count::default();
         let mut next = first;
@@ -311,7 +313,7 @@ impl MessageCounts {
         count
     }
 
-    /// In order, those that any of the entries of a ledger from `first` to `last` belong to.
+    /// The spans that overlap entries `first..=last` of a ledger, in order.
     fn overlapping_spans(&self, ledger: i64, first: i64, last: i64) -> impl Iterator<Item = &Span> {
         let from = self
             .spans
@@ -320,7 +322,7 @@ impl MessageCounts {
         later.take_while(move |span| span.ledger == ledger && span.first <= last)
     }
 
-    /// Entries of which nothing is known are like the others.
+    /// Estimates unknown entries from the recent average batch size.
     fn estimate(&self, first: i64, last: i64) -> Count {
         if last < first {
             return Count::default();
@@ -335,25 +337,25 @@ impl MessageCounts {
         Count::estimated(u64::try_from(messages).unwrap_or(u64::MAX).max(entries))
     }
 
-    /// The first of the newest entries that are all known to have been stored at or after a time.
+    /// The start of the longest suffix known to have been stored at or after `time_ms`.
     pub fn stored_since(&self, time_ms: u64) -> Option<Position> {
         let is_newer = |span: &&Span| span.since_ms.is_some_and(|since| since >= time_ms);
         let first = self.spans.iter().rev().take_while(is_newer).last()?;
         Some(Position::new(first.ledger, first.first))
     }
 
-    /// By when an entry was stored, milliseconds since 1970, if that is known.
+    /// An upper bound on an entry's store time (Unix milliseconds), if known.
     pub fn stored_by(&self, position: Position) -> Option<u64> {
         Some(self.span_of(position)?.stored_by_ms).filter(|stored_by_ms| *stored_by_ms > 0)
     }
 
-    /// When an entry was stored, milliseconds since 1970, if it is known; by less than a second too early.
+    /// An entry's store time (Unix milliseconds), if known. May be up to a second early.
     pub fn store_time_ms(&self, position: Position) -> Option<u64> {
         let span = self.span_of(position)?;
         span.since_ms.filter(|_| span.until_ms == span.since_ms)
     }
 
-    /// The same of one that lies among others of other times: as if all of them had come evenly.
+    /// An entry's store time, interpolated within its span.
     pub fn estimated_store_time_ms(&self, position: Position) -> Option<u64> {
         self.span_of(position)?
             .estimated_store_time_ms(position.entry)

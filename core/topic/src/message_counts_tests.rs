@@ -10,13 +10,13 @@ fn counts(entries: impl Iterator<Item = (u32, u64)>) -> MessageCounts {
 
 #[test]
 fn spans_are_bounded_and_total_is_exact() {
-    // A second between two entries, which have one to seven messages.
+    // One entry per second, with one to seven messages each.
     let all = 20_000;
     let counts = counts((0..all).map(|n| ((n % 7 + 1) as u32, n * 1000)));
     assert!(counts.spans.len() <= SPANS_MAX, "{}", counts.spans.len());
     let sum: u64 = (0..all).map(|n| n % 7 + 1).sum();
     assert_eq!(counts.count(1, 0, all as i64 - 1), Count::exact(sum));
-    // The newest are known one by one.
+    // The newest entries have exact counts.
     let last = all as i64 - 1;
     let newest: u64 = (all - 3..all).map(|n| n % 7 + 1).sum();
     assert_eq!(counts.count(1, last - 2, last), Count::exact(newest));
@@ -48,7 +48,7 @@ fn trimmed_spans_are_dropped() {
     assert_eq!(counts.count(2, 0, 0), Count::exact(5));
 }
 
-/// Ten thousand busy topics would otherwise remember hours that nobody asks for.
+/// Otherwise ten thousand busy topics would each keep hours of unused history.
 #[test]
 fn acknowledged_spans_are_dropped() {
     let mut counts = counts((0..500).map(|n| (2, n * 1000)));
@@ -58,15 +58,19 @@ fn acknowledged_spans_are_dropped() {
     assert!(counts.spans.capacity() < 400);
     assert_eq!(counts.count(1, 401, 499), Count::exact(198));
     counts.on_mark_delete(Position::new(1, 499));
-    assert_eq!(counts.spans.len(), SAMPLE_SPANS, "to guess from");
+    assert_eq!(
+        counts.spans.len(),
+        SAMPLE_SPANS,
+        "kept as a sample for estimates"
+    );
     assert_eq!(
         counts.count(1, 0, 9),
         Count::estimated(20),
-        "somebody went back"
+        "estimated after a backward seek"
     );
 }
 
-/// Spans of different ledgers never become one, and those of the newest still do.
+/// Spans of different ledgers never merge, but those within the newest ledger still do.
 #[test]
 fn spans_still_merge_with_many_ledgers() {
     let mut counts = MessageCounts::default();
@@ -82,7 +86,7 @@ fn spans_still_merge_with_many_ledgers() {
     assert_eq!(counts.count(2000, 0, 4999), Count::exact(10_000));
 }
 
-/// They would stand alone, and the room is for what is stored now.
+/// Each would need its own span, and that capacity is reserved for new entries.
 #[test]
 fn isolated_recounted_spans_are_bounded() {
     let mut counts = MessageCounts::default();
@@ -97,7 +101,8 @@ fn isolated_recounted_spans_are_bounded() {
     assert_eq!(counts.count(1, 0, 0), Count::exact(3));
 }
 
-/// An hour at a message a second: old ones lie together, and are told apart by their numbers.
+/// One message per second for an hour: old spans are merged, and times are interpolated by entry
+/// id.
 #[test]
 fn store_time_is_interpolated_in_merged_spans() {
     let counts = counts((0..3600).map(|n| (1, n * 1000)));
@@ -115,11 +120,11 @@ fn store_time_is_interpolated_in_merged_spans() {
     assert_eq!(
         counts.store_time_ms(Position::new(1, 2400)),
         None,
-        "whoever wants to know reads it"
+        "the exact time requires reading the entry"
     );
 }
 
-/// Messages expire by this time.
+/// Message expiry relies on this bound.
 #[test]
 fn recount_preserves_store_time_upper_bound() {
     const HOUR_MS: u64 = 3_600_000;

@@ -1,13 +1,13 @@
-//! How many messages an entry has on average, as Pulsar reckons it (`avgMessagesPerEntry`): whatever a consumer is given
-//! together counts a tenth, what came before it the rest.
+//! Pulsar's `avgMessagesPerEntry`: an exponential moving average in which each dispatch has a
+//! weight of 0.1.
 
 use hulse_model::Instant;
 
-/// Of one consumer.
+/// The average for one consumer.
 #[derive(Debug, Default)]
 pub(crate) struct MessagesPerEntry {
     previous: f64,
-    /// What it was given last, all at one moment: entries and messages.
+    /// The latest dispatch: instant, entries and messages.
     last: (Instant, u32, u32),
 }
 
@@ -21,7 +21,7 @@ impl MessagesPerEntry {
         self.last.2 = self.last.2.saturating_add(messages);
     }
 
-    /// 0: nothing was given yet.
+    /// Returns 0 before the first delivery.
     pub fn average(&self) -> f64 {
         let (_, entries, messages) = self.last;
         let last = f64::from(messages) / f64::from(entries.max(1));

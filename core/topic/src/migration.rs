@@ -1,5 +1,5 @@
-//! The topic is in another cluster now. Who publishes is sent there at once, who consumes when everything that is here is
-//! acknowledged. Nothing of the topic changes by that: if it comes back, it is as it was.
+//! Topic migration to another cluster. Producers are redirected immediately, consumers once their
+//! backlog is acknowledged. The topic's data is unchanged, so the migration can be reverted.
 
 use crate::Topic;
 use crate::admission_queue::{AdmissionRequest, PendingAdmission, WaitsFor};
@@ -10,12 +10,12 @@ use hulse_events::{AddConsumer, ErrorCode, InitialPosition, MigratedClient, Sess
 use hulse_model::SessionId;
 
 impl Topic {
-    /// Whether a missing topic is made on use: not here, if it belongs there.
+    /// Whether a missing topic is created on use. A migrated topic is not.
     pub(crate) fn allows_auto_creation(&self) -> bool {
         self.settings.auto_create_topics && self.settings.migrated_to.is_none()
     }
 
-    /// Says where the topic is, if it is not here.
+    /// Sends the new cluster's address if the topic has migrated.
     pub(crate) fn notify_migrated(
         &self,
         session: SessionId,
@@ -27,7 +27,8 @@ impl Topic {
         }
     }
 
-    /// Who publishes goes when what he has published is answered; who waits to publish, at once.
+    /// Redirects connected producers once their publishes complete, and pending producers
+    /// immediately.
     pub(crate) fn redirect_producers(&mut self, ctx: &mut Context<'_>) {
         if self.settings.migrated_to.is_none() {
             return;
@@ -42,9 +43,9 @@ impl Topic {
         self.disconnect_producers_gracefully(ctx);
     }
 
-    /// Consumers of subscriptions that have nothing left here.
+    /// Redirects the consumers of subscriptions without a backlog.
     pub(crate) fn redirect_caught_up_consumers(&mut self, ctx: &mut Context<'_>) {
-        // What is on its way to the log is theirs too.
+        // Appends in flight will add to the backlog.
         let is_settled = self.phase == Phase::Ready && self.producers.pending_appends.is_empty();
         if self.settings.migrated_to.is_none() || !is_settled {
             return;
@@ -67,7 +68,8 @@ impl Topic {
         self.remove_consumers(&client_keys, ctx);
     }
 
-    /// The topic was never here: who wants to use it is sent on. Who looks after it is told that it is missing.
+    /// Redirects pending clients of a topic that does not exist here. Admin operations fail with
+    /// "not found" instead.
     pub(crate) fn redirect_pending_admissions(&mut self, ctx: &mut Context<'_>) {
         if self.settings.migrated_to.is_none() {
             return;
@@ -79,8 +81,8 @@ impl Topic {
         }
     }
 
-    /// `Expectation:` Pulsar leaves the request without an answer, and the clients of Java and Go then wait for it until it
-    /// times out. An error after which they try again makes them go at once.
+    /// `Expectation:` Pulsar leaves the request unanswered, and the Java and Go clients wait until
+    /// it times out. A retriable error makes them move immediately.
     pub(crate) fn redirect(&self, pending: PendingAdmission, ctx: &mut Context<'_>) {
         if let Some(request_id) = pending.request_id() {
             self.notify_migrated(pending.session, MigratedClient::Pending(request_id), ctx);
@@ -103,7 +105,7 @@ impl Topic {
         self.redirect(pending, ctx);
     }
 
-    /// Whether a subscription would be made here only to find that everything new is elsewhere.
+    /// Whether the topic has migrated and the new subscription would have nothing to read here.
     pub(crate) fn should_redirect_new_subscription(&self, add: &AddConsumer) -> bool {
         let is_new = !self.subscriptions.contains_key(add.subscription.as_str());
         let wants_new = add.durable
@@ -112,7 +114,7 @@ impl Topic {
         self.settings.migrated_to.is_some() && is_new && (wants_new || self.entry_ranges.is_empty())
     }
 
-    /// Whether a consumer of that subscription would find nothing here, and more elsewhere.
+    /// Whether the topic has migrated and the subscription has nothing left to read here.
     pub(crate) fn should_redirect_subscription(&self, subscription: &str) -> bool {
         let found = self.subscriptions.get(subscription);
         self.settings.migrated_to.is_some()
@@ -122,7 +124,7 @@ impl Topic {
 }
 
 impl Subscription {
-    /// Everything is acknowledged, and that is on disk.
+    /// Whether everything is acknowledged and the cursor is persisted.
     fn is_caught_up(&self, view: &TopicView<'_>) -> bool {
         let is_quiet = self.is_ready() && self.seek.is_none() && self.deletion.is_none();
         let is_saved = !self.cursor.is_dirty() && !self.persistence.is_in_flight();

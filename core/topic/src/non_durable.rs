@@ -1,5 +1,5 @@
-//! Subscriptions in memory only, which is how readers read: they hold nothing back from being trimmed, are never
-//! saved, and vanish with their last consumer.
+//! Non-durable subscriptions, as used by readers. They do not prevent trimming, are never persisted
+//! and are removed with their last consumer.
 
 use crate::Topic;
 use crate::context::Context;
@@ -11,7 +11,7 @@ use hulse_model::Position;
 use std::sync::Arc;
 
 impl Topic {
-    /// Makes a subscription in memory; false if there are too many.
+    /// Returns false if the subscription limit is reached.
     pub(crate) fn create_non_durable(&mut self, add: &AddConsumer, ctx: &mut Context<'_>) -> bool {
         if self.has_too_many_subscriptions() {
             return false;
@@ -36,8 +36,8 @@ impl Topic {
         true
     }
 
-    /// A subscription in memory is nothing without consumers. One that its own seek has disconnected is kept for a
-    /// while: a client comes back to where it wanted to be.
+    /// Removes a non-durable subscription without consumers. After a seek it is kept for a while,
+    /// so that the client can reconnect at the new position.
     pub(crate) fn remove_unused_non_durable(&mut self, name: &str, ctx: &mut Context<'_>) {
         let Some(subscription) = self.subscriptions.get(name) else {
             return;
@@ -52,8 +52,9 @@ impl Topic {
     }
 }
 
-/// Where a reader's mark stands, as in Pulsar: a named entry is read again (the client drops what it has had of it),
-/// entry -1 means "from the first of that ledger on", beyond the end counts the initial position.
+/// A reader's initial mark-delete position, as in Pulsar. The start entry is included (the client
+/// drops what it has already seen), entry -1 means the start of that ledger, and a start past the
+/// end falls back to the initial position.
 fn initial_mark_delete(
     start: Option<Position>,
     initial: InitialPosition,

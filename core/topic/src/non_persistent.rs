@@ -1,8 +1,10 @@
-//! Non-persistent topics: messages pass through to whoever can take them at that moment, and are kept nowhere.
+//! Non-persistent topics: messages go to the consumers available at that instant and are never
+//! stored.
 //!
-//! Producers, consumers and subscriptions are admitted as on any topic. There is no log behind it, though: opening asks
-//! only whether the namespace exists, subscriptions live in memory as long as their consumers do, an epoch as long as the
-//! topic. A message that nobody has permits for is dropped and counted; acks, seeks and redelivery have no effect.
+//! Admission works as on any topic, but there is no log. Opening only checks that the namespace
+//! exists, subscriptions last as long as their consumers, and the epoch as long as the topic. A
+//! message without an available consumer is dropped and counted. Acks, seeks and redelivery
+//! requests have no effect.
 
 use crate::Topic;
 use crate::context::{Caller, ClientKey, Context, broker_error};
@@ -15,28 +17,27 @@ use hulse_events::{
 };
 use hulse_model::{Domain, Position};
 
-/// Where every message of a non-persistent topic lies, as its clients are told.
+/// The position reported to clients for every non-persistent message.
 const PLACEHOLDER_POSITION: Position = Position {
     ledger: 0,
     entry: 0,
 };
 
-/// What became of a message at a subscription.
+/// The result of dispatching a message to one subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DispatchOutcome {
-    /// It was delivered, or is none for consumers.
+    /// Delivered, or not meant for consumers.
     Handled,
-    /// Nobody could take it.
+    /// No consumer was available.
     Dropped,
 }
 
 impl Topic {
-    /// Its messages are kept nowhere.
     pub(crate) fn is_non_persistent(&self) -> bool {
         self.name.domain() == Domain::NonPersistent
     }
 
-    /// What whoever comes is told where the operator wants no topics of this domain. Pulsar says the same of both.
+    /// The error if this topic's domain is disabled. Pulsar uses the same text for both domains.
     pub(crate) fn domain_disabled_error(&self) -> Option<BrokerError> {
         let served = match self.name.domain() {
             Domain::Persistent => self.settings.persistent_enabled,
@@ -46,8 +47,8 @@ impl Topic {
         (!served).then(|| broker_error(ErrorCode::NotAllowedError, text))
     }
 
-    /// Whether a non-persistent topic is there: as long as it has producers or consumers. One that was made by hand waits a
-    /// while for them.
+    /// Whether this is a non-persistent topic that currently exists: it has producers or consumers,
+    /// or was explicitly created and has not timed out.
     #[must_use]
     pub fn is_live_non_persistent(&self) -> bool {
         self.is_non_persistent()
@@ -57,22 +58,21 @@ impl Topic {
                 || !self.subscriptions.is_empty())
     }
 
-    /// SENDs of a producer were dropped on its connection.
+    /// Counts messages that the producer's connection dropped.
     pub(crate) fn count_dropped(&mut self, client_key: ClientKey, messages: u64) {
         if let Some(producer) = self.producers.get_mut(client_key) {
             producer.messages_dropped += messages;
         }
     }
 
-    /// In place of opening a log, or before: does the namespace exist, and how many partitions has the topic that this
-    /// is one of?
+    /// Looks up the namespace and the partition count, before or instead of opening the log.
     pub(crate) fn check_existence(&mut self, ctx: &mut Context<'_>) {
         let op_id = ctx.next_op_id();
         self.existence_check = Some(op_id);
         ctx.send_log_request(LogRequest::Find { op_id });
     }
 
-    /// That is known; or the answer is for somebody else.
+    /// Continues opening. Ignores replies to other lookups.
     pub(crate) fn on_existence_checked(
         &mut self,
         op_id: u64,
@@ -110,8 +110,9 @@ impl Topic {
         }
     }
 
-    /// A partition of a topic that has so many may always be made, one beyond never. One whose topic is not known, as any
-    /// other topic; but not a non-persistent one (both as in Pulsar).
+    /// A partition may be created exactly if its index is below the partition count. Without
+    /// partition metadata it is treated like any topic, except that a non-persistent one is never
+    /// created (both as in Pulsar).
     fn may_be_created(&self, existence: &TopicExistence, may_create: bool) -> bool {
         if self.deletion.is_some() {
             return self.is_non_persistent();
@@ -123,7 +124,7 @@ impl Topic {
         }
     }
 
-    /// SEND came: the receipt goes at once, the message to each subscription.
+    /// Handles SEND: sends the receipt immediately and dispatches to each subscription.
     pub(crate) fn publish_non_persistent(
         &mut self,
         client_key: ClientKey,
@@ -160,7 +161,7 @@ impl Topic {
         }
     }
 
-    /// What a consumer asks of a subscription means less here: there is nothing to begin at, and nothing is kept.
+    /// Clears the SUBSCRIBE options that do not apply if the topic is non-persistent.
     pub(crate) fn adapt_for_non_persistent(&self, add: &mut AddConsumer) {
         if self.is_non_persistent() {
             add.durable = false;
@@ -170,7 +171,7 @@ impl Topic {
         }
     }
 
-    /// SEEK came, and has no effect here.
+    /// Confirms a SEEK without doing anything.
     pub(crate) fn ignore_seek(&self, caller: Caller, ctx: &mut Context<'_>) {
         let (session, consumer_id) = caller.client_key;
         match self.consumers.contains_key(&caller.client_key) {
@@ -185,7 +186,7 @@ impl Topic {
         }
     }
 
-    /// There is no last message. The text is Pulsar's, which has no other for it.
+    /// There is no last message. The misleading text is the one Pulsar returns.
     pub(crate) fn reject_last_message_id(&self, caller: Caller, ctx: &mut Context<'_>) {
         match self.consumers.contains_key(&caller.client_key) {
             true => {
@@ -198,7 +199,7 @@ impl Topic {
 }
 
 impl Subscription {
-    /// Gives an entry to whose turn it is, if somebody can take it.
+    /// Delivers an entry to the selected consumer, if one is available.
     fn dispatch_non_persistent(
         &mut self,
         entry: &Bytes,

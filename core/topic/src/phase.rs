@@ -1,4 +1,4 @@
-//! From asleep to open and back: when the log is opened and closed, and what happens to who waits.
+//! Loading and unloading: opens and closes the log and resolves the requests that wait for it.
 
 use crate::Topic;
 use crate::admission_queue::{AdmissionQueue, WaitsFor};
@@ -19,23 +19,23 @@ use hulse_events::{ErrorCode, LogError, LogRequest, SavedCursor, SessionEvent};
 use hulse_model::{ConsumerId, Instant, Position};
 use std::collections::BTreeMap;
 
-/// How far the topic's log is.
+/// The state of the topic's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// Closed.
     Unloaded,
-    /// Asked to open.
+    /// An open request is in flight.
     Opening { create: bool, since: Instant },
     /// Open.
     Ready,
     /// Open; cursors are being saved before it is closed.
     Draining,
-    /// Asked to close.
+    /// A close or delete request is in flight.
     Closing,
 }
 
 impl Topic {
-    /// Whether somebody new can be admitted now. A topic that was about to sleep stays awake.
+    /// Returns whether clients can be admitted now. Cancels an idle unload that is still draining.
     pub(crate) fn ensure_ready(&mut self, ctx: &mut Context<'_>) -> bool {
         if self.phase == Phase::Draining && !self.shutting_down && self.unloading.is_empty() {
             self.phase = Phase::Ready;
@@ -56,7 +56,7 @@ impl Topic {
         self.shutting_down
     }
 
-    /// Opens the log, if it is closed and somebody waits for it. Nobody waits for one that was shut down.
+    /// Opens a closed log if requests are queued. During shutdown, rejects them instead.
     pub(crate) fn open_if_needed(&mut self, ctx: &mut Context<'_>) {
         if self.shutting_down {
             self.reject_pending_admissions(
@@ -86,7 +86,7 @@ impl Topic {
         }
     }
 
-    /// The log is open.
+    /// Restores the topic's state from the opened log and admits queued requests.
     pub(crate) fn on_log_opened(
         &mut self,
         entry_ranges: Vec<(i64, i64)>,
@@ -143,8 +143,8 @@ impl Topic {
         }
     }
 
-    /// A cursor as it was saved. One that is damaged begins at what is left of it, or at the first entry: better twice
-    /// than never.
+    /// Restores a subscription from its saved cursor. A damaged cursor resumes from its intact part
+    /// or from the first entry, preferring duplicates to loss.
     fn restore_subscription(
         &self,
         saved: &SavedCursor,
@@ -155,8 +155,9 @@ impl Topic {
             Ok(mut cursor) => {
                 if let Some(reason) = lost {
                     ctx.report(format!(
-                        "{}: subscription '{}': its newest acknowledgements are lost ({reason}); it begins again after \
-                         {}, and what was acknowledged since then comes again",
+                        "{}: subscription '{}': the latest acknowledgements are lost ({reason}); \
+                         resuming after {}, so messages acknowledged since then will be \
+                         redelivered",
                         self.name,
                         saved.name,
                         cursor.mark_delete()
@@ -167,7 +168,7 @@ impl Topic {
             }
             Err(_) if lost.is_some() && saved.snapshot.is_empty() => {
                 ctx.report(format!(
-                    "{}: subscription '{}': its acknowledgements are lost ({}); it begins again at the first entry",
+                    "{}: subscription '{}': all acknowledgements are lost ({}); restarting at the first entry",
                     self.name,
                     saved.name,
                     lost.unwrap_or_default()
@@ -179,7 +180,7 @@ impl Topic {
             Err(error @ CursorError::Version { .. }) => return Err(error),
             Err(error) => {
                 ctx.report(format!(
-                    "{}: subscription '{}': {error}; it begins again at the first entry",
+                    "{}: subscription '{}': {error}; restarting at the first entry",
                     self.name, saved.name
                 ));
                 let mut cursor = Cursor::at(self.entry_ranges.start());
@@ -199,7 +200,7 @@ impl Topic {
         Ok(subscription)
     }
 
-    /// A newer version has been here, or what is stored makes no sense: nothing is touched.
+    /// Closes the log unmodified, because its data is invalid or was written by a newer version.
     fn abort_open(&mut self, problem: &str, ctx: &mut Context<'_>) {
         let text = format!("{}: {problem}", self.name);
         self.subscriptions.clear();
@@ -209,7 +210,6 @@ impl Topic {
         ctx.send_log_request(LogRequest::Close);
     }
 
-    /// The log could not be opened.
     pub(crate) fn on_open_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let Phase::Opening { create, .. } = self.phase else {
             return;
@@ -231,7 +231,7 @@ impl Topic {
             .iter()
             .any(|pending| pending.is_create_request());
         if missing && !create && (is_explicit || self.allows_auto_creation()) {
-            // Who may create the topic has come meanwhile, and shall have it.
+            // A request that may create the topic may have arrived meanwhile, so retry for it.
             for pending in self.admission_queue.take(|pending| !pending.may_create()) {
                 pending.reject(ErrorCode::TopicNotFound, &error.to_string(), ctx);
             }
@@ -256,7 +256,7 @@ impl Topic {
         self.reject_pending_admissions(code, &error.to_string(), ctx);
     }
 
-    /// A record of a cursor is on disk, or not.
+    /// Handles the result of a cursor write.
     pub(crate) fn on_cursor_saved(
         &mut self,
         op_id: u64,
@@ -264,7 +264,7 @@ impl Topic {
         result: Result<(), LogError>,
         ctx: &mut Context<'_>,
     ) {
-        // An older answer is of a log that was lost.
+        // Older replies belong to a log that was lost.
         let known = self
             .subscriptions
             .get(name)
@@ -284,27 +284,28 @@ impl Topic {
                 pending.reject(ErrorCode::PersistenceError, &text, ctx);
             }
             ctx.report(text);
-            // The log may have been told of what it would have needed.
+            // The failed subscription may have moved the trim position back.
             return self.update_trim_position(ctx);
         }
         self.with_subscription(name, ctx, |subscription, view, ctx| {
             subscription.on_cursor_saved(op_id, result, view, ctx)
         });
         self.retry_admissions_if_unfenced(name, ctx);
-        // Also where no mark moved, or nothing was saved: a seek back that waited for this record begins with its
-        // answer, and wants again what the log was told that nobody needs.
+        // Needed even if the write failed or moved nothing: this reply may start a queued backward
+        // seek, which needs entries that the log was allowed to trim.
         self.update_trim_position(ctx);
         if self
             .backlog_start()
             .is_some_and(|mark_delete| mark_delete < self.entry_ranges.end())
         {
-            // It may be old: whoever went back, or begins at the first entry, is held to the same terms.
+            // A backward seek or a new subscription at Earliest may have exposed old entries to the
+            // TTL and quota.
             self.schedule_expiry_check(ctx);
             self.schedule_backlog_check(ctx);
         }
     }
 
-    /// Notes since when nobody is here.
+    /// Tracks since when the topic has been idle.
     pub(crate) fn update_idle_state(&mut self, ctx: &Context<'_>) {
         let idle = self.phase == Phase::Ready
             && self.producers.is_empty()
@@ -326,22 +327,23 @@ impl Topic {
         };
     }
 
-    /// A reader that was sent away by its seek is about to come back to where it went.
+    /// Whether a reader disconnected by its own seek is expected to reconnect.
     fn waits_for_readers(&self) -> bool {
         let mut subscriptions = self.subscriptions.values();
         subscriptions.any(|subscription| subscription.reconnect_deadline.is_some())
     }
 
-    /// Most topics are at rest most of the time, and an emptied tree keeps room for eleven.
+    /// Most topics are idle most of the time, and an emptied `BTreeMap` keeps a node for eleven
+    /// elements.
     fn release_memory(&mut self) {
         self.producers.release_memory();
         self.lookups = BTreeMap::new();
         self.admission_queue = AdmissionQueue::default();
     }
 
-    /// When it will sleep if nobody comes.
+    /// When the topic will be unloaded if it stays idle.
     pub(crate) fn idle_deadline(&self) -> Option<Instant> {
-        // Asked after every input: mostly somebody is here, and there is nothing to find out.
+        // Called after every input, so return early in the usual case of a busy topic.
         let since = self.idle_since?;
         let timeout = match self.many_topics_loaded || !self.has_client_activity {
             true => self.settings.idle_timeout_under_pressure,
@@ -361,7 +363,7 @@ impl Topic {
             || self.few_topics_loaded && self.would_retain_partial_ledger()
     }
 
-    /// Whether there is a ledger that takes more entries, and would stay if it took none.
+    /// Whether unloading would seal a partly filled ledger that must then be retained.
     fn would_retain_partial_ledger(&self) -> bool {
         let last = self.entry_ranges.last();
         let is_needed = || self.trim_position() < last.unwrap_or(Position::EARLIEST);
@@ -376,7 +378,7 @@ impl Topic {
         }
     }
 
-    /// Saves what is unsaved; the log is closed when that is done.
+    /// Flushes unsaved state. The log is closed afterwards.
     pub(crate) fn drain(&mut self, ctx: &mut Context<'_>) {
         self.phase = Phase::Draining;
         for subscription in self.subscriptions.values_mut() {
@@ -387,7 +389,7 @@ impl Topic {
         self.drive_subscriptions(ctx);
     }
 
-    /// Closes the log when nothing is on its way to it.
+    /// Closes the log once no writes are in flight.
     pub(crate) fn close_if_drained(&mut self, ctx: &mut Context<'_>) {
         let drained = self.phase == Phase::Draining
             && self.producers.pending_appends.is_empty()
@@ -407,7 +409,7 @@ impl Topic {
         }
     }
 
-    /// The log is closed. `due`: when it is to be looked after, if nobody comes.
+    /// Handles the closed log. `due` is when it next needs maintenance if it stays unloaded.
     pub(crate) fn on_log_closed(&mut self, due: Option<Instant>, ctx: &mut Context<'_>) {
         if self.phase != Phase::Closing {
             return;
@@ -420,7 +422,7 @@ impl Topic {
         self.open_if_needed(ctx);
     }
 
-    /// Everybody is told to go elsewhere.
+    /// Disconnects all clients and starts closing the log.
     pub(crate) fn shut_down(&mut self, ctx: &mut Context<'_>) {
         self.shutting_down = true;
         self.reject_pending_admissions(
@@ -465,10 +467,10 @@ impl Topic {
         }
     }
 
-    /// The log belongs to somebody else now, or is beyond use.
+    /// Handles a log that was fenced by another owner or has become unusable.
     pub(crate) fn on_log_lost(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let text = format!(
-            "{}: the log was lost: {error}; clients are told to look the topic up again",
+            "{}: the topic log was lost: {error}; disconnecting clients so that they look the topic up again",
             self.name
         );
         ctx.report(text);
@@ -479,7 +481,7 @@ impl Topic {
         self.finish_deletion(Err(error.clone()), ctx);
     }
 
-    /// Nothing of what was known of the log counts any more.
+    /// Discards all state derived from the log and fails pending operations.
     pub(crate) fn clear_log_state(&mut self, ctx: &mut Context<'_>, reason: &str) {
         for subscription in self.subscriptions.values_mut() {
             subscription.persistence.fail_all(reason, ctx);

@@ -1,24 +1,25 @@
-//! Which parts of topics their next inputs will need, so that the processor fetches them side by side and not one after
-//! another. Only the first producer, subscription and consumer count: a topic with many has more to do than to wait for memory.
+//! CPU cache prefetching for upcoming inputs, so that the cache misses of several topics overlap.
+//! Only the first producer, subscription and consumer are prefetched: with many of them, memory
+//! latency no longer dominates.
 
 use crate::Topic;
 use hulse_collections::prefetch;
 
-/// Which side of a topic an input is about.
+/// The part of a topic's state that an input will touch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PrefetchScope {
     /// A publish.
     Producers,
-    /// What a consumer says.
+    /// A consumer command.
     Consumers,
-    /// An entry that is stored: it is confirmed and delivered.
+    /// A stored entry, which is both confirmed and dispatched.
     Both,
 }
 
 impl Topic {
-    /// These topics will have an input soon. A hint: it changes nothing.
+    /// Prefetches the state of topics that will soon handle an input. Only a performance hint.
     pub fn prefetch(topics: &[(&Topic, PrefetchScope)]) {
-        // Each round follows the pointers that the one before has asked for.
+        // Each pass follows the pointers prefetched by the previous one.
         topics.iter().for_each(|(topic, _)| prefetch(*topic));
         for (topic, scope) in topics {
             if *scope != PrefetchScope::Consumers {

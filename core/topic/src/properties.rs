@@ -1,4 +1,5 @@
-//! Properties that people give a topic. They are kept with its log, beside the epoch, which is the broker's own.
+//! User-defined topic properties. They are stored in the log's metadata next to internal ones such
+//! as the epoch.
 
 use crate::Topic;
 use crate::context::{Caller, Context, PendingOp};
@@ -6,25 +7,26 @@ use crate::dead_letter_retention::DEAD_LETTERS_PROPERTY;
 use crate::producers::exclusive::EPOCH_PROPERTY;
 use hulse_events::{AdminResult, ErrorCode, LogError, LogRequest};
 
-/// What all of them may weigh together, bytes: they are written anew with every change of the list of ledgers.
+/// Maximum total size. The properties are rewritten whenever the ledger list changes.
 const BYTES_MAX: usize = 256 * 1024;
 
-/// How the names begin that the broker keeps for itself: the log has marks of its own in the same place.
+/// Prefix of the internal properties that the broker and the log store in the same map.
 const RESERVED_PREFIX: &str = "hulse.";
 
-/// Properties to be kept, and some to be forgotten (`None`).
+/// Properties to set, or to remove (`None`).
 pub(crate) type PropertyChanges = Vec<(String, Option<String>)>;
 
-/// Whether the broker keeps this one itself, and tells it with the others: whoever copies a topic brings it along.
+/// Whether the broker maintains this property but lists it with the user's, so that a copy of a
+/// topic's properties includes it.
 #[must_use]
 pub fn is_broker_property(key: &str) -> bool {
     [EPOCH_PROPERTY, DEAD_LETTERS_PROPERTY].contains(&key)
 }
 
-/// Why these cannot be properties of a topic that has none yet; its names are looked at, and what they weigh together.
+/// Validates the names and total size of the properties of a new topic.
 ///
 /// # Errors
-/// What to tell whoever gives them.
+/// A user-facing message if a name is reserved or the size limit is exceeded.
 pub fn validate_topic_properties(changes: &[(String, Option<String>)]) -> Result<(), String> {
     validate_names(changes)?;
     validate_size(changes.iter().map(change_size).sum())
@@ -33,13 +35,15 @@ pub fn validate_topic_properties(changes: &[(String, Option<String>)]) -> Result
 fn validate_names(changes: &[(String, Option<String>)]) -> Result<(), String> {
     let is_reserved = |key: &str| key == EPOCH_PROPERTY || key.starts_with(RESERVED_PREFIX);
     let reserved = changes.iter().find(|(key, _)| is_reserved(key));
-    reserved.map_or(Ok(()), |(key, _)| Err(format!("{key} is the broker's own")))
+    reserved.map_or(Ok(()), |(key, _)| {
+        Err(format!("{key} is reserved for the broker"))
+    })
 }
 
 fn validate_size(bytes: usize) -> Result<(), String> {
     match bytes > BYTES_MAX {
         true => Err(format!(
-            "The properties of a topic may have {BYTES_MAX} bytes together"
+            "Topic properties must not exceed {BYTES_MAX} bytes in total"
         )),
         false => Ok(()),
     }
@@ -50,7 +54,7 @@ fn change_size((key, value): &(String, Option<String>)) -> usize {
 }
 
 impl Topic {
-    /// All of them.
+    /// Responds with all properties, including the epoch.
     pub(crate) fn get_properties(&self, caller: Caller, ctx: &mut Context<'_>) {
         let epoch = self.producers.exclusive.epoch;
         let epoch = epoch.map(|epoch| (EPOCH_PROPERTY.to_owned(), epoch.to_string()));
@@ -62,7 +66,7 @@ impl Topic {
         caller.respond(Ok(result), ctx);
     }
 
-    /// Answers when they are on disk.
+    /// Responds once the changes are persisted.
     pub(crate) fn change_properties(
         &mut self,
         caller: Caller,
@@ -82,7 +86,7 @@ impl Topic {
         ctx.send_log_request(LogRequest::SetProperties { op_id, changes });
     }
 
-    /// They are on disk, or not.
+    /// Handles the result of the properties write.
     pub(crate) fn on_properties_stored(
         &mut self,
         caller: Caller,
@@ -91,7 +95,7 @@ impl Topic {
         ctx: &mut Context<'_>,
     ) {
         if let Err(error) = result {
-            let text = format!("The properties of {} are not stored: {error}", self.name);
+            let text = format!("Failed to store the properties of {}: {error}", self.name);
             return caller.reject(ErrorCode::PersistenceError, text, ctx);
         }
         for (key, value) in changes {

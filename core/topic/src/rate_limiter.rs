@@ -1,13 +1,13 @@
-//! Keeping to a rate: what was done is counted after the fact, and what comes next waits until that is paid off.
+//! Rate limiting. Usage is charged after the fact, and further work waits until the debt is repaid.
 //!
-//! A limit is one moment: when everything so far is paid off. A period's worth may be done at once after a rest. So a
-//! limit costs nothing while nothing happens, and needs no tick.
+//! Each limit is a single instant: when all usage so far is repaid. After an idle time, a burst of
+//! one period's quota is allowed. An idle limiter costs nothing and needs no timer.
 
 use hulse_events::Rate;
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// What limits messages and bytes at once. Without limits it never waits.
+/// Limits both messages and bytes. Never blocks if the rate is unlimited.
 #[derive(Clone, Debug)]
 pub(crate) struct RateLimiter {
     rate: Rate,
@@ -15,7 +15,7 @@ pub(crate) struct RateLimiter {
     bytes: Limit,
 }
 
-/// When what was done is paid off.
+/// The instant at which past usage is repaid.
 #[derive(Clone, Copy, Debug, Default)]
 struct Limit {
     available_at: Instant,
@@ -36,19 +36,19 @@ impl RateLimiter {
         }
     }
 
-    /// From now on another rate holds; debts at the old one are forgotten.
+    /// Changes the rate and discards debt from the old one.
     pub fn set_rate(&mut self, rate: Rate) {
         if self.rate != rate {
             *self = RateLimiter::new(rate);
         }
     }
 
-    /// Whether anything ever waits.
+    /// Whether any limit is set.
     pub fn is_limited(&self) -> bool {
         self.rate.messages > 0 || self.rate.bytes > 0
     }
 
-    /// So much was done.
+    /// Charges for completed work.
     pub fn consume(&mut self, messages: u64, bytes: u64, now: Instant) {
         let period = self.rate.period;
         self.messages
@@ -56,13 +56,13 @@ impl RateLimiter {
         self.bytes.consume(bytes, self.rate.bytes, period, now);
     }
 
-    /// Until when to wait; `None`: go on.
+    /// When work may resume; `None` if it may proceed now.
     pub fn blocked_until(&self, now: Instant) -> Option<Instant> {
         let until = self.messages.available_at.max(self.bytes.available_at);
         (until > now).then_some(until)
     }
 
-    /// Whether it would be as good as new.
+    /// Whether the full burst is available again.
     pub fn is_replenished(&self, now: Instant) -> bool {
         let available_at = self.messages.available_at.max(self.bytes.available_at);
         available_at.after(self.rate.period) <= now
@@ -70,7 +70,7 @@ impl RateLimiter {
 }
 
 impl Limit {
-    /// `rate` 0: there is no limit.
+    /// A `rate` of 0 means unlimited.
     fn consume(&mut self, amount: u64, rate: u64, period: Duration, now: Instant) {
         if rate == 0 {
             return;

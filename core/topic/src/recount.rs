@@ -1,8 +1,9 @@
-//! Counts the messages that lag can only guess: somebody wants to know, so their entries are read once more. With them comes to
-//! light which of them wait for a time that they name.
+//! Re-reads entries on request to replace lag estimates with exact message counts. The same reads
+//! discover delayed messages.
 //!
-//! What is read is what lag looks at and nobody remembers one by one: mostly the end of a ledger that a dead process left open,
-//! and ledgers that are acknowledged in part. It is read in pieces, between which everything else goes on.
+//! Only entries that affect lag and have no per-entry count are read: mostly the tail of a ledger
+//! left open by a crash, and partly acknowledged ledgers. They are read in batches, interleaved
+//! with other work.
 
 use crate::Topic;
 use crate::context::{Caller, Context, PendingOp};
@@ -20,21 +21,21 @@ use std::time::Duration;
 const READ_ENTRIES_MAX: u32 = 1000;
 const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
 
-/// Somebody waits for it. What is read by then is known when he asks again.
+/// Limits how long the caller waits. Counts read so far are kept for the next request.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A count under way.
+/// A recount in progress.
 #[derive(Debug)]
 pub(crate) struct Recount {
-    /// Whoever asks meanwhile waits for the same.
+    /// Concurrent requests share one recount.
     pub callers: Vec<Caller>,
     deadline: Instant,
-    /// What has to be read. The first one is.
+    /// Ranges still to be read. The first is being read.
     runs: VecDeque<Run>,
 }
 
 impl Topic {
-    /// Reads what is guessed, then says that it is done.
+    /// Reads the entries with estimated counts, then responds to the caller.
     pub(crate) fn start_recount(&mut self, caller: Caller, ctx: &mut Context<'_>) {
         let mut pending_ops = ctx.shared.pending_ops.values_mut();
         let in_flight = pending_ops.find_map(|op| match op {
@@ -73,7 +74,8 @@ impl Topic {
             .insert(op_id, PendingOp::Recount(recount));
     }
 
-    /// Some of them. What cannot be read counts as one message, as it does for those who skip it.
+    /// Handles one batch of entries. An unreadable entry counts as one message, as it does when
+    /// skipped.
     pub(crate) fn on_recount_read(
         &mut self,
         mut recount: Box<Recount>,
@@ -86,7 +88,7 @@ impl Topic {
         let found = entries.iter().map(|entry| entry.position);
         let last = found.chain(damaged.iter().copied()).max();
         if let Some(run) = recount.runs.pop_front()
-            // Otherwise its ledger has gone meanwhile, or the disk does not answer.
+            // Otherwise the ledger has been trimmed or the read failed.
             && let Some(last) = last.filter(|last| last.ledger == run.ledger && last.entry >= run.first)
         {
             let mut batch_sizes = vec![1; (last.entry - run.first) as usize + 1];
@@ -113,7 +115,7 @@ impl Topic {
         Topic::continue_recount(recount, ctx);
     }
 
-    /// What is guessed, and what may wait for its time without anybody knowing.
+    /// Ranges with estimated counts, and ranges that may contain unindexed delayed messages.
     fn runs_to_count(&self, now: WallTime) -> VecDeque<Run> {
         let mut runs = self.estimated_runs();
         let all = self.subscriptions.values();
@@ -137,8 +139,8 @@ impl Topic {
         runs
     }
 
-    /// The entries of which some subscription's lag has only a guess, and what lies between them where that is little: one
-    /// read for many, and one place to remember them.
+    /// Ranges that are estimated in any subscription's lag. Nearby ranges are merged to save reads
+    /// and spans.
     fn estimated_runs(&self) -> VecDeque<Run> {
         let all = self.subscriptions.values();
         let mut found: Vec<Run> = all
@@ -179,7 +181,7 @@ impl Subscription {
     ) -> impl Iterator<Item = Run> + 'a {
         let holes = |after| self.cursor.holes_after(entry_ranges, after).take(HOLES_MAX);
         let mark_delete = self.cursor.mark_delete();
-        // Where one consumer has it all, lag tells what he has from what he has not.
+        // With a single active consumer, lag separates delivered from undelivered entries.
         let held =
             (!self.is_individual_ack_mode()).then(|| holes(self.delivered_to().max(mark_delete)));
         let partly = self.cursor.partially_acked(mark_delete).take(HOLES_MAX);

@@ -1,4 +1,5 @@
-//! REDELIVER_UNACKNOWLEDGED_MESSAGES: Shared and Key_Shared replay what the consumer holds, the others begin again after the mark.
+//! REDELIVER_UNACKNOWLEDGED_MESSAGES: Shared and Key_Shared replay the consumer's pending acks;
+//! Exclusive and Failover rewind to the mark-delete position.
 
 use crate::TopicSettings;
 use crate::context::ClientKey;
@@ -6,8 +7,9 @@ use crate::subscription::Subscription;
 use hulse_model::{Instant, Position};
 
 impl Subscription {
-    /// A consumer wants entries again: the named ones, or (none named, or of the other types) all that are not acknowledged.
-    /// No permits are given back: the client grants anew what it threw away.
+    /// Redelivers `positions`, or all unacknowledged entries if it is empty or the type is
+    /// Exclusive or Failover. Permits are not refunded: the client grants new ones for the messages
+    /// it discarded.
     pub fn redeliver(
         &mut self,
         client_key: ClientKey,
@@ -26,7 +28,8 @@ impl Subscription {
         let Some(consumer) = self.consumer(client_key) else {
             return;
         };
-        // Expectation: a client counts its epoch up with each request and drops messages of older epochs.
+        // Expectation: a client increments its epoch with each request and drops messages from
+        // older epochs.
         if epoch < consumer.epoch && epoch.is_some() {
             return;
         }

@@ -1,6 +1,6 @@
-//! SEEK: a subscription goes elsewhere. Its consumers are disconnected, what they held is forgotten; nobody is
-//! delivered anything and nobody new is let in until the new position is on disk. A failure, or a crash, leaves the
-//! old position or the new one, never a mix.
+//! SEEK resets a subscription's cursor. Its consumers are disconnected and their pending acks
+//! discarded. Delivery and admission pause until the new position is persisted. A failure or crash
+//! leaves either the old or the new position, never a mix.
 
 use crate::Topic;
 use crate::admission_queue::WaitsFor;
@@ -14,37 +14,37 @@ use hulse_events::{
 };
 use hulse_model::{AckSet, Instant, Position};
 
-/// A seek under way.
+/// A seek in progress.
 #[derive(Debug)]
 pub(crate) struct Seek {
-    /// `None`: a SUBSCRIBE that starts by time, which goes on either way.
+    /// `None` for a SUBSCRIBE with a start rollback, which proceeds whatever the result.
     caller: Option<Caller>,
-    /// Pulsar says so in its errors.
+    /// Selects Pulsar's error text.
     by_time: bool,
     stage: Stage,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Entries are looked at; consumers do not notice.
+    /// Searching by publish time. Consumers are not affected yet.
     Searching(TimeSearch),
-    /// It is known where to; its consumers are to be disconnected.
+    /// The target is known, and consumers must be disconnected.
     Found(Position, Option<AckSet>),
-    /// They are; a record under way is waited for.
+    /// Consumers are disconnected. Waits for any cursor write in flight.
     Resetting(Position, Option<AckSet>),
-    /// The new position is on its way to disk; this is the old one.
+    /// The new position is being written. Holds the old cursor for rollback.
     Saving(Box<Cursor>),
 }
 
 impl Seek {
-    /// Says no to who asked.
+    /// Responds to the caller with an error.
     pub fn reject(self, reason: &str, ctx: &mut Context<'_>) {
         if let Some(caller) = self.caller {
             caller.reject(ErrorCode::UnknownError, text(self.by_time, reason), ctx);
         }
     }
 
-    /// The old position is fitted to what was trimmed, too.
+    /// Applies a trim to the rollback cursor.
     pub fn clamp(&mut self, entry_ranges: &EntryRanges) {
         if let Stage::Saving(before) = &mut self.stage {
             before.clamp(entry_ranges);
@@ -56,7 +56,7 @@ impl Seek {
     }
 }
 
-/// An error as Pulsar words it.
+/// Formats an error as Pulsar does.
 fn text(by_time: bool, reason: &str) -> String {
     match by_time {
         true => format!("Reset subscription to publish time error: {reason}"),
@@ -65,7 +65,7 @@ fn text(by_time: bool, reason: &str) -> String {
 }
 
 impl Topic {
-    /// SEEK came.
+    /// Handles SEEK.
     pub(crate) fn handle_seek(
         &mut self,
         caller: Caller,
@@ -78,7 +78,7 @@ impl Topic {
         self.start_seek(&name, Some(caller), target, ctx);
     }
 
-    /// Begins a seek; a second one at a time is refused.
+    /// Starts a seek. A concurrent second seek is rejected.
     pub(crate) fn start_seek(
         &mut self,
         name: &str,
@@ -92,7 +92,6 @@ impl Topic {
         self.continue_seek(name, ctx);
     }
 
-    /// A read that a search asked for was answered.
     pub(crate) fn on_seek_search_read(
         &mut self,
         name: &str,
@@ -106,7 +105,7 @@ impl Topic {
         self.continue_seek(name, ctx);
     }
 
-    /// Disconnects who has to go once it is known where to, then lets the subscription reset itself.
+    /// Once the target is known, disconnects consumers and lets the subscription reset its cursor.
     fn continue_seek(&mut self, name: &str, ctx: &mut Context<'_>) {
         let found = self.subscriptions.get(name);
         if found.is_some_and(|found| found.seek.as_ref().is_some_and(Seek::is_found)) {
@@ -124,7 +123,7 @@ impl Topic {
         self.retry_admissions_if_unfenced(name, ctx);
     }
 
-    /// Who waited for the end of a seek or a deletion has its turn.
+    /// Retries admissions that were waiting for a seek or deletion to finish.
     pub(crate) fn retry_admissions_if_unfenced(&mut self, name: &str, ctx: &mut Context<'_>) {
         let is_open = self
             .subscriptions
@@ -209,7 +208,7 @@ impl Subscription {
         }
     }
 
-    /// Takes out who has to go: everybody of a Shared subscription, the active one of the others, as in Pulsar.
+    /// Disconnects all consumers, or only the active one for Exclusive and Failover, as in Pulsar.
     fn disconnect_for_seek(
         &mut self,
         view: &TopicView<'_>,
@@ -246,7 +245,7 @@ impl Subscription {
         }
     }
 
-    /// Resets the cursor when no record of it is under way, and sends the record of that.
+    /// Resets and persists the cursor once no cursor write is in flight.
     pub(crate) fn maybe_reset_cursor(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         let Some(seek) = &mut self.seek else { return };
         let Stage::Resetting(target, remaining) = &seek.stage else {
@@ -263,7 +262,7 @@ impl Subscription {
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
         let Some(record) = self.cursor.take_record(view.entry_ranges) else {
-            // A reader's: there is nothing to save.
+            // A non-durable cursor has nothing to save.
             return self.end_seek(Ok(()), view, ctx);
         };
         seek.stage = Stage::Saving(before);
@@ -273,7 +272,7 @@ impl Subscription {
             mark_delete: self.cursor.mark_delete(),
             waiters: Vec::new(),
         });
-        // Either of the two may be on disk from now on.
+        // From now on either position may be the one on disk.
         let mark_delete = self.cursor.mark_delete();
         self.persistence.persisted_mark_delete =
             self.persistence.persisted_mark_delete.min(mark_delete);
@@ -284,7 +283,7 @@ impl Subscription {
         });
     }
 
-    /// The record under way is on disk, or not: if it is that of a seek, the seek is over.
+    /// Completes or rolls back the seek, if the finished write belongs to one.
     pub(crate) fn on_reset_saved(
         &mut self,
         result: Result<(), &LogError>,
@@ -309,7 +308,7 @@ impl Subscription {
         self.end_seek(Ok(()), view, ctx);
     }
 
-    /// If this is the subscription of a reader that was sent away, it is kept so long for its return.
+    /// Keeps a non-durable subscription until `until`, so that its disconnected reader can return.
     pub(crate) fn retain_for_reconnect(&mut self, until: Instant) {
         if !self.cursor.is_durable() && self.consumers.is_empty() {
             self.reconnect_deadline = Some(until);
@@ -347,25 +346,25 @@ impl Subscription {
         }
     }
 
-    /// Whether nobody new is let in: it is being moved or deleted.
+    /// Whether a seek or deletion blocks new consumers.
     pub(crate) fn is_fenced(&self) -> bool {
         self.seek.is_some() || self.deletion.is_some()
     }
 
-    /// Whether its cursor is about to be another one.
+    /// Whether a seek has found its target and is resetting the cursor.
     pub(crate) fn is_being_reset(&self) -> bool {
         self.seek
             .as_ref()
             .is_some_and(|seek| !matches!(seek.stage, Stage::Searching(_)))
     }
 
-    /// Whether nothing is delivered.
+    /// Whether delivery is suspended.
     pub(crate) fn is_halted(&self) -> bool {
         self.is_being_reset() || self.deletion.is_some()
     }
 }
 
-/// Refusal of an ack while the cursor is being moved, in Pulsar's words.
+/// Pulsar's error for an ack during a cursor reset.
 pub(crate) fn reset_in_progress_error(position: Position) -> hulse_events::BrokerError {
     let text = format!("Reset cursor in progress - unable to mark delete position {position}");
     broker_error(ErrorCode::UnknownError, text)

@@ -1,4 +1,4 @@
-//! What an operator can choose for a topic, and where generated producer names come from.
+//! Topic settings and the generator of producer names.
 
 use hulse_entry_filter::Filter;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
@@ -7,18 +7,19 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The settings of all topics of a broker. The defaults are Pulsar's, except where the text says otherwise.
+/// The broker-wide topic settings. Defaults match Pulsar's unless noted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicSettings {
-    /// `allowAutoTopicCreation`: a missing topic is made on use.
+    /// `allowAutoTopicCreation`: create a missing topic on first use.
     pub auto_create_topics: bool,
-    /// `allowAutoTopicCreationType` and `defaultNumPartitions`: how many partitions it is made with; 0: it has none.
+    /// `allowAutoTopicCreationType` and `defaultNumPartitions`: partitions of an auto-created
+    /// topic; 0 means non-partitioned.
     pub auto_partitions: u32,
     /// `enablePersistentTopics`: persistent topics are served.
     pub persistent_enabled: bool,
     /// `enableNonPersistentTopics`: non-persistent topics are served.
     pub non_persistent_enabled: bool,
-    /// `allowAutoSubscriptionCreation`: a missing subscription is made by its first consumer.
+    /// `allowAutoSubscriptionCreation`: the first consumer creates a missing subscription.
     pub auto_create_subscriptions: bool,
     /// `maxProducersPerTopic`; 0: no limit.
     pub producers_max: usize,
@@ -28,11 +29,11 @@ pub struct TopicSettings {
     pub consumers_per_subscription_max: usize,
     /// `maxSubscriptionsPerTopic`; 0: no limit.
     pub subscriptions_max: usize,
-    /// `maxUnackedMessagesPerConsumer` (Shared only); 0: no limit.
+    /// `maxUnackedMessagesPerConsumer` (Shared and Key_Shared); 0: no limit.
     pub unacked_per_consumer_max: u64,
-    /// `maxUnackedMessagesPerSubscription` (Shared only); 0: no limit.
+    /// `maxUnackedMessagesPerSubscription` (Shared and Key_Shared); 0: no limit.
     pub unacked_per_subscription_max: u64,
-    /// Bytes of entries that may be on their way to one consumer's socket at a time.
+    /// Maximum bytes dispatched to one consumer but not yet written to its socket.
     pub unwritten_bytes_max: u64,
     /// `subscriptionTypesEnabled`: no other type may subscribe.
     pub subscription_types: Vec<SubscriptionType>,
@@ -42,104 +43,117 @@ pub struct TopicSettings {
     pub dispatch_rate: Rate,
     /// `dispatchThrottlingRatePerSubscriptionInMsg`, `dispatchThrottlingRatePerSubscriptionInByte`.
     pub subscription_dispatch_rate: Rate,
-    /// Rates of single subscriptions, by their names, in place of the one above.
+    /// Overrides of `subscription_dispatch_rate`, by subscription name.
     pub subscription_rate_overrides: Vec<(String, Rate)>,
     /// `dispatchThrottlingOnBatchMessageEnabled`: a batch counts as one message.
     pub throttle_by_entries: bool,
-    /// `dispatchThrottlingForFilteredEntriesEnabled`: what no subscription wants of it counts, too.
+    /// `dispatchThrottlingForFilteredEntriesEnabled`: filtered messages count toward the dispatch
+    /// rate.
     pub throttle_filtered_entries: bool,
-    /// `entryFilterNames`, `entryFilters`: subscriptions get only messages that this chooses.
+    /// `entryFilterNames`, `entryFilters`: subscriptions receive only messages that pass this
+    /// filter.
     pub entry_filter: Option<Filter>,
-    /// `allowOverrideEntryFilters=false` beside `entryFilterNames`: policies cannot put another one in its place. Where the
-    /// broker has none they can; Pulsar, whose filters are code, does not let them.
+    /// `allowOverrideEntryFilters=false` together with `entryFilterNames`: policies cannot replace
+    /// the filter. If the broker has none, policies may set one; Pulsar, whose filters are code,
+    /// forbids that too.
     pub entry_filter_locked: bool,
     /// `subscribeThrottlingRatePerConsumer`, `subscribeRatePeriodPerConsumerInSecond`.
     pub subscribe_rate: Rate,
     /// `delayedDeliveryEnabled`, `delayedDeliveryTickTimeMillis`, `delayedDeliveryMaxDelayInMillis`.
     pub delayed_delivery: DelayedDelivery,
-    /// `isDelayedDeliveryDeliverAtTimeStrict`: no message comes before its time, not even by less than a tick.
+    /// `isDelayedDeliveryDeliverAtTimeStrict`: never deliver early, not even by less than a tick.
     pub delayed_delivery_strict: bool,
-    /// `ttlDurationDefaultInSeconds`: messages that are older are taken as acknowledged; zero: none are.
+    /// `ttlDurationDefaultInSeconds`: older messages are acknowledged automatically; zero disables
+    /// this.
     pub message_ttl: Duration,
-    /// `hulse.deadLettersKeptMinutes`: how long a topic for dead letters keeps them while nobody has subscribed; `None`: for
-    /// ever, zero: no longer than any other topic.
+    /// `hulse.deadLettersKeptMinutes`: how long a dead-letter topic without subscriptions retains
+    /// messages. `None` means forever, zero no longer than any other topic.
     pub dead_letter_retention: Option<Duration>,
-    /// `messageExpiryCheckIntervalInMinutes`: how often they are looked for.
+    /// `messageExpiryCheckIntervalInMinutes`: interval of the TTL check.
     pub expiry_check_interval: Duration,
-    /// `brokerDeduplicationEnabled` and what belongs to it.
+    /// `brokerDeduplicationEnabled` and related settings.
     pub deduplication: DeduplicationSettings,
-    /// `backlogQuotaDefaultLimitGB` (or `...Bytes`), `backlogQuotaDefaultRetentionPolicy`: what the durable subscription
-    /// that is furthest behind may have before it, bytes.
+    /// `backlogQuotaDefaultLimitGB` (or `...Bytes`), `backlogQuotaDefaultRetentionPolicy`: maximum
+    /// backlog of the slowest durable subscription, in bytes.
     pub backlog_bytes: BacklogQuota,
-    /// `backlogQuotaDefaultLimitSecond`: how old the first message may be that some durable subscription has not
-    /// acknowledged, seconds.
+    /// `backlogQuotaDefaultLimitSecond`: maximum age of the oldest unacknowledged message of any
+    /// durable subscription, in seconds.
     pub backlog_age: BacklogQuota,
-    /// `backlogQuotaCheckIntervalInSeconds`; zero (`backlogQuotaCheckEnabled=false`): only newcomers are held to the quota.
+    /// `backlogQuotaCheckIntervalInSeconds`. If zero (`backlogQuotaCheckEnabled=false`), the quota
+    /// applies only to new producers.
     pub backlog_check_interval: Duration,
-    /// The topics are in that cluster now. Only policies say so.
+    /// The cluster that the topic has migrated to. Set only by policies.
     pub migrated_to: Option<ClusterUrl>,
-    /// `acknowledgmentAtBatchIndexLevelEnabled`: messages of a batch may be acked one by one. On here, as in Pulsar 4.2.
+    /// `acknowledgmentAtBatchIndexLevelEnabled`: messages of a batch can be acked individually.
+    /// Enabled by default, as in Pulsar 4.2.
     pub batch_index_acks: bool,
-    /// `autoSkipNonRecoverableData`: an entry that is damaged or gone is taken as acknowledged. Off, it stays
-    /// unacknowledged.
+    /// `autoSkipNonRecoverableData`: acknowledge damaged or missing entries automatically.
+    /// Otherwise they stay unacknowledged.
     pub skip_unreadable_entries: bool,
-    /// `dispatcherMaxReadBatchSize`: entries of one read, at least 1.
+    /// `dispatcherMaxReadBatchSize`: entries per read, at least 1.
     pub read_entries_max: u32,
-    /// `dispatcherMaxReadSizeBytes`: bytes of one read.
+    /// `dispatcherMaxReadSizeBytes`: bytes per read.
     pub read_bytes_max: usize,
-    /// `dispatcherMaxRoundRobinBatchSize`: entries that one Shared consumer gets before the next has its turn.
+    /// `dispatcherMaxRoundRobinBatchSize`: consecutive entries sent to one Shared consumer.
     pub round_robin_entries_max: u32,
-    /// How Key_Shared subscriptions share out keys.
+    /// Settings for Key_Shared subscriptions.
     pub key_shared: KeySharedSettings,
     /// `activeConsumerFailoverDelayTimeMillis`: how long a new active Failover consumer waits for acks of the old one.
     pub failover_delay: Duration,
-    /// How long an ack that nobody waits for may stay in memory only. Pulsar allows itself a minute; we do not.
+    /// How long an ack without a receipt may stay unpersisted. Much shorter than Pulsar's one
+    /// minute.
     pub ack_save_delay: Duration,
     /// How long a topic without producers and consumers keeps its log open.
     pub idle_timeout: Duration,
-    /// The same where somebody has published meanwhile and the entries stay: a log that was closed goes on in another ledger, and each
-    /// is listed for as long as its entries. As long as a ledger may take entries, so that a topic has no more of them than one
-    /// that never sleeps.
+    /// The idle timeout if entries were published since loading and will be retained. Reopening
+    /// starts a new ledger, which stays listed as long as its entries. Set to the maximum ledger
+    /// age, so that unloading creates no more ledgers than staying loaded.
     pub idle_timeout_after_write: Duration,
-    /// Sealed ledgers stay for a while, or for ever, though nobody needs them.
+    /// A retention policy keeps sealed ledgers after they are consumed.
     pub has_retention: bool,
-    /// The same where more than `crowd` topics are awake: each takes some kilobytes.
+    /// The idle timeout while more than `loaded_topics_threshold` topics are loaded. Each takes a
+    /// few kilobytes.
     pub idle_timeout_under_pressure: Duration,
-    /// So many topics of a shard stay awake for as long as they like, and a tenth of them also after writing.
+    /// Up to this many loaded topics per shard use `idle_timeout`. Writes extend the timeout only
+    /// up to a tenth of this number.
     pub loaded_topics_threshold: usize,
-    /// Producers and consumers that may wait to be admitted (for the log, a probe, a new subscription); more are
-    /// refused with ServiceNotReady.
+    /// Maximum producers and consumers waiting for admission (for the log, a probe or a new
+    /// subscription). More are rejected with ServiceNotReady.
     pub pending_admissions_max: usize,
-    /// FindTopic questions that may wait for the log; more are refused with TooManyRequests.
+    /// Maximum lookups waiting for metadata. More are rejected with TooManyRequests.
     pub pending_lookups_max: usize,
-    /// Messages that one subscription may set aside until the time they name; then it reads nothing new before one of
-    /// them is due. As many take 12 MB. Pulsar knows no limit, and runs out of memory in the end.
+    /// Maximum delayed messages that one subscription tracks in memory. At the limit, reading
+    /// pauses until one is due. The default takes 12 MB. Pulsar has no limit and can run out of
+    /// memory.
     pub delayed_max: usize,
-    /// `delayedDeliveryMinIndexCountPerBucket`: when so many delayed messages are in memory, they go into a bucket
-    /// on disk.
+    /// `delayedDeliveryMinIndexCountPerBucket`: number of in-memory delayed messages that triggers
+    /// a bucket write.
     pub delayed_bucket_entries: usize,
-    /// `delayedDeliveryMaxNumBuckets`: where a topic has more, small ones are put together.
+    /// `delayedDeliveryMaxNumBuckets`: above this, small buckets are merged.
     pub delayed_buckets_max: usize,
-    /// Entries of one subscription that may rest after they were given back, wait to be moved to its dead-letter topic, or (as
-    /// chunks) for the one consumer that has the others; with more it reads nothing new before one of them goes on.
+    /// Maximum entries per subscription that are in backoff, being dead-lettered or parked as
+    /// chunks. At the limit, reading pauses.
     pub deferred_max: usize,
-    /// Acks with a receipt that may wait for the disk, per subscription; more are refused with TooManyRequests
-    /// (the ack itself counts).
+    /// Maximum ack receipts waiting for storage, per subscription. More get TooManyRequests,
+    /// although the ack is applied.
     pub ack_waiters_max: usize,
 }
 
-/// How a topic notices what its producers send again.
+/// Settings for message deduplication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeduplicationSettings {
-    /// `brokerDeduplicationEnabled`: whether it does.
+    /// `brokerDeduplicationEnabled`.
     pub is_enabled: bool,
-    /// `brokerDeduplicationEntriesInterval`: sequence ids are written down after so many entries, at least 1.
+    /// `brokerDeduplicationEntriesInterval`: entries between snapshots, at least 1.
     pub snapshot_entries: u64,
-    /// `brokerDeduplicationSnapshotIntervalSeconds`: and after this time; zero: not for their age.
+    /// `brokerDeduplicationSnapshotIntervalSeconds`: maximum time between snapshots; zero disables
+    /// the timer.
     pub snapshot_interval: Duration,
-    /// `brokerDeduplicationProducerInactivityTimeoutMinutes`: who has been away for longer is forgotten.
+    /// `brokerDeduplicationProducerInactivityTimeoutMinutes`: producers disconnected for longer are
+    /// purged.
     pub inactivity_timeout: Duration,
-    /// `brokerDeduplicationMaxNumberOfProducers`: of more, those are forgotten who left longest ago.
+    /// `brokerDeduplicationMaxNumberOfProducers`: above this, the longest disconnected producers
+    /// are purged.
     pub producers_max: usize,
 }
 
@@ -155,22 +169,25 @@ impl Default for DeduplicationSettings {
     }
 }
 
-/// How Key_Shared subscriptions share out keys. What is under way goes on as it began.
+/// Settings for Key_Shared subscriptions. A subscription with connected consumers keeps its
+/// selector when they change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySharedSettings {
-    /// `subscriptionKeySharedEnable`: Key_Shared subscriptions are served, if their type is enabled, too.
+    /// `subscriptionKeySharedEnable`. The type must also be in `subscriptionTypesEnabled`.
     pub is_enabled: bool,
-    /// `subscriptionKeySharedUseConsistentHashing`; otherwise each newcomer is given half of the widest range.
+    /// `subscriptionKeySharedUseConsistentHashing`. Otherwise each new consumer gets half of the
+    /// widest range.
     pub use_consistent_hashing: bool,
     /// `subscriptionKeySharedConsistentHashingReplicaPoints`: points of each consumer on the ring.
     pub replica_points: u32,
-    /// `keySharedLookAheadMsgInReplayThresholdPerConsumer`: entries for each consumer that may wait before nothing new is
-    /// read; 0: only the next one counts.
+    /// `keySharedLookAheadMsgInReplayThresholdPerConsumer`: waiting entries per consumer at which
+    /// reading pauses. If 0, only the subscription limit applies.
     pub look_ahead_per_consumer_max: usize,
-    /// `keySharedLookAheadMsgInReplayThresholdPerSubscription`: the same for all together; both 0: the limits of
-    /// unacknowledged messages count.
+    /// `keySharedLookAheadMsgInReplayThresholdPerSubscription`: the same limit per subscription. If
+    /// both are 0, the unacked message limits apply.
     pub look_ahead_per_subscription_max: usize,
-    /// Entries that wait for their consumers with all that is known of them. Beyond, those behind others of their key are packed.
+    /// Number of waiting entries that are fully indexed. Beyond it, entries that follow others with
+    /// the same hash are packed.
     pub unpacked_max: usize,
 }
 
@@ -254,7 +271,7 @@ impl Default for TopicSettings {
 }
 
 impl TopicSettings {
-    /// The settings of the topics of a namespace, or of one topic: what its policies say, or else what these say.
+    /// Returns these settings overridden by namespace or topic policies.
     #[must_use]
     pub fn with_policies(&self, policies: &Policies) -> TopicSettings {
         let mut settings = self.clone();
@@ -321,7 +338,7 @@ impl TopicSettings {
         settings
     }
 
-    /// How fast one subscription may deliver.
+    /// The dispatch rate limit of one subscription.
     pub(crate) fn dispatch_rate_of(&self, subscription: &str) -> Rate {
         let mut own = self.subscription_rate_overrides.iter();
         let own = own.find(|(name, _)| name == subscription);
@@ -335,10 +352,10 @@ fn apply_override<T: Clone>(target: &mut T, value: &Option<T>) {
     }
 }
 
-/// Makes producer names `<cluster>-<instance>-<counter>` that no other producer of the cluster has.
+/// Generates cluster-unique producer names of the form `<cluster>-<instance>-<counter>`.
 ///
-/// A shard has one, shared by its topics: the counter then depends on that shard's inputs alone, so that a replay
-/// gives the same names.
+/// The topics of a shard share one generator. The counter then depends only on that shard's inputs,
+/// so a replay yields the same names.
 #[derive(Debug)]
 pub struct ProducerNameGenerator {
     prefix: String,
@@ -352,8 +369,8 @@ impl ProducerNameGenerator {
     /// `step` shards counts `first`, `first + step`, ...
     #[must_use]
     pub fn new(prefix: impl Into<String>, first: u64, step: u64) -> ProducerNameGenerator {
-        // Invariant: a counter that stands still would give every producer the same name.
-        assert!(step > 0, "a name source counts in steps of at least 1");
+        // Invariant: the counter advances, or all producers would get the same name.
+        assert!(step > 0, "the producer name step must be at least 1");
         ProducerNameGenerator {
             prefix: prefix.into(),
             next: AtomicU64::new(first),
@@ -362,13 +379,13 @@ impl ProducerNameGenerator {
         }
     }
 
-    /// Where a topic that is loaded begins to count its tickets: far from where any topic before it did, so that a
-    /// late answer to a topic that lost its log is never taken for one to the topic of that name loaded next.
+    /// The first operation id for a newly loaded topic. Ranges are far apart, so that a late reply
+    /// to a topic that lost its log is never matched by its reloaded successor.
     pub(crate) fn next_op_id_base(&self) -> u64 {
         self.topics.fetch_add(1, Ordering::Relaxed) << 40
     }
 
-    /// A name that this source has not given before.
+    /// Returns a name that this generator has not returned before.
     pub fn next_name(&self) -> String {
         let counter = self.next.fetch_add(self.step, Ordering::Relaxed);
         format!("{}-{counter}", self.prefix)

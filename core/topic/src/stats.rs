@@ -1,4 +1,4 @@
-//! What people and metrics may see of a topic. A plain copy: looking changes nothing.
+//! Topic statistics for the admin API and metrics. Taking a snapshot has no side effects.
 
 use crate::consumer::Consumer;
 use crate::dispatch::filtering::FilterTotals;
@@ -9,7 +9,7 @@ use hulse_cursor::EntryRanges;
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 
-/// A topic at one moment. Counts are since the broker started, or the topic was made.
+/// A snapshot of a topic. Counters run from broker start or topic creation.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicStats {
     /// Whether its log is open.
@@ -22,71 +22,68 @@ pub struct TopicStats {
     pub entries_in: u64,
     /// Bytes of entries stored.
     pub bytes_in: u64,
-    /// Messages delivered, through subscriptions that are gone too.
+    /// Messages delivered, including through deleted subscriptions.
     pub messages_out: u64,
-    /// Their bytes.
+    /// Bytes delivered, including through deleted subscriptions.
     pub bytes_out: u64,
-    /// Messages that came to a non-persistent topic and that nobody had permits for, summed over its subscriptions.
+    /// Messages dropped for lack of permits, summed over subscriptions (non-persistent topics).
     pub messages_dropped: u64,
     /// Appends that failed.
     pub publish_failures: u64,
-    /// Publishes that had to wait because they came faster than the topic's rate.
+    /// Publishes delayed by the publish rate limit.
     pub publishes_throttled: u64,
-    /// Bytes of the entries that its log holds, acknowledged ones too.
+    /// Size of all entries in the log, including acknowledged ones.
     pub bytes_stored: u64,
-    /// What waits to be acknowledged, and what may.
+    /// The backlog and its quota.
     pub backlog: BacklogStats,
-    /// Memory that the index of delayed messages takes for all subscriptions together.
+    /// Memory used by the delayed message index that all subscriptions share.
     pub delayed_index_bytes: u64,
     /// `deduplicationStatus`: `Enabled`, `Disabled`, `Recovering` or `Failed`.
     pub deduplication: &'static str,
-    /// Bytes of entries on their way to the log.
+    /// Bytes of appends in flight.
     pub pending_bytes: u64,
     /// Producers and consumers that wait to be admitted.
     pub pending_admissions: usize,
-    /// By session, then id.
+    /// Producers, sorted by session, then id.
     pub producers: Vec<ProducerStats>,
-    /// By name.
+    /// Subscriptions, sorted by name.
     pub subscriptions: Vec<SubscriptionStats>,
 }
 
-/// The backlog of the durable subscription that is furthest behind, and its quota.
+/// The backlog of the slowest durable subscription, and its quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BacklogStats {
-    /// Its bytes, as far as they can be told from the sizes of ledgers.
+    /// Backlog size, estimated from ledger sizes.
     pub bytes: u64,
-    /// The quota in bytes; `None`: there is none.
+    /// The quota in bytes, if any.
     pub bytes_limit: Option<u64>,
-    /// The quota in seconds; `None`: there is none.
+    /// The quota in seconds, if any.
     pub age_limit: Option<u64>,
-    /// The subscription, and when the first message was published that it has not acknowledged, milliseconds since 1970,
-    /// if somebody had to know.
+    /// The subscription and the publish time of its oldest unacknowledged message (Unix
+    /// milliseconds), if a quota check has read it.
     pub oldest: Option<(String, u64)>,
-    /// Times that entries were given up because they were too many bytes.
+    /// Number of evictions for the size quota.
     pub evictions_by_size: u64,
-    /// Times that entries were given up because of their age.
+    /// Number of evictions for the age quota.
     pub evictions_by_age: u64,
 }
 
-/// A producer.
+/// Statistics of a producer. Counters run from when it connected.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "the names say it; counts are since it connected"
-)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct ProducerStats {
     pub session: SessionId,
     pub producer_id: ProducerId,
     pub name: String,
     pub user_provided_name: bool,
     pub epoch: u64,
-    /// Who may publish beside it.
+    /// Shared or exclusive access.
     pub access_mode: AccessMode,
     pub pending: u64,
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
-    /// Dropped on its connection, which had too many under way (non-persistent topics).
+    /// Messages dropped because the connection had too many in flight (non-persistent topics).
     pub messages_dropped: u64,
     pub encrypted: bool,
     pub metadata: Vec<(String, String)>,
@@ -95,97 +92,94 @@ pub struct ProducerStats {
     pub connected_since: WallTime,
 }
 
-/// A subscription.
+/// Statistics of a subscription.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SubscriptionStats {
-    /// Its name.
+    /// The subscription name.
     pub name: String,
-    /// Whether it is kept; a reader's is in memory only.
+    /// Whether the cursor is persisted. A reader's is not.
     pub is_durable: bool,
-    /// How it is shared; `None` until the first consumer.
+    /// The subscription type; `None` until the first consumer connects.
     pub kind: Option<SubscriptionType>,
     /// Every entry up to here is acknowledged.
     pub mark_delete: Position,
-    /// As `mark`, on disk.
+    /// The mark-delete position on disk.
     pub persisted_mark_delete: Position,
-    /// Entries that were too old to be kept for it, and when that was last.
+    /// Number of expired entries, and the time of the last expiry.
     pub expired: (u64, WallTime),
     /// Entries not acknowledged.
     pub backlog_entries: u64,
-    /// The same in messages, and in time.
+    /// The backlog in messages and in time.
     pub lag: Lag,
-    /// Entries acknowledged ahead of the mark.
+    /// Entries acknowledged after the mark-delete position.
     pub individually_acked_entries: u64,
-    /// Messages delivered and not acknowledged (Shared only).
+    /// Messages delivered and not acknowledged (Shared and Key_Shared).
     pub unacked_messages: u64,
-    /// Too many of those: nothing new is delivered.
+    /// The unacked message limit blocks delivery of new entries.
     pub blocked_on_unacked: bool,
-    /// Entries to be delivered again, and those that wait for the one consumer that may get them.
+    /// Entries waiting for redelivery or for a specific consumer.
     pub replay_entries: usize,
-    /// Entries that rest after they were given back, or are on their way to the dead-letter topic.
+    /// Entries in redelivery backoff or being dead-lettered.
     pub retried_entries: usize,
-    /// Entries that went there since the topic was loaded.
+    /// Entries dead-lettered since the topic was loaded.
     pub dead_letters: u64,
-    /// Entries that wait for the time they name.
+    /// Entries waiting for their delivery time.
     pub delayed_entries: u64,
-    /// Memory that this takes.
+    /// Memory that the subscription uses to track delayed entries.
     pub delayed_index_bytes: u64,
     /// Messages delivered.
     pub messages_out: u64,
     /// Bytes delivered.
     pub bytes_out: u64,
-    /// When a consumer last asked for more; 0: never.
+    /// Time of the last FLOW; 0 means never.
     pub last_flow_at: WallTime,
-    /// When an ack last moved the mark; 0: never.
+    /// When an ack last advanced the mark-delete position; 0 means never.
     pub mark_delete_advanced_at: WallTime,
-    /// Messages for which nobody had permits (non-persistent topics).
+    /// Messages dropped for lack of permits (non-persistent topics).
     pub messages_dropped: u64,
-    /// Acks that named no entry.
+    /// Acks that could not be applied.
     pub acks_ignored: u64,
-    /// Entries acknowledged by the broker: markers, emptied batches.
+    /// Entries acknowledged by the broker, such as markers and fully acknowledged batches.
     pub acked_by_broker: u64,
-    /// What came of its entry filters, messages.
+    /// Message counts of the entry filters.
     pub filtered: FilterTotals,
-    /// Times a damaged entry was met and skipped.
+    /// Number of times that a damaged entry was skipped.
     pub damaged_entries_seen: u64,
     /// Cursor records saved.
     pub cursor_saves: u64,
-    /// Cursor records not saved.
+    /// Failed cursor writes.
     pub cursor_save_failures: u64,
     /// The active consumer (Exclusive and Failover).
     pub active: Option<(SessionId, ConsumerId)>,
-    /// How keys are shared out (Key_Shared with consumers).
+    /// The Key_Shared policy, while consumers are connected.
     pub key_shared: Option<KeySharedStats>,
-    /// In the order that decides among them.
+    /// Consumers, in dispatch order.
     pub consumers: Vec<ConsumerStats>,
 }
 
-/// What the consumers of a Key_Shared subscription agree on.
+/// The policy shared by the consumers of a Key_Shared subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeySharedStats {
-    /// They say which slots they take.
+    /// Consumers declare their own hash ranges.
     pub is_sticky: bool,
-    /// Messages of a key may overtake each other.
+    /// Messages of a key may be delivered out of order.
     pub out_of_order: bool,
 }
 
-/// A slot that went to another consumer and is not free yet.
+/// A reassigned hash that still has unacknowledged entries at its previous consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DrainingHash {
-    /// Which.
+    /// The sticky key hash.
     pub hash: u16,
-    /// Entries of it that the consumer holds.
+    /// Number of unacknowledged entries.
     pub entries: u32,
-    /// Times that an entry had to wait for that.
+    /// How often the draining hash blocked an entry.
     pub blocked_attempts: u32,
 }
 
-/// A consumer.
+/// Statistics of a consumer. Counters run from when it connected.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "the names say it; counts are since it connected"
-)]
+#[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct ConsumerStats {
     pub session: SessionId,
     pub consumer_id: ConsumerId,
@@ -199,21 +193,21 @@ pub struct ConsumerStats {
     pub messages_out: u64,
     pub entries_out: u64,
     pub bytes_out: u64,
-    /// `avgMessagesPerEntry`: the newest count most.
+    /// `avgMessagesPerEntry`, an exponential moving average.
     pub messages_per_entry: f64,
     pub entries_redelivered: u64,
     pub acked: u64,
-    /// When it last asked for more; 0: never.
+    /// Time of the last FLOW; 0 means never.
     pub last_flow_at: WallTime,
-    /// When it was last given something; 0: never.
+    /// Time of the last delivery; 0 means never.
     pub delivered_at: WallTime,
-    /// When it last acknowledged something; 0: never.
+    /// Time of the last ack; 0 means never.
     pub acked_at: WallTime,
-    /// First and last slots that it gets (Key_Shared).
+    /// The assigned hash ranges, inclusive (Key_Shared).
     pub hash_ranges: Vec<(i32, i32)>,
-    /// Slots that it has to give up.
+    /// Hashes that are draining from this consumer.
     pub draining: Vec<DrainingHash>,
-    /// Slots that it gave up.
+    /// Number of hashes that have finished draining.
     pub hashes_drained: u64,
     pub metadata: Vec<(String, String)>,
     pub client_version: String,
@@ -222,13 +216,14 @@ pub struct ConsumerStats {
 }
 
 impl Topic {
-    /// The topic as it is now.
+    /// Returns the statistics as of `now`.
     #[must_use]
     pub fn stats_at(&self, now: Now) -> TopicStats {
         self.stats_with_cutoff(self.settings.delivery_cutoff(now.wall))
     }
 
-    /// The topic as it was when it was last told anything: whose time has come since still waits for it.
+    /// Returns the statistics as of the last input. Messages that have become due since still count
+    /// as delayed.
     #[must_use]
     pub fn stats(&self) -> TopicStats {
         self.stats_with_cutoff(self.delivery_cutoff)

@@ -1,4 +1,4 @@
-//! How a topic lets consumers subscribe: which types, and how often each consumer.
+//! Limits on SUBSCRIBE: the enabled subscription types and the subscribe rate per consumer.
 
 use crate::Topic;
 use crate::rate_limiter::RateLimiter;
@@ -6,17 +6,18 @@ use hulse_events::{AddConsumer, SubscriptionType};
 use hulse_model::{ConsumerId, Instant};
 use std::collections::BTreeMap;
 
-/// Consumers that are remembered; those that have rested are forgotten first, then any.
+/// Maximum number of tracked consumers. Replenished limiters are evicted first, then arbitrary
+/// ones.
 const TRACKED_MAX: usize = 10_000;
 
-/// How often each consumer has subscribed, by its host, its name and its id, as Pulsar tells them apart.
+/// One limiter per consumer, identified by host, name and id as in Pulsar.
 #[derive(Debug, Default)]
 pub(crate) struct SubscribeRateLimiter {
     by_consumer: BTreeMap<(String, String, ConsumerId), RateLimiter>,
 }
 
 impl Topic {
-    /// Whether a consumer may subscribe now, or why not.
+    /// Returns the error text if the consumer may not subscribe now.
     pub(crate) fn check_subscribe_limits(
         &mut self,
         add: &AddConsumer,
@@ -37,7 +38,8 @@ impl Topic {
         if rate.messages == 0 {
             return Ok(());
         }
-        // Since the clock may begin with the process: who is new has rested for a period.
+        // The clock may start at zero with the process. Shift it so that a new consumer has a full
+        // burst.
         let now = now.after(rate.period);
         let by_consumer = &mut self.subscribe_limiter.by_consumer;
         if by_consumer.len() >= TRACKED_MAX {
@@ -52,7 +54,7 @@ impl Topic {
             .entry(consumer)
             .or_insert_with(|| RateLimiter::new(rate));
         throttle.set_rate(rate);
-        // A rate that is paid off afterwards lets one more through: as many as it says are meant here.
+        // Charging after the fact would admit one too many, so test the charge on a copy first.
         let mut after = throttle.clone();
         after.consume(1, 0, now);
         if after.blocked_until(now).is_some() {

@@ -1,4 +1,4 @@
-//! One subscription: its cursor, its consumers, and the state of delivering to them.
+//! One subscription: its cursor, consumers and dispatch state.
 
 use crate::TopicSettings;
 use crate::consumer::Consumer;
@@ -26,16 +26,15 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What a subscription may know of its topic.
+/// The read-only topic state available to a subscription.
 pub(crate) struct TopicView<'a> {
     pub topic: &'a TopicName,
     pub settings: &'a TopicSettings,
     pub entry_ranges: &'a EntryRanges,
-    /// Which entries wait for which time.
     pub delayed_index: Option<&'a DelayedIndex>,
     /// No entry after this one may be read (open transactions will move it).
     pub max_read_position: Position,
-    /// Nothing will come after the last entry.
+    /// No more entries will be published.
     pub is_terminated: bool,
 }
 
@@ -45,61 +44,59 @@ pub(crate) struct Subscription {
     pub name: Arc<str>,
     pub cursor: Cursor,
     pub persistence: CursorPersistence,
-    /// How it is shared; `None` until the first consumer since the topic was loaded.
+    /// The subscription type; `None` until the first consumer connects after loading.
     pub kind: Option<SubscriptionType>,
     /// Sorted by priority level; Failover also by name.
     pub consumers: ConsumerList,
     pub reader: Reader,
     pub replay: ReplayQueue,
-    /// What its own policy does with messages that are given back; mostly there is none.
+    /// Backoff and dead-letter state. Usually there is no policy.
     pub retries: Option<Box<Retries>>,
     pub round_robin: RoundRobin,
     pub chunks: ChunkOwners,
     pub chunked_messages: ChunkedMessages,
     pub delayed: DelayedTracker,
-    /// Which messages it wants, where somebody has said so.
+    /// Entry filter state, if any filter applies.
     pub filtering: Option<Box<Filtering>>,
     pub active: ActiveConsumer,
-    /// Who gets which keys (Key_Shared with consumers only).
+    /// Set while Key_Shared consumers are connected.
     pub key_shared: Option<Box<KeyShared>>,
-    /// Messages its consumers hold (Shared and Key_Shared).
+    /// Delivered, unacknowledged messages (Shared and Key_Shared).
     pub unacked: u64,
-    /// Too many: only replays are delivered.
+    /// While set, only replays are delivered.
     pub unacked_limit_reached: bool,
-    /// What it may hold while all consumers of the broker together hold too many.
+    /// The unacked limit that applies while the broker-wide limit is exceeded.
     pub unacked_share: Option<u64>,
     pub totals: SubscriptionTotals,
-    /// It is being moved.
+    /// The seek in progress.
     pub seek: Option<Seek>,
-    /// It is being deleted.
+    /// The deletion in progress.
     pub deletion: Option<SubscriptionDeletion>,
-    /// A reader's subscription without its consumer, which its seek disconnected, is kept until then.
+    /// A non-durable subscription whose reader was disconnected by a seek is kept until then.
     pub reconnect_deadline: Option<Instant>,
-    /// What it may deliver.
+    /// The subscription's dispatch rate limiter.
     pub throttle: RateLimiter,
-    /// It has delivered as much as a rate allows, and goes on then.
+    /// When dispatch resumes after reaching a rate limit.
     pub throttled_until: Option<Instant>,
-    /// When it wants to be woken, as the topic has noted it.
+    /// The deadline registered in the topic's timers.
     pub timer: Option<Instant>,
 }
 
-/// Sums since the broker started.
+/// Counters since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SubscriptionTotals {
     pub messages_out: u64,
     pub bytes_out: u64,
-    /// When a consumer last asked for more.
     pub last_flow_at: WallTime,
-    /// When an ack last moved the mark.
     pub mark_delete_advanced_at: WallTime,
-    /// Messages for which nobody had permits (non-persistent topics).
+    /// Messages dropped for lack of permits (non-persistent topics).
     pub messages_dropped: u64,
-    /// Entries that were taken as acknowledged because they were too old, and when that was last.
+    /// Number of expired entries. `expired_at` is the time of the last expiry.
     pub expired: u64,
     pub expired_at: WallTime,
-    /// Acks that named nothing acknowledgeable.
+    /// Acks that could not be applied.
     pub acks_ignored: u64,
-    /// Markers and emptied batches acknowledged by the broker.
+    /// Entries acknowledged by the broker, such as markers and fully acknowledged batches.
     pub acked_by_broker: u64,
 }
 
@@ -141,7 +138,7 @@ impl Subscription {
         }
     }
 
-    /// Whether its cursor has been on disk at least once.
+    /// Whether the cursor has been created on disk.
     pub fn is_ready(&self) -> bool {
         self.persistence.is_created()
     }
@@ -155,7 +152,7 @@ impl Subscription {
         self.consumers.get_mut(at)
     }
 
-    /// A consumer was admitted; the first one after none decides how the subscription is shared.
+    /// Adds an admitted consumer. The first one determines the subscription type.
     pub fn add_consumer(
         &mut self,
         mut consumer: Consumer,
@@ -172,7 +169,7 @@ impl Subscription {
             self.key_shared = by_key.then(|| Box::new(KeyShared::new(sharing, view.settings)));
         }
         if self.is_individual_ack_mode() {
-            // Java sends an epoch always; only the other types have a use for it.
+            // The Java client always sends an epoch, but only Exclusive and Failover use it.
             consumer.epoch = None;
         }
         if kind == SubscriptionType::Failover {
@@ -197,8 +194,8 @@ impl Subscription {
         self.report_inactive_policy(view, ctx);
     }
 
-    /// Consumers are gone: what they held goes to the others, their permits are gone with them. However many go, the others
-    /// share out the rest once.
+    /// Removes consumers, requeues their pending acks and discards their permits. Rebalances once,
+    /// however many are removed.
     pub fn remove_consumers(
         &mut self,
         client_keys: &BTreeSet<ClientKey>,
@@ -230,7 +227,8 @@ impl Subscription {
         self.maybe_unblock_subscription(view.settings);
     }
 
-    /// All consumers are gone at once, so that nothing is delivered to one who goes next.
+    /// Removes all consumers in one step, so that nothing is redelivered to one that is about to be
+    /// removed.
     pub fn remove_all_consumers(&mut self) {
         self.consumers = ConsumerList::default();
         self.key_shared = None;
@@ -240,7 +238,7 @@ impl Subscription {
         self.rewind();
     }
 
-    /// Whether each consumer holds what it has not acknowledged, one by one.
+    /// Whether pending acks are tracked per consumer (Shared and Key_Shared).
     pub fn is_individual_ack_mode(&self) -> bool {
         matches!(
             self.kind,
@@ -255,8 +253,8 @@ impl Subscription {
         )
     }
 
-    /// Delivery starts again after the mark. Nothing is pending at anybody who would get it twice: Shared and Key_Shared
-    /// subscriptions rewind only when nobody is connected.
+    /// Restarts delivery after the mark-delete position. Shared and Key_Shared subscriptions rewind
+    /// only without consumers, so no pending ack is delivered twice.
     pub fn rewind(&mut self) {
         self.reader.rewind(self.cursor.mark_delete());
         self.replay.clear_positions();
@@ -270,7 +268,7 @@ impl Subscription {
         let retries = self.retries.as_ref();
         let is_transferring =
             |position| retries.is_some_and(|retries| retries.is_transferring(position));
-        // What is said of a message as a whole counts on, as do the deliveries of its entries.
+        // Per-message chunk state survives a rewind, like the redelivery counts of its entries.
         let counts = |position| self.replay.redelivery_count(position) > 0;
         self.chunked_messages
             .retain(|position| is_transferring(position) || counts(position));
@@ -280,14 +278,15 @@ impl Subscription {
         }
     }
 
-    /// Entries that were read before, and wait for a consumer.
+    /// Number of previously read entries that are waiting for a consumer.
     pub fn replay_entries(&self) -> usize {
         let keys = self.key_shared.as_ref();
         let by_key = keys.map_or(0, |keys| keys.waiting.len());
         self.replay.len() + self.chunks.parked_count() + by_key
     }
 
-    /// Everything that follows from what just changed: deliveries, records to save.
+    /// Performs all work that a state change has enabled, such as dispatching and saving the
+    /// cursor.
     pub fn drive(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         self.maybe_reset_cursor(view, ctx);
         self.ack_completed_transfers(view, ctx);
@@ -297,7 +296,7 @@ impl Subscription {
         self.notify_end_of_topic(view, ctx);
     }
 
-    /// A moment it asked for has come (or an earlier one).
+    /// Handles expired deadlines. May be called early.
     pub fn handle_timeout(&mut self, ctx: &mut Context<'_>) {
         self.activate_if_due(ctx);
         self.notify_active_state_if_due(ctx);
@@ -314,7 +313,6 @@ impl Subscription {
         }
     }
 
-    /// The next moment at which something is due.
     pub fn next_deadline(&self) -> Option<Instant> {
         Instant::earliest(&[
             self.active.starts_at,

@@ -1,5 +1,5 @@
-//! The end of a topic's growth: nothing more is published. Its subscriptions go on; a consumer that has nothing left to
-//! get is told so.
+//! Topic termination: no more messages can be published. Subscriptions continue, and consumers are
+//! notified when they reach the end.
 
 use crate::Topic;
 use crate::admission_queue::AdmissionRequest;
@@ -8,22 +8,22 @@ use crate::subscription::{Subscription, TopicView};
 use hulse_events::{AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
 use hulse_model::Position;
 
-/// What Pulsar says, and clients show.
+/// Pulsar's error text, which clients display.
 const TERMINATED_MESSAGE: &str = "Topic was already terminated";
 
-/// How far the end is.
+/// The termination state of a topic.
 #[derive(Debug, Default)]
 pub(crate) struct Termination {
-    /// Nobody publishes any more; after a failure that stays so until the log is closed.
+    /// Producers are rejected. After a failure this lasts until the log is closed.
     has_begun: bool,
-    /// Who waits for it to be on disk.
+    /// Callers waiting for the termination to be persisted.
     callers: Vec<Caller>,
-    /// It is on disk: the last entry.
+    /// The final entry, once the termination is persisted.
     pub last: Option<Position>,
 }
 
 impl Termination {
-    /// As the log says it.
+    /// Restores the state from the opened log.
     pub fn restored(last: Option<Position>) -> Termination {
         Termination {
             has_begun: last.is_some(),
@@ -34,7 +34,7 @@ impl Termination {
 }
 
 impl Topic {
-    /// Somebody wants it to end here.
+    /// Terminates the topic and responds with its last position.
     pub(crate) fn terminate(&mut self, caller: Caller, ctx: &mut Context<'_>) {
         if let Some(last) = self.termination.last {
             return caller.respond(Ok(AdminResult::Position(last)), ctx);
@@ -46,7 +46,7 @@ impl Topic {
         self.termination.callers.push(caller);
     }
 
-    /// The end is on disk, or not.
+    /// Handles the result of the termination write.
     pub(crate) fn on_terminated(
         &mut self,
         result: Result<Position, LogError>,
@@ -75,14 +75,14 @@ impl Topic {
         }
     }
 
-    /// The log is gone: who waits hears no more of it.
+    /// Fails waiting callers when the log is closed or lost.
     pub(crate) fn clear_termination(&mut self, reason: &str, ctx: &mut Context<'_>) {
         for caller in std::mem::take(&mut self.termination).callers {
             caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
         }
     }
 
-    /// What a new producer is told.
+    /// The error for new producers once termination has begun.
     pub(crate) fn termination_error(&self) -> Option<BrokerError> {
         let has_begun = self.termination.has_begun;
         has_begun.then(|| broker_error(ErrorCode::TopicTerminatedError, TERMINATED_MESSAGE))
@@ -90,7 +90,8 @@ impl Topic {
 }
 
 impl Subscription {
-    /// Whoever has asked for messages and can get none any more is told, once. One that goes back has something again.
+    /// When the backlog is empty, sends REACHED_END_OF_TOPIC once to each consumer that has sent
+    /// FLOW. A backward seek re-arms the notification.
     pub(crate) fn notify_end_of_topic(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if !view.is_terminated || !self.is_ready() || self.is_halted() {
             return;

@@ -1,10 +1,9 @@
-//! Finds where a time begins: the first entry that was published at or after it, in a number of reads that grows
-//! with the logarithm of the entries.
+//! Binary search for the first entry published at or after a given time.
 //!
-//! Publish times are said by producers and mostly rise. Where they do not, some entry is found whose neighbour before
-//! it is older: which one depends on the entries alone. Like Pulsar's search it looks at the first and the last entry
-//! before it halves; but where what is found will be given up, the last one is not asked for all: it may have come from a
-//! producer whose clock is slow.
+//! Publish times come from producers and are not always monotonic. If they are not, the search
+//! deterministically finds some entry whose predecessor is older. Like Pulsar, it probes the first
+//! and last entries before bisecting. Searches that discard entries skip the last-entry probe,
+//! because one producer with a slow clock would make all entries look old.
 
 use hulse_cursor::EntryRanges;
 use hulse_events::StoredEntry;
@@ -12,46 +11,46 @@ use hulse_model::Position;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 
-/// Entries asked for at a time behind one that cannot be read.
+/// Number of entries read at a time after an unreadable probe.
 const FALLBACK_ENTRIES_MAX: usize = 64;
 
-/// A search under way.
+/// A search in progress.
 #[derive(Debug)]
 pub(crate) struct TimeSearch {
     time_ms: u64,
     /// Entries up to here are older.
     older_to: Position,
-    /// Entries from here on are not, or came after the search began.
+    /// Entries from here on are not older, or were stored after the search began.
     until: Position,
     steps: u32,
     probes_last: bool,
-    /// The entry at hand, then those behind it while none can be read.
+    /// The entry being probed. While it is unreadable, the following entries stand in for it.
     probe: Option<Position>,
     requested: Vec<Position>,
-    /// Of the read under way.
+    /// The read in flight.
     pub op_id: u64,
 }
 
-/// How old an entry is, beside the time that is looked for.
+/// The age of an entry relative to the target time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Age {
     Older,
     Newer,
-    /// It says nothing that can be believed.
+    /// The entry's timestamp cannot be trusted.
     Unknown,
 }
 
-/// What comes next.
+/// The next step of a search.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Read these.
+    /// Read these entries.
     Read(Vec<Position>),
     /// Everything up to here is older.
     Found(Position),
 }
 
 impl TimeSearch {
-    /// Among all entries.
+    /// Searches all entries.
     pub fn new(time_ms: u64, entry_ranges: &EntryRanges) -> TimeSearch {
         TimeSearch {
             probes_last: true,
@@ -59,7 +58,7 @@ impl TimeSearch {
         }
     }
 
-    /// Among those after one entry and before another, to give up what is older.
+    /// Searches strictly between `after` and `until`, in order to discard older entries.
     pub fn between(time_ms: u64, after: Position, until: Position) -> TimeSearch {
         TimeSearch {
             time_ms,
@@ -73,7 +72,7 @@ impl TimeSearch {
         }
     }
 
-    /// What to do now.
+    /// Returns the next read, or the result.
     pub fn step(&mut self, entry_ranges: &EntryRanges) -> Step {
         if let Some(probe) = self.probe {
             let after = self.requested.last().copied().unwrap_or(probe);
@@ -81,7 +80,7 @@ impl TimeSearch {
             if !self.requested.is_empty() {
                 return Step::Read(self.requested.clone());
             }
-            // None of them can be read: better too early than too late.
+            // None of them is readable. Prefer a result that is too early to one that is too late.
             self.until = probe;
         }
         let left = entry_ranges.count(self.older_to, self.until.before());
@@ -114,12 +113,12 @@ impl TimeSearch {
             .collect()
     }
 
-    /// What time is looked for, milliseconds since 1970.
+    /// The target time, in Unix milliseconds.
     pub fn time_ms(&self) -> u64 {
         self.time_ms
     }
 
-    /// What was asked for, as far as it can be read, in order; each is as old as it says.
+    /// Consumes the readable entries of the last read, in order, trusting their publish times.
     pub fn advance_by_publish_time(&mut self, entries: &[StoredEntry]) {
         let time_ms = self.time_ms;
         self.advance(entries, |entry| match is_older(&entry.body, time_ms) {
@@ -128,7 +127,7 @@ impl TimeSearch {
         });
     }
 
-    /// The same, with somebody who judges how old each is.
+    /// Consumes the readable entries of the last read, classifying them with `age_of`.
     pub fn advance(&mut self, entries: &[StoredEntry], age_of: impl Fn(&StoredEntry) -> Age) {
         let Some(probe) = self.probe else { return };
         let is_fallback = self.requested.first() != Some(&probe);
@@ -139,19 +138,19 @@ impl TimeSearch {
                     self.older_to = self.older_to.max(entry.position);
                     self.probe = None;
                 }
-                // What could not be read before it is nobody's.
+                // Unreadable entries between the probe and this entry count as newer too.
                 Age::Newer => {
                     return self.set_upper_bound(match self.probe {
                         Some(_) => probe,
                         None => entry.position,
                     });
                 }
-                // Those behind it are asked.
+                // The following entries decide.
                 Age::Unknown => is_unknown = true,
             }
         }
         if is_unknown && is_fallback && self.probe.is_some() {
-            // None of them knows either, and all might have to be read.
+            // The fallback was inconclusive too. Stop, or the whole log might be read.
             self.set_upper_bound(probe);
         }
     }
@@ -162,12 +161,12 @@ impl TimeSearch {
     }
 }
 
-/// An entry that does not say when it was published is not older than anything, as in Pulsar.
+/// An entry without a publish time is never older, as in Pulsar.
 fn is_older(entry: &[u8], time_ms: u64) -> bool {
     publish_time(entry).is_some_and(|published_ms| published_ms < time_ms)
 }
 
-/// When an entry was published by the clock of its producer, milliseconds since 1970.
+/// An entry's publish time by the producer's clock, in Unix milliseconds.
 pub(crate) fn publish_time(entry: &[u8]) -> Option<u64> {
     let headers = EntryHeaders::parse(entry).ok()?;
     Some(peek(headers.metadata).ok()?.publish_time_ms)

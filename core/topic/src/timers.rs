@@ -1,4 +1,4 @@
-//! When each subscription of a topic wants to be woken.
+//! The timers of a topic's subscriptions.
 
 use crate::subscription::Subscription;
 use hulse_collections::SmallMap;
@@ -6,25 +6,25 @@ use hulse_model::Instant;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The moments of all of them.
+/// The next deadline of each subscription.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     by_deadline: SmallMap<(Instant, Arc<str>), ()>,
 }
 
 impl Timers {
-    /// The earliest.
+    /// The earliest deadline.
     pub fn first(&self) -> Option<Instant> {
         self.by_deadline.first_key_value().map(|((at, _), ())| *at)
     }
 
-    /// Whose moment is here, in order of moment, then name.
+    /// The subscriptions whose deadline has passed, ordered by deadline, then name.
     pub fn due(&self, now: Instant) -> Vec<Arc<str>> {
         let due = self.by_deadline.keys().take_while(|(at, _)| *at <= now);
         due.map(|(_, name)| name.clone()).collect()
     }
 
-    /// Something happened to this subscription.
+    /// Re-registers a subscription's deadline after its state has changed.
     pub fn update(&mut self, subscription: &mut Subscription) {
         let due = subscription.next_deadline();
         if due == subscription.timer {
@@ -37,14 +37,13 @@ impl Timers {
         subscription.timer = due;
     }
 
-    /// It is gone.
     pub fn remove(&mut self, subscription: &Subscription) {
         if let Some(at) = subscription.timer {
             self.by_deadline.remove(&(at, subscription.name.clone()));
         }
     }
 
-    /// Whether these are all that there are; what a check of the whole topic asks.
+    /// Whether exactly these timers are registered. Used by the invariant check.
     pub fn equals(&self, all: &BTreeSet<(Instant, Arc<str>)>) -> bool {
         self.by_deadline.keys().eq(all)
     }

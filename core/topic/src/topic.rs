@@ -1,4 +1,4 @@
-//! The topic: what it is made of, and one turn of it. Who takes which input is in `inputs`.
+//! The topic's state and its entry points. `inputs` routes each input to its handler.
 
 use crate::TopicSettings;
 use crate::admission_queue::{AdmissionQueue, WaitsFor};
@@ -34,48 +34,50 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What a topic is told.
+/// An input to a topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TopicInput {
-    /// A session wrote.
+    /// A command from a session.
     Command {
-        /// Who.
+        /// The sending session.
         session: SessionId,
-        /// What.
+        /// The command.
         command: TopicCommand,
     },
-    /// Its log answered.
+    /// A reply from the topic log.
     Log(LogReply),
-    /// The courier answered.
+    /// A response from the dead-letter producer.
     DeadLetterResponse(DeadLetterResponse),
-    /// A moment it asked for has come; being told at other times does no harm.
+    /// The topic's deadline has passed. Spurious timeouts are harmless.
     Timeout,
 }
 
-/// What a topic says.
+/// An action that a topic requests.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum TopicEffect {
-    /// Write to a session.
+    /// Send an event to a session.
     Event(ToSession),
-    /// Ask the topic's log.
+    /// Send a request to the topic log.
     Log(LogRequest),
-    /// Give this to the courier.
+    /// Send a request to the dead-letter producer.
     DeadLetterRequest(Box<DeadLetterRequest>),
-    /// The courier shall carry back whatever of this topic it has not sent yet: the log is about to be closed.
+    /// Cancel this topic's unsent dead letters, because the log is about to be closed.
     CancelDeadLetters,
-    /// Nobody is connected, nothing is pending, the log is closed: the topic may be dropped from memory.
+    /// No client is connected, nothing is pending and the log is closed. The topic can be dropped
+    /// from memory.
     Unloaded {
-        /// Then it wants to be told [`Topic::open_for_maintenance`], if nobody wakes it before.
+        /// When to call [`Topic::open_for_maintenance`], unless the topic is loaded earlier.
         due: Option<Instant>,
     },
-    /// Tell the operator.
+    /// Log a message for the operator.
     Report {
-        /// What happened, to what, and what follows.
+        /// The message: event, subject and consequence.
         text: String,
     },
 }
 
-/// One topic: its producers, subscriptions and consumers, from the first letter until it sleeps.
+/// A topic with its producers, subscriptions and consumers, from its first command until it is
+/// unloaded.
 #[derive(Debug)]
 pub struct Topic {
     pub(crate) name: TopicName,
@@ -85,89 +87,89 @@ pub struct Topic {
     pub(crate) shutting_down: bool,
     pub(crate) entry_ranges: EntryRanges,
     pub(crate) ledger_sizes: LedgerSizes,
-    /// Which entries wait for which time, if any ever did.
+    /// Created with the first delayed entry.
     pub(crate) delayed_index: Option<Box<DelayedIndex>>,
-    /// Where more of them may lie.
+    /// Ledgers that may contain delayed entries missing from the index.
     pub(crate) unindexed: UnindexedLedgers,
-    /// No subscription has asked for entries that are due later than this, milliseconds since 1970.
+    /// No subscription has polled for entries due after this time (Unix milliseconds).
     pub(crate) polled_until: u64,
-    /// Messages for a later time were not due when it was last told anything.
+    /// As of the last input, messages with a later delivery time were not due.
     pub(crate) delivery_cutoff: u64,
     pub(crate) message_counts: MessageCounts,
     pub(crate) backlog: BacklogCheck,
     pub(crate) expiry: ExpiryCheck,
-    /// How often each consumer has subscribed of late.
     pub(crate) subscribe_limiter: SubscribeRateLimiter,
-    /// No entry after this one is delivered: the end of time until transactions move it.
+    /// No later entry is delivered. Always `LATEST` until transactions are implemented.
     pub(crate) max_read_position: Position,
     pub(crate) producers: Producers,
     pub(crate) deduplication: Deduplication,
-    /// Boxed: a tree makes room for eleven at once, and most topics have few.
+    /// Boxed because a `BTreeMap` node allocates space for eleven values, and most topics have few
+    /// subscriptions.
     pub(crate) subscriptions: SmallMap<Arc<str>, Box<Subscription>>,
     /// The subscription of each consumer.
     pub(crate) consumers: SmallMap<ClientKey, Arc<str>>,
     pub(crate) admission_queue: AdmissionQueue,
     pub(crate) lookups: BTreeMap<u64, PendingLookup>,
-    /// A non-persistent topic that somebody has made by hand.
+    /// A non-persistent topic that was created through the admin API.
     pub(crate) is_explicitly_created: bool,
     /// The topic is being deleted.
     pub(crate) deletion: Option<TopicDeletion>,
-    /// A non-persistent topic, or a partition, that opens asks what is around it, under this ticket.
+    /// The operation id of the metadata lookup that precedes opening a partition or non-persistent
+    /// topic.
     pub(crate) existence_check: Option<u64>,
     pub(crate) last_message_lookup: LastMessageLookup,
     pub(crate) termination: Termination,
-    /// What people gave it, by name.
+    /// The topic properties, without the epoch.
     pub(crate) properties: BTreeMap<String, String>,
-    /// Who waits for the log to be closed.
+    /// Callers waiting for the log to close.
     pub(crate) unloading: Vec<Caller>,
     pub(crate) shared: SharedState,
-    /// What each subscription may hold while all consumers of the broker together hold too many.
+    /// The unacked limit per subscription while the broker-wide limit is exceeded.
     pub(crate) unacked_share: Option<u64>,
-    /// Answers to these and older tickets are of a log that was lost.
+    /// Replies up to this id belong to a log that was lost.
     pub(crate) last_stale_op_id: u64,
-    /// When each subscription wants to be woken.
     pub(crate) timers: Timers,
     pub(crate) idle_since: Option<Instant>,
     pub(crate) many_topics_loaded: bool,
     pub(crate) few_topics_loaded: bool,
-    /// When each ledger was sealed that was there when the log was opened, milliseconds since 1970.
+    /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
     pub(crate) sealed: Vec<(i64, u64)>,
-    /// The last entry when the log was opened: what comes after it lies in a ledger that takes more.
+    /// The last entry when the log was opened. Later entries were written since loading.
     pub(crate) sealed_to: Option<Position>,
-    /// Somebody wrote since it woke.
+    /// False if the topic was loaded for maintenance and has received no command since.
     pub(crate) has_client_activity: bool,
-    /// When the log is to be looked after, unless it says another moment when it is closed.
+    /// When the log next needs maintenance. Replaced when the log is closed.
     pub(crate) maintenance_due: Option<Instant>,
     pub(crate) next_deadline: Option<Instant>,
-    /// Of a dead-letter topic without subscriptions: entries up to here are kept for nobody any more.
+    /// On a dead-letter topic without subscriptions, entries up to here are no longer retained.
     pub(crate) dead_letters_released_to: Position,
-    /// What the log was told that nobody needs.
+    /// The last trim request sent to the log: the position, and whether there was no subscription.
     pub(crate) trimmed_to: (Position, bool),
     pub(crate) totals: TopicTotals,
-    /// What is known of its subscriptions while its log is not open.
+    /// Subscription statistics while the log is not open.
     pub(crate) unloaded_subscriptions: Option<Box<UnloadedSubscriptions>>,
-    /// What its log held when it was last open.
+    /// The size of the log when it was last open.
     pub(crate) unloaded_bytes: u64,
 }
 
-/// Sums since the broker started, or the topic was made.
+/// Counters since broker start or topic creation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TopicTotals {
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
-    /// Through subscriptions that are gone.
+    /// Delivered through subscriptions that no longer exist.
     pub messages_out_before: u64,
     pub bytes_out_before: u64,
-    /// Nobody had permits for them (non-persistent topics).
+    /// Dropped for lack of permits (non-persistent topics).
     pub messages_dropped: u64,
     pub publish_failures: u64,
-    /// Publishes that had to wait for the rate.
+    /// Publishes delayed by the rate limit.
     pub publishes_throttled: u64,
 }
 
 impl Topic {
-    /// A topic that sleeps: its log is opened when somebody comes.
+    /// Creates an unloaded topic. Its log is opened on first use.
     #[must_use]
     pub fn new(
         name: TopicName,
@@ -228,19 +230,20 @@ impl Topic {
         }
     }
 
-    /// Its name.
+    /// The topic name.
     #[must_use]
     pub fn name(&self) -> &TopicName {
         &self.name
     }
 
-    /// How many topics are awake, this one included. In a crowd it sleeps soon after its last visitor has left.
+    /// Sets the number of loaded topics, including this one. Above the threshold, idle topics
+    /// unload sooner.
     pub fn set_loaded_topic_count(&mut self, loaded: usize) {
         self.many_topics_loaded = loaded > self.settings.loaded_topics_threshold;
         self.few_topics_loaded = loaded <= self.settings.loaded_topics_threshold / 10;
     }
 
-    /// One input; what follows from it is pushed to `effects`, in order.
+    /// Handles one input and appends the resulting effects in order.
     pub fn handle(&mut self, now: Now, input: TopicInput, effects: &mut Vec<TopicEffect>) {
         self.with_context(now, effects, |topic, ctx| match input {
             TopicInput::Command { session, command } => {
@@ -255,18 +258,18 @@ impl Topic {
         });
     }
 
-    /// When it next wants [`TopicInput::Timeout`]; may change with every input.
+    /// When to deliver the next [`TopicInput::Timeout`]. May change with every input.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         self.next_deadline
     }
 
-    /// The process ends: clients are told to go elsewhere, cursors saved, the log closed; then `Asleep`.
+    /// Disconnects clients, saves cursors and closes the log, then emits `Unloaded`.
     pub fn begin_shutdown(&mut self, now: Now, effects: &mut Vec<TopicEffect>) {
         self.with_context(now, effects, |topic, ctx| topic.shut_down(ctx));
     }
 
-    /// From now on other settings hold: those of its namespace were changed, or its own.
+    /// Applies new settings after a namespace or topic policy change.
     pub fn change_settings(
         &mut self,
         now: Now,
@@ -298,7 +301,7 @@ impl Topic {
         });
     }
 
-    /// Holds the topic to its backlog quota now, instead of when that is due.
+    /// Enforces the backlog quota without waiting for the next periodic check.
     pub fn check_backlog_now(&mut self, now: Now, effects: &mut Vec<TopicEffect>) {
         self.with_context(now, effects, |topic, ctx| topic.check_backlog(ctx));
     }
@@ -342,7 +345,7 @@ impl Topic {
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Probe(session), ctx);
     }
 
-    /// Lets something happen to a subscription, and everything that follows from it.
+    /// Runs `action` on a subscription, then drives it and updates its timer.
     pub(crate) fn with_subscription<R>(
         &mut self,
         name: &str,
@@ -364,7 +367,6 @@ impl Topic {
         Some(result)
     }
 
-    /// What subscriptions may know of the topic.
     pub(crate) fn view(&self) -> TopicView<'_> {
         TopicView {
             topic: &self.name,
@@ -376,9 +378,9 @@ impl Topic {
         }
     }
 
-    /// Something happened that may concern all subscriptions.
+    /// Drives all subscriptions after a change that may affect any of them.
     pub(crate) fn drive_subscriptions(&mut self, ctx: &mut Context<'_>) {
-        // Where they share a rate, each has its turn.
+        // Rotate the order so that they share the topic's dispatch rate fairly.
         let last = ctx.shared.last_dispatched.clone();
         let view = TopicView {
             topic: &self.name,
@@ -408,7 +410,8 @@ impl Topic {
         let now = ctx.now.instant;
         let mut due = self.timers.due(now);
         if let Some(last) = &ctx.shared.last_dispatched {
-            // All that wait for the same rate are due at the same moment: whoever had it last comes last.
+            // Subscriptions throttled by the topic's rate are all due at once. The one served last
+            // goes last.
             due.sort_unstable();
             let next = due.partition_point(|name| name <= last);
             due.rotate_left(next);
@@ -435,7 +438,7 @@ impl Topic {
             && self.admission_queue.is_empty()
             && self.lookups.is_empty()
         {
-            // Invariant: nobody sits in a topic that is forgotten; he would never hear of it.
+            // Invariant: an unloaded topic has no clients. They would never be notified.
             debug_assert!(self.producers.is_empty() && self.consumers.is_empty());
             let due = self.maintenance_due.take();
             ctx.effects.push(TopicEffect::Unloaded { due });
@@ -447,7 +450,7 @@ impl Topic {
             self.idle_deadline(),
             self.backlog.due,
             self.sequence_snapshot_deadline(),
-            // While the log is being closed nothing can expire; it would be woken for that without end.
+            // Nothing can expire while the log is closing, so the timer would fire endlessly.
             self.expiry.due.filter(|_| self.is_open()),
             self.bucket_retry_deadline(),
             self.publish_throttle_deadline(ctx.now.instant),
@@ -457,7 +460,7 @@ impl Topic {
     }
 }
 
-/// There are no acks under way on a non-persistent topic that a new active consumer could wait for.
+/// A non-persistent topic has no acks to wait for, so it needs no failover delay.
 fn settings_for(name: &TopicName, settings: Arc<TopicSettings>) -> Arc<TopicSettings> {
     match name.domain() {
         Domain::Persistent => settings,

@@ -1,4 +1,4 @@
-//! What of its log a topic still needs: the rest may go.
+//! Determines how much of the log can be trimmed.
 
 use crate::Topic;
 use crate::context::Context;
@@ -6,8 +6,8 @@ use hulse_events::LogRequest;
 use hulse_model::Position;
 
 impl Topic {
-    /// What all durable subscriptions have acknowledged on disk is needed by nobody. One that goes back, or a new one
-    /// that begins at the first entry, needs it again, as far as it is still there.
+    /// Sends the trim position to the log if it has changed. A backward seek or a new subscription
+    /// at Earliest moves it back, which protects the entries that still exist.
     pub(crate) fn update_trim_position(&mut self, ctx: &mut Context<'_>) {
         self.delete_acked_buckets(ctx);
         let up_to = self.trim_position();
@@ -30,9 +30,10 @@ impl Topic {
         }
     }
 
-    /// Up to where all durable subscriptions have acknowledged everything on disk. Where there is none, nobody needs
-    /// anything, as in Pulsar: full ledgers go in the end, or a topic that is only published to would fill the disk. What a
-    /// dead-letter topic holds is kept for a while until somebody comes for it.
+    /// The lowest persisted mark-delete position of the durable subscriptions. Without any,
+    /// everything can be trimmed, as in Pulsar; otherwise a topic with only producers would fill
+    /// the disk. Dead letters retained for a first subscription and entries needed by deduplication
+    /// are excluded.
     pub(crate) fn trim_position(&self) -> Position {
         let slowest = self
             .persisted_mark_deletes()
@@ -44,7 +45,6 @@ impl Topic {
         slowest.unwrap_or(Position::LATEST).min(snapshot)
     }
 
-    /// Whether anybody has subscribed for good.
     pub(crate) fn has_durable_subscription(&self) -> bool {
         self.persisted_mark_deletes().next().is_some()
     }
@@ -55,7 +55,7 @@ impl Topic {
         durable.map(|subscription| subscription.persistence.persisted_mark_delete)
     }
 
-    /// Ledgers are gone.
+    /// Updates the state after the log has deleted ledgers.
     pub(crate) fn on_trimmed(&mut self, first: Position, ctx: &mut Context<'_>) {
         self.entry_ranges.on_trimmed(first);
         self.ledger_sizes.on_trimmed(first);

@@ -1,5 +1,6 @@
-//! What is kept of a topic while it sleeps: its sums, which go on when it wakes, and how far its durable subscriptions are
-//! behind. Whoever watches the broker must not believe that a backlog is gone because nobody comes for it.
+//! Statistics retained while a topic is unloaded: its counters, which resume on reload, and the
+//! backlog of its durable subscriptions. Monitoring must not show a backlog as gone just because
+//! the topic is idle.
 
 use crate::dispatch::filtering::FilterTotals;
 use crate::phase::Phase;
@@ -10,7 +11,8 @@ use crate::{Lag, Topic, TopicSettings};
 use hulse_model::Position;
 use serde::{Deserialize, Serialize};
 
-/// A topic that sleeps, in numbers. Most of them are small or 0: written with postcard it takes some fifty bytes.
+/// The statistics of an unloaded topic. Most values are small, so the postcard encoding takes about
+/// fifty bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UnloadedStats {
     totals: TopicTotals,
@@ -19,7 +21,7 @@ pub struct UnloadedStats {
     subscriptions: Option<Box<UnloadedSubscriptions>>,
 }
 
-/// What the durable subscriptions of a topic were like when its log was last open.
+/// The durable subscriptions as of the last time the log was open.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UnloadedSubscriptions {
     backlog_bytes: u64,
@@ -44,7 +46,8 @@ struct SubscriptionCounters {
 }
 
 impl Topic {
-    /// To be asked when it falls asleep. `None`: there is nothing to say of it, or it is non-persistent and ends here.
+    /// Call when the topic is unloaded. Returns `None` if all values are zero or the topic is
+    /// non-persistent.
     pub fn take_unloaded_stats(&mut self) -> Option<UnloadedStats> {
         let unloaded_stats = UnloadedStats {
             totals: self.totals,
@@ -65,7 +68,7 @@ impl Topic {
         (has_data && !self.is_non_persistent()).then_some(unloaded_stats)
     }
 
-    /// It wakes, and this was kept of it.
+    /// Restores the statistics when the topic is loaded again.
     pub fn restore_unloaded_stats(&mut self, unloaded_stats: UnloadedStats) {
         self.totals = unloaded_stats.totals;
         self.backlog.evictions = unloaded_stats.evictions;
@@ -73,7 +76,7 @@ impl Topic {
         self.unloaded_subscriptions = unloaded_stats.subscriptions;
     }
 
-    /// Of the log, or of what it was when it was last open.
+    /// The size of the log, or its last known size if it is not open.
     pub(crate) fn bytes_stored(&self) -> u64 {
         match self.phase {
             Phase::Unloaded | Phase::Opening { .. } => self.unloaded_bytes,
@@ -81,7 +84,8 @@ impl Topic {
         }
     }
 
-    /// The log is about to be forgotten. Where it never was open, what is known from before remains.
+    /// Saves statistics before the log state is cleared. If the log was never opened, the earlier
+    /// values remain.
     pub(crate) fn save_stats(&mut self) {
         self.unloaded_bytes = self.bytes_stored();
         if self.subscriptions.is_empty() {
@@ -124,7 +128,7 @@ impl Topic {
         }
     }
 
-    /// The log is open: its subscriptions go on counting where they were.
+    /// Restores the subscriptions' counters after the log is opened.
     pub(crate) fn restore_subscription_stats(&mut self) {
         let unloaded = self.unloaded_subscriptions.take().unwrap_or_default();
         for UnloadedSubscription { name, counters } in unloaded.subscriptions {
@@ -143,7 +147,7 @@ impl Topic {
         }
     }
 
-    /// The topic is deleted: one of the same name begins at 0.
+    /// Call on deletion, so that a new topic with the same name starts at zero.
     pub(crate) fn reset_stats(&mut self) {
         self.totals = TopicTotals::default();
         self.backlog.evictions = (0, 0);
@@ -153,7 +157,7 @@ impl Topic {
 }
 
 impl UnloadedStats {
-    /// The topic as it was when it fell asleep, held to the quota of today.
+    /// The statistics at the time of unloading, with the current quota limits.
     #[must_use]
     pub fn stats(&self, settings: &TopicSettings) -> TopicStats {
         let subscriptions = self.subscriptions.as_ref().map(|unloaded| unloaded.stats());
@@ -201,7 +205,7 @@ impl UnloadedSubscriptions {
     }
 }
 
-/// Nobody is connected, so whatever is about consumers is 0.
+/// No consumer is connected, so all consumer values are zero.
 fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
     let counters = &unloaded.counters;
     SubscriptionStats {

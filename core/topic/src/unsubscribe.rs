@@ -1,4 +1,5 @@
-//! UNSUBSCRIBE: a subscription ends. Its consumer hears of it when the deletion is on disk, and is gone with it.
+//! UNSUBSCRIBE deletes a subscription. Once the deletion is persisted, the consumer gets its
+//! response and is removed.
 
 use crate::Topic;
 use crate::context::{Caller, Context};
@@ -6,16 +7,17 @@ use crate::subscription::Subscription;
 use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
 use std::sync::Arc;
 
-/// A deletion that was asked for.
+/// A pending deletion.
 #[derive(Debug)]
 pub(crate) struct SubscriptionDeletion {
     pub caller: Caller,
-    /// Of the request to the log; `None` while a record or a seek is still under way.
+    /// The log request; `None` while waiting for a cursor write or a seek.
     op_id: Option<u64>,
 }
 
 impl Topic {
-    /// UNSUBSCRIBE came. Who is not alone may only with `force`, which throws the others out.
+    /// Handles UNSUBSCRIBE. If other consumers are connected it requires `force`, which disconnects
+    /// them.
     pub(crate) fn handle_unsubscribe(
         &mut self,
         caller: Caller,
@@ -28,7 +30,8 @@ impl Topic {
         self.start_unsubscribe(caller, &name, force, 1, ctx);
     }
 
-    /// A task ends a subscription: one with consumers only with `force`, which throws them out.
+    /// Deletes a subscription. If consumers are connected it requires `force`, which disconnects
+    /// them.
     pub(crate) fn admin_delete_subscription(
         &mut self,
         caller: Caller,
@@ -73,7 +76,7 @@ impl Topic {
         });
     }
 
-    /// A cursor is deleted, or not.
+    /// Handles the result of a cursor deletion.
     pub(crate) fn on_cursor_deleted(
         &mut self,
         op_id: u64,
@@ -101,13 +104,13 @@ impl Topic {
         caller.reject(ErrorCode::UnknownError, text, ctx);
         self.with_subscription(&name, ctx, |subscription, _, _| {
             subscription.deletion = None;
-            // Whether anything is left of it is unknown.
+            // The stored cursor may be partly deleted.
             subscription.cursor.save_failed();
         });
         self.retry_admissions_if_unfenced(&name, ctx);
     }
 
-    /// It is gone: so are its consumers. Who waited to be let in finds none, and may make a new one.
+    /// Removes the subscription and its consumers. Queued consumers may then recreate it.
     fn finish_unsubscribe(&mut self, name: &Arc<str>, caller: Caller, ctx: &mut Context<'_>) {
         let Some(removed) = self.remove_subscription(name, ctx) else {
             return;
@@ -130,7 +133,7 @@ impl Topic {
         self.retry_admissions_if_unfenced(name, ctx);
     }
 
-    /// Takes a subscription out. What waits for it is answered: nothing that was acknowledged comes again.
+    /// Removes a subscription. Pending ack receipts succeed, since nothing can be redelivered.
     pub(crate) fn remove_subscription(
         &mut self,
         name: &str,
@@ -142,7 +145,7 @@ impl Topic {
         self.totals.bytes_out_before += removed.totals.bytes_out;
         removed.persistence.confirm_all(ctx);
         if let Some(seek) = removed.seek.take() {
-            seek.reject("the subscription is gone", ctx);
+            seek.reject("the subscription was deleted", ctx);
         }
         if removed.cursor.is_durable() {
             self.retain_dead_letters_after(removed.cursor.mark_delete(), ctx);
@@ -152,7 +155,7 @@ impl Topic {
 }
 
 impl Subscription {
-    /// Asks the log for the deletion when no record is under way and no seek.
+    /// Requests the deletion once no cursor write or seek is in progress.
     pub(crate) fn maybe_delete_cursor(&mut self, ctx: &mut Context<'_>) {
         if self.persistence.is_in_flight() || self.seek.is_some() {
             return;

@@ -1,10 +1,12 @@
-//! Permits, model-checked: every order in which two consumers come, grant, acknowledge, give back, leave and come again.
-//! (`src/tests/random.rs` tries long lives at random; here short ones are tried without exception.)
+//! Model-checks permits over every order in which two consumers subscribe, send permits,
+//! acknowledge, request redelivery, close and resubscribe. Short sequences are covered
+//! exhaustively; `src/tests/random.rs` samples long ones.
 //!
-//! The machine that is checked is the topic itself. A state is what can be seen of it; the steps that led there are kept
-//! beside it, and a new topic takes them again before it takes the next one.
+//! The checked state machine is the real topic. A state is its observable values plus the steps
+//! that led there, which are replayed on a new topic for each transition.
 
-// A program of its own: beside what stateright brings, other tests would have to say more about their types.
+// A separate test binary, because linking stateright would force extra type annotations on other
+// tests.
 #[path = "../src/tests/fixture.rs"]
 #[expect(dead_code, reason = "the model needs a part of it")]
 mod fixture;
@@ -14,15 +16,15 @@ mod log;
 use hulse_events::{SessionEvent, SubscriptionType};
 use stateright::{Checker, Model, Property};
 use std::hash::{Hash, Hasher};
-// The made-up world of the topic's own tests finds these here.
+// The shared test fixture imports these from the crate root.
 use fixture::{Fixture, entry, subscribe};
 use hulse_model::Position;
 use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
 
-/// Messages of the entries that wait from the beginning.
+/// Batch sizes of the initial backlog.
 const BATCHES: [i32; 4] = [1, 3, 2, 1];
 const CONSUMERS: u64 = 2;
-/// More steps than this are not tried.
+/// Maximum search depth.
 const STEPS_MAX: usize = 9;
 const UNACKED_PER_CONSUMER_MAX: u64 = 4;
 const UNACKED_PER_SUBSCRIPTION_MAX: u64 = 5;
@@ -32,7 +34,7 @@ enum Step {
     Subscribe(u64),
     Close(u64),
     Flow(u64, u32),
-    /// The first entry that it holds.
+    /// Acknowledges the first entry that the consumer holds.
     Ack(u64),
     Redeliver(u64),
 }
@@ -42,27 +44,28 @@ enum Step {
 struct Account {
     session: u64,
     granted: i64,
-    /// What the deliveries said that they cost.
+    /// Sum of the permit costs reported in deliveries.
     emitted: i64,
     available: i64,
     parked: u64,
     is_blocked: bool,
     unacked: u64,
-    /// Entries and what each cost, in order.
+    /// Unacknowledged entries and their permit costs, in order.
     held: Vec<(Position, u32)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Observation {
     accounts: Vec<Account>,
-    /// Of the subscription.
+    /// The subscription's unacked message count.
     unacked: u64,
-    /// Nothing new is read for it. Whether that is so does not follow from `unacked`: it ends below half of the limit.
+    /// Whether the subscription is blocked. Not derivable from `unacked`, because it only unblocks
+    /// below half of the limit.
     is_blocked: bool,
     backlog: u64,
-    /// Messages that the subscription counts as delivered, less those that its deliveries cost.
+    /// The subscription's delivered message count minus the permit costs of its deliveries.
     uncounted: i64,
-    /// Something was sent to somebody who had no permit left.
+    /// Whether a consumer without permits received a delivery.
     is_overdrawn: bool,
     stalled: Option<String>,
 }
@@ -101,7 +104,7 @@ impl Permits {
             settings.round_robin_entries_max = 1;
         });
         fixture.producer(900, 1, None);
-        // Somebody has to keep what comes before the first consumer.
+        // Create the subscription first so that it retains the entries.
         fixture.consumer(800, 1, self.kind);
         for (sequence_id, messages) in (0..).zip(BATCHES) {
             fixture.publish_entry(900, 1, sequence_id, entry(sequence_id, messages));
@@ -116,7 +119,7 @@ impl Permits {
     }
 }
 
-/// What clients know.
+/// The client-side state.
 #[derive(Default)]
 struct Clients {
     accounts: Vec<Account>,
@@ -236,7 +239,7 @@ impl Model for Permits {
                 continue;
             };
             steps.push(Step::Close(session));
-            // A client that asked for so much has no reason to ask for more.
+            // A client with this many outstanding permits sends no more.
             if account.granted - account.emitted < 3 {
                 steps.extend([Step::Flow(session, 1), Step::Flow(session, 3)]);
             }
@@ -260,28 +263,28 @@ impl Model for Permits {
                     account.granted == account.emitted + account.available + account.parked as i64
                 })
             }),
-            Property::always("what is held adds up", |model: &Permits, state: &State| {
+            Property::always("unacked counts add up", |model: &Permits, state: &State| {
                 let accounts = &state.seen.accounts;
                 let each = accounts.iter().all(|account| {
                     let held = account.held.iter().map(|(_, cost)| u64::from(*cost));
-                    // Who is the only one to get messages may hold as many as there are: nobody counts them.
+                    // Single-active-consumer subscriptions do not track unacked messages.
                     let held = held.filter(|_| model.is_individual());
                     held.sum::<u64>() == account.unacked
                 });
                 let sum: u64 = accounts.iter().map(|account| account.unacked).sum();
                 each && sum == state.seen.unacked
             }),
-            Property::always("every total counts the same", |_, state: &State| {
+            Property::always("delivery totals agree", |_, state: &State| {
                 state.seen.uncounted == 0
             }),
             Property::always("nothing is sent without a permit", |_, state: &State| {
                 !state.seen.is_overdrawn
             }),
             Property::always(
-                "nothing waits while somebody has permits",
+                "nothing waits while a consumer has permits",
                 |_, state: &State| state.seen.stalled.is_none(),
             ),
-            Property::sometimes("a batch leads into debt", |_, state: &State| {
+            Property::sometimes("a batch makes permits negative", |_, state: &State| {
                 let mut accounts = state.seen.accounts.iter();
                 accounts.any(|account| account.available < 0)
             }),
@@ -291,7 +294,7 @@ impl Model for Permits {
         ];
         if self.is_individual() {
             all.push(Property::sometimes(
-                "permits are granted to who is blocked",
+                "a blocked consumer sends permits",
                 |_, state: &State| state.seen.accounts.iter().any(|account| account.parked > 0),
             ));
         }
@@ -302,7 +305,7 @@ impl Model for Permits {
 fn check(kind: SubscriptionType) {
     let checker = Permits { kind }.checker().spawn_bfs().join();
     checker.assert_properties();
-    // So that nobody narrows it to nothing.
+    // Guards against accidentally shrinking the state space.
     assert!(
         checker.unique_state_count() > 1000,
         "{} states",

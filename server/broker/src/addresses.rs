@@ -1,38 +1,39 @@
-//! Under which addresses this broker is reached, by the names of listeners, and the ports that belong to them.
+//! Advertised listeners and their bind addresses.
 
 use crate::BrokerSettings;
 use hulse_session::{Listeners, ServiceAddress};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The addresses of a listener, as URLs. What they mean is the affair of whoever forwards them to our ports.
+/// The URLs advertised for one listener. The operator is responsible for routing them to the
+/// broker's ports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AdvertisedListener {
-    /// Its name.
+    /// The listener name.
     pub name: String,
     /// `pulsar://host:port`.
     pub binary: Option<String>,
-    /// `pulsar+ssl://host:port`: a proxy's.
+    /// `pulsar+ssl://host:port` of a TLS-terminating proxy.
     pub binary_tls: Option<String>,
     /// `http://host:port`.
     pub web: Option<String>,
-    /// `https://host:port`: a proxy's.
+    /// `https://host:port` of a TLS-terminating proxy.
     pub web_tls: Option<String>,
 }
 
-/// A port of the binary protocol whose clients belong to a listener.
+/// A binary protocol port associated with a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BindAddress {
     /// The listener's name.
     pub listener: String,
     /// Name or address of the interface.
     pub host: String,
-    /// The port; 0: any free one.
+    /// The port; 0 picks a free one.
     pub port: u16,
 }
 
-/// The address of who asks for no listener: the internal one's, or else the first there is, or else `own`, which is made
-/// of `advertisedAddress` and a port.
+/// The address for clients that specify no listener: the internal listener's, else the first
+/// available, else `fallback` (`advertisedAddress` and a port).
 fn main_address(
     settings: &BrokerSettings,
     select: fn(&AdvertisedListener) -> Option<&String>,
@@ -47,7 +48,7 @@ fn main_address(
     found.cloned().or(fallback)
 }
 
-/// Where clients find the binary protocol. `own`: where they do without any listeners.
+/// The advertised binary protocol addresses. `fallback` applies if no listener has one.
 pub fn binary(settings: &BrokerSettings, fallback: String) -> Listeners {
     let mut listeners = Listeners::single(ServiceAddress {
         url: main_address(
@@ -71,7 +72,7 @@ pub fn binary(settings: &BrokerSettings, fallback: String) -> Listeners {
     listeners
 }
 
-/// Where clients find the pages, without and with TLS. `own`: where they do without any listeners.
+/// The advertised HTTP and HTTPS URLs. `fallback` applies if no listener has an HTTP URL.
 pub fn web(settings: &BrokerSettings, fallback: String) -> (String, Option<String>) {
     let url = main_address(settings, |listener| listener.web.as_ref(), None).unwrap_or(fallback);
     (

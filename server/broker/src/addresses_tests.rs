@@ -28,7 +28,7 @@ fn default_address_prefers_the_internal_listener() {
     settings.internal_listener = some("inside");
     assert_eq!(main_of(&settings), (some("in"), some("out-tls")));
     let named = binary(&settings, "own".to_owned()).named;
-    // One that has only pages cannot be asked for.
+    // A listener without a binary protocol URL cannot be selected.
     assert_eq!(named.keys().collect::<Vec<_>>(), ["inside", "outside"]);
     assert_eq!(web(&settings, "own".to_owned()), ("own".to_owned(), None));
     settings.advertised_listeners[2].web = some("pages");

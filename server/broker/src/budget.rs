@@ -1,5 +1,5 @@
-//! The memory that queues and caches may take, added up. Each of them has a limit, and a full one pushes back. And the files
-//! that the log keeps open.
+//! Memory budgets of queues and caches, and the entry log's open file budget. Every queue is
+//! bounded and applies backpressure when full.
 
 use crate::connection::CONNECTION_READ_BYTES_MAX;
 use crate::http::{BODIES_BYTES_MAX, MESSAGES_BYTES_MAX};
@@ -10,29 +10,29 @@ use crate::settings::BrokerSettings;
 use crate::threads::shard_inbox::{COMMAND_BYTES_MAX, READ_BYTES_MAX};
 use hulse_shard::DEAD_LETTER_BYTES_MAX;
 
-/// One of them.
+/// The memory limit of one queue or cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// What it holds.
+    /// What the memory is used for.
     pub description: &'static str,
-    /// The most it holds, bytes.
+    /// The limit in bytes.
     pub bytes: u64,
-    /// The key that changes it, if one does.
+    /// The configuration key that controls the limit, if any.
     pub key: Option<&'static str>,
 }
 
-/// What is there without any message, and what the allocator holds beside what is in use: seen in `hulse bench`. A topic
-/// takes some 1.5 kB, a connection some 10.
+/// Idle memory use plus allocator overhead, as measured by `hulse bench`. A topic takes about 1.5
+/// kB and a connection about 10 kB.
 const BASELINE_BYTES: u64 = 80 * 1024 * 1024;
 
-/// Old segments of the log that stay open for whoever reads them, of all the files that this process may open now. The log may
-/// have any number more.
+/// How many sealed segments are kept open for reading, given the current open file limit. This does
+/// not limit the number of segments on disk.
 #[must_use]
 pub fn open_segments_max() -> usize {
     FileBudget::new(hulse_os_io::limits::open_files()).for_segments()
 }
 
-/// What all clients together may fill, and the program itself.
+/// The broker-wide budgets, including the process baseline.
 #[must_use]
 pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
     let budget = |description, bytes, key| Budget {
@@ -42,67 +42,71 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
     };
     vec![
         budget(
-            "entries just written, for those who read along",
+            "cache of recent entries for tailing reads",
             settings.tail_cache_bytes,
             Some("managedLedgerCacheSizeMB"),
         ),
         budget(
-            "large messages that are being read",
+            "large messages being received",
             u64::from(INBOUND_BYTES_MAX),
             None,
         ),
         budget(
             match settings.publish_buffer_bytes {
-                0 => "messages without a receipt: no limit is set",
-                _ => "messages without a receipt, wherever they wait",
+                0 => "pending publishes (no limit set)",
+                _ => "pending publishes",
             },
             settings.publish_buffer_bytes,
             Some("maxMessagePublishBufferSizeInMB"),
         ),
         budget(
-            "entries and answers that clients have not read",
+            "entries and responses waiting to be sent to clients",
             OUTBOUND_BYTES_MAX,
             None,
         ),
         budget(
-            "requests in front of the desks",
+            "commands queued for shards",
             u64::from(COMMAND_BYTES_MAX) * u64::from(settings.shards),
             Some("hulse.shards"),
         ),
         budget(
-            "old entries in front of the desks",
+            "backlog entries queued for shards",
             READ_BYTES_MAX as u64 * u64::from(settings.shards),
             Some("hulse.shards"),
         ),
         budget(
-            "pieces of the disk that are being written or read",
+            "disk I/O buffers",
             hulse_os_io::LARGE_PAGES_BYTES_MAX as u64,
             None,
         ),
         budget(
-            "dead letters on their way",
+            "dead letters in flight",
             DEAD_LETTER_BYTES_MAX as u64 * u64::from(settings.shards),
             Some("hulse.shards"),
         ),
-        budget("bodies of HTTP requests", BODIES_BYTES_MAX, None),
-        budget("messages shown over HTTP", MESSAGES_BYTES_MAX, None),
-        budget("pages of the metadata", METADATA_CACHE_BYTES as u64, None),
+        budget("HTTP request bodies", BODIES_BYTES_MAX, None),
+        budget("messages returned over HTTP", MESSAGES_BYTES_MAX, None),
         budget(
-            "the program, some thousands of topics and connections (an estimate)",
+            "metadata store page cache",
+            METADATA_CACHE_BYTES as u64,
+            None,
+        ),
+        budget(
+            "process baseline with a few thousand topics and connections (estimate)",
             BASELINE_BYTES,
             None,
         ),
     ]
 }
 
-/// What a topic remembers of one message that was delivered, or waits for its time, with what a tree takes beside it, bytes.
+/// Memory needed to track one unacknowledged or delayed message, including tree overhead.
 const TRACKED_MESSAGE_BYTES: u64 = 48;
 
-/// What it remembers of a producer's name, bytes.
+/// Memory needed to track one producer name.
 const PRODUCER_NAME_BYTES: u64 = 150;
 
-/// What single topics, subscriptions and connections may remember of messages and clients: estimates, and no part of [`budgets`], since
-/// there may be any number of them.
+/// Estimated budgets per topic, subscription and connection. They are not part of [`budgets`]
+/// because the number of those is unbounded.
 #[must_use]
 pub fn per_entity_budgets(settings: &BrokerSettings) -> Vec<Budget> {
     let topics = &settings.topics;
@@ -115,9 +119,9 @@ pub fn per_entity_budgets(settings: &BrokerSettings) -> Vec<Budget> {
     vec![
         budget(
             match unacked {
-                0 => "messages of a subscription without an ack: no limit is set",
+                0 => "unacknowledged messages per subscription (no limit set)",
                 _ => {
-                    "messages of a subscription without an ack; of all together maxUnackedMessagesPerBroker"
+                    "unacknowledged messages per subscription; maxUnackedMessagesPerBroker limits the total"
                 }
             },
             unacked,
@@ -125,19 +129,19 @@ pub fn per_entity_budgets(settings: &BrokerSettings) -> Vec<Budget> {
             "maxUnackedMessagesPerSubscription",
         ),
         budget(
-            "messages of a topic that wait for their time and are in no bucket yet",
+            "delayed messages not yet in a bucket, per topic",
             topics.delayed_max as u64,
             TRACKED_MESSAGE_BYTES,
             "delayedDeliveryMinIndexCountPerBucket",
         ),
         budget(
-            "names of a topic's producers, with deduplication",
+            "producer names for deduplication, per topic",
             topics.deduplication.producers_max as u64,
             PRODUCER_NAME_BYTES,
             "brokerDeduplicationMaxNumberOfProducers",
         ),
         budget(
-            "messages of a Key_Shared subscription that wait for their consumers",
+            "messages waiting for their consumer, per Key_Shared subscription",
             match topics.key_shared.look_ahead_per_subscription_max {
                 0 => unacked,
                 max => max as u64,
@@ -146,13 +150,13 @@ pub fn per_entity_budgets(settings: &BrokerSettings) -> Vec<Budget> {
             "keySharedLookAheadMsgInReplayThresholdPerSubscription",
         ),
         budget(
-            "entries that a subscription has read and nobody takes yet",
+            "entries read but not yet dispatched, per subscription",
             topics.read_bytes_max as u64,
             1,
             "dispatcherMaxReadSizeBytes",
         ),
         Budget {
-            description: "what a busy connection reads at once",
+            description: "read buffer per busy connection",
             bytes: CONNECTION_READ_BYTES_MAX as u64,
             key: None,
         },

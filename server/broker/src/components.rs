@@ -1,4 +1,4 @@
-//! From the broker's settings to those of each room.
+//! Derives session, topic and shard settings from the broker settings.
 
 use crate::BrokerSettings;
 use hulse_bookie::{BookieRequest, LocalEffect, LocalLedgerStore};
@@ -10,14 +10,14 @@ use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bookie's name in the metadata of ledgers. It is the only one there is and has no address.
+/// The bookie id in ledger metadata. There is a single embedded bookie with no address.
 const BOOKIE_ID: &str = "hulse-standalone";
 
-/// Pulsar's load manager that tells clients where a topic is when it unloads it.
+/// The Pulsar load manager that sends clients the new broker address on unload.
 const EXTENSIBLE_LOAD_MANAGER: &str =
     "org.apache.pulsar.broker.loadbalance.extensions.ExtensibleLoadManagerImpl";
 
-/// For sessions that are reached so.
+/// The settings for sessions that advertise these listeners.
 pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> SessionSettings {
     SessionSettings {
         max_message_size: settings.message_size_max,
@@ -39,7 +39,7 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
     }
 }
 
-/// For topics, where their namespace says nothing else.
+/// The topic defaults, which policies can override.
 pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
     let quota = &settings.backlog_quota;
     let retention = Retention {
@@ -65,8 +65,8 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
     }
 }
 
-/// Shard `number` of `settings.shards`, and what it asks of the bookie before anything else. `instance` is a number that
-/// no earlier start had. `collects`: entries of ledgers that nobody knows may go.
+/// Creates shard `index` and its initial bookie requests. `instance` must be unique to this start.
+/// `collect_garbage` allows deleting ledgers that have no metadata.
 pub fn new_shard(
     settings: &BrokerSettings,
     index: usize,
@@ -81,7 +81,7 @@ pub fn new_shard(
         names: Arc::new(ProducerNameGenerator::new(prefix, index as u64, shards)),
         log: hulse_topic_log::Settings {
             managed_ledger: hulse_managed_ledger::Settings {
-                // What the log takes at most is a quarter of a segment.
+                // The log limits a record to a quarter of a segment.
                 cursor_part_bytes_max: (settings.ledgers.cursor_part_bytes_max)
                     .min(settings.segment_bytes as usize / 8),
                 ..settings.ledgers.clone()
@@ -92,12 +92,12 @@ pub fn new_shard(
     let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
     let mut effects = Vec::new();
     if index == 0 && collect_garbage {
-        // Entries of deleted ledgers are looked for once in the process.
+        // Only one shard scans for deleted ledgers.
         ledgers.start(&mut effects);
     }
     let requests = effects.into_iter().filter_map(|effect| match effect {
         LocalEffect::Bookie(request) => Some(request),
-        // The collection begins at the bookie; it asks for keys when that has answered.
+        // Garbage collection starts with a bookie request; metadata requests follow its reply.
         LocalEffect::Metadata(_) | LocalEffect::Reply(_) => None,
     });
     (Shard::new(shard_settings, ledgers), requests.collect())

@@ -1,7 +1,8 @@
-//! One connection: a socket, the session that decides about it, and the queues between them. One task owns it all.
+//! A client connection. One task owns the socket, the session state machine and the queues between
+//! them.
 //!
-//! In a turn of its loop it decodes what was read, takes the letters that came, hands on what the session said, and
-//! writes as much as the socket takes. It never waits in the middle of that: all waiting is in [`Connection::wait`].
+//! Each loop iteration decodes buffered input, drains the mailbox, applies the session's effects
+//! and writes as much as the socket accepts. The loop awaits only in [`Connection::wait`].
 
 mod close;
 mod command_queue;
@@ -43,21 +44,21 @@ mod outbox_tests;
 #[cfg(test)]
 mod reservation_tests;
 
-/// Batches of letters taken in one turn, so that writing gets its turn too.
+/// Limits event batches per iteration so that writes are not starved.
 const BATCHES_PER_ITERATION_MAX: usize = 64;
 
-/// What the process wants of its connections.
+/// The broker's lifecycle stage, as broadcast to connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BrokerStage {
-    /// Serve.
+    /// Normal operation.
     Serving,
-    /// Say farewell: the session takes leave of its topics and tells its client.
+    /// Graceful shutdown: sessions detach from their topics and notify their clients.
     Draining,
-    /// Go now.
+    /// Connections must close immediately.
     Stopped,
 }
 
-/// One connection.
+/// A binary protocol connection.
 pub struct Connection {
     broker: Arc<BrokerContext>,
     socket: TcpStream,
@@ -69,11 +70,12 @@ pub struct Connection {
     outbox: Outbox,
     commands: CommandQueue,
     reservation: MemoryReservation,
-    /// An entry that was put away was asked for.
+    /// An evicted entry is being read back from the log.
     is_reloading: bool,
-    /// A message has come as a whole since the last look at its share.
+    /// A complete frame has arrived since the inbound permit was last released.
     frame_received: bool,
-    /// Not read from until a receipt has come; see [`MemoryReservation::should_throttle`].
+    /// Reading is paused until pending publishes complete; see
+    /// [`MemoryReservation::should_throttle`].
     is_throttled: bool,
     effects: Vec<SessionEffect>,
     wake_at: Option<hulse_model::Instant>,
@@ -84,38 +86,37 @@ pub struct Connection {
     stage: watch::Receiver<BrokerStage>,
 }
 
-/// Why a wait ended.
 enum WakeReason {
     Events(EventBatch),
     Submitted,
     Writable,
     Readable,
-    /// It has a share of the memory for large messages.
+    /// Memory for a large inbound message was granted.
     PermitAcquired,
-    /// There is memory for messages again.
+    /// The publish buffer is below its limit again.
     PublishBufferAvailable,
-    /// Others need the memory that it keeps.
+    /// The socket accepts no data and other connections need the buffered memory.
     WriteStalled,
-    /// Others wait for the rest of a message that does not come.
+    /// The peer stalled in the middle of a large message while others wait for a permit.
     ReadStalled,
     Timeout,
     BrokerStage(BrokerStage),
 }
 
-/// Why the loop of a connection ended.
+/// Why the connection loop ended.
 enum ExitReason {
-    /// The session said so, and all was written.
+    /// The session closed the connection, and the final flush is over.
     Closed(CloseReason),
     /// The peer closed or broke the connection.
     Disconnected(Option<io::Error>),
-    /// This peer cannot be served any longer.
+    /// The broker can no longer serve this peer.
     Aborted(String),
-    /// The process has no more time, or no more desk.
+    /// The shutdown grace period ended or a shard has stopped.
     Shutdown,
 }
 
 impl Connection {
-    /// A connection that was let in at a port with these settings.
+    /// Wraps an accepted socket. `settings` are those of the port that accepted it.
     pub fn new(
         broker: Arc<BrokerContext>,
         settings: Arc<SessionSettings>,
@@ -125,7 +126,7 @@ impl Connection {
         mailbox: Mailbox,
         mut stage: watch::Receiver<BrokerStage>,
     ) -> Connection {
-        // A farewell that was said while the connection came in must not be missed.
+        // Do not miss a shutdown that began while the connection was being accepted.
         stage.mark_changed();
         let inbound = Inbound::new(max_frame_size(settings.max_message_size));
         let session = Session::new(
@@ -165,18 +166,18 @@ impl Connection {
         let end = self.run().await;
         match &end {
             ExitReason::Closed(reason) => {
-                tracing::info!("closed the connection of {}: {reason}", self.peer)
+                tracing::info!("closed connection from {}: {reason}", self.peer)
             }
             ExitReason::Disconnected(None) => {
                 tracing::debug!("{} closed its connection", self.peer)
             }
             ExitReason::Disconnected(Some(error)) => {
-                tracing::info!("lost the connection of {}: {error}", self.peer)
+                tracing::info!("lost connection from {}: {error}", self.peer)
             }
             ExitReason::Aborted(cause) => {
-                tracing::warn!("closed the connection of {}: {cause}", self.peer)
+                tracing::warn!("closed connection from {}: {cause}", self.peer)
             }
-            ExitReason::Shutdown => tracing::debug!("dropped the connection of {}", self.peer),
+            ExitReason::Shutdown => tracing::debug!("dropped connection from {}", self.peer),
         }
         if matches!(end, ExitReason::Disconnected(_) | ExitReason::Aborted(_)) {
             self.handle_input(SessionInput::Disconnected);
@@ -209,7 +210,7 @@ impl Connection {
         let sleep = sleep_until(Instant::now());
         tokio::pin!(sleep);
         let mut sleeping_until = None;
-        // Nothing is due yet, but the session says when it will be.
+        // Nothing is due yet; this makes the session report its first deadline.
         self.handle_input(SessionInput::Timeout);
         self.apply_effects();
         loop {
@@ -222,8 +223,8 @@ impl Connection {
                 self.update_reservation();
                 match self.write() {
                     Ok(true) => {}
-                    // A letter taken since may have said that reading goes on. Nobody wakes us for frames that are
-                    // here already.
+                    // An event may have resumed reading, and already buffered frames trigger no
+                    // wakeup.
                     Ok(false) if self.may_decode() => {}
                     Ok(false) => break,
                     Err(error) => return ExitReason::Disconnected(Some(error)),
@@ -262,7 +263,8 @@ impl Connection {
                 Ok(WakeReason::Writable) => self.start_reload(),
                 Ok(WakeReason::WriteStalled) => self.evict_or_abort(),
                 Ok(WakeReason::ReadStalled) => {
-                    let cause = "it stopped in the middle of a large message while others wait for the memory";
+                    let cause = "the client stalled in the middle of a large message while other connections \
+                     were waiting for memory";
                     return ExitReason::Aborted(cause.to_owned());
                 }
                 Ok(WakeReason::Readable) => match self.read() {
@@ -296,7 +298,7 @@ impl Connection {
         }
     }
 
-    /// The only place where a connection waits.
+    /// The only await point of the connection loop.
     async fn wait(
         &mut self,
         sleep: std::pin::Pin<&mut Sleep>,
@@ -348,7 +350,7 @@ impl Connection {
         }
     }
 
-    /// Reads once; false: the peer has closed its side.
+    /// Reads once. Returns false at end of stream.
     fn read(&mut self) -> io::Result<bool> {
         let (has_permit, is_memory_low) = (
             self.reservation.has_permit(),
@@ -366,7 +368,8 @@ impl Connection {
         }
     }
 
-    /// Hands the frames that are there to the session, as long as it wants any and no letter waits for credit.
+    /// Passes buffered frames to the session until it pauses reading or a command has to wait for
+    /// credit.
     fn decode(&mut self) {
         while self.may_decode() {
             match self.inbound.next_frame(self.session.is_connected()) {
@@ -403,9 +406,9 @@ impl Connection {
     fn handle_events(&mut self, batch: EventBatch) {
         for event in batch.events {
             match event {
-                // The session never asks for tasks.
+                // The session sends no admin operations, so this is the result of an entry reload.
                 SessionEvent::AdminDone { result, .. } => self.handle_reloaded(result),
-                // Nor has it a request 0: the topic went away while it looked for an entry.
+                // The session never uses request id 0: the topic closed during an entry reload.
                 SessionEvent::RequestRejected {
                     request_id: 0,
                     error,
@@ -414,12 +417,13 @@ impl Connection {
             }
         }
         self.apply_effects();
-        // From here on they count as what waits for this socket.
+        // From here on the entries are accounted to this connection's outbox.
         self.reservation.update_outbound(&self.outbox);
         drop(batch.memory_guard);
     }
 
-    /// Writes what the socket takes and tells the session; true if that gave the session something to say.
+    /// Writes what the socket accepts and notifies the session. Returns true if that produced
+    /// effects.
     fn write(&mut self) -> io::Result<bool> {
         if self.outbox.is_empty() || self.is_reloading {
             self.reservation.update_outbound(&self.outbox);

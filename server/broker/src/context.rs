@@ -1,4 +1,4 @@
-//! What all connections and pages of one broker share.
+//! The shared broker context.
 
 use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
@@ -15,38 +15,38 @@ use hulse_shard::{ShardRequest, ShardResponse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What all connections and pages share. Nothing in it decides anything about a topic.
+/// State shared by all connections and HTTP handlers. It contains no topic logic.
 pub struct BrokerContext {
-    /// As the application gave them.
+    /// The broker settings.
     pub settings: BrokerSettings,
-    /// For sessions.
+    /// The settings for new sessions.
     pub session_settings: Arc<SessionSettings>,
-    /// Who may do what.
+    /// Authorizes client operations.
     pub authorization: Arc<dyn AuthorizationProvider>,
-    /// Who is connected.
+    /// The connected sessions.
     pub registry: Arc<SessionRegistry>,
-    /// One for each shard.
+    /// One inbox per shard.
     pub inboxes: Vec<Arc<ShardInbox>>,
-    /// Questions about what is above topics.
+    /// Access to cluster, tenant and namespace metadata.
     pub resources: ResourcesClient,
-    /// Questions to shards.
+    /// Sends requests to shards.
     pub shard_client: Arc<ShardClient>,
-    /// Memory for what goes through connections.
+    /// Broker-wide limits on connection memory.
     pub memory: Arc<MemoryManager>,
-    /// For the metrics page.
+    /// I/O layer metrics.
     pub counters: Arc<Counters>,
-    /// The only clock.
+    /// The broker's single time source.
     pub clock: OsClock,
 }
 
 impl BrokerContext {
-    /// Both clocks, as the core wants them.
+    /// The current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         read_clock(&self.clock)
     }
 
-    /// The non-persistent topics of a namespace that have producers or consumers, sorted; `None` if a shard does not
-    /// answer in time.
+    /// The sorted non-persistent topics of a namespace that have producers or consumers. Returns
+    /// `None` if a shard times out.
     pub async fn non_persistent_topics(&self, namespace: &NamespaceName) -> Option<Vec<String>> {
         let mut names = Vec::new();
         for inbox in &self.inboxes {
@@ -63,7 +63,7 @@ impl BrokerContext {
         Some(names)
     }
 
-    /// Makes a topic with partitions because somebody uses it; how many it has.
+    /// Auto-creates a partitioned topic and returns its partition count.
     pub async fn auto_create_partitioned(
         &self,
         topic: TopicName,
@@ -75,13 +75,13 @@ impl BrokerContext {
             .await
     }
 
-    /// The desk whose shard has this topic; each topic has one as long as the process lives.
+    /// The index of the shard that owns a topic, fixed for the life of the process.
     pub fn shard_of(&self, topic: &TopicName) -> usize {
         ShardId::for_topic(topic, self.inboxes.len()).index()
     }
 }
 
-/// Both clocks, as the core wants them.
+/// The current monotonic and wall-clock time.
 pub fn read_clock(clock: &OsClock) -> Now {
     Now {
         instant: hulse_model::Instant(clock.monotonic_ns()),
@@ -89,9 +89,9 @@ pub fn read_clock(clock: &OsClock) -> Now {
     }
 }
 
-/// When, on the system's own clock, a moment will be; now if it is past.
+/// Converts a broker instant to a `std` instant. Past instants become the current time.
 pub fn to_std_instant(clock: &OsClock, instant: hulse_model::Instant) -> Instant {
     let remaining = instant.since(hulse_model::Instant(clock.monotonic_ns()));
-    // A wait of more than a day may end early: who is woken early does nothing and waits again.
+    // Cap the wait at one day. An early wakeup is harmless because the caller waits again.
     Instant::now() + remaining.min(Duration::from_secs(86_400))
 }

@@ -1,4 +1,4 @@
-//! What the doors count themselves; topics count the rest.
+//! Metrics of the I/O layer. Topics keep their own statistics.
 
 use crate::histogram::Histogram;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,31 +6,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Counts since the process started.
 #[derive(Default)]
 pub struct Counters {
-    /// Connections that were let in.
+    /// Connections accepted.
     pub connections_opened: AtomicU64,
     /// Connections that ended.
     pub connections_closed: AtomicU64,
-    /// Connections that were turned away at the door.
+    /// Connections rejected on accept.
     pub connections_rejected: AtomicU64,
     /// Bytes read from clients.
     pub bytes_read: AtomicU64,
     /// Bytes written to clients.
     pub bytes_written: AtomicU64,
-    /// ACK, FLOW and REDELIVER that were passed over; counted when their connection ends.
+    /// Ignored ACK, FLOW and REDELIVER commands; counted when their connection ends.
     pub requests_ignored: AtomicU64,
     /// SENDs of producers that had just been closed; counted when their connection ends.
     pub sends_dropped: AtomicU64,
-    /// Acks by which clients said that they could not read an entry; counted when their connection ends.
+    /// Acks that report an entry the client could not read; counted when their connection ends.
     pub acks_of_unreadable_entries: AtomicU64,
-    /// What was free on the disk when it was last looked at.
+    /// Free disk space at the last check.
     pub disk_free_bytes: AtomicU64,
-    /// How long the turns of desks took. Of one longer than a millisecond, what its thread has worked.
+    /// Duration of shard iterations. Above one millisecond, thread CPU time is recorded instead.
     pub shard_iteration: Histogram,
-    /// Inputs that desks took.
+    /// Inputs processed by shards.
     pub shard_inputs: AtomicU64,
-    /// How long the commits of the journal took, sync included.
+    /// Journal commit latency, including the sync.
     pub journal_commit: Histogram,
-    /// How long the commits of the metadata store took.
+    /// Metadata store commit latency.
     pub metadata_commit: Histogram,
 }
 

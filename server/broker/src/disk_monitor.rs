@@ -1,10 +1,12 @@
-//! How much room the disk has left, and who is told when it gets short.
+//! Monitors free disk space and notifies the shards when it runs low.
 //!
-//! Some segments' worth is kept for those who read, acknowledge and delete: they write too. Below that the desks send
-//! producers away, and take them again when there is room for one segment more. What was under way by then fits into what is
-//! kept, with segments of the usual size, and leaves one for acknowledgements: while the next files were prepared, two segments
-//! may have been filled before anybody looked, and some 64 MB are on their way. Others fill the disk, too, and faster than one can
-//! look: so nearly half of what is kept lies in a file of its own (`storage/reserve`).
+//! A few segments of headroom are kept for reading, acknowledging and deleting, which also write.
+//! Below that, shards disconnect producers until one further segment is free.
+//!
+//! With the default segment size, the headroom absorbs writes in flight and leaves one segment for
+//! acknowledgements: two segments can fill between checks while the next files are preallocated,
+//! and about 64 MB may be queued. Other processes can fill the disk faster than it is checked, so
+//! nearly half of the headroom is held in a file (`storage/reserve`).
 
 use crate::counters::Counters;
 use crate::threads::shard_inbox::ShardInbox;
@@ -20,27 +22,28 @@ use std::time::Duration;
 #[path = "disk_monitor_tests.rs"]
 mod tests;
 
-/// Segments' worth of room that publishing leaves alone.
+/// Space that publishing may not use.
 const HEADROOM_SEGMENTS: u64 = 6;
 
-/// Segments' worth of room before that, from which on topics let go of what nobody has subscribed to: what comes in some seconds.
+/// Within this distance of the headroom (a few seconds of writes), topics drop data that has no
+/// subscription.
 const RECLAIM_THRESHOLD_SEGMENTS: u64 = 24;
 
-/// They are asked again when so many more are gone.
+/// Reclaiming is requested again each time this much more space is used.
 const RECLAIM_STEP_SEGMENTS: u64 = 4;
 
-/// Segments' worth of room before that, from which on space of dead messages comes back as fast as it can: what comes in a second
-/// or two.
+/// Within this distance of the headroom (a second or two of writes), compaction is not rate
+/// limited.
 const LOW_SPACE_SEGMENTS: u64 = 8;
 
-/// The file in the data directory that holds what others must not take.
+/// The file in the data directory that protects the reserved space from other processes.
 pub const RESERVE_FILE: &str = "reserve";
 
-/// Others fill the disk too.
+/// Periodic checks are needed because other processes also use the disk.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is held back: room to begin a segment for records of cursors and to write survivors of dead ones together, and then
-/// half a segment that only metadata may have.
+/// The reserve covers one segment for cursor records, one for compaction output, and half a segment
+/// for metadata only.
 pub fn reserve_sizes(segment_bytes: u64) -> Sizes {
     Sizes {
         whole: 2 * segment_bytes + segment_bytes / 2,
@@ -49,7 +52,7 @@ pub fn reserve_sizes(segment_bytes: u64) -> Sizes {
     }
 }
 
-/// Looks at the disk.
+/// Tracks free disk space.
 pub struct DiskMonitor {
     disk: Arc<dyn Disk>,
     reserve: Arc<Reserve>,
@@ -58,13 +61,14 @@ pub struct DiskMonitor {
     inboxes: Vec<Arc<ShardInbox>>,
     counters: Arc<Counters>,
     is_full: Mutex<bool>,
-    /// The most that was left since topics were last asked for room, bytes.
+    /// The most bytes available since topics were last asked to reclaim space.
     peak_available: AtomicU64,
     is_low: Arc<AtomicBool>,
 }
 
 impl DiskMonitor {
-    /// A disk that is taken for one with room until the first [`DiskMonitor::check_and_refill`].
+    /// Creates a monitor that assumes free space until the first check, such as
+    /// [`DiskMonitor::check_and_refill`].
     pub fn new(
         disk: Arc<dyn Disk>,
         reserve: Arc<Reserve>,
@@ -86,12 +90,12 @@ impl DiskMonitor {
         }
     }
 
-    /// Set while there is so little that giving space back matters more than leaving the disk to others.
+    /// A flag that is set while space is so low that compaction takes priority over other I/O.
     pub fn is_low(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_low)
     }
 
-    /// Looks now, and holds back what there is room for. May have to wait for the disk.
+    /// Checks free space and refills the reserve as far as possible. May block on the disk.
     pub fn check_and_refill(&self) {
         let mut was_full = self.lock();
         if let Some(free) = self.evaluate(&mut was_full) {
@@ -99,24 +103,24 @@ impl DiskMonitor {
         }
     }
 
-    /// Looks now.
+    /// Checks free space.
     pub fn check(&self) {
         self.evaluate(&mut self.lock());
     }
 
-    /// It is held until all desks were told, so that they hear of changes in their order, and over a change of what is held
-    /// back, which would count twice or not at all.
+    /// Held while notifying shards, so that they see changes in order, and while refilling the
+    /// reserve, which would otherwise be counted twice or not at all.
     fn lock(&self) -> MutexGuard<'_, bool> {
-        // A truth value is whole at any time.
+        // A panic cannot leave a bool inconsistent.
         self.is_full.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the desks if the disk has become short, or is no more. Returns what is free.
+    /// Notifies the shards if the disk-full state has changed. Returns the free bytes.
     fn evaluate(&self, was_full: &mut bool) -> Option<u64> {
-        // Who does not know hears it from appends when there is no room.
+        // If free space is unknown, failing appends reveal a full disk.
         let free = self.disk.free_bytes().ok().flatten()?;
         self.counters.disk_free_bytes.store(free, Ordering::Relaxed);
-        // The next segments' files have their room already. Where there is little they are a good part of it.
+        // Preallocated segments count as available. On a small disk they are a significant part.
         let spares = self.spares.provided() as u64 * self.segment_bytes;
         let available = free + self.reserve.held() + spares;
         let headroom = HEADROOM_SEGMENTS * self.segment_bytes;
@@ -132,10 +136,13 @@ impl DiskMonitor {
         let (available, headroom) = (available >> 20, headroom >> 20);
         match is_full {
             true => tracing::error!(
-                "the disk has {available} MB left and {headroom} MB are kept for reading, acknowledging and deleting: nobody can \
-                 publish until there is room. Consume or delete what is stored, or make the disk larger"
+                "the disk is nearly full: {available} MB available, {headroom} MB reserved for reading, \
+                 acknowledging and deleting. Publishing is blocked. Consume or delete messages, \
+                 or enlarge the disk"
             ),
-            false => tracing::info!("the disk has {available} MB left: messages are taken again"),
+            false => {
+                tracing::info!("{available} MB of disk space available; publishing has resumed")
+            }
         }
         for inbox in &self.inboxes {
             inbox.push([ShardInput::DiskChanged { is_full }]);
@@ -143,7 +150,8 @@ impl DiskMonitor {
         Some(free)
     }
 
-    /// So much is left before nobody may publish.
+    /// Asks topics to reclaim space if needed. `available` is the space left until publishing is
+    /// blocked.
     fn request_reclaim(&self, available: u64) {
         let is_low = available <= LOW_SPACE_SEGMENTS * self.segment_bytes;
         self.is_low.store(is_low, Ordering::Relaxed);
@@ -161,14 +169,14 @@ impl DiskMonitor {
         }
     }
 
-    /// Looks again and again, as long as the process lives.
+    /// Checks periodically for the life of the process.
     pub async fn run(self: Arc<DiskMonitor>) {
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             let monitor = Arc::clone(&self);
-            // It may have to wait for the disk. If it fails, the next one comes all the same.
+            // The check may block on the disk. A failure does not stop later checks.
             let _ = tokio::task::spawn_blocking(move || monitor.check_and_refill()).await;
         }
     }

@@ -19,7 +19,7 @@ fn monitor_with_inboxes(disk: &SimDisk, inboxes: Vec<Arc<ShardInbox>>) -> DiskMo
     DiskMonitor::new(disk, reserve, spares(), SEGMENT, inboxes, Arc::default())
 }
 
-/// They lie elsewhere, so that they take no room here.
+/// Uses a separate disk so that the segments take no space on the monitored one.
 fn spares() -> Spares {
     let settings = LogSettings {
         segment_bytes: 8 * 1024,
@@ -29,7 +29,7 @@ fn spares() -> Spares {
     log.spares()
 }
 
-/// With the smallest room that is allowed they are what is missing when everything was consumed.
+/// Otherwise a disk of the minimum size would stay full after everything was consumed.
 #[test]
 fn preallocated_segments_count_as_available() {
     let disk = SimDisk::new();
@@ -58,10 +58,7 @@ fn disk_is_full_below_six_segments_and_recovers_at_seven() {
     };
     assert!(!is_full_with(6000));
     assert!(is_full_with(5999));
-    assert!(
-        is_full_with(6999),
-        "as soon as it is said, it would be full again"
-    );
+    assert!(is_full_with(6999), "recovery needs one extra segment");
     assert!(!is_full_with(7000));
     assert!(!is_full_with(6000));
 }
@@ -77,7 +74,7 @@ fn reserve_counts_as_available_and_is_protected() {
     monitor.check_and_refill();
     assert!(
         !*monitor.is_full.lock().unwrap(),
-        "as much is left as before"
+        "filling the reserve does not reduce available space"
     );
     disk.preallocate("others", 1500, Preallocation::Fallocate)
         .unwrap();
@@ -105,9 +102,9 @@ fn reclaim_is_requested_before_the_disk_is_full() {
     };
     assert!(!requests_reclaim_with(25));
     assert!(requests_reclaim_with(24));
-    assert!(!requests_reclaim_with(21), "they were asked already");
+    assert!(!requests_reclaim_with(21), "already requested");
     assert!(requests_reclaim_with(20));
-    assert!(!requests_reclaim_with(22), "they have made some");
+    assert!(!requests_reclaim_with(22), "some space was reclaimed");
     assert!(requests_reclaim_with(18));
 }
 

@@ -1,4 +1,4 @@
-//! A histogram of durations for the metrics page; written by one thread or many, read at any time.
+//! A duration histogram for the metrics endpoint that supports concurrent writes and reads.
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +9,10 @@ const BOUNDS_MICROS: [u64; 14] = [
     10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 50_000, 100_000, 1_000_000, 10_000_000,
 ];
 
-/// How often something took how long.
+/// A histogram with fixed buckets.
 #[derive(Default)]
 pub struct Histogram {
-    /// The last one is for whatever took longer than all bounds.
+    /// The last bucket is `+Inf`.
     buckets: [AtomicU64; BOUNDS_MICROS.len() + 1],
     sum_nanos: AtomicU64,
 }
@@ -35,7 +35,8 @@ impl Histogram {
     pub fn render(&self, name: &str, labels: &str, output: &mut String) {
         let bounds = BOUNDS_MICROS.map(|bound| (bound as f64 / 1e6).to_string());
         let bounds = bounds.iter().map(String::as_str).chain(["+Inf"]);
-        // The count is the sum of what is read here: what is recorded meanwhile would look as if it had taken for ever.
+        // Derive the count from the buckets. With a separate counter, concurrent samples would
+        // appear in `+Inf` only.
         let mut count = 0;
         // Writing to a string cannot fail.
         for (bucket, bound) in self.buckets.iter().zip(bounds) {

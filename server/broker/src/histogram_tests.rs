@@ -23,7 +23,7 @@ fn buckets_of_a_histogram_add_up() {
     );
 }
 
-/// It is read while desks take turns: one of them looked as if it had taken more than ten seconds.
+/// A sample recorded during rendering must not appear to have taken more than ten seconds.
 #[test]
 fn concurrent_samples_do_not_appear_as_overflow() {
     let histogram = Histogram::default();

@@ -1,7 +1,7 @@
-//! The HTTP door: the metrics page, health, and of Pulsar's admin surface what clients need for a lookup.
+//! The HTTP server: metrics, health check, topic lookup and Pulsar's admin REST API.
 //!
-//! Paths are matched as they came, since topic names in them are encoded by Java's rules (a space is `+`) and are
-//! decoded exactly once.
+//! Paths are matched undecoded, because topic names use Java's URL encoding (a space is `+`) and
+//! must be decoded exactly once.
 
 mod admin;
 mod brokers;
@@ -42,68 +42,67 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 use topics::TopicPath;
 
-/// How long a page waits for a disk.
 const JOURNAL_PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Longest body that is read, bytes: policies of a namespace are the largest.
+/// Request body size limit. Namespace policies are the largest bodies.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
 
-/// Most are shorter than that, and need no share of ...
+/// Bodies up to this size need no permit.
 const SMALL_BODY_BYTES: u32 = 64 * 1024;
 
-/// ... what there is for larger ones; who brings another waits.
+/// Total memory for larger bodies. Further requests wait.
 const LARGE_BODIES_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
-/// Bodies of all requests at a time, bytes.
+/// Upper bound on the memory of all request bodies.
 pub(crate) const BODIES_BYTES_MAX: u64 =
     LARGE_BODIES_BYTES_MAX as u64 + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
 
-/// Messages that are shown at a time, ...
+/// How many messages may be returned concurrently.
 const MESSAGES_MAX: usize = 2;
 
-/// ... and what one may have without its compression, bytes.
+/// Limit on the uncompressed size of a returned message.
 const MESSAGE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// What they take together, bytes.
+/// Upper bound on the memory of all returned messages.
 pub(crate) const MESSAGES_BYTES_MAX: u64 = (MESSAGES_MAX * MESSAGE_BYTES_MAX) as u64;
 
-/// What pages can ask.
+/// State shared by the HTTP handlers.
 pub struct HttpApi {
-    /// Settings, registry, desks.
+    /// Settings, session registry and shard inboxes.
     pub broker: Arc<BrokerContext>,
-    /// Questions to shards.
+    /// Sends requests to shards.
     pub shard_client: Arc<ShardClient>,
-    /// Questions to topics.
+    /// Sends requests to topics.
     pub topic_admin: Arc<TopicAdminClient>,
-    /// Topics that are being deleted or get more partitions.
+    /// Locks on topics that are being deleted or expanded.
     pub topic_locks: TopicLocks,
-    /// For the health page.
+    /// Used by the health check.
     pub journal: JournalHandle,
-    /// Where clients find these pages.
+    /// The advertised HTTP URL.
     pub web_url: String,
-    /// The same under TLS, if a proxy offers it.
+    /// The advertised HTTPS URL, if a proxy provides one.
     pub web_url_tls: Option<String>,
-    /// For the metrics page.
+    /// State of the metrics endpoint.
     pub metrics: MetricsManager,
-    /// For bodies that are not small.
+    /// Limits the memory of large request bodies.
     pub large_bodies: Arc<Semaphore>,
-    /// For those who look at messages.
+    /// Limits concurrent requests that return a message.
     pub message_limiter: RequestLimiter,
 }
 
 impl HttpApi {
-    /// Room for bodies that are not small.
+    /// Creates the semaphore for `large_bodies`.
     pub fn new_body_limiter() -> Arc<Semaphore> {
         Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize))
     }
 
-    /// Room for messages that somebody looks at.
+    /// Creates the limiter for `message_limiter`.
     pub fn new_message_limiter() -> RequestLimiter {
-        RequestLimiter::new(MESSAGES_MAX, "looking at messages")
+        RequestLimiter::new(MESSAGES_MAX, "reading messages")
     }
 }
 
-/// Serves until the process leaves.
+/// Serves HTTP until the broker stops.
 pub async fn serve(
     api: Arc<HttpApi>,
     listener: TcpListener,
@@ -117,11 +116,14 @@ pub async fn serve(
         })
         .await;
     if let Err(error) = served {
-        tracing::error!("the HTTP door closed: {error}; the binary protocol is served on");
+        tracing::error!(
+            "HTTP server stopped: {error}. The binary protocol listener is still running"
+        );
     }
 }
 
-/// What was begun is finished, also if who asked hangs up: half a deletion helps nobody.
+/// Runs the handler in its own task, so that a client disconnect cannot cancel an operation such as
+/// a deletion halfway.
 async fn handle_request(
     State(api): State<Arc<HttpApi>>,
     ConnectInfo(active_requests): ConnectInfo<ActiveRequests>,
@@ -131,7 +133,7 @@ async fn handle_request(
     let permit = match body.size_hint().upper() {
         Some(bytes) if bytes <= u64::from(SMALL_BODY_BYTES) => None,
         _ => {
-            // It waits for us, and is not silent.
+            // Waiting for a permit must not count towards the idle timeout.
             let _guard = active_requests.begin();
             let limiter = Arc::clone(&api.large_bodies);
             limiter.acquire_many_owned(BODY_BYTES_MAX as u32).await.ok()
@@ -140,7 +142,8 @@ async fn handle_request(
     let body = match to_bytes(body, BODY_BYTES_MAX).await {
         Ok(body) => body,
         Err(error) => {
-            let text = format!("the body cannot be read (at most {BODY_BYTES_MAX} bytes): {error}");
+            let text =
+                format!("cannot read the request body (limit {BODY_BYTES_MAX} bytes): {error}");
             return HttpResponse::error(413, &text);
         }
     };
@@ -149,7 +152,7 @@ async fn handle_request(
         let _held = (guard, permit);
         route(&api, &head, &body).await
     });
-    let failed = |error| HttpResponse::error(500, &format!("this page could not be made: {error}"));
+    let failed = |error| HttpResponse::error(500, &format!("the request handler failed: {error}"));
     handler.await.unwrap_or_else(failed)
 }
 
@@ -261,7 +264,7 @@ impl HttpApi {
         Some(response)
     }
 
-    /// A round trip through every desk and through the journal: whoever hangs, hangs here.
+    /// Pings every shard and the journal, so that the check fails if any of them is stuck.
     async fn health(&self) -> HttpResponse {
         for (index, inbox) in self.broker.inboxes.iter().enumerate() {
             if self
@@ -270,14 +273,17 @@ impl HttpApi {
                 .await
                 .is_none()
             {
-                return HttpResponse::error(503, &format!("desk {index} does not answer"));
+                return HttpResponse::error(503, &format!("shard {index} did not respond"));
             }
         }
         let (sender, receiver) = oneshot::channel();
         self.journal.ping(sender);
         match timeout(JOURNAL_PING_TIMEOUT, receiver).await {
             Ok(Ok(())) => HttpResponse::text("ok".to_owned()),
-            _ => HttpResponse::error(503, "the journal does not answer: is the disk stuck?"),
+            _ => HttpResponse::error(
+                503,
+                "the journal did not respond; check whether the disk is stalled",
+            ),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What is done when the broker has a moment of rest, or nearly.
+//! Returns freed memory to the operating system when the broker is nearly idle.
 
 use crate::counters::Counters;
 use std::sync::Arc;
@@ -6,23 +6,22 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
 
-/// How often somebody looks whether there is one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Inputs of all desks between two looks that are still rest ...
+/// An interval with at most this many inputs across all shards counts as idle.
 const IDLE_INPUTS_MAX: u64 = 100;
 
-/// ... and so many times fewer than there were at the busiest look are as good: a few messages now and then, as delayed ones
-/// come, or somebody who goes on as before, are no reason to keep what a million needed.
+/// An interval this many times below the peak also counts as idle, so that light traffic such as
+/// delayed deliveries does not retain a burst's memory.
 const PEAK_TO_IDLE_RATIO: u64 = 10;
 
-/// Inputs after which there is something to give back.
+/// Inputs after which releasing memory is worthwhile.
 const BURST_INPUTS_MIN: u64 = 10_000;
 
-/// By then the tail cache has let go of its last entries too.
+/// Consecutive idle checks required. By then the tail cache has also dropped its entries.
 const IDLE_CHECKS: u32 = 5;
 
-/// Gives freed memory back to the system after each rush, as long as the process lives.
+/// Releases freed memory after each burst, for the life of the process.
 pub async fn release_after_bursts(counters: Arc<Counters>) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -33,13 +32,14 @@ pub async fn release_after_bursts(counters: Arc<Counters>) {
         let inputs = now.wrapping_sub(previous);
         previous = now;
         if activity.is_burst_over(inputs) {
-            // The lists that it walks are short once what they hold is free; no thread of the runtime waits for it.
+            // Walking the allocator's free lists is usually quick, but must not block a runtime
+            // thread.
             tokio::task::spawn_blocking(hulse_os_io::memory::give_back);
         }
     }
 }
 
-/// How busy it was since memory was last given back.
+/// Load since memory was last released.
 #[derive(Default)]
 struct Activity {
     inputs: u64,
@@ -48,7 +48,7 @@ struct Activity {
 }
 
 impl Activity {
-    /// There were so many inputs since the last look. True once after each rush.
+    /// Records one interval's inputs. Returns true once after each burst.
     fn is_burst_over(&mut self, inputs: u64) -> bool {
         self.inputs += inputs;
         self.peak = self.peak.max(inputs);
@@ -56,7 +56,7 @@ impl Activity {
         self.idle_checks = if is_idle { self.idle_checks + 1 } else { 0 };
         let is_over = self.idle_checks == IDLE_CHECKS && self.inputs >= BURST_INPUTS_MIN;
         if is_over {
-            // Calm looks are counted on: the next rush has to come first.
+            // `idle_checks` keeps counting, so the next release requires a new burst.
             (self.inputs, self.peak) = (0, 0);
         }
         is_over
@@ -84,19 +84,15 @@ mod tests {
             release_count(&[&burst[..], &[0; 9], &burst[..], &[0; 9]].concat()),
             2
         );
-        assert_eq!(release_count(&[100; 50]), 0, "there was none");
+        assert_eq!(release_count(&[100; 50]), 0, "no burst");
     }
 
     #[test]
     fn light_traffic_does_not_prevent_release() {
         let few = [&[500_000][..], &[3_000; 500]].concat();
-        assert_eq!(
-            release_count(&few),
-            1,
-            "and the few are no rush of their own"
-        );
+        assert_eq!(release_count(&few), 1, "light traffic is not a burst");
         let others = [&[5_000; 200][..], &[300; 500]].concat();
-        assert_eq!(release_count(&others), 1, "beside somebody who goes on");
-        assert_eq!(release_count(&[100_000; 50]), 0, "it goes on");
+        assert_eq!(release_count(&others), 1, "with steady background traffic");
+        assert_eq!(release_count(&[100_000; 50]), 0, "the burst continues");
     }
 }

@@ -1,7 +1,7 @@
-//! What a fresh store holds: the keys of a new standalone Pulsar (BROKER.md B2), with its own JSON.
+//! Initializes the metadata store with the keys and JSON of a new standalone Pulsar.
 //!
-//! Each key is written only if it is absent, so that this is also right after a start that was cut short, and leaves
-//! alone what somebody changed.
+//! Each key is written only if absent, which completes an interrupted first start and preserves
+//! later changes.
 
 use bytes::Bytes;
 use hulse_metadata_store::embedded::EmbeddedStore;
@@ -9,10 +9,10 @@ use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, Metada
 use hulse_model::WallTime;
 use serde_json::{Value, json};
 
-/// Bundles of a namespace that nobody configured (`defaultNumberOfNamespaceBundles`).
+/// Pulsar's `defaultNumberOfNamespaceBundles`.
 const DEFAULT_BUNDLES: u64 = 4;
 
-/// Where the clients and the other clusters find this one.
+/// The service URLs of this cluster.
 pub struct ClusterUrls {
     /// `http://host:port`.
     pub web: String,
@@ -20,7 +20,7 @@ pub struct ClusterUrls {
     pub binary: String,
 }
 
-/// Writes what is missing.
+/// Creates the cluster, default tenants and default namespaces if they are missing.
 pub fn initialize(
     store: &mut EmbeddedStore,
     now: WallTime,

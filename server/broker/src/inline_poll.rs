@@ -1,11 +1,11 @@
-//! Connections whose next turn is done by the thread that woke them.
+//! Polls connection tasks inline on the thread that woke them.
 //!
-//! A connection is a task: a letter wakes it, and its runtime wakes one of its threads to poll it. Waking a thread takes
-//! longer than writing a receipt. So a thread that has nothing else to do ([`with_inline_polling`]) polls those whom it has woken
-//! itself. For the task nothing changes: its waker stays the same, and one thread polls it at a time.
+//! Normally an event wakes a connection's task and the runtime wakes a worker to poll it, which
+//! takes longer than writing a receipt. With [`with_inline_polling`], an idle thread polls the
+//! tasks it woke. The task keeps the same waker and is still polled by one thread at a time.
 //!
-//! A visit is short, however much a peer sends: [`yield_if_inline`] stands where a connection begins to wait, and leaves the
-//! rest to the runtime.
+//! An inline poll is short however much a peer sends: the connection calls [`yield_if_inline`]
+//! before each wait, which hands further work to the runtime.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -16,36 +16,36 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, TryLockError};
 use std::task::{Context, Poll, Wake, Waker};
 use tokio::runtime::Handle;
 
-/// Of those who are woken at once, so many are visited; the others are woken first.
+/// Tasks polled inline per call. Any others are handed to the runtime first.
 const INLINE_TASKS_MAX: usize = 4;
 
-/// How often a connection may begin to wait in one visit: it writes what came, and looks once whether there is more.
+/// One wait lets a connection write what arrived and check once for more.
 const WAITS_PER_INLINE_POLL: u32 = 1;
 
 thread_local! {
-    /// Whom this thread has woken, while it is one that visits.
+    /// Tasks woken by this thread inside `with_inline_polling`.
     static WOKEN: RefCell<Option<Vec<Arc<SharedTask>>>> = const { RefCell::new(None) };
-    /// During a visit: how often the connection may still begin to wait.
+    /// Waits remaining in the current inline poll.
     static WAITS_LEFT: Cell<Option<u32>> = const { Cell::new(None) };
 }
 
 type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A task that others may poll too.
+/// A task that threads outside the runtime may also poll.
 struct SharedTask {
-    /// `None`: it is done.
+    /// `None` once completed.
     work: Mutex<Option<BoxedFuture>>,
-    /// Wakes the task of the runtime that hosts it.
+    /// Wakes the wrapping runtime task.
     runtime_waker: OnceLock<Waker>,
-    /// The host came while a visitor was there.
+    /// The runtime tried to poll during an inline poll.
     runtime_polled: AtomicBool,
     runtime: Handle,
 }
 
-/// What the runtime polls.
+/// The future spawned on the runtime.
 struct RuntimeTask(Arc<SharedTask>);
 
-/// As `tokio::spawn`, for work that may be visited.
+/// Like `tokio::spawn`, for a task that may be polled inline.
 pub fn spawn(work: impl Future<Output = ()> + Send + 'static) {
     let task = SharedTask {
         work: Mutex::new(Some(Box::pin(work))),
@@ -56,7 +56,7 @@ pub fn spawn(work: impl Future<Output = ()> + Send + 'static) {
     tokio::spawn(RuntimeTask(Arc::new(task)));
 }
 
-/// Does something that wakes connections, then does their next turn here, as long as the thread is `at_leisure`.
+/// Runs `action`, then polls the tasks it woke on this thread while `is_idle` returns true.
 pub fn with_inline_polling(is_idle: impl Fn() -> bool, action: impl FnOnce()) {
     WOKEN.set(Some(Vec::new()));
     action();
@@ -72,7 +72,8 @@ pub fn with_inline_polling(is_idle: impl Fn() -> bool, action: impl FnOnce()) {
     }
 }
 
-/// A connection awaits this where it begins to wait; in a visit that has lasted long enough, the runtime goes on.
+/// Yields to the runtime if an inline poll has used up its budget. Connections await this before
+/// each wait.
 pub async fn yield_if_inline() {
     poll_fn(|context| match WAITS_LEFT.get() {
         None => Poll::Ready(()),
@@ -89,12 +90,12 @@ pub async fn yield_if_inline() {
 }
 
 impl SharedTask {
-    /// Polls the work, if nobody else does; `None` if somebody does.
+    /// Polls the future, or returns `None` if another thread is polling it.
     fn try_poll(self: &Arc<SharedTask>) -> Option<Poll<()>> {
         let mut work = match self.work.try_lock() {
             Ok(work) => work,
             Err(TryLockError::WouldBlock) => return None,
-            // It panicked, and is not to be touched again.
+            // The future panicked and must not be polled again.
             Err(TryLockError::Poisoned(_)) => return Some(Poll::Ready(())),
         };
         let Some(future) = work.as_mut() else {
@@ -111,7 +112,7 @@ impl SharedTask {
     fn poll_inline(self: &Arc<SharedTask>) {
         let _runtime_guard = self.runtime.enter();
         WAITS_LEFT.set(Some(WAITS_PER_INLINE_POLL));
-        // As in a task of its own, a panic ends this connection and nothing else.
+        // As in a normal task, a panic ends only this connection.
         let polled = catch_unwind(AssertUnwindSafe(|| self.try_poll()));
         WAITS_LEFT.set(None);
         let is_pending = matches!(polled, Ok(Some(Poll::Pending)));
@@ -149,7 +150,8 @@ impl Future for RuntimeTask {
         let task = &self.0;
         // The waker of a task never changes.
         task.runtime_waker.get_or_init(|| context.waker().clone());
-        // Said before looking: a visitor that is there either has gone when we look, or sees this when it goes.
+        // Set before trying the lock: an inline poller has either released it already or sees the
+        // flag afterwards.
         task.runtime_polled.store(true, Ordering::SeqCst);
         match task.try_poll() {
             Some(polled) => {
@@ -163,7 +165,7 @@ impl Future for RuntimeTask {
 
 impl Drop for RuntimeTask {
     fn drop(&mut self) {
-        // The work holds wakers that hold it.
+        // Break the reference cycle between the future and its wakers.
         let work = self
             .0
             .work

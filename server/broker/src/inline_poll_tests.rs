@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// What came, and which thread took it.
+/// Each received event and the thread that handled it.
 type Log = Arc<Mutex<Vec<(u32, ThreadId)>>>;
 
 async fn receive(mut events: UnboundedReceiver<u32>, log: Log, done: UnboundedSender<()>) {
@@ -17,7 +17,7 @@ async fn receive(mut events: UnboundedReceiver<u32>, log: Log, done: UnboundedSe
     }
 }
 
-/// A task that waits for letters already, and what it will have done.
+/// Spawns a task and returns once it is waiting for events.
 async fn waiting_task() -> (UnboundedSender<u32>, Log, UnboundedReceiver<()>) {
     let (sender, events) = unbounded_channel();
     let (done, mut done_receiver) = unbounded_channel();
@@ -25,13 +25,13 @@ async fn waiting_task() -> (UnboundedSender<u32>, Log, UnboundedReceiver<()>) {
     spawn(receive(events, Arc::clone(&log), done));
     sender.send(0).unwrap();
     done_receiver.recv().await.unwrap();
-    // On the only thread of this runtime: the task has begun to wait again.
+    // The runtime is single-threaded, so the task is waiting again after this yield.
     tokio::task::yield_now().await;
     log.lock().unwrap().clear();
     (sender, log, done_receiver)
 }
 
-/// Runs on a thread of its own, which is at leisure or not, and says which it was.
+/// Runs `action` with inline polling on a new thread and returns that thread's id.
 fn on_other_thread(is_idle: bool, action: impl FnOnce() + Send + 'static) -> ThreadId {
     let poller = thread::spawn(move || {
         with_inline_polling(|| is_idle, action);
@@ -44,7 +44,7 @@ fn on_other_thread(is_idle: bool, action: impl FnOnce() + Send + 'static) -> Thr
 async fn idle_thread_polls_the_woken_task_inline() {
     let (sender, log, _done) = waiting_task().await;
     let poller = on_other_thread(true, move || sender.send(7).unwrap());
-    // The runtime's only thread is here: nobody else can have done it.
+    // This test occupies the runtime's only thread, so the poll must have been inline.
     assert_eq!(*log.lock().unwrap(), [(7, poller)]);
 }
 
@@ -81,11 +81,11 @@ async fn task_panic_does_not_reach_the_polling_thread() {
     spawn(async move {
         let _alive = alive;
         events.recv().await;
-        panic!("as the test wants it");
+        panic!("intentional test panic");
     });
     tokio::task::yield_now().await;
     on_other_thread(true, move || sender.send(7).unwrap());
-    // The task is dropped with all it had.
+    // The task and its captured state are dropped.
     assert_eq!(ended.recv().await, None);
 }
 
@@ -105,7 +105,7 @@ async fn no_wakeup_is_lost() {
             })
         })
         .collect();
-    // A wake-up that got lost would leave the last letters where they are.
+    // A lost wakeup would leave the last events unprocessed.
     for _ in 0..10_000 {
         done_receiver.recv().await.unwrap();
     }

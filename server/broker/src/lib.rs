@@ -1,8 +1,10 @@
-//! Owns: listeners, read and write loops, the threads that desks and disks sit on, the HTTP pages.
-//! Never: holds a rule; those live in the core.
-//! Told: settings, bytes from sockets, requests for pages, when to stop.
-//! Says: bytes to sockets, values to desks and disks, why it must not live on.
-//! Read first: `running`, then `connection`, `threads` (their pictures), `http`.
+//! The broker's I/O layer: listeners, connection read and write loops, shard and storage threads,
+//! and the HTTP server.
+//!
+//! This crate moves data between sockets, shards and storage, handles startup and shutdown, and
+//! reports fatal errors. Messaging logic belongs in the core crates.
+//!
+//! Start with `server`, then read `connection`, `threads` (which has a diagram) and `http`.
 
 mod budget;
 mod server;

@@ -1,4 +1,4 @@
-//! The door of the binary protocol: lets connections in, or tells them why not.
+//! The binary protocol listener, which accepts connections and enforces connection limits.
 
 use crate::connection::{BrokerStage, Connection, linger};
 use crate::context::BrokerContext;
@@ -17,20 +17,19 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// How long to wait when the system has no more descriptors or memory for a connection.
+/// Delay after `accept` fails, typically for lack of file descriptors or memory.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Trouble that lasts is told again after so long.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Files that connections leave for everything else: without one for its next segment, the log would have to end the
-/// process. Where fewer than four times as many may be open, a quarter.
+/// File descriptors that connections may not use, capped at a quarter of the limit. The process
+/// would have to exit if the log could not open its next segment.
 const RESERVED_FILES: u64 = 512;
 
-/// What the system may keep of a connection's bytes before it sends them.
+/// Limit on unsent bytes in the kernel's socket buffer.
 const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 
-/// Accepts until the process leaves. `settings`: for sessions that begin at this port.
+/// Accepts connections until shutdown. `settings` apply to sessions on this port.
 pub async fn listen(
     broker: Arc<BrokerContext>,
     settings: Arc<SessionSettings>,
@@ -47,7 +46,7 @@ pub async fn listen(
         };
         match accepted {
             Ok((socket, peer)) => {
-                // One of IPv4 that came in at a door for both.
+                // Convert IPv4-mapped addresses from a dual-stack socket.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 if !files.allows_connection(socket.as_raw_fd()) {
                     add(&broker.counters.connections_rejected, 1);
@@ -65,19 +64,19 @@ pub async fn listen(
     }
 }
 
-/// A crowd is turned away with a line a minute, not one for each.
+/// Logs at most one warning per minute about rejected connections.
 fn warn_rate_limited(warned_at: &mut Option<Instant>, broker: &BrokerContext, reason: &str) {
     if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
         *warned_at = Some(Instant::now());
         tracing::warn!(
-            "connections are turned away, {} are served: {reason}. Raise the limit of open files (ulimit -n, or \
-             LimitNOFILE= of systemd) and start again, or connect fewer clients",
+            "rejecting new connections ({} open): {reason}. Raise the open file limit (ulimit -n, \
+             or LimitNOFILE= in systemd) and restart, or connect fewer clients",
             broker.registry.connections()
         );
     }
 }
 
-/// How many files connections may take, and old segments of the log.
+/// Divides the open file limit between connections and log segments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FileBudget {
     max: u64,
@@ -93,20 +92,22 @@ impl FileBudget {
         }
     }
 
-    /// The system gives the lowest number that is free: it says how many are taken, about.
+    /// The kernel assigns the lowest free descriptor, so `fd` approximates the number in use.
     fn allows_connection(self, fd: i32) -> bool {
         u64::try_from(fd).is_ok_and(|fd| fd < self.for_connections)
     }
 
-    /// Closed segments that stay open for readers: a quarter of what connections leave. HTTP may have half of it, and the log
-    /// has to be able to open another file at any time.
+    /// How many sealed segments stay open for reads: a quarter of the reserved descriptors. HTTP
+    /// may use half, and the log must always be able to open another file.
     pub(crate) fn for_segments(self) -> usize {
         usize::try_from((self.max - self.for_connections) / 4).unwrap_or(usize::MAX)
     }
 
     fn limit_message(self) -> String {
         let FileBudget { max, .. } = self;
-        format!("this process may open {max} files, and keeps the last for its data")
+        format!(
+            "the open file limit is {max} and the remaining descriptors are reserved for storage"
+        )
     }
 }
 
@@ -117,12 +118,12 @@ fn start_connection(
     peer: SocketAddr,
     stage: &watch::Receiver<BrokerStage>,
 ) {
-    // Without it, small answers would wait for more; a socket that refuses it works all the same.
+    // Avoids delaying small responses. The connection still works if this fails.
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!("cannot set TCP_NODELAY for {peer}: {error}");
     }
     if let Err(error) = hulse_os_io::unsent::limit_unsent(&socket, UNSENT_BYTES_MAX) {
-        tracing::debug!("cannot limit what is kept for {peer}: {error}");
+        tracing::debug!("cannot limit unsent socket bytes for {peer}: {error}");
     }
     let limits = ConnectionLimits {
         connections_max: broker.settings.connections_max,
@@ -145,13 +146,13 @@ fn start_connection(
         }
         Err(reason) => {
             add(&broker.counters.connections_rejected, 1);
-            tracing::warn!("turned {peer} away: {reason}");
+            tracing::warn!("rejected connection from {peer}: {reason}");
             tokio::spawn(reject_connection(socket, reason));
         }
     }
 }
 
-/// Said right after the accept, before CONNECT (SEMANTICS 3.1).
+/// Sends the error right after accept, without waiting for CONNECT.
 async fn reject_connection(mut socket: TcpStream, reason: String) {
     let frame = hulse_session::handshake_error(ErrorCode::NotAllowedError, &reason);
     let mut bytes = BytesMut::new();

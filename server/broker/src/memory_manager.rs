@@ -1,14 +1,15 @@
-//! The memory that entries may take on their way through connections, all of them together.
+//! Broker-wide limits on the memory of entries passing through connections.
 //!
-//! A connection has limits of its own, and a thousand connections have a thousand times as much. So what is large is
-//! counted here too, on both ways:
-//! - **In**: a large message needs a share before more than its beginning is read. Who has none yet is not read from.
-//! - **Under way**: a message keeps its memory until it has its receipt, be it in front of a desk, at a topic whose rate is
-//!   used up, or behind a slow disk. When all of them together are too many, whoever has one under way is not read from.
-//! - **Out**: entries that a socket does not take are put away when they are too many, and brought back from the log
-//!   when that socket takes something again (see `connection::outbox`). Nobody is closed for being slow.
+//! Per-connection limits add up with the number of connections, so three totals are also bounded:
+//! - **Inbound**: a large message needs a permit before more than its prefix is read. Reading
+//!   pauses until it has one.
+//! - **Pending publishes**: a message counts until its receipt, whether it waits for a shard, a
+//!   rate limit or the disk. At the limit, connections with pending publishes stop reading.
+//! - **Outbound**: entries for a stalled socket are evicted and reloaded from the log once it is
+//!   writable (see `connection::outbox`). Being slow does not get a client disconnected.
 //!
-//! What is left are peers that keep others waiting and could be served in no other way; see [`write_stall_timeout`].
+//! A peer is disconnected only if it blocks others and its memory cannot be freed otherwise; see
+//! [`write_stall_timeout`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -16,53 +17,53 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-/// Bytes of large messages that are being read.
+/// Total size of the large messages being received.
 pub const INBOUND_BYTES_MAX: u32 = 24 * 1024 * 1024;
 
-/// What `maxMessagePublishBufferSizeInMB` says where nobody says anything. The way to the disk alone holds some 50 MB when it is
-/// busy, and that shall not stop anybody.
+/// The default for `maxMessagePublishBufferSizeInMB`. A busy write path alone holds about 50 MB,
+/// which must not cause throttling.
 pub const DEFAULT_PUBLISH_BUFFER_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Bytes that wait for sockets above which entries are put away that do not move ...
+/// Above this, entries for stalled sockets are evicted.
 pub const OUTBOUND_BYTES_SOFT_MAX: u64 = 12 * 1024 * 1024;
 
-/// ... and above which that is done at once.
+/// Above this, they are evicted almost immediately.
 pub const OUTBOUND_BYTES_MAX: u64 = 24 * 1024 * 1024;
 
-/// How long a socket may take nothing while memory is tight.
+/// How long a socket may stall above the soft limit.
 const SOFT_EVICTION_DELAY: Duration = Duration::from_millis(100);
 
-/// How long, when there is none left: who reads takes something every few milliseconds.
+/// How long a socket may stall above the hard limit. An active client reads every few milliseconds.
 const HARD_EVICTION_DELAY: Duration = Duration::from_millis(10);
 
-/// How long a socket may take nothing of what is kept nowhere else, when there is no memory left.
+/// How long a socket with non-evictable data may stall above the hard limit before it is closed.
 pub const WRITE_STALL_MAX: Duration = Duration::from_secs(5);
 
-/// How long a peer may stop in the middle of a large message that others wait for. Where the system is short of memory for
-/// sockets, it lets some wait for seconds that would gladly go on.
+/// How long a peer may stall in a large message while others wait for a permit. Under socket memory
+/// pressure, the kernel can stall healthy peers for seconds.
 pub const READ_STALL_MAX: Duration = Duration::from_secs(30);
 
-/// How long a large message waits at most for others to leave: a socket that takes nothing is out of the way by then, and
-/// many that take a little at a time shall not stop everybody who publishes.
+/// How long a large inbound message waits for outbound memory. Stalled sockets are evicted by then,
+/// and many slow consumers must not block all producers.
 const OUTBOUND_DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Less than this in a batch of letters is not worth counting.
+/// Smaller event batches are not counted.
 const TRACKED_BYTES_MIN: u64 = 64 * 1024;
 
-/// How often somebody who stands still is looked at after that.
+/// How often to check for waiters once `READ_STALL_MAX` has passed.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What waits for a socket.
+/// The kind of data queued for a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutboundKind {
-    /// Entries that can be read again.
+    /// Entries that can be reloaded from the log.
     Evictable,
-    /// Nothing but answers, very small entries and those that are kept nowhere else.
+    /// Only responses, very small entries and entries that are not stored.
     NonEvictable,
 }
 
-/// How long a socket may take nothing before what waits for it has to go: entries from memory, or else the peer.
-/// `None`: as long as it likes.
+/// How long a socket may stall before its entries are evicted or, failing that, it is closed.
+/// `None` means no limit.
 pub fn write_stall_timeout(outbound_bytes: u64, kind: OutboundKind) -> Option<Duration> {
     match kind {
         OutboundKind::Evictable if outbound_bytes >= OUTBOUND_BYTES_MAX => {
@@ -76,21 +77,22 @@ pub fn write_stall_timeout(outbound_bytes: u64, kind: OutboundKind) -> Option<Du
     }
 }
 
-/// The counts.
+/// Tracks the memory used by all connections.
 #[derive(Debug)]
 pub struct MemoryManager {
     inbound: Arc<Semaphore>,
-    /// Who waits for a share of `arriving`.
+    /// Connections waiting for an `inbound` permit.
     waiters: AtomicU32,
-    /// Messages without a receipt, of all connections.
+    /// Total over all connections.
     pending_publish_bytes: AtomicU64,
     pending_publish_bytes_max: u64,
     outbound_bytes: AtomicU64,
-    /// A limit of what leaves was passed, upwards or downwards, or that of messages without a receipt, downwards.
+    /// Notified when outbound bytes cross a limit in either direction, or pending publishes fall
+    /// below theirs.
     changed: Notify,
 }
 
-/// A share of what may arrive; given back when dropped.
+/// Memory for one large inbound message, released on drop.
 pub type InboundPermit = OwnedSemaphorePermit;
 
 impl Default for MemoryManager {
@@ -100,7 +102,7 @@ impl Default for MemoryManager {
 }
 
 impl MemoryManager {
-    /// An empty one, for so many bytes of messages without a receipt; 0: any number.
+    /// Creates a manager with the given publish buffer size; 0 means unlimited.
     pub fn new(pending_publish_bytes_max: u64) -> MemoryManager {
         MemoryManager {
             inbound: Arc::new(Semaphore::new(INBOUND_BYTES_MAX as usize)),
@@ -115,18 +117,20 @@ impl MemoryManager {
         }
     }
 
-    /// Waits for a share for a message of this size; first come, first served. `None` never comes while a broker lives.
+    /// Acquires a permit for a message of this size, in FIFO order. Never returns `None` while the
+    /// broker runs.
     pub async fn acquire_inbound(self: Arc<Self>, bytes: u32) -> Option<InboundPermit> {
         let _waiter = Waiter::new(&self);
         let bytes = bytes.min(INBOUND_BYTES_MAX);
         let inbound = Arc::clone(&self.inbound);
         let permit = inbound.acquire_many_owned(bytes).await.ok();
-        // What comes in goes out again, perhaps to many.
+        // The message will also need outbound memory, possibly for many consumers.
         let _ = timeout(OUTBOUND_DRAIN_TIMEOUT, self.wait_for_outbound_capacity()).await;
         permit
     }
 
-    /// Waits until somebody who has a share and stands still since then has done so for too long: others wait for it.
+    /// Completes when a permit holder has been stalled for too long and another connection is
+    /// waiting.
     pub async fn wait_for_read_stall(&self, since: Instant) {
         sleep_until(since + READ_STALL_MAX).await;
         while self.waiters.load(Ordering::Relaxed) == 0 {
@@ -134,9 +138,9 @@ impl MemoryManager {
         }
     }
 
-    /// What one connection has under way has changed.
+    /// Applies a change in one connection's pending publish bytes.
     pub fn update_pending_publishes(&self, before: u64, after: u64) {
-        // Two steps, so that it never passes zero: others change it too.
+        // Add before subtracting so that concurrent updates cannot underflow.
         self.pending_publish_bytes
             .fetch_add(after, Ordering::Relaxed);
         let from = self
@@ -147,7 +151,7 @@ impl MemoryManager {
         }
     }
 
-    /// Waits until messages without a receipt leave some memory.
+    /// Waits until pending publishes are below the limit.
     pub async fn wait_for_publish_buffer(&self) {
         loop {
             let changed = self.changed.notified();
@@ -160,12 +164,12 @@ impl MemoryManager {
         }
     }
 
-    /// Messages without a receipt have all the memory there is for them.
+    /// Whether pending publishes have reached the limit.
     pub fn is_publish_buffer_full(&self) -> bool {
         self.pending_publish_bytes.load(Ordering::Relaxed) >= self.pending_publish_bytes_max
     }
 
-    /// What waits for one socket has changed.
+    /// Applies a change in one connection's outbound bytes.
     pub fn update_outbound(&self, before: u64, after: u64) {
         let (from, to) = if after >= before {
             let added = after - before;
@@ -182,7 +186,8 @@ impl MemoryManager {
         }
     }
 
-    /// Waits until a socket that takes nothing since then has done so for longer than there is patience.
+    /// Completes when a socket stalled since `since` exceeds the timeout for the current memory
+    /// use.
     pub async fn wait_for_write_stall(&self, since: Instant, kind: OutboundKind) {
         loop {
             let changed = self.changed.notified();
@@ -196,7 +201,7 @@ impl MemoryManager {
         }
     }
 
-    /// Waits until entries may be brought back.
+    /// Waits until outbound bytes are below the hard limit.
     pub async fn wait_for_outbound_capacity(&self) {
         loop {
             let changed = self.changed.notified();
@@ -210,12 +215,12 @@ impl MemoryManager {
     }
 }
 
-/// Entries on their way to a connection that has not looked yet: they count with those that wait for its socket.
+/// Counts entries that are still in a connection's mailbox as outbound memory.
 #[derive(Debug, Default)]
 pub struct OutboundGuard(Option<(Arc<MemoryManager>, u64)>);
 
 impl OutboundGuard {
-    /// So many bytes, from now on until it is dropped.
+    /// Counts `bytes` until the guard is dropped.
     pub fn new(memory: &Arc<MemoryManager>, bytes: u64) -> OutboundGuard {
         if bytes < TRACKED_BYTES_MIN {
             return OutboundGuard(None);
@@ -233,7 +238,7 @@ impl Drop for OutboundGuard {
     }
 }
 
-/// Counted as long as it waits, also if it gives up.
+/// Keeps the waiter count correct even if the wait is cancelled.
 struct Waiter<'a>(&'a MemoryManager);
 
 impl Waiter<'_> {

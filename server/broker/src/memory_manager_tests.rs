@@ -67,7 +67,7 @@ async fn stalled_permit_holder_times_out_only_if_others_wait() {
     assert!(timeout(longer, stands_still).await.is_ok());
     drop(all);
     assert!(timeout(SHORT, next).await.is_ok());
-    // Nobody waits any more.
+    // There are no waiters left.
     let stands_still = memory.wait_for_read_stall(Instant::now());
     assert!(timeout(longer, stands_still).await.is_err());
 }

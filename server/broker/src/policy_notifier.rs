@@ -1,6 +1,5 @@
-//! Tells the desks what namespaces, single topics and this cluster as a whole decide: everything before the first letter,
-//! then whatever changes.
-//! What was changed is in front of every desk before whoever changed it hears that it is done.
+//! Sends cluster, namespace and topic policies to the shards: all of them before the first command,
+//! then each change. A change is queued for every shard before its writer gets a reply.
 
 use crate::threads::shard_inbox::ShardInbox;
 use bytes::Bytes;
@@ -11,21 +10,22 @@ use hulse_resources::enforced::{self, POLICIES_PREFIX, TOPIC_POLICIES_PREFIX};
 use hulse_shard::ShardInput;
 use std::sync::Arc;
 
-/// How deep policies lie below their prefixes: `tenant/namespace`, `tenant/namespace/domain/topic`.
+/// The depth of policy nodes under each prefix: `tenant/namespace` and
+/// `tenant/namespace/domain/topic`.
 const DEPTHS: [(&str, usize); 2] = [(POLICIES_PREFIX, 2), (TOPIC_POLICIES_PREFIX, 4)];
 
-/// What the thread of the metadata store needs for that.
+/// Broadcasts policies from the metadata thread.
 pub struct PolicyNotifier {
-    /// Policies are kept by cluster; this is ours.
+    /// The local cluster name, which selects per-cluster policies.
     pub cluster: String,
-    /// Whether single topics have a say (`topicLevelPoliciesEnabled`).
+    /// `topicLevelPoliciesEnabled`.
     pub topic_policies_enabled: bool,
-    /// All desks.
+    /// The inboxes of all shards.
     pub inboxes: Vec<Arc<ShardInbox>>,
 }
 
 impl PolicyNotifier {
-    /// Tells all policies, and asks the store to say what changes from now on.
+    /// Watches the policy paths and broadcasts all current policies.
     pub fn start(&self, store: &mut EmbeddedStore, now: WallTime) -> Result<(), MetadataError> {
         store.watch(&enforced::cluster_policies_path(&self.cluster))?;
         for (prefix, _) in DEPTHS {
@@ -51,7 +51,7 @@ impl PolicyNotifier {
         Ok(())
     }
 
-    /// Something changed at these paths.
+    /// Broadcasts the policies affected by these change notifications.
     pub fn handle_changes(
         &self,
         store: &mut EmbeddedStore,
@@ -101,7 +101,7 @@ impl PolicyNotifier {
         }
     }
 
-    /// What a desk is told of a path; nothing of those that are no policies, such as a tenant's.
+    /// The shard input for a path, or `None` if the path holds no policies (a tenant, for example).
     fn to_shard_input(
         &self,
         path: &str,

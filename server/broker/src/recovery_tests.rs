@@ -31,7 +31,7 @@ async fn start_and_stop(folder: &Path) {
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
 }
 
-/// What a page about a topic says.
+/// Calls a topic endpoint and returns the raw HTTP response.
 async fn call(broker: &Broker, method: &str, path: &str, body: &str) -> String {
     call_admin(
         broker,
@@ -73,7 +73,8 @@ fn intent_path(topic: &str) -> String {
 async fn deletions_that_were_interrupted_are_finished_at_the_next_start() {
     let folder = tempfile::tempdir().unwrap();
     start_and_stop(folder.path()).await;
-    // As a process leaves them that dies: half is being deleted, whole was about to be, the partitions of parted are.
+    // State after a crash: `half` was being deleted, `whole` was about to be, and `parted` had lost
+    // some partitions.
     let marked = LedgerList {
         properties: vec![("hulse.deleting".to_owned(), String::new())],
         ..LedgerList::default()
@@ -130,7 +131,7 @@ async fn interrupted_expansion_is_finished_at_the_next_start() {
         assert!(response.starts_with("HTTP/1.1 204"), "{response}");
     }
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
-    // As a process leaves it that dies before it has written the new number.
+    // State after a crash before the new partition count was written.
     let left = vec![
         put(log_path("wide-partition-1"), b""),
         put(intent_path("wide"), br#"{"partitions":2}"#),
@@ -151,7 +152,7 @@ async fn partition_count_changes_only_after_subscriptions_are_copied() {
     let response = call(&broker, "PUT", "wide/partitions", "1").await;
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
-    // Nobody can say which subscriptions there are.
+    // Corrupt the first partition so that its subscriptions cannot be listed.
     let first = log_path("wide-partition-0");
     run_metadata(folder.path(), vec![put(first.clone(), b"\xff")]);
     let broker = start(folder.path()).await;
@@ -230,8 +231,11 @@ async fn concurrent_deletions_do_not_interfere() {
         false => (other, one),
     };
     assert!(done.starts_with("HTTP/1.1 204"), "{done}");
-    // It came while the first was at it, or after that; it did not begin.
-    let rejections = ["is being deleted, or gets more partitions", "not found"];
+    // The second request arrived during or after the first and changed nothing.
+    let rejections = [
+        "is being deleted or its partitions are being updated",
+        "not found",
+    ];
     assert!(
         rejections.iter().any(|text| other.contains(text)),
         "{other}"
@@ -253,7 +257,7 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let response = call(&broker, "POST", "anew/maxConsumers", "3").await;
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
-    // Who asked for the end found no topic, and comes to what belonged to it only now.
+    // Simulate the delayed cleanup of a deletion that found no topic.
     let topic = TopicName::parse("public/default/anew").unwrap();
     broker
         .api
@@ -267,7 +271,7 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
 }
 
-/// A consumer that stays as long as its socket.
+/// Subscribes a consumer that lives until the socket is dropped.
 async fn consumer(broker: &Broker, topic: &str) -> TcpStream {
     let address = (Ipv4Addr::LOCALHOST, broker.binary_address().port());
     let mut socket = TcpStream::connect(address).await.unwrap();
@@ -299,7 +303,7 @@ async fn consumer(broker: &Broker, topic: &str) -> TcpStream {
     }
 }
 
-/// The next start would take a mark for a deletion that had begun, and nobody is there then.
+/// After a crash, recovery would see the marker and no clients, and delete the topic.
 #[tokio::test]
 async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     let folder = tempfile::tempdir().unwrap();
@@ -324,5 +328,5 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
         panic!("{record:?}")
     };
     let (_, stat) = result.unwrap().unwrap();
-    assert_eq!(stat.version, 0, "it was not touched since it was made");
+    assert_eq!(stat.version, 0, "the metadata must be unmodified");
 }

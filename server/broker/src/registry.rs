@@ -1,4 +1,4 @@
-//! Who is connected: where letters to a session go, and how many there are from where.
+//! The session registry, which routes events to sessions and counts connections per address.
 
 use crate::memory_manager::{MemoryManager, OutboundGuard};
 use hulse_events::{SessionEvent, ToSession};
@@ -9,16 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-/// Where a session finds its letters, a batch at a time, in the order in which they were written. It has no number of
-/// its own: what may be in it is bounded by what the session asked for (see `threads::desk_inbox`).
+/// A session's ordered queue of event batches. The channel has no limit of its own; the session's
+/// outstanding requests bound it (see `threads::shard_inbox`).
 pub type Mailbox = UnboundedReceiver<EventBatch>;
 
-/// Letters of one session, in order.
+/// Events for one session.
 #[derive(Debug)]
 pub struct EventBatch {
-    /// What was written.
+    /// The events, in order.
     pub events: Vec<SessionEvent>,
-    /// Their entries count as memory that waits for sockets until this is dropped.
+    /// Counts the events' entries as outbound memory until dropped.
     pub memory_guard: OutboundGuard,
 }
 
@@ -38,17 +38,17 @@ struct Sessions {
     last_id: u64,
 }
 
-/// Limits of [`SessionRegistry::register`]; 0: none.
+/// Limits for [`SessionRegistry::register`]; 0 means unlimited.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// Connections of all together.
+    /// Total connections.
     pub connections_max: u32,
     /// Connections from one address.
     pub per_address_max: u32,
 }
 
 impl SessionRegistry {
-    /// One whose letters count there.
+    /// Creates a registry that accounts queued entries to `memory`.
     pub fn new(memory: Arc<MemoryManager>) -> SessionRegistry {
         SessionRegistry {
             memory,
@@ -56,7 +56,7 @@ impl SessionRegistry {
         }
     }
 
-    /// Lets a connection in, or says why not.
+    /// Registers a connection, or returns the reason for rejecting it.
     pub fn register(
         &self,
         address: IpAddr,
@@ -80,12 +80,12 @@ impl SessionRegistry {
         Ok(sessions.add())
     }
 
-    /// A session without a connection: for questions that the broker itself has to topics.
+    /// Registers a session without a connection, for the broker's own requests to topics.
     pub fn register_internal(&self) -> (SessionId, Mailbox) {
         self.lock().add()
     }
 
-    /// The connection is gone; letters to it are dropped from now on.
+    /// Removes a closed connection. Later events for it are dropped.
     pub fn unregister(&self, session: SessionId, address: IpAddr) {
         let mut sessions = self.lock();
         sessions.mailboxes.remove(&session);
@@ -118,7 +118,7 @@ impl SessionRegistry {
         self.lock().connections
     }
 
-    /// Puts letters into their boxes: one batch for each session, its letters in order.
+    /// Sends events to their mailboxes as one ordered batch per session.
     pub fn dispatch(&self, events: impl Iterator<Item = ToSession>) {
         let mut batches: Vec<(SessionId, Vec<SessionEvent>)> = Vec::new();
         let mut indexes: HashMap<SessionId, usize, foldhash::fast::FixedState> = HashMap::default();
@@ -139,7 +139,7 @@ impl SessionRegistry {
             if let Some(mailbox) = sessions.mailboxes.get(&session) {
                 let memory_guard =
                     OutboundGuard::new(&self.memory, events.iter().map(entry_bytes).sum());
-                // A session that is just leaving drops its letters, as if it had left already.
+                // Events for a closing session are dropped.
                 let _ = mailbox.send(EventBatch {
                     events,
                     memory_guard,

@@ -65,7 +65,7 @@ fn has_capacity(memory: &MemoryManager) -> bool {
         .is_ready()
 }
 
-/// A busy machine may let connections wait, while desks go on delivering.
+/// On a busy machine, shards can keep delivering while connection tasks are not scheduled.
 #[tokio::test]
 async fn entries_in_mailboxes_count_as_outbound_memory() {
     let memory: Arc<MemoryManager> = Arc::default();
@@ -81,7 +81,7 @@ async fn entries_in_mailboxes_count_as_outbound_memory() {
     assert!(!has_capacity(&memory));
     drop(batch);
     assert!(has_capacity(&memory));
-    // Who leaves never takes out the rest.
+    // Dropping a mailbox releases its unread entries.
     drop(second_mailbox);
     let event = delivery(first, OUTBOUND_BYTES_MAX as usize - 1);
     registry.dispatch(std::iter::once(event));

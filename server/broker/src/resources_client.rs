@@ -1,4 +1,4 @@
-//! Carries questions about what is above topics to the metadata store and back (see `directory`).
+//! Runs `hulse_resources` operations against the metadata store.
 
 use crate::context::BrokerContext;
 use crate::threads::metadata::{MetadataBatch, MetadataQueue, ReplyTo};
@@ -13,28 +13,28 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
-/// Errands at one time; the rest waits for them.
+/// Further operations wait for a permit.
 const CONCURRENT_OPS_MAX: usize = 64;
 
-/// How long one reply of the store may take.
+/// Timeout for one round trip to the metadata store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Whoever has a question about clusters, tenants, namespaces or lists of topics asks it here.
+/// Async access to clusters, tenants, namespaces and topic lists.
 pub struct ResourcesClient {
     metadata: Arc<MetadataQueue>,
     permits: Semaphore,
-    /// Who is told when lists of topics change.
+    /// The topic list watchers.
     pub watchers: Arc<TopicWatchManager>,
 }
 
-/// A session's question as it was received.
+/// A session's topic list request with its parsed pattern.
 pub struct PreparedTopicList {
     request: TopicListRequest,
     pattern: Result<Option<TopicPattern>, BrokerError>,
 }
 
 impl ResourcesClient {
-    /// One in front of this store.
+    /// Creates a client that sends to the given metadata queue.
     pub fn new(metadata: Arc<MetadataQueue>, watchers: Arc<TopicWatchManager>) -> ResourcesClient {
         ResourcesClient {
             metadata,
@@ -43,9 +43,9 @@ impl ResourcesClient {
         }
     }
 
-    /// The answer to a question.
+    /// Runs a request to completion.
     pub async fn request(&self, request: ResourceRequest) -> Result<Value, ResourceError> {
-        // It is never closed.
+        // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let mut operation = ResourceOp::new(request);
         let mut replies = Vec::new();
@@ -64,7 +64,7 @@ impl ResourcesClient {
                 _ => {
                     return Err(ResourceError {
                         kind: ResourceErrorKind::Storage,
-                        message: "the metadata store does not answer in time: is the disk stuck?"
+                        message: "the metadata store timed out; check whether the disk is stalled"
                             .to_owned(),
                     });
                 }
@@ -72,7 +72,7 @@ impl ResourcesClient {
         }
     }
 
-    /// Makes a topic with partitions because somebody uses it; how many it has.
+    /// Auto-creates a partitioned topic and returns its partition count.
     pub async fn auto_create_partitioned(
         &self,
         topic: TopicName,
@@ -97,8 +97,8 @@ impl ResourcesClient {
             .unwrap_or(0))
     }
 
-    /// Takes a session's question, to be answered; a watch that begins with it begins now, so that one that ends a moment
-    /// later finds it.
+    /// Parses the request's pattern and registers its watcher, if any. Registration is synchronous
+    /// so that a close arriving right afterwards finds the watcher.
     pub fn prepare_topic_list(
         &self,
         session: SessionId,
@@ -113,14 +113,14 @@ impl ResourcesClient {
                 watchers.begin(session, watcher_id, request_id, namespace, watched)
             });
             if !is_registered {
-                let text = "Too many patterns of topics are watched; ask for lists";
+                let text = "Too many topic list watchers; poll the topic list instead";
                 pattern = Err(BrokerError::new(ErrorCode::TooManyRequests, text));
             }
         }
         PreparedTopicList { request, pattern }
     }
 
-    /// Answers a session's question with a letter.
+    /// Lists the topics and sends the result to the session as an event.
     pub async fn send_topic_list(
         &self,
         broker: &BrokerContext,
@@ -168,7 +168,7 @@ impl ResourcesClient {
         );
     }
 
-    /// All topics that a question is about.
+    /// Lists the requested namespace's topics, before pattern filtering.
     async fn list_topics(
         &self,
         broker: &BrokerContext,
@@ -177,7 +177,7 @@ impl ResourcesClient {
         let metadata_error = |text: String| BrokerError::new(ErrorCode::MetadataError, text);
         let mut names = Vec::new();
         if request.non_persistent {
-            let text = "the broker's shards do not answer in time; try again";
+            let text = "a shard did not respond in time; try again";
             let non_persistent = broker.non_persistent_topics(&request.namespace).await;
             names = non_persistent.ok_or_else(|| metadata_error(text.to_owned()))?;
         }
@@ -197,11 +197,11 @@ impl ResourcesClient {
     }
 }
 
-/// What a question's topics have to match; `None`: they are all wanted.
+/// Parses the request's topic pattern. `None` selects all topics.
 ///
-/// Expectation: Java clients have patterns that only Java reads, with look-around or from `Pattern.quote`. Who asks for a list
-/// gets all of it then and chooses for itself, as with a pattern that is too long; who wants to watch one is refused and
-/// goes on asking for lists.
+/// Expectation: Java clients send Java-only syntax, such as look-around or the output of
+/// `Pattern.quote`. A list request then gets all topics and the client filters them, as for a
+/// pattern that is too long. A watch request is rejected and the client keeps polling.
 fn parse_pattern(request: &TopicListRequest) -> Result<Option<TopicPattern>, BrokerError> {
     let Some(pattern) = &request.pattern else {
         return Ok(None);

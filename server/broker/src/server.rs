@@ -1,4 +1,4 @@
-//! From settings to an open door, and back.
+//! Broker startup and shutdown.
 
 use crate::budget::open_segments_max;
 use crate::connection::BrokerStage;
@@ -40,67 +40,69 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Memory for pages of the metadata store, bytes.
+/// Size of the metadata store's page cache.
 pub(crate) const METADATA_CACHE_BYTES: usize = 4 * 1024 * 1024;
 
-/// Where the log lies in the data directory.
+/// The entry log's subdirectory of the data directory.
 const LOG_DIRECTORY: &str = "log";
 
-/// How long a start waits for deletions that were interrupted, at most.
+/// How long startup waits for interrupted topic operations to complete.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long connections may take to part with their topics, at most half of the time for a stop.
+/// How long connections may take to detach from their topics, capped at half the shutdown timeout.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a broker does not start. Nothing was changed, except that a fresh data directory may have been made.
+/// Why the broker failed to start. Nothing was changed, except that a new data directory may have
+/// been created.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The data directory cannot be used, or somebody uses it.
+    /// The data directory is unusable or locked by another process.
     #[error("{0}")]
     Directory(io::Error),
-    /// A port is taken, or not ours to take.
+    /// A port could not be bound.
     #[error("cannot listen on {address} ({key}): {reason}; {}", hint(reason, key))]
     Listen {
         /// Host and port.
         address: String,
         /// The key that sets the port.
         key: &'static str,
-        /// What the system said.
+        /// The operating system error.
         reason: io::Error,
     },
-    /// The directory is somebody else's.
+    /// The directory contains unrelated files and no broker data.
     #[error(
-        "{directory} holds {holds} and nothing of a broker; choose an empty or new directory with --data-dir"
+        "{directory} contains {holds} but no broker data; choose an empty or new directory with --data-dir"
     )]
     ForeignDirectory {
         /// The directory.
         directory: String,
-        /// Something that is in it.
+        /// The name of one file in it.
         holds: String,
     },
     /// The metadata store cannot be opened.
     #[error("{0}")]
     MetadataStore(#[from] hulse_metadata_store::embedded::OpenError),
-    /// The metadata knows topics, but what they hold is gone.
+    /// The metadata lists topics, but the entry log is missing.
     #[error(
-        "the metadata knows topics, but their log is gone: there is none in {0}; restore it from a copy, or choose another directory"
+        "the metadata lists topics, but there is no entry log in {0}; restore it from a backup \
+         or choose another data directory"
     )]
     LogMissing(String),
     /// The metadata store cannot be written.
-    #[error("cannot prepare the metadata store: {0}")]
+    #[error("cannot initialize the metadata store: {0}")]
     Metadata(#[from] hulse_metadata_store::MetadataError),
-    /// The log cannot be opened.
-    #[error("cannot open the log: {0}")]
+    /// The entry log cannot be opened.
+    #[error("cannot open the entry log: {0}")]
     Log(#[from] hulse_disk_log::LogError),
-    /// The system gives us no random numbers.
-    #[error("the system has no randomness to give: {0}")]
+    /// The system's random number source is unavailable.
+    #[error("cannot read the system's random number source: {0}")]
     Rng(io::Error),
-    /// The system has no more threads for us.
+    /// A thread could not be spawned.
     #[error("cannot start a thread: {0}")]
     Thread(io::Error),
 }
 
-/// A broker that serves.
+/// A running broker.
 pub struct Broker {
     context: Arc<BrokerContext>,
     supervisor: Supervisor,
@@ -116,19 +118,20 @@ pub struct Broker {
     pub(crate) api: Arc<HttpApi>,
 }
 
-/// How a stop went.
+/// The result of stopping the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShutdownOutcome {
-    /// Clients were told, everything is saved.
+    /// Clients were notified and all state was saved.
     Clean,
-    /// Time ran out before everything was saved. What was confirmed is safe; some messages may come again.
+    /// The timeout expired before all state was saved. Confirmed writes are safe, but messages may
+    /// be redelivered.
     TimedOut,
-    /// Something went wrong that the process must not survive. What was confirmed is safe; some messages may come again.
+    /// A fatal error occurred. Confirmed writes are safe, but messages may be redelivered.
     Failed(String),
 }
 
 impl Broker {
-    /// Opens what is kept, starts the threads, opens the doors.
+    /// Opens storage, starts the threads and begins accepting connections.
     pub async fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
         startup_checks::check_data_directory(&settings.data_directory)?;
         let mut disk = OsDisk::new(&settings.data_directory).map_err(StartError::Directory)?;
@@ -270,7 +273,8 @@ impl Broker {
         });
         let recovery = Arc::clone(&api);
         let recovery = tokio::spawn(async move { recovery.resume_interrupted_operations().await });
-        // Clients that come back might make anew what is being deleted. What takes longer goes on beside them.
+        // Recover first, or reconnecting clients could recreate a topic that is being deleted.
+        // After the timeout, recovery continues in the background.
         drop(timeout(RECOVERY_TIMEOUT, recovery).await);
         let sockets = std::iter::once((binary, None));
         let extra_sockets = extra_sockets
@@ -315,23 +319,23 @@ impl Broker {
         })
     }
 
-    /// Where the binary protocol is served.
+    /// The bound address of the binary protocol listener.
     pub fn binary_address(&self) -> SocketAddr {
         self.binary_address
     }
 
-    /// Where the pages are served.
+    /// The bound address of the HTTP server.
     pub fn web_address(&self) -> SocketAddr {
         self.web_address
     }
 
-    /// Waits for a failure that the process must not survive, and says what it was. Whoever hears it ends the process
-    /// at once, without [`Broker::stop`].
+    /// Waits for a fatal error and returns its reason. The caller must then exit immediately,
+    /// without [`Broker::stop`].
     pub async fn failed(&self) -> String {
         self.supervisor.failed().await
     }
 
-    /// Lets nobody in, tells clients, saves everything.
+    /// Stops accepting connections, notifies clients and saves all state.
     pub async fn stop(self) -> ShutdownOutcome {
         let timeout = self.context.settings.shutdown_timeout;
         let started = Instant::now();
@@ -351,7 +355,7 @@ impl Broker {
             ..
         } = self;
         let saving = spawn_blocking(move || {
-            // Desks first: they still have things to say to the disks.
+            // Join the shards first, because they still write to storage.
             for thread in shard_threads {
                 let _ = thread.join();
             }
@@ -370,31 +374,30 @@ impl Broker {
     }
 }
 
-/// Waits until nobody is connected any more, or the deadline passes.
+/// Waits until all connections have closed or the deadline passes.
 async fn drain_connections(registry: &SessionRegistry, deadline: Instant) {
     if timeout_at(deadline, registry.wait_until_empty())
         .await
         .is_err()
     {
         tracing::warn!(
-            "{} connections did not leave in time and are dropped",
+            "dropping {} connections that did not close in time",
             registry.connections()
         );
     }
 }
 
-/// What to do about an address that cannot be had.
+/// Advice for a bind error.
 fn hint(reason: &io::Error, key: &str) -> String {
     match reason.kind() {
         io::ErrorKind::AddrInUse => {
-            format!("is another broker running there? Choose another with --set {key}=PORT")
+            format!("is another broker running there? Choose another port with --set {key}=PORT")
         }
-        io::ErrorKind::PermissionDenied => format!(
-            "ports below 1024 are the system's; choose another with --set {key}=PORT"
-        ),
-        // Not of this machine, or no address at all.
-        _ => "--set bindAddress=ADDRESS says which of this machine's addresses to listen on (0.0.0.0: all)"
-            .to_owned(),
+        io::ErrorKind::PermissionDenied => {
+            format!("ports below 1024 are privileged; choose another with --set {key}=PORT")
+        }
+        // The address is invalid or not local.
+        _ => "choose a local address with --set bindAddress=ADDRESS (0.0.0.0 for all)".to_owned(),
     }
 }
 
@@ -405,7 +408,7 @@ async fn bind(host: &str, port: u16, key: &'static str) -> Result<TcpListener, S
         reason,
     };
     if host == "0.0.0.0" {
-        // As Pulsar does: all addresses of this machine, those of IPv6 too where there are any.
+        // As in Pulsar, listen on all addresses, including IPv6 if available.
         if let Ok(listener) = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
             return Ok(listener);
         }
@@ -417,7 +420,8 @@ fn address_of(listener: &TcpListener) -> Result<SocketAddr, StartError> {
     listener.local_addr().map_err(StartError::Directory)
 }
 
-/// Where there is a log already, a missing metadata file is a loss, and no new one is made in its place.
+/// Set `must_exist` if an entry log exists: a missing metadata file then means data loss and must
+/// not be recreated.
 pub(crate) fn open_metadata(
     disk: &dyn hulse_io::Disk,
     must_exist: bool,
@@ -445,12 +449,13 @@ fn open_bookie(
     let bookie = Bookie::open(disk, log)?;
     let report = bookie.report();
     if report.tail_cut {
-        tracing::info!("the log ended in an unconfirmed write, which was cut off");
+        tracing::info!("truncated an unconfirmed write at the end of the entry log");
     }
     if report.damaged + report.damaged_headers > 0 {
         tracing::error!(
-            "the disk has lost {} places of the log and {} segment headers that it had promised to keep; the entries \
-             there cannot be read, all others can. Check the disk, and restore from a copy if you have one",
+            "the entry log has {} corrupt regions and {} corrupt segment headers in synced data. \
+             The affected entries are unreadable; all others are intact. Check the disk and \
+             restore from a backup if available",
             report.damaged,
             report.damaged_headers
         );

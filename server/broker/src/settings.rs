@@ -1,5 +1,5 @@
-//! What can be set, in the broker's own words. Where the numbers come from (a file, the command line) is the
-//! application's affair; the comment names the Pulsar key that a user would know it by.
+//! Broker settings. The application loads them from files and the command line; each field's
+//! comment names its configuration key.
 
 use crate::addresses::{AdvertisedListener, BindAddress};
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
@@ -8,112 +8,116 @@ use hulse_topic::TopicSettings;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Everything a broker needs to know before it opens its doors. Defaults are Pulsar's where Pulsar has them.
+/// The settings needed to start a broker. Defaults match Pulsar's where it has them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerSettings {
-    /// Where everything that lasts is kept (`hulse.dataDirectory`). Made if missing.
+    /// Directory for all persistent data, created if missing (`hulse.dataDirectory`).
     pub data_directory: PathBuf,
     /// Name or address of the interface to listen on (`bindAddress`).
     pub bind_address: String,
-    /// Port of the binary protocol; 0: any free one (`brokerServicePort`).
+    /// Binary protocol port; 0 picks a free one (`brokerServicePort`).
     pub binary_port: u16,
-    /// Port of the HTTP pages; 0: any free one (`webServicePort`).
+    /// HTTP port; 0 picks a free one (`webServicePort`).
     pub web_port: u16,
-    /// The host that clients are sent to by a lookup (`advertisedAddress`).
+    /// The host returned by lookups (`advertisedAddress`).
     pub advertised_address: String,
-    /// Addresses that lookups send clients to, by the name of a listener (`advertisedListeners`), in order.
+    /// The addresses returned by lookups per listener, in configured order (`advertisedListeners`).
     pub advertised_listeners: Vec<AdvertisedListener>,
-    /// The listener for clients that ask for none; without it, the first (`internalListenerName`).
+    /// The listener for clients that specify none; defaults to the first (`internalListenerName`).
     pub internal_listener: Option<String>,
-    /// More ports of the binary protocol (`bindAddresses`).
+    /// Additional binary protocol ports (`bindAddresses`).
     pub bind_addresses: Vec<BindAddress>,
     /// Name of this cluster (`clusterName`).
     pub cluster: String,
-    /// Most connections at a time, 0: no limit (`brokerMaxConnections`).
+    /// Connection limit; 0 means unlimited (`brokerMaxConnections`).
     pub connections_max: u32,
-    /// Most connections at a time from one address, 0: no limit (`brokerMaxConnectionsPerIp`).
+    /// Connection limit per IP address; 0 means unlimited (`brokerMaxConnectionsPerIp`).
     pub connections_per_address_max: u32,
     /// Largest entry a client may send, bytes (`maxMessageSize`).
     pub message_size_max: u32,
-    /// How often a silent peer is asked whether it is there (`keepAliveIntervalSeconds`).
+    /// How often an idle peer is pinged (`keepAliveIntervalSeconds`).
     pub keep_alive_interval: Duration,
-    /// How long a peer may take to prove it is alive when somebody wants its place
+    /// How long a peer has to answer a liveness check when another client wants to replace it
     /// (`connectionLivenessCheckTimeoutMillis`).
     pub liveness_timeout: Duration,
-    /// Publishes of one connection that may wait for the disk before its socket is no longer read
+    /// Pending publishes per connection at which reading pauses
     /// (`maxPendingPublishRequestsPerConnection`).
     pub pending_publishes_max: u32,
-    /// Publishes to non-persistent topics of one connection that may be under way; more are dropped
+    /// In-flight non-persistent publishes per connection; further ones are dropped
     /// (`maxConcurrentNonPersistentMessagePerConnection`).
     pub non_persistent_publishes_max: u32,
-    /// Bytes of a consumer's own key-value pairs (`maxConsumerMetadataSize`).
+    /// Size limit of a consumer's metadata (`maxConsumerMetadataSize`).
     pub consumer_metadata_bytes_max: usize,
-    /// Most partitions of a topic, 0: no limit of its own (`maxNumPartitionsPerPartitionedTopic`).
+    /// Partition limit per topic; 0 leaves only the built-in limit
+    /// (`maxNumPartitionsPerPartitionedTopic`).
     pub partitions_per_topic_max: u32,
-    /// Longest pattern of topic names that is applied for a client, bytes (`subscriptionPatternMaxLength`).
+    /// Longest topic pattern that the broker evaluates, in bytes (`subscriptionPatternMaxLength`).
     pub topics_pattern_length_max: usize,
-    /// Whether patterns are applied for clients at all (`enableBrokerSideSubscriptionPatternEvaluation`).
+    /// Whether the broker evaluates topic patterns
+    /// (`enableBrokerSideSubscriptionPatternEvaluation`).
     pub topics_patterns_evaluated: bool,
-    /// Whether clients are told that they may watch lists of topics (`enableBrokerTopicListWatcher`).
+    /// Whether topic list watchers are advertised to clients (`enableBrokerTopicListWatcher`).
     pub topic_watchers_enabled: bool,
-    /// Which of Pulsar's load managers would be in charge (`loadManagerClassName`). With the extensible one, clients of an
-    /// unloaded topic are told where it is ...
+    /// The Pulsar load manager to emulate (`loadManagerClassName`). The extensible one sends
+    /// clients the assigned broker address on unload.
     pub load_manager: String,
-    /// ... unless that is switched off (`loadBalancerMultiPhaseBundleUnload`).
+    /// Whether the extensible load manager sends that address
+    /// (`loadBalancerMultiPhaseBundleUnload`).
     pub multi_phase_unload: bool,
-    /// Whether clients may give a topic its schema (`isAllowAutoUpdateSchemaEnabled`).
+    /// Whether clients may register schemas (`isAllowAutoUpdateSchemaEnabled`).
     pub schema_updates_allowed: bool,
-    /// Whether topics with a schema refuse producers without one (`isSchemaValidationEnforced`).
+    /// Whether topics with a schema reject producers without one (`isSchemaValidationEnforced`).
     pub schema_validation_enforced: bool,
-    /// Whether single topics may have policies of their own (`topicLevelPoliciesEnabled`).
+    /// Whether topic-level policies are enabled (`topicLevelPoliciesEnabled`).
     pub topic_policies_enabled: bool,
-    /// What topics live by: creation on use, limits, sizes of reads.
+    /// Topic defaults: auto-creation, limits and read sizes.
     pub topics: TopicSettings,
-    /// Messages that all consumers together may hold unacknowledged (`maxUnackedMessagesPerBroker`), 0: any number; and the
-    /// part of them that a subscription may hold when they do (`maxUnackedMessagesPerSubscriptionOnBrokerBlocked`).
+    /// The broker-wide limit on unacknowledged messages, 0 for none
+    /// (`maxUnackedMessagesPerBroker`), and the fraction of it that one subscription may hold once
+    /// it is reached (`maxUnackedMessagesPerSubscriptionOnBrokerBlocked`).
     pub unacked_max: (u64, f64),
-    /// Whether policies may put another entry filter in the place of the broker's (`allowOverrideEntryFilters`).
+    /// Whether policies may override the broker's entry filter (`allowOverrideEntryFilters`).
     pub allow_filter_override: bool,
-    /// Whether topics that are made on use have partitions (`allowAutoTopicCreationType`).
+    /// Whether auto-created topics are partitioned (`allowAutoTopicCreationType`).
     pub auto_topics_are_partitioned: bool,
-    /// How many (`defaultNumPartitions`).
+    /// Partition count of auto-created partitioned topics (`defaultNumPartitions`).
     pub auto_partitions: u32,
-    /// What may wait to be acknowledged, where a namespace says nothing.
+    /// The default backlog quota.
     pub backlog_quota: BacklogQuotaSettings,
-    /// What logs live by: when a ledger is full, what is kept of consumed ones.
+    /// Managed ledger settings, including rollover and retention.
     pub ledgers: hulse_managed_ledger::Settings,
-    /// Bytes of messages without a receipt, of all connections, above which nobody who has one is read from
-    /// (`maxMessagePublishBufferSizeInMB`); 0: any number.
+    /// Total size of pending publishes at which connections that have any stop reading; 0 means
+    /// unlimited (`maxMessagePublishBufferSizeInMB`).
     pub publish_buffer_bytes: u64,
-    /// Memory for entries just written, all topics of all shards together (`managedLedgerCacheSizeMB`).
+    /// Size of the cache of recent entries, across all shards (`managedLedgerCacheSizeMB`).
     pub tail_cache_bytes: u64,
-    /// Desks, each with a thread and its share of the topics (`hulse.shards`).
+    /// Number of shards, each with its own thread and subset of the topics (`hulse.shards`).
     pub shards: u32,
     /// Threads that read old entries from disk (`hulse.readerThreads`).
     pub reader_threads: u32,
-    /// Room for everything that is kept; 0: the whole disk (`hulse.diskSpaceMb`).
+    /// Disk space limit; 0 means the whole disk (`hulse.diskSpaceMb`).
     pub disk_bytes_max: u64,
-    /// Bytes that are written again in a second, at most, to give back the space of dead entries
-    /// (`hulse.rewritingRateMb`).
+    /// Write rate limit for segment compaction (`hulse.rewritingRateMb`).
     pub compaction_bytes_per_second: u64,
     /// Size of a segment file of the log (`hulse.segmentSizeMb`).
     pub segment_bytes: u64,
-    /// Whether deliveries say what they cost (PIP-491's field; `hulse.messagePermits`).
+    /// Whether deliveries carry their permit cost, as in PIP-491 (`hulse.messagePermits`).
     pub message_permits: bool,
-    /// Every key of the configuration with its value as an operator may see it, for the page that shows them.
+    /// All configuration keys and values with secrets hidden, for the admin API.
     pub configuration: Vec<(String, String)>,
-    /// How long a stop may take before the process ends regardless (`brokerShutdownTimeoutMs`).
+    /// How long shutdown may take before the process exits anyway (`brokerShutdownTimeoutMs`).
     pub shutdown_timeout: Duration,
 }
 
-/// The keys `backlogQuota...`, as Pulsar has them: one policy for two limits, of which the first can be said in two ways.
+/// Pulsar's `backlogQuota...` keys: a size limit (in GB or bytes), an age limit and one policy for
+/// both.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BacklogQuotaSettings {
     /// `backlogQuotaCheckEnabled`.
     pub check_enabled: bool,
     /// `backlogQuotaCheckIntervalInSeconds`.
     pub check_interval: Duration,
-    /// `backlogQuotaDefaultLimitGB`; 0 or less: `bytes` counts.
+    /// `backlogQuotaDefaultLimitGB`. If not positive, `bytes` applies.
     pub gigabytes: f64,
     /// `backlogQuotaDefaultLimitBytes`; below 0: no limit.
     pub bytes: i64,
@@ -137,11 +141,11 @@ impl Default for BacklogQuotaSettings {
 }
 
 impl BacklogQuotaSettings {
-    /// How many bytes may wait.
+    /// The backlog size quota, in bytes.
     pub fn size_quota(&self) -> BacklogQuota {
         const GIB: f64 = 1024.0 * 1024.0 * 1024.0;
         let limit = match self.gigabytes > 0.0 {
-            // A fraction of a byte, or more than there are, does not matter.
+            // Truncation and saturation are both acceptable here.
             true => Some((self.gigabytes * GIB) as u64),
             false => u64::try_from(self.bytes).ok(),
         };
@@ -149,7 +153,7 @@ impl BacklogQuotaSettings {
         BacklogQuota { limit, policy }
     }
 
-    /// How many seconds a message may wait.
+    /// The message age quota, in seconds.
     pub fn age_quota(&self) -> BacklogQuota {
         let limit = u64::try_from(self.seconds).ok().filter(|limit| *limit > 0);
         let policy = self.policy;

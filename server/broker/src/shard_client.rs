@@ -1,4 +1,4 @@
-//! Questions that pages have to shards, and their answers on the way back.
+//! Request/response access to shards from async tasks.
 
 use crate::threads::shard_inbox::ShardInbox;
 use hulse_shard::ShardInput;
@@ -9,10 +9,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// How long a page waits for a desk.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Who waits for which answer.
+/// Sends requests to shards and matches responses to their callers.
 #[derive(Default)]
 pub struct ShardClient {
     pending: Mutex<PendingRequests>,
@@ -25,7 +24,7 @@ struct PendingRequests {
 }
 
 impl ShardClient {
-    /// Asks a shard and waits for the answer; `None` if it does not come in time.
+    /// Sends a request to a shard and awaits the response. Returns `None` on timeout.
     pub async fn request(
         &self,
         inbox: &ShardInbox,
@@ -45,7 +44,7 @@ impl ShardClient {
         response.ok()?.ok()
     }
 
-    /// Hands an answer to whoever waits for it.
+    /// Completes the pending request that a response belongs to.
     pub fn handle_response(&self, response: ShardResponse) {
         let id = match &response {
             ShardResponse::Pong { id }
@@ -57,7 +56,7 @@ impl ShardClient {
             | ShardResponse::Unacked { id, .. } => *id,
         };
         if let Some(sender) = self.lock().senders.remove(&id) {
-            // A page that waits no more needs no answer.
+            // The caller may have stopped waiting.
             drop(sender.send(response));
         }
     }

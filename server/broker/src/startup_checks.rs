@@ -1,8 +1,9 @@
-//! Is a data directory whole? Its metadata names ledgers and its log holds them; with only one of the two a broker
-//! would serve empty topics, and give the numbers of old ledgers to new ones.
+//! Consistency checks on the data directory at startup. The metadata lists ledgers and the entry
+//! log stores them. With only one of the two, the broker would serve empty topics and reuse ledger
+//! ids.
 //!
-//! A first start makes the metadata before the log, and the log before any topic. So neither refusal below can be the
-//! trace of a start that was cut short.
+//! A first start creates the metadata, then the log, then topics, so an interrupted first start
+//! cannot fail these checks.
 
 use crate::server::StartError;
 use hulse_bookie::local::{COUNTER_PATH, parse_counter};
@@ -14,19 +15,20 @@ use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
 use hulse_model::WallTime;
 use std::path::Path;
 
-/// The root of what topics keep (BROKER.md B2).
+/// The root of topic metadata.
 const MANAGED_LEDGERS_ROOT: &str = "/managed-ledgers";
 
-/// What a broker leaves in its directory; any of it makes it ours, also a first start that was cut short.
+/// Any of these identifies a data directory, even after an interrupted first start.
 const BROKER_FILES: [&str; 4] = ["LOCK", "log", "metadata.redb", "metadata.redb.new"];
 
-/// What a file system puts into its root.
+/// Created by the file system.
 const IGNORED_FILES: [&str; 1] = ["lost+found"];
 
-/// Refuses a directory with other people's files and none of ours: `--data-dir ~` is a slip. One that is not there yet
-/// is fine; one that cannot be read is left to whoever opens it.
+/// Rejects a non-empty directory without broker files, to catch mistakes such as `--data-dir ~`. A
+/// missing directory is accepted, and an unreadable one fails later when it is opened.
 ///
 /// # Errors
+///
 /// [`StartError::ForeignDirectory`].
 pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
     let Ok(entries) = std::fs::read_dir(directory) else {
@@ -53,17 +55,19 @@ pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
     }
 }
 
-/// Whether there is a log, be it a damaged one.
+/// Whether an entry log exists, even a corrupt one.
 pub fn has_log(disk: &dyn Disk, log_directory: &str) -> bool {
     let settings = LogSettings::new(log_directory, [0; 16]);
     !matches!(Manifest::load(disk, &settings), Ok(None))
 }
 
-/// Whether the store is as new as the log, whose highest ledger this is. One that was put back from a copy may not be: then numbers
-/// of ledgers go on behind that, so that no topic gets entries of others, and the log has to keep what nobody knows.
+/// Returns whether the metadata is up to date with the log's highest ledger id, which it may not be
+/// after a restore from backup. If not, advances the ledger id counter so that no topic gets
+/// another's entries, and the caller must keep unreferenced ledgers.
 ///
 /// # Errors
-/// The store cannot be read or written.
+///
+/// Fails if the store cannot be read or written.
 pub fn reconcile_ledger_counter(
     store: &mut EmbeddedStore,
     now: WallTime,
@@ -76,7 +80,7 @@ pub fn reconcile_ledger_counter(
     let mut next = 1;
     for reply in store.turn(now, vec![counter]) {
         if let MetadataReply::Got { result, .. } = reply {
-            // One that is no number is told to whoever wants the next one.
+            // A malformed counter is reported when the next ledger id is allocated.
             let found = result?;
             next = found
                 .map_or(Some(1), |(value, _)| parse_counter(&value))
@@ -89,8 +93,9 @@ pub fn reconcile_ledger_counter(
     tracing::error!(
         highest,
         next,
-        "the metadata is older than the messages, as if it came from a copy: what was stored since then is found by no topic. It \
-         is kept until the next start. If there is newer metadata, stop and put it back now"
+        "metadata is older than the ledger data, possibly restored from backup. Unreferenced \
+         ledgers WILL BE DELETED at the next start. If newer metadata exists, stop the broker and \
+         restore it now"
     );
     let counter = MetadataRequest::Put {
         ticket: 0,
@@ -107,10 +112,11 @@ pub fn reconcile_ledger_counter(
     Ok(false)
 }
 
-/// Refuses a store that knows topics where there is no log for them. To be asked before a log is made.
+/// Rejects metadata that lists topics when there is no entry log. Call before creating a log.
 ///
 /// # Errors
-/// [`StartError::LogMissing`]; or the store cannot be read.
+///
+/// [`StartError::LogMissing`], or a failure to read the store.
 pub fn check_log_exists(
     store: &mut EmbeddedStore,
     now: WallTime,

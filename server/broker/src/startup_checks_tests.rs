@@ -45,7 +45,7 @@ fn topics_without_a_log_are_rejected() {
         binary: "pulsar://h:6650".to_owned(),
     };
     initialize(&mut store, WallTime(1), "c", &urls).unwrap();
-    // A first start that was cut short before its log was made.
+    // A first start that was interrupted before the log was created.
     assert!(check_log_exists(&mut store, WallTime(1), false, "log").is_ok());
     let topic = MetadataRequest::Put {
         ticket: 0,
@@ -72,7 +72,10 @@ fn directory_with_unrelated_files_is_rejected() {
     check_data_directory(folder.path()).unwrap();
     std::fs::write(folder.path().join("thesis.txt"), "").unwrap();
     let error = check_data_directory(folder.path()).unwrap_err().to_string();
-    assert!(error.contains("holds thesis.txt and nothing"), "{error}");
+    assert!(
+        error.contains("contains thesis.txt but no broker data"),
+        "{error}"
+    );
     std::fs::write(folder.path().join("LOCK"), "").unwrap();
     check_data_directory(folder.path()).unwrap();
 }

@@ -1,17 +1,17 @@
-//! Threads the process cannot live without. When one of them dies, the process ends: crash before corrupt.
+//! Supervises essential threads. If one fails, the process exits rather than risk corrupting data.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread::JoinHandle;
 use tokio::sync::watch;
 
-/// Tells of the first failure that the process must not survive.
+/// Records the first fatal error.
 #[derive(Clone)]
 pub struct Supervisor {
     first_failure: watch::Sender<Option<String>>,
 }
 
-/// Stack of a thread whose work is not recursive, bytes.
+/// Stack size for supervised threads, which do not recurse.
 const STACK_BYTES: usize = 512 * 1024;
 
 impl Default for Supervisor {
@@ -23,7 +23,7 @@ impl Default for Supervisor {
 }
 
 impl Supervisor {
-    /// Says that the process must end, and why. The first one to say so is heard.
+    /// Logs a fatal error and requests process exit. Only the first reason is kept.
     pub fn fail(&self, reason: String) {
         self.first_failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
@@ -35,7 +35,7 @@ impl Supervisor {
         tracing::error!("{reason}");
     }
 
-    /// Waits until somebody says so.
+    /// Waits for a fatal error and returns its reason.
     pub async fn failed(&self) -> String {
         let mut receiver = self.first_failure.subscribe();
         // The sender lives in `self`, so the wait ends with a failure or not at all.
@@ -59,15 +59,15 @@ impl Supervisor {
         })
     }
 
-    /// Does some work of a thread whose panic ends the process; `None` if it panicked.
+    /// Runs `work` and treats a panic as fatal. Returns `None` if it panicked.
     pub fn catch_panic<T>(&self, thread: &str, work: impl FnOnce() -> T) -> Option<T> {
         let panic = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(done) => return Some(done),
             Err(panic) => panic,
         };
         self.fail(format!(
-            "the {thread} thread ran into a mistake of this program and stopped: {}. The process ends, so that \
-             nothing wrong reaches the disk; what was confirmed is safe. Start it again, and report this text",
+            "the {thread} thread panicked: {}. The process is exiting to avoid corrupting data; \
+             confirmed writes are safe. Restart the broker and report this bug",
             panic_message(panic.as_ref())
         ));
         None
@@ -79,5 +79,5 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| panic.downcast_ref::<&str>().copied())
-        .unwrap_or("no text")
+        .unwrap_or("no panic message")
 }

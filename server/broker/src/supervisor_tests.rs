@@ -4,11 +4,11 @@ use crate::supervisor::Supervisor;
 async fn thread_panic_is_fatal_and_reports_its_message() {
     let supervisor = Supervisor::default();
     let thread = supervisor
-        .spawn("hulse-desk-7", || panic!("Invariant: two and two"))
+        .spawn("hulse-shard-7", || panic!("Invariant: two and two"))
         .unwrap();
     let reason = supervisor.failed().await;
     assert!(
-        reason.contains("hulse-desk-7") && reason.contains("Invariant: two and two"),
+        reason.contains("hulse-shard-7") && reason.contains("Invariant: two and two"),
         "{reason}"
     );
     thread.join().unwrap();

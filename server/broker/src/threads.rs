@@ -1,14 +1,14 @@
-//! The threads that desks and disks sit on, and the queues between them. A batch, not a message, crosses.
+//! Shard and storage threads and the queues between them. Work crosses threads in batches.
 //!
 //! ```text
-//!   connections ──letters (credit)──▶ desk ──▶ journal ──┐
+//!   connections ─commands (credit)─▶ shard ──▶ journal ──┐
 //!        ▲                           ▲ │ ├───▶ readers ──┤
-//!        └────letters───── registry ◀┼─┘ └───▶ metadata ─┤
+//!        └────events────── registry ◀┼─┘ └───▶ metadata ─┤
 //!                                    └──────replies──────┘
-//!   beside the journal: one that prepares segments, one that writes again what is left of dead ones
+//!   journal helpers: one thread preallocates segments, one compacts them
 //! ```
 //!
-//! `desk_inbox` says why this cannot stop and cannot grow without bound.
+//! `shard_inbox` explains why the queues cannot deadlock or grow without bound.
 
 mod batch;
 mod compactor;

@@ -1,5 +1,5 @@
-//! Asks topics whether they exist, which schemas they have, to end themselves or to do a task, on behalf of a page: a
-//! session without a connection.
+//! Sends lookups, schema requests, deletions and admin operations to topics on behalf of HTTP
+//! handlers, using a session without a connection.
 
 use crate::context::BrokerContext;
 use crate::registry::Mailbox;
@@ -16,14 +16,12 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// How long a page waits for a topic's answer.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A question's outcome.
 enum TopicResponse {
     /// The number of partitions, 0 if it is not partitioned.
     Topic(Result<u32, BrokerError>),
-    /// There is none, and so many partitions are to be made.
+    /// The topic does not exist and should be created with this many partitions.
     NeedsAutoCreate(u32),
     Schema(Result<Option<VersionedSchema>, BrokerError>),
     Schemas(Result<Vec<VersionedSchema>, BrokerError>),
@@ -34,13 +32,13 @@ enum TopicResponse {
 /// The last message of a topic.
 #[derive(Clone, Copy, Debug)]
 pub struct LastMessage {
-    /// Its entry; (-1, -1) if there is none.
+    /// The entry's position, or (-1, -1) if the topic is empty.
     pub position: Position,
     /// Its index, if the entry is a batch.
     pub batch_index: Option<u32>,
 }
 
-/// The session that pages ask with.
+/// The internal session through which HTTP handlers reach topics.
 pub struct TopicAdminClient {
     broker: Arc<BrokerContext>,
     session: SessionId,
@@ -54,7 +52,7 @@ struct PendingRequests {
 }
 
 impl TopicAdminClient {
-    /// Opens the session; a task hands its letters to those who wait.
+    /// Registers the session and spawns the task that dispatches its responses.
     pub fn start(broker: Arc<BrokerContext>) -> Arc<TopicAdminClient> {
         let (session, mailbox) = broker.registry.register_internal();
         let client = Arc::new(TopicAdminClient {
@@ -66,7 +64,8 @@ impl TopicAdminClient {
         client
     }
 
-    /// Whether a topic exists (or may be created on use), and its number of partitions.
+    /// Returns the partition count of a topic that exists or, with `may_create`, can be
+    /// auto-created.
     pub async fn find(&self, topic: TopicName, may_create: bool) -> Result<u32, BrokerError> {
         let command = |request_id| TopicCommand::FindTopic {
             request_id,
@@ -81,7 +80,7 @@ impl TopicAdminClient {
         }
     }
 
-    /// The same for a page that only asks: one that would be made on use is not made for it.
+    /// Like `find` with auto-creation allowed, but does not create the topic.
     pub async fn lookup(&self, topic: TopicName) -> Result<u32, BrokerError> {
         let command = |request_id| TopicCommand::FindTopic {
             request_id,
@@ -94,7 +93,7 @@ impl TopicAdminClient {
         }
     }
 
-    /// Deletes a topic with all it holds; one that has producers or consumers only with `force`.
+    /// Deletes a topic and its data. Requires `force` if it has producers or consumers.
     pub async fn delete(&self, topic: TopicName, force: bool) -> Result<(), BrokerError> {
         let command = |request_id| TopicCommand::DeleteTopic { request_id, force };
         match self.request(topic, command).await {
@@ -103,7 +102,7 @@ impl TopicAdminClient {
         }
     }
 
-    /// Does something to a topic that exists.
+    /// Runs an admin operation on an existing topic.
     pub async fn execute(
         &self,
         topic: &TopicName,
@@ -128,7 +127,7 @@ impl TopicAdminClient {
         }
     }
 
-    /// What the registry says of a topic's schemas.
+    /// Sends a request to the schema registry.
     pub async fn schema(
         &self,
         topic: &TopicName,
@@ -140,7 +139,7 @@ impl TopicAdminClient {
         }
     }
 
-    /// All versions of a topic's schema that count, oldest first.
+    /// All live versions of a topic's schema, oldest first.
     pub async fn schemas(&self, topic: &TopicName) -> Result<Vec<VersionedSchema>, BrokerError> {
         match self.request_schema(topic, SchemaRequest::All).await? {
             Some(TopicResponse::Schemas(response)) => response,
@@ -255,7 +254,7 @@ impl TopicAdminClient {
                         };
                         (request_id, TopicResponse::LastMessage(last))
                     }
-                    // Nothing else was asked for.
+                    // No request of this client produces other events.
                     _ => continue,
                 };
                 if let Some(sender) = self.lock().senders.remove(&request_id) {
@@ -272,6 +271,6 @@ impl TopicAdminClient {
 }
 
 fn timeout_error() -> BrokerError {
-    let text = "the topic did not answer in time; try again";
+    let text = "the topic did not respond in time; try again";
     BrokerError::new(ErrorCode::ServiceNotReady, text)
 }

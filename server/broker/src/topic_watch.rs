@@ -1,4 +1,4 @@
-//! Where those who watch lists of topics meet the metadata store, which is where topics come and go.
+//! Connects topic list watchers to topic creations and deletions in the metadata store.
 
 use crate::registry::SessionRegistry;
 use hulse_events::{BrokerError, SessionEvent, ToSession};
@@ -11,20 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// All watchers of this process, and a bell for whoever tells them their news.
+/// All topic list watchers of this broker.
 #[derive(Default)]
 pub struct TopicWatchManager {
     watchers: Mutex<Watchers>,
-    /// Topics that came (true) or went, in order, which the watchers do not know yet. The store's thread has a lock of its own
-    /// for them: it shall not wait while many watchers are told something.
+    /// Topics created (true) or deleted, in order, not yet applied to the watchers. A separate lock
+    /// keeps the metadata thread from blocking while many watchers are notified.
     pending_changes: Mutex<Vec<(TopicName, bool)>>,
-    /// Whether there is any watcher: looked at for each turn of the metadata store.
+    /// Checked on every iteration of the metadata thread.
     has_watchers: AtomicBool,
     changed: Notify,
 }
 
 impl TopicWatchManager {
-    /// Changes the watchers.
+    /// Modifies the watchers under the lock.
     pub fn update<T>(&self, update: impl FnOnce(&mut Watchers) -> T) -> T {
         let mut watchers = self.lock();
         let outcome = update(&mut watchers);
@@ -33,12 +33,12 @@ impl TopicWatchManager {
         outcome
     }
 
-    /// The watch ends.
+    /// Removes one watcher.
     pub fn close_watcher(&self, session: SessionId, watcher_id: u64) {
         self.update(|watchers| watchers.end(session, watcher_id));
     }
 
-    /// All watches of the session end.
+    /// Removes all watchers of a session.
     pub fn remove_session(&self, session: SessionId) {
         self.update(|watchers| watchers.remove_session(session));
     }
@@ -48,7 +48,7 @@ impl TopicWatchManager {
         self.lock().needs_list(namespace)
     }
 
-    /// Answers a request with which a watch begins. `otherwise` answers one that was overtaken.
+    /// Responds to a watch request. `fallback` is sent if the request has been superseded.
     pub fn send_initial_list(
         &self,
         registry: &SessionRegistry,
@@ -66,11 +66,11 @@ impl TopicWatchManager {
             result: list.map_or(fallback, Ok),
         };
         events.push(ToSession { session, event });
-        // Under the lock, so that no news comes before the list that it is about.
+        // Dispatch under the lock so that no update precedes the initial list.
         registry.dispatch(events.into_iter());
     }
 
-    /// Tells the watchers their news whenever there is any, as long as the process lives.
+    /// Sends updates to watchers for the life of the process.
     pub async fn run(self: Arc<Self>, registry: Arc<SessionRegistry>) {
         loop {
             self.changed.notified().await;
@@ -80,7 +80,7 @@ impl TopicWatchManager {
         }
     }
 
-    /// Before a turn of the store: whether it has to say what changes.
+    /// Watches the store only while there are watchers. Call before each batch of store requests.
     pub fn sync_store_watch(&self, store: &mut EmbeddedStore, is_watching: &mut bool) {
         let has_watchers = self.has_watchers.load(Ordering::Acquire);
         if has_watchers && !*is_watching {
@@ -91,7 +91,8 @@ impl TopicWatchManager {
         }
     }
 
-    /// After a turn of the store, before its replies are handed back: what they say of topics that come and go.
+    /// Records topic creations and deletions. Call after each batch of store requests, before
+    /// sending its replies.
     pub fn handle_changes(
         &self,
         store: &mut EmbeddedStore,
@@ -122,7 +123,7 @@ impl TopicWatchManager {
         self.changed.notify_one();
     }
 
-    /// The watchers, who know all that was heard until now.
+    /// Locks the watchers and applies pending changes.
     fn lock(&self) -> MutexGuard<'_, Watchers> {
         let mut watchers = lock(&self.watchers);
         let pending_changes = std::mem::take(&mut *lock(&self.pending_changes));

@@ -1,8 +1,7 @@
-//! How many messages all consumers of the broker hold unacknowledged, and who is told when they are too many
-//! (`maxUnackedMessagesPerBroker`).
+//! Enforces `maxUnackedMessagesPerBroker`.
 //!
-//! Then subscriptions that hold more than a share of the limit get nothing more; all others go on. It is over when half of
-//! the limit is left. Pulsar looks every half minute.
+//! At the limit, dispatch stops for subscriptions that hold more than a configured fraction of it.
+//! They are unblocked when the total falls below half the limit. Pulsar checks every 30 seconds.
 
 use crate::shard_client::ShardClient;
 use crate::threads::shard_inbox::ShardInbox;
@@ -10,23 +9,23 @@ use hulse_shard::{ShardInput, ShardRequest, ShardResponse};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A topic is looked at in passing; a hundred thousand take some milliseconds.
+/// A check is cheap: a few milliseconds for 100,000 topics.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks at all desks.
+/// Monitors unacknowledged messages across all shards.
 pub struct UnackedMonitor {
     /// `maxUnackedMessagesPerBroker`, at least 1.
     pub limit: u64,
-    /// What a subscription may hold when that is reached.
+    /// The per-subscription limit while the broker limit is exceeded.
     pub subscription_limit: u64,
-    /// All desks.
+    /// The inboxes of all shards.
     pub inboxes: Vec<Arc<ShardInbox>>,
-    /// Where their answers come.
+    /// Requests the counts from the shards.
     pub shard_client: Arc<ShardClient>,
 }
 
 impl UnackedMonitor {
-    /// A room for these settings; `None`: there is no limit, as in Pulsar also where the share is none.
+    /// Returns `None` if the limit or the fraction is zero, which disables the check as in Pulsar.
     pub fn new(
         (limit, fraction): (u64, f64),
         inboxes: Vec<Arc<ShardInbox>>,
@@ -40,7 +39,7 @@ impl UnackedMonitor {
         })
     }
 
-    /// Looks again and again, as long as the process lives.
+    /// Checks periodically for the life of the process.
     pub async fn run(self) {
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -57,11 +56,12 @@ impl UnackedMonitor {
             let (limit, subscription_limit) = (self.limit, self.subscription_limit);
             match is_blocked {
                 true => tracing::warn!(
-                    "consumers have not acknowledged {messages} messages (maxUnackedMessagesPerBroker={limit}): \
-                     subscriptions with more than {subscription_limit} of them get nothing more until they have acknowledged"
+                    "{messages} messages are unacknowledged \
+                     (maxUnackedMessagesPerBroker={limit}): blocking subscriptions that hold more \
+                     than {subscription_limit} until they acknowledge"
                 ),
                 false => tracing::info!(
-                    "{messages} messages are not acknowledged: all subscriptions are served again"
+                    "{messages} messages are unacknowledged: unblocking all subscriptions"
                 ),
             }
             let subscription_limit = is_blocked.then_some(subscription_limit);
@@ -73,7 +73,7 @@ impl UnackedMonitor {
         }
     }
 
-    /// `None`: a desk did not answer in time.
+    /// Returns `None` if a shard times out.
     async fn count(&self) -> Option<u64> {
         let mut sum = 0;
         for inbox in &self.inboxes {

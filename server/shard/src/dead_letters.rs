@@ -1,4 +1,4 @@
-//! The courier beside the desk: its letters go to topics of any shard, and topics answer it like a session.
+//! Routes commands and events between the dead-letter producer and the topics of any shard.
 
 use crate::{Shard, ShardInput, ShardOutputs, Work};
 use hulse_dead_letter::{DeadLetterEffect, DeadLetterInput, shard_of};
@@ -35,7 +35,7 @@ impl Shard {
     }
 }
 
-/// A letter to a session leaves the shard, unless it is for its own courier.
+/// Routes an event to a client session, or to the dead-letter producer of this or another shard.
 pub(crate) fn route_event(
     (own, _): (ShardId, usize),
     event: ToSession,

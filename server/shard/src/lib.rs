@@ -1,13 +1,14 @@
-//! Owns: one desk with the logs of its topics, their schemas, and the ledger store below them, and the order in which they talk.
-//! Never: waits, starts a thread, opens a file. The broker's threads and the simulator both drive it, turn by turn.
-//! Told: [`ShardInput`]s. Says: [`ShardOutputs`].
-//! Read first: [`Shard::step`].
+//! A shard: connects a topic manager with its topic logs, schema registry and ledger store.
+//!
+//! It takes [`ShardInput`]s and produces [`ShardOutputs`] without blocking, threads or file I/O.
+//! The broker and the simulator both drive it through [`Shard::step`].
 //!
 //! ```text
-//!   letters in ──▶ desk ──▶ topic-log ──▶ local ledger store ──▶ bookie requests out
-//!   letters out ◀── │  ◀───────│───▶ metadata requests out ◀──────│
-//!                   bookie and metadata replies come back in, bottom up
+//!   commands ──▶ topic manager ──▶ topic log ──▶ local ledger store ──▶ bookie requests
+//!   events   ◀────────┘                └──▶ metadata requests ◀──┘
 //! ```
+//!
+//! Bookie and metadata replies take the reverse path.
 
 mod dead_letters;
 mod prefetch;
@@ -41,87 +42,89 @@ use topic_scan::TopicScan;
 #[cfg(test)]
 mod shard_tests;
 
-/// One thing that happened, as a shard is told it.
+/// An input to a shard.
 #[derive(Debug)]
 pub enum ShardInput {
-    /// A session wrote to a topic of this shard.
+    /// A command for a topic of this shard.
     Command(ToTopic),
-    /// A topic wrote to the courier of this shard.
+    /// An event for this shard's dead-letter producer.
     DeadLetterEvent(SessionEvent),
-    /// The bookie answered.
+    /// A reply from the bookie.
     Bookie(BookieReply),
-    /// The metadata store answered.
+    /// A reply from the metadata store.
     Metadata(MetadataReply),
-    /// The policies of a namespace are these now. To be said of each namespace that has any before its first letter.
+    /// Replaces a namespace's policies. Existing policies must be sent before the first command for
+    /// the namespace.
     PoliciesChanged {
-        /// Whose.
+        /// The namespace.
         namespace: NamespaceName,
-        /// What they say.
+        /// The new policies.
         policies: Box<Policies>,
     },
-    /// The policies of one topic are these now. Said as early as those of namespaces.
+    /// Replaces a topic's policies. Existing policies must be sent before the first command for the
+    /// topic.
     TopicPoliciesChanged {
-        /// Its full name, without a partition: all partitions live by them.
+        /// The full name without partition suffix. The policies apply to all partitions.
         topic: String,
-        /// What they say.
+        /// The new policies.
         policies: Box<Policies>,
     },
-    /// The disk will be nearly full soon: what nobody waits for may go.
+    /// The disk is approaching its usage limit: data that no subscription needs may be deleted.
     ReclaimSpace,
-    /// The disk is nearly full from now on, or has room again.
+    /// The disk became nearly full, or has free space again.
     DiskChanged {
-        /// Which.
+        /// Whether the disk is nearly full.
         is_full: bool,
     },
-    /// All consumers of the broker together hold too many unacknowledged messages from now on, or no more.
+    /// The broker-wide limit on unacknowledged messages was exceeded, or no longer is.
     UnackedLimited {
-        /// What a subscription may hold while they do.
+        /// The per-subscription limit while it is exceeded.
         share: Option<u64>,
     },
-    /// Somebody asks about the shard itself.
+    /// A request to the shard itself.
     Request(ShardRequest),
-    /// The moment of [`ShardOutputs::next_deadline`] is here.
+    /// [`ShardOutputs::next_deadline`] was reached.
     Timeout,
 }
 
-/// What a turn produced. The owner takes it all before the next turn.
+/// The outputs of one step. The caller drains them before the next.
 #[derive(Debug, Default)]
 pub struct ShardOutputs {
     /// For sessions, in order.
     pub events: Vec<ToSession>,
-    /// For other shards, in order: what couriers carry, and what topics answer them.
+    /// Dead-letter commands and events for other shards, in order.
     pub cross_shard: Vec<(ShardId, ShardInput)>,
     /// For the bookie, in order.
     pub bookie: Vec<BookieRequest>,
     /// For the metadata store, in order.
     pub metadata: Vec<MetadataRequest>,
-    /// What an operator should read, with the topic it is about.
+    /// Log messages for the operator, with their topic.
     pub reports: Vec<(TopicName, String)>,
-    /// Answers to asks.
+    /// Responses to shard requests.
     pub responses: Vec<ShardResponse>,
-    /// When the shard wants [`ShardInput::Timeout`] at the latest; the newest value counts.
+    /// When the next [`ShardInput::Timeout`] is due. Replaces the previous value.
     pub next_deadline: Option<Instant>,
 }
 
-/// How a shard is set up.
+/// A shard's configuration.
 #[derive(Clone, Debug)]
 pub struct ShardSettings {
-    /// Which one it is, and of how many.
+    /// This shard's id and the total number of shards.
     pub shard_index: (ShardId, usize),
-    /// For topics.
+    /// Topic settings.
     pub topic: Arc<TopicSettings>,
-    /// Where generated producer names come from; this shard's own.
+    /// This shard's generator of producer names.
     pub names: Arc<ProducerNameGenerator>,
-    /// For their logs.
+    /// Topic log settings.
     pub log: TopicLogSettings,
 }
 
-/// One desk with its logs and its ledger store.
+/// A topic manager with its topic logs and ledger store.
 pub struct Shard {
     manager: TopicManager,
     logs: TopicLogs,
     schemas: Registry,
-    /// Deleted topics whose schemas are on their way out, by number.
+    /// Deleted topics whose schemas are being deleted, by request id.
     schema_deletions: BTreeMap<RequestId, TopicName>,
     dead_letters: DeadLetterProducer,
     shard_index: (ShardId, usize),
@@ -135,19 +138,19 @@ pub struct Shard {
     local_effects: Vec<LocalEffect>,
 }
 
-/// What is still to be carried between the rooms in this turn, first come first served.
+/// A message between the shard's components, processed in FIFO order within the step.
 enum Work {
     Manager(ManagerInput),
     DeadLetter(DeadLetterInput),
     Log(TopicName, hulse_events::LogRequest),
     Ledger(hulse_ledger_store::LedgerRequest),
     LedgerReply(hulse_ledger_store::LedgerReply),
-    /// This topic is deleted.
+    /// Delete the schemas of a deleted topic.
     DeleteSchemas(TopicName),
 }
 
 impl Shard {
-    /// A shard over a ledger store on this machine's bookie.
+    /// Creates a shard that stores ledgers in the local bookie.
     #[must_use]
     pub fn new(settings: ShardSettings, ledgers: LocalLedgerStore) -> Shard {
         Shard {
@@ -168,7 +171,7 @@ impl Shard {
         }
     }
 
-    /// Takes all of `inputs` (leaving it empty), decides, and adds what it says to `outputs`.
+    /// Drains `inputs` and appends the results to `outputs`.
     pub fn step(&mut self, now: Now, inputs: &mut Vec<ShardInput>, outputs: &mut ShardOutputs) {
         self.prefetch(inputs);
         for input in inputs.drain(..) {
@@ -248,22 +251,16 @@ impl Shard {
         outputs.next_deadline = Instant::earliest(&due);
     }
 
-    /// What is kept for things under way, and how much. To be asked when nothing is, and everything is acknowledged; then it
-    /// must find nothing.
+    /// For leak checks: the first kind of in-flight state still held, and its size. Must be `None`
+    /// when the shard is idle and everything is acknowledged.
     #[must_use]
     pub fn leftover_state(&self) -> Option<(&'static str, usize)> {
         let counts = [
             ("requests to logs", self.logs.pending_ops()),
             ("requests to the ledger store", self.ledgers.left_over()),
-            (
-                "dead letters on their way",
-                self.dead_letters.leftover_state(),
-            ),
-            ("work between rooms", self.work.len()),
-            (
-                "questions about schemas",
-                usize::from(!self.schemas.is_idle()),
-            ),
+            ("dead letters in flight", self.dead_letters.leftover_state()),
+            ("queued work items", self.work.len()),
+            ("schema requests", usize::from(!self.schemas.is_idle())),
         ];
         let counts = counts.into_iter().find(|(_, count)| *count > 0);
         counts.or_else(|| {
@@ -273,19 +270,19 @@ impl Shard {
         })
     }
 
-    /// The desk, for those who look in.
+    /// The topic manager, for inspection.
     #[must_use]
     pub fn manager(&self) -> &TopicManager {
         &self.manager
     }
 
-    /// The logs, for those who look in.
+    /// The topic logs, for inspection.
     #[must_use]
     pub fn logs(&self) -> &TopicLogs {
         &self.logs
     }
 
-    /// Registries of schemas have their own letters, all others are for topics.
+    /// Routes schema commands to the registry and all others to the topic manager.
     fn handle_command(&mut self, now: Now, command: ToTopic, outputs: &mut ShardOutputs) {
         match command {
             ToTopic {
@@ -398,7 +395,8 @@ impl Shard {
                 TopicLogEffect::Metadata(request) => outputs.metadata.push(request),
                 TopicLogEffect::Reply(topic, reply) => {
                     if matches!(reply, LogReply::Deleted { result: Ok(()) }) {
-                        // Before the topic hears of it and lets newcomers in, who bring schemas of their own.
+                        // Must be queued before the topic sees the reply and accepts new clients,
+                        // which register their own schemas.
                         self.work.push_back(Work::DeleteSchemas(topic.clone()));
                     }
                     self.work

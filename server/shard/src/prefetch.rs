@@ -1,19 +1,19 @@
-//! A look ahead at the inputs of a turn.
+//! Prefetches the state that a step's inputs will access.
 //!
-//! Among thousands of busy topics each has left the processor's caches before its next message comes, and to decide about one
-//! is mostly to wait for memory, pointer after pointer. But the inputs of a turn are known before it begins: what they need is
-//! asked for at once.
+//! With thousands of busy topics, each is evicted from the CPU caches between messages, and
+//! processing is dominated by dependent cache misses. All inputs are known when a step starts, so
+//! their state can be fetched in parallel.
 
 use crate::{Shard, ShardInput};
 use hulse_bookie::BookieReply;
 use hulse_events::TopicCommand;
 use hulse_topic::{PrefetchScope, Topic};
 
-/// So many topics stay in the caches by themselves.
+/// Up to this many topics stay cached without prefetching.
 const WARM_TOPICS_MAX: usize = 128;
 
 impl Shard {
-    /// A hint: it changes nothing.
+    /// A performance hint with no effect on behavior.
     pub(crate) fn prefetch(&self, inputs: &[ShardInput]) {
         if self.manager.loaded_count() <= WARM_TOPICS_MAX {
             return;

@@ -1,4 +1,4 @@
-//! Questions about a shard itself: what people and dashboards want to know, and the farewell.
+//! Requests to the shard itself: health, statistics and shutdown.
 
 use crate::{Shard, ShardOutputs, Work};
 use hulse_managed_ledger::LogDetails;
@@ -7,81 +7,82 @@ use hulse_topic::{Topic, TopicDetails, TopicStats};
 use hulse_topic_log::Stats as TopicLogStats;
 use hulse_topic_manager::{ManagerInput, TopicStatsEntry};
 
-/// Topics, subscriptions, producers and consumers that are described in one turn: nobody is served meanwhile, and each takes
-/// a microsecond or two.
+/// Topics, subscriptions, producers and consumers per statistics page. Each blocks the shard for 1
+/// to 2 microseconds.
 const STATS_PAGE_SIZE: usize = 400;
 
-/// Names that are told in one turn.
+/// Topic names per page.
 const NAMES_PAGE_SIZE: usize = 4000;
 
-/// A question. `id` is echoed.
+/// A request to a shard. `id` is echoed in the response.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum ShardRequest {
-    /// Are you taking turns? Answer: `Here`.
+    /// Checks that the shard is responsive. Response: `Pong`.
     Ping { id: u64 },
-    /// The figures of some topics, awake or asleep: the first ones whose names come after `last`. Answer: `Figures`.
+    /// A page of statistics for the loaded and unloaded topics after `last`. Response: `Stats`.
     Stats { id: u64, last: Option<TopicName> },
-    /// The same of these topics, as far as one turn goes: who asks goes on after the last one told. Those of which there is
-    /// nothing to say are left out. Answer: `Figures`.
+    /// A page of statistics for `topics`, omitting those that have none. The caller continues after
+    /// the last topic returned. Response: `Stats`.
     StatsOf { id: u64, topics: Vec<TopicName> },
-    /// The names of the topics that `Figures` tells of: the first ones after `last`. Answer: `Known`.
+    /// A page of the names after `last` of topics that have statistics. Response: `KnownTopics`.
     KnownTopics { id: u64, last: Option<TopicName> },
-    /// The names of all topics in memory. Answer: `Awake`.
+    /// The names of all loaded topics. Response: `LoadedTopics`.
     LoadedTopics { id: u64 },
-    /// The figures of one topic. Answer: `Topic`.
+    /// Detailed statistics of one topic. Response: `Topic`.
     Topic { id: u64, topic: TopicName },
-    /// The names of the namespace's non-persistent topics that have producers or consumers. Answer: `Passing`.
+    /// The namespace's non-persistent topics that have producers or consumers. Response:
+    /// `NonPersistentTopics`.
     NonPersistentTopics { id: u64, namespace: NamespaceName },
-    /// How many messages do consumers hold unacknowledged? Answer: `Unacked`.
+    /// The total of delivered but unacknowledged messages. Response: `Unacked`.
     Unacked { id: u64 },
-    /// Hold all topics to their backlog quotas now. Answer: `Here`, when that was begun.
+    /// Enforces backlog quotas now. Response: `Pong`, once the check has started.
     CheckBacklogs { id: u64 },
-    /// The process is about to end: tell everyone, save everything. No answer; [`Shard::is_idle`] tells when.
+    /// Disconnects clients and persists all state. No response; poll [`Shard::is_idle`].
     Shutdown,
 }
 
-/// An answer.
+/// A shard's response.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum ShardResponse {
-    /// To `Ping` and `CheckBacklogs`.
+    /// Response to `Ping` and `CheckBacklogs`.
     Pong { id: u64 },
-    /// To `Figures`, in the order of their names. With the last ones come those of the logs; without them there may be more
-    /// topics.
+    /// Response to `Stats` (in name order) and `StatsOf`. `logs` is set only on the last page of
+    /// `Stats`.
     Stats {
         id: u64,
         topics: Vec<TopicStatsEntry>,
         logs: Option<TopicLogStats>,
     },
-    /// To `Known`, sorted. None: there are no more.
+    /// Response to `KnownTopics`, sorted. Empty after the last page.
     KnownTopics { id: u64, topics: Vec<TopicName> },
-    /// To `Awake`, sorted.
+    /// Response to `LoadedTopics`, sorted.
     LoadedTopics { id: u64, topics: Vec<TopicName> },
-    /// To `Topic`; `None` if it is not in memory.
+    /// Response to `Topic`; `None` if the topic is not loaded.
     Topic {
         id: u64,
         stats: Option<Box<DetailedTopicStats>>,
     },
-    /// To `Passing`, sorted.
+    /// Response to `NonPersistentTopics`, sorted.
     NonPersistentTopics { id: u64, topics: Vec<String> },
-    /// To `Unacked`.
+    /// Response to `Unacked`.
     Unacked { id: u64, messages: u64 },
 }
 
-/// One topic's figures, seen closely.
+/// Detailed statistics of a loaded topic.
 #[derive(Clone, Debug)]
 pub struct DetailedTopicStats {
-    /// What its own room counts.
+    /// The topic's counters.
     pub stats: TopicStats,
-    /// More of that.
+    /// The topic's internal state.
     pub details: TopicDetails,
-    /// What its log knows.
+    /// The state of its log.
     pub log: LogDetails,
 }
 
 impl Shard {
-    /// True when nothing is in memory that is not saved: after `Shutdown`, the time to go.
+    /// Whether no unsaved state is in memory. After `Shutdown`, the process can then exit.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.manager.is_idle() && self.schemas.is_idle()
@@ -167,7 +168,7 @@ impl Shard {
     }
 }
 
-/// As many as others can wait for, and whether none come after them.
+/// Takes one page, and returns whether it is the last.
 fn take_page(all: impl Iterator<Item = TopicStatsEntry>) -> (Vec<TopicStatsEntry>, bool) {
     let (mut topics, mut item_count) = (Vec::new(), 0);
     for entry in all {

@@ -1,10 +1,11 @@
-//! How long something is kept, as namespaces and topics say it. When that changes, those who sleep have to look again.
+//! Detects changes to retention, TTL and backlog quotas, after which unloaded topics must be
+//! rescanned.
 
 use hulse_events::{BacklogQuota, Policies, Retention};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What was said last, by the name of the namespace or topic; of those who say something.
+/// The latest non-default policies, by namespace or topic name.
 #[derive(Debug, Default)]
 pub(crate) struct RetentionTracker(BTreeMap<String, RetentionPolicies>);
 
@@ -17,7 +18,7 @@ struct RetentionPolicies {
 }
 
 impl RetentionTracker {
-    /// These policies hold now. Whether they say something else than before of how long something is kept.
+    /// Records the policies and returns whether those that affect data lifetime changed.
     pub(crate) fn update(&mut self, scope: &str, policies: &Policies) -> bool {
         let current = RetentionPolicies {
             message_ttl: policies.message_ttl,

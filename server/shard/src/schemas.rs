@@ -1,6 +1,6 @@
-//! The registry of schemas beside the topics of a shard: its letters, and its share of the two stores.
+//! Connects the shard's schema registry to sessions, the ledger store and the metadata store.
 //!
-//! Its calls carry the tickets of a log that is never opened: [`REGISTRY_LOG_NUMBER`] in the upper half.
+//! Its storage requests have [`REGISTRY_LOG_NUMBER`] in the upper 32 bits of their op id.
 
 use crate::dead_letters::route_event;
 use crate::{Shard, ShardOutputs, Work};
@@ -12,10 +12,10 @@ use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
 use hulse_topic_log::translate;
 
-/// Asks for this shard itself.
+/// The session id of the shard's own requests.
 const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
 
-/// Higher than any log's ([`hulse_topic_log::NUMBER_MAX`]).
+/// Above any real log's number ([`hulse_topic_log::NUMBER_MAX`]).
 const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
 const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
@@ -35,7 +35,8 @@ impl Shard {
         self.route_schema_effects(effects, outputs);
     }
 
-    /// A topic is deleted: its schemas go with it. Partitions share theirs, which go with the partitioned topic.
+    /// Deletes a deleted topic's schemas. Partitions share theirs, which are deleted with the
+    /// partitioned topic.
     pub(crate) fn delete_schemas(
         &mut self,
         now: Now,
@@ -73,7 +74,7 @@ impl Shard {
         self.route_schema_effects(effects, outputs);
     }
 
-    /// Takes a reply of the metadata store, if it is for the registry; gives it back if not.
+    /// Consumes a metadata reply if it is for the registry, and returns it otherwise.
     pub(crate) fn handle_schema_metadata_reply(
         &mut self,
         now: Now,
@@ -117,8 +118,10 @@ impl Shard {
                 } => {
                     let topic = self.schema_deletions.remove(&request_id);
                     if let (Some(topic), Err(error)) = (topic, result) {
-                        let text =
-                            format!("its schemas are not deleted with it: {}", error.message);
+                        let text = format!(
+                            "failed to delete the schemas of the deleted topic: {}",
+                            error.message
+                        );
                         outputs.reports.push((topic, text));
                     }
                 }

@@ -68,7 +68,7 @@ impl Fixture {
         }
     }
 
-    /// Forgets what was in memory, keeps what is on disk.
+    /// Discards in-memory state and keeps the disk.
     fn restart(&mut self) {
         let mut settings = LogSettings::new("", [7; 16]);
         settings.segment_bytes = 64 * 1024;
@@ -86,7 +86,6 @@ impl Fixture {
         self.run_until_idle().0
     }
 
-    /// Turns until nobody has anything to say.
     fn run_until_idle(&mut self) -> (Vec<SessionEvent>, Vec<ShardResponse>) {
         let mut events: Vec<ToSession> = Vec::new();
         let mut responses = Vec::new();

@@ -1,12 +1,12 @@
-//! The round through all lists of ledgers: which topics have something on disk?
+//! A background scan of all ledger lists to find the topics with stored data.
 //!
-//! A topic that sleeps is woken when something it keeps may go, but the desk that knows when has died with the process. To
-//! write it down would cost every topic that falls asleep a write, also where nothing restarts; so the lists of ledgers are
-//! read once, a few at a time, and every topic that has ledgers is woken once. It knows what may go, and when it is to be
-//! woken next. One without ledgers costs this one read. Meanwhile the names of one namespace's topics are in memory.
+//! An unloaded topic is loaded when its data expires, but those deadlines are lost on restart.
+//! Persisting them would cost a write per unload. Instead, the ledger lists are read once in small
+//! batches, and each topic with ledgers is loaded to trim and compute its next deadline. A topic
+//! without ledgers costs one read. The scan holds one namespace's topic names in memory at a time.
 //!
-//! When other policies say how long something is kept, the topics they hold for are visited again: one that had nothing to
-//! wait for sleeps without an alarm.
+//! When retention policies change, the affected topics are scanned again, because those with
+//! nothing to expire have no timer.
 
 use bytes::Bytes;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -20,47 +20,48 @@ use std::time::Duration;
 #[path = "topic_scan_tests.rs"]
 mod tests;
 
-/// The number of the round among logs, in the upper half of its tickets: higher than any of theirs ([`hulse_topic_log::LOG_NUMBER_MAX`]).
+/// The upper 32 bits of the scan's op ids, above any real log's number
+/// ([`hulse_topic_log::NUMBER_MAX`]).
 const SCAN_LOG_NUMBER: u64 = 0x7FFF_FFFE;
 const _: () = assert!(SCAN_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
-/// Where lists of ledgers are.
+/// The metadata path of the ledger lists.
 const ROOT: &str = "/managed-ledgers";
 
-/// Lists read together. Then others have the store for [`READ_BATCH_DELAY`].
+/// Ledger lists read per batch, followed by [`READ_BATCH_DELAY`].
 const READ_BATCH_SIZE: usize = 16;
 
-/// Names looked at together: most may belong to others. Then others have the desk for [`NAME_BATCH_DELAY`].
+/// Names examined per batch, followed by [`NAME_BATCH_DELAY`]. Most may belong to other shards.
 const NAME_BATCH_SIZE: usize = 1000;
 
 const NAME_BATCH_DELAY: Duration = Duration::from_millis(1);
 
 const READ_BATCH_DELAY: Duration = Duration::from_millis(100);
 
-/// Whoever starts has better things to do first.
+/// Delays the scan so that it does not compete with startup.
 const START_DELAY: Duration = Duration::from_secs(1);
 
-/// A round on its way.
+/// The scan's progress.
 #[derive(Debug)]
 pub(crate) struct TopicScan {
     shard_index: (ShardId, usize),
     has_started: bool,
     /// Yet to be listed.
     directories: Vec<Directory>,
-    /// Where `logs` are.
+    /// The parent of `logs`.
     directory: Directory,
     logs: std::vec::IntoIter<String>,
-    /// Answers that are to come.
+    /// Outstanding metadata requests.
     in_flight: usize,
-    /// When it goes on, if no answer is to come.
+    /// When to continue. `None` while requests are outstanding or when finished.
     due: Option<Instant>,
 }
 
-/// A place in the metadata store.
+/// A metadata path to scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Directory {
     path: String,
-    /// Nothing else in it is looked at: the full name of a topic, without a partition.
+    /// Restricts the scan to this topic (full name without partition suffix).
     only: Option<String>,
 }
 
@@ -83,7 +84,8 @@ impl TopicScan {
         }
     }
 
-    /// Visits the topics of a namespace once more, or one of them with all its partitions: its full name, without a partition.
+    /// Rescans a namespace, or `only` one topic (full name without partition suffix) with all its
+    /// partitions.
     pub(crate) fn rescan(&mut self, now: Now, namespace: &NamespaceName, only: Option<&str>) {
         let path = format!("{ROOT}/{namespace}/persistent");
         let covers = |to: &Directory| {
@@ -99,12 +101,12 @@ impl TopicScan {
         }
     }
 
-    /// When it wants to go on.
+    /// When `poll` is next due.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// Goes on if it is time to. The first call only sets the time.
+    /// Issues the next batch if it is due. The first call only schedules the start.
     pub(crate) fn poll(&mut self, now: Now, requests: &mut Vec<MetadataRequest>) {
         if !std::mem::replace(&mut self.has_started, true) {
             self.due = Some(now.instant.after(START_DELAY));
@@ -156,13 +158,13 @@ impl TopicScan {
         requests.push(make_request(SCAN_LOG_NUMBER << 32));
     }
 
-    /// Whether a reply of the metadata store is for it.
+    /// Whether a metadata reply belongs to the scan.
     pub(crate) fn owns(reply: &MetadataReply) -> bool {
         translate::metadata_op_id(reply).is_some_and(|op_id| op_id >> 32 == SCAN_LOG_NUMBER)
     }
 
-    /// Takes an answer: a topic that has something on disk, if it is about one. What cannot be read is passed over: whoever
-    /// opens that topic hears why.
+    /// Returns the topic if the reply shows that it has ledgers. Read errors are ignored; they
+    /// surface when the topic is opened.
     pub(crate) fn handle_reply(&mut self, now: Now, reply: MetadataReply) -> Option<TopicName> {
         self.in_flight = self.in_flight.saturating_sub(1);
         if self.in_flight == 0 {

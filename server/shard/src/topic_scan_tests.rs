@@ -71,7 +71,7 @@ fn each_shard_finds_its_topics_with_ledgers_in_batches() {
     assert_eq!(found.len(), TOPICS / 2);
 }
 
-/// Lets it go on until it has nothing more to do.
+/// Runs the scan to completion and returns the topics found.
 fn run_scan(scan: &mut TopicScan, now: &mut Now) -> Vec<TopicName> {
     let (mut found, mut requests) = (Vec::new(), Vec::new());
     scan.poll(*now, &mut requests);
@@ -95,7 +95,7 @@ fn namespace_or_topic_can_be_rescanned() {
     let namespace = NamespaceName::parse("public/default").unwrap();
     let mut scan = TopicScan::new((ShardId(0), 1));
     let mut now = Now::at_millis(5);
-    // The first round comes there anyway.
+    // Already covered by the initial scan.
     scan.rescan(now, &namespace, None);
     assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
     assert!(run_scan(&mut scan, &mut now).is_empty());
@@ -112,7 +112,7 @@ fn namespace_or_topic_can_be_rescanned() {
     assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
 }
 
-/// One topic of very many: nobody else waits until all names were looked at.
+/// Rescanning one topic in a large namespace must not block the shard.
 #[test]
 fn names_are_examined_in_batches() {
     let namespace = NamespaceName::parse("public/default").unwrap();
@@ -140,6 +140,6 @@ fn names_are_examined_in_batches() {
             scan.handle_reply(now, reply);
         }
     }
-    // The list, then five parts of it, in the last of which its own is asked for.
+    // One listing, then five batches. The last one reads the topic.
     assert_eq!(iterations, 6);
 }

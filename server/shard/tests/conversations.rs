@@ -1,5 +1,6 @@
-//! Plays `conversations/broker/*.txt`, each with one shard and with three, and compares what is said with what is
-//! written there, and the recordings of real clients in `conversations/recorded`. `UPDATE_CONVERSATIONS=1` writes down what is said now; read the difference before you commit it.
+//! Runs the transcripts in `conversations/broker` and the client recordings in
+//! `conversations/recorded`, with one shard and with three. `UPDATE_CONVERSATIONS=1` rewrites the
+//! transcripts' expectations; review the diff before committing.
 
 mod costs;
 mod recorded;
@@ -33,7 +34,7 @@ fn transcripts_match_with_one_and_three_shards() {
     let files = files_in("broker");
     assert!(
         files.len() >= 35,
-        "conversations are missing: {} found",
+        "transcripts are missing: {} found",
         files.len()
     );
     let update = std::env::var_os("UPDATE_CONVERSATIONS").is_some();
@@ -44,12 +45,12 @@ fn transcripts_match_with_one_and_three_shards() {
             .unwrap_or_default()
             .to_string_lossy()
             .into_owned();
-        let expected = std::fs::read_to_string(&file).expect("a conversation");
+        let expected = std::fs::read_to_string(&file).expect("a readable transcript");
         let with_one = play(&name, &expected, 1);
         let with_three = play(&name, &expected, 3);
         assert_eq!(
             with_one, with_three,
-            "{name}: with three shards it goes differently"
+            "{name}: output differs with three shards"
         );
         if with_one == expected {
             continue;
@@ -57,12 +58,12 @@ fn transcripts_match_with_one_and_three_shards() {
         if update {
             std::fs::write(&file, &with_one).expect("a writable folder");
         } else {
-            different.push(format!("{name}: now it goes\n{with_one}"));
+            different.push(format!("{name}: actual output:\n{with_one}"));
         }
     }
     assert!(
         different.is_empty(),
-        "{}\nUPDATE_CONVERSATIONS=1 writes it down",
+        "{}\nrun with UPDATE_CONVERSATIONS=1 to accept the changes",
         different.join("\n\n")
     );
 }
@@ -71,14 +72,14 @@ fn files_in(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../conversations")
         .join(folder);
-    let entries = std::fs::read_dir(&folder).expect("a folder of conversations");
+    let entries = std::fs::read_dir(&folder).expect("a transcript folder");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("a file").path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
     files.sort();
     files
 }
 
-/// The conversation with its expected lines replaced by what is said now.
+/// Returns the transcript with its expected lines replaced by the actual output.
 fn play(name: &str, expected: &str, shards: usize) -> String {
     let mut runner = TranscriptRunner::new(shards);
     let mut out = String::new();

@@ -1,5 +1,5 @@
-//! The keys that a fresh metadata store needs before a topic can be made: a tenant and a namespace. (The program's own
-//! first start writes more, for people and for Pulsar's tools.)
+//! Creates the tenant and namespace that a new metadata store needs before topics can be created.
+//! The real server writes more keys, for operators and Pulsar's tools.
 
 use bytes::Bytes;
 use hulse_metadata_store::{
@@ -18,10 +18,10 @@ const KEYS: [(&str, &str); 2] = [
     ),
 ];
 
-/// Writes what is missing.
+/// Writes any missing keys.
 ///
 /// # Errors
-/// The store said no.
+/// The metadata store failed.
 pub fn prepare(store: &mut EmbeddedStore, now: WallTime) -> Result<(), MetadataError> {
     let puts = (0..)
         .zip(KEYS)

@@ -1,5 +1,6 @@
-//! The whole standalone in one thread: shards, the bookie, the metadata store, and a session for each connection, as
-//! the real program composes them. It has no clock and no chance: what it wants done later it says in [`BrokerEffect`]s.
+//! A standalone broker in one thread: shards, bookie, metadata store and one session per
+//! connection, composed as in the real server. It has no clock or randomness, and schedules work
+//! through [`BrokerEffect`]s.
 
 mod admin;
 mod inspection;
@@ -30,12 +31,12 @@ use sessions::Connection;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// What the house wants done, sooner or later.
+/// An action for the simulation to schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BrokerEffect {
     /// Call [`SimBroker::step_shard`].
     ShardStep(usize),
-    /// Call [`SimBroker::step_shard`] at that moment.
+    /// Call [`SimBroker::step_shard`] at this instant.
     ShardWake(usize, Instant),
     /// Call [`SimBroker::step_bookie`].
     BookieStep,
@@ -45,15 +46,15 @@ pub enum BrokerEffect {
     MetadataStep,
     /// Call [`SimBroker::handle_session_events`].
     SessionEvents(SessionId),
-    /// Call [`SimBroker::handle_timeout`] at that moment.
+    /// Call [`SimBroker::handle_timeout`] at this instant.
     SessionWake(SessionId, Instant),
-    /// Close the connection, after everything written.
+    /// Flush and close the connection.
     Close(SessionId, String),
-    /// Tell people.
+    /// Log a message for the operator.
     Report(String),
 }
 
-/// The standalone, from opening to death.
+/// One broker process, from start to exit.
 pub struct SimBroker {
     shards: Vec<SimShard>,
     bookie: Bookie,
@@ -63,16 +64,16 @@ pub struct SimBroker {
     metadata: EmbeddedStore,
     metadata_inbox: Vec<(usize, MetadataRequest)>,
     connections: BTreeMap<SessionId, Connection>,
-    /// Perhaps one of them has something to write.
+    /// Whether any connection may have frames to write.
     has_frames: bool,
     session_settings: Arc<SessionSettings>,
     shutting_down: bool,
     segments_scanned: u32,
     disk_is_full: bool,
     last_admin_request_id: u64,
-    /// For sessions without connections.
+    /// Events for sessions without a connection.
     mailboxes: BTreeMap<SessionId, Vec<SessionEvent>>,
-    /// Turns of all desks.
+    /// Total steps across all shards.
     steps: u64,
     effects: Vec<BrokerEffect>,
 }
@@ -81,23 +82,22 @@ struct SimShard {
     shard: Shard,
     inbox: Vec<ShardInput>,
     outputs: ShardOutputs,
-    /// A turn is wanted and has not been taken.
     step_scheduled: bool,
     wake_at: Option<Instant>,
-    /// Since somebody looked what it keeps waiting.
+    /// Steps since the last stall check.
     steps_since_check: u64,
 }
 
 impl SimBroker {
-    /// What it wants since the last call.
+    /// Returns the effects produced since the last call.
     pub fn take_effects(&mut self) -> Vec<BrokerEffect> {
         std::mem::take(&mut self.effects)
     }
 
-    /// One turn of a desk, with everything that waits for it.
+    /// Runs a shard on all its queued inputs.
     ///
     /// # Errors
-    /// A letter breaks a promise.
+    /// An invariant is violated.
     pub fn step_shard(
         &mut self,
         number: usize,
@@ -120,7 +120,7 @@ impl SimBroker {
             inputs.push(ShardInput::Timeout);
             sim_shard.wake_at = None;
         }
-        // One by one, so that the door sees what led to what.
+        // One input at a time, so that the checker sees which input caused which events.
         for input in inputs {
             if let ShardInput::Command(message) = &input
                 && let Some(topic) = plan.topic_index(&message.topic)
@@ -146,28 +146,28 @@ impl SimBroker {
         self.run_periodic_checks(number, &check_ctx, &mut checker.model, history, counts)
     }
 
-    /// One turn of the bookie with everything that waits for it: one commit for all desks.
+    /// Runs the bookie on all queued requests, with one commit for all shards.
     pub fn step_bookie(&mut self) {
         let waiting = std::mem::take(&mut self.bookie_inbox);
         let (appends, others): (Vec<_>, Vec<_>) = waiting
             .into_iter()
             .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
-        // The bookie answers all appends in their order, then all others in theirs.
+        // The bookie replies to all appends in order, then to all other requests in order.
         let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
             appends.into_iter().chain(others).unzip();
         let replies = self.bookie.turn(requests);
         self.bookie.rewrite_now();
-        // Invariant: one reply for each request, or a desk would wait for good.
-        assert_eq!(replies.len(), callers.len(), "replies of the bookie");
+        // Invariant: one reply per request, or a shard would wait forever.
+        assert_eq!(replies.len(), callers.len(), "one bookie reply per request");
         for (caller, reply) in callers.into_iter().zip(replies) {
             self.send_to_shard(caller, ShardInput::Bookie(reply));
         }
     }
 
-    /// A reader answers one read that waits, if any.
+    /// Serves one queued read, if any.
     ///
     /// # Errors
-    /// An entry is damaged, though nothing damages this disk.
+    /// An entry is corrupt, although no corruption is injected.
     pub fn step_reader(&mut self) -> Result<(), Violation> {
         let Some((caller, request)) = self.reads.pop_front() else {
             return Ok(());
@@ -180,13 +180,13 @@ impl SimBroker {
             ..
         } = &reply
         {
-            return Err(Violation::new("entries are whole", error.to_string()));
+            return Err(Violation::new("corrupt entry", error.to_string()));
         }
         self.send_to_shard(caller, ShardInput::Bookie(reply));
         Ok(())
     }
 
-    /// Why the process must end, if it must: a disk that failed once is trusted no more.
+    /// The fatal storage error, if any. A disk that has failed once is no longer trusted.
     #[must_use]
     pub fn poison(&self) -> Option<String> {
         self.bookie
@@ -195,15 +195,17 @@ impl SimBroker {
             .map(str::to_owned)
     }
 
-    /// Makes a file for the next segment ahead of time, as a thread of the real program does. Fails as the disk does.
+    /// Preallocates the next segment, like the real server's background thread. Disk errors are
+    /// logged.
     pub fn prepare_segment(&mut self) {
         if let Err(error) = self.bookie.spares().prepare(Preallocation::ZeroFill) {
-            self.effects
-                .push(BrokerEffect::Report(format!("no spare segment: {error}")));
+            self.effects.push(BrokerEffect::Report(format!(
+                "cannot preallocate a segment: {error}"
+            )));
         }
     }
 
-    /// One turn of the metadata store with everything that waits for it: one commit.
+    /// Runs the metadata store on all queued requests, with one commit.
     pub fn step_metadata(&mut self, now: Now) {
         let waiting = std::mem::take(&mut self.metadata_inbox);
         let (callers, requests): (Vec<usize>, Vec<MetadataRequest>) = waiting.into_iter().unzip();
@@ -213,7 +215,7 @@ impl SimBroker {
         }
     }
 
-    /// Desks tell everyone, save everything and let go of their topics.
+    /// Tells all shards to notify their clients, persist their state and unload their topics.
     pub fn shut_down_shards(&mut self) {
         self.shutting_down = true;
         for number in 0..self.shards.len() {
@@ -221,7 +223,7 @@ impl SimBroker {
         }
     }
 
-    /// Whether the house is shutting down and nothing is in memory that is not saved.
+    /// Whether the broker is shutting down and all state is persisted.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.shutting_down
@@ -231,10 +233,10 @@ impl SimBroker {
                 .all(|sim_shard| sim_shard.inbox.is_empty() && sim_shard.shard.is_idle())
     }
 
-    /// The last thing a process does.
+    /// Closes the entry log, the last step of a shutdown.
     ///
     /// # Errors
-    /// The disk said no.
+    /// A disk operation failed.
     pub fn close_log(&mut self) -> Result<(), String> {
         self.bookie
             .close()
@@ -242,16 +244,16 @@ impl SimBroker {
             .map_err(|error| error.to_string())
     }
 
-    /// How many segments its opening had to read through.
+    /// Number of segments scanned at startup.
     #[must_use]
     pub fn segments_scanned(&self) -> u32 {
         self.segments_scanned
     }
 
-    /// Sees how much room the disk has, and tells the desks when it becomes short and when it is no more: by the rule of the
-    /// program (`broker::disk_room`). `None`: nothing is known to limit it.
+    /// Notifies the shards when the disk becomes full or has space again, using the same rule as
+    /// the real server. `None` means no known limit.
     pub fn check_disk_space(&mut self, free_bytes: Option<u64>, segment_bytes: u64) {
-        /// Segments' worth of room that publishing leaves alone.
+        /// Free space, in segments, that publishing may not use.
         const RESERVED_SEGMENTS: u64 = 4;
         let reserved = (RESERVED_SEGMENTS + u64::from(self.disk_is_full)) * segment_bytes;
         let spares = self.bookie.spares().ready() as u64 * segment_bytes;

@@ -1,5 +1,5 @@
-//! A client in the city: the project's own client, and the application above it that sends, receives, acknowledges,
-//! changes its mind, leaves and comes back.
+//! A simulated client: Hulse's own client plus an application that sends, receives, acks, requests
+//! redelivery, closes and reopens.
 
 mod consumer;
 mod consumer_actions;
@@ -25,39 +25,39 @@ use producer::SimProducer;
 use std::fmt;
 use std::time::Duration;
 
-/// What a client wants of the world.
+/// An action for the simulation to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SimClientEffect {
     /// Send these bytes.
     Send(Bytes),
-    /// Wake it then.
+    /// Call `handle_timeout` at this instant.
     WakeAt(Instant),
     /// Close the connection.
     Close(String),
-    /// Open a connection after so long.
+    /// Open a connection after this delay.
     Connect(Duration),
 }
 
-/// What happens around a client when it is told something.
+/// The simulation state available to a client's handlers.
 pub struct Context<'a> {
-    /// Both clocks.
+    /// The current time.
     pub now: Now,
-    /// Chance.
+    /// The random number generator.
     pub rng: &'a mut dyn Rng,
-    /// What everybody did and saw.
+    /// The history of all clients.
     pub history: &'a mut History,
-    /// How often what happened.
+    /// Event counts.
     pub counts: &'a mut Counts,
-    /// Everything is to come to an end: no more mischief, everything is acknowledged.
+    /// Whether the run is draining: no faults are injected and all messages get acked.
     pub draining: bool,
-    /// Which client it is.
+    /// The client's index.
     pub number: usize,
-    /// What happened.
+    /// The trace.
     pub trace: &'a mut Trace,
 }
 
 impl Context<'_> {
-    /// A line for the transcript.
+    /// Adds a line to the trace.
     pub fn log(&mut self, message: fmt::Arguments<'_>) {
         let number = self.number;
         self.trace
@@ -72,22 +72,22 @@ pub struct SimClient {
     producers: Vec<SimProducer>,
     consumers: Vec<SimConsumer>,
     outputs: Vec<SimClientEffect>,
-    /// Room for what the client says, kept as it is needed all the time.
+    /// Reusable buffer for client effects.
     effects: Vec<ClientEffect>,
-    /// The same for what of it concerns the application.
+    /// Reusable buffer for application events.
     events: Vec<ClientEvent>,
-    /// In which life of the house its connection was opened.
+    /// The broker generation in which the connection was opened.
     generation: u32,
 }
 
 impl SimClient {
-    /// A client without a connection, and all that it will do.
+    /// Creates a disconnected client from its plan.
     #[must_use]
     pub fn new(plan: &Plan, client_plan: &ClientPlan, number: usize) -> SimClient {
         let settings = ClientSettings {
-            // Not every client is told that a topic has come to its end.
+            // The broker sends the end-of-topic notification only to some client versions.
             client_version: "Pulsar-Java-of-the-city".to_owned(),
-            // Differs, so that not all come back at the same time.
+            // Varies by client, to stagger reconnects.
             backoff_initial: Duration::from_millis(10 + 7 * number as u64),
             backoff_max: Duration::from_millis(800),
             operation_timeout: Duration::from_secs(5),
@@ -118,15 +118,15 @@ impl SimClient {
         }
     }
 
-    /// What it wants since the last call.
+    /// Returns the effects produced since the last call.
     pub fn take_effects(&mut self) -> Vec<SimClientEffect> {
         std::mem::take(&mut self.outputs)
     }
 
-    /// Tells the client that its application is there: what it asks for is done once there is a connection.
+    /// Starts the application. Its producers and consumers open once the client is connected.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
         for producer in 0..self.producers.len() {
             let request = self.producers[producer].create();
@@ -139,10 +139,10 @@ impl SimClient {
         Ok(())
     }
 
-    /// A connection is open, in this life of the house.
+    /// Handles a new connection to the given broker generation.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn handle_connect(
         &mut self,
         generation: u32,
@@ -153,10 +153,10 @@ impl SimClient {
         self.handle(ClientInput::Connected, ctx)
     }
 
-    /// The connection is gone, or could not be opened.
+    /// Handles a lost connection or a failed connection attempt.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn handle_disconnect(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
         self.consumers
             .iter_mut()
@@ -164,10 +164,10 @@ impl SimClient {
         self.handle(ClientInput::Disconnected, ctx)
     }
 
-    /// Bytes came.
+    /// Handles bytes from the broker.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn handle_bytes(&mut self, bytes: &[u8], ctx: &mut Context<'_>) -> Result<(), Violation> {
         self.inbound.extend_from_slice(bytes);
         loop {
@@ -177,31 +177,32 @@ impl SimClient {
                 Err(error) => {
                     return Err(Violation::new(
                         "protocol",
-                        format!("the house sent no frame: {error}"),
+                        format!("the broker sent an invalid frame: {error}"),
                     ));
                 }
             }
         }
     }
 
-    /// A moment that it asked for.
+    /// Handles the client's timer.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn handle_timeout(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
         self.handle(ClientInput::Timeout, ctx)
     }
 
-    /// The application does a little of its work.
+    /// Runs one step of the application.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn step(&mut self, ctx: &mut Context<'_>) -> Result<(), Violation> {
         self.step_producers(ctx)?;
         self.step_consumers(ctx)
     }
 
-    /// A fault of a client: one of its consumers gives back permits that it never had. False: it has none that is there.
+    /// Injects a fault: a consumer returns permits that it never used. Returns false if no consumer
+    /// is open.
     pub fn send_excess_permits(&mut self, permits: u32) -> bool {
         let mut consumers = self.consumers.iter();
         let Some(consumer) = consumers.find(|consumer| consumer.is_open) else {
@@ -215,7 +216,7 @@ impl SimClient {
         true
     }
 
-    /// What the project's client does not know, or would not do.
+    /// Sends a command that the real client does not support or would not send.
     fn send_raw(&mut self, command: Cmd) {
         let mut outbound = BytesMut::new();
         encode_command(&BaseCommand::new(command), &mut outbound);
@@ -229,10 +230,10 @@ impl SimClient {
             && self.consumers.iter().all(SimConsumer::is_done)
     }
 
-    /// To be asked when everything is done, of a topic that was terminated.
+    /// Call at the end of a run, for a terminated topic.
     ///
     /// # Errors
-    /// Somebody waits for more from it, or would send more to it.
+    /// A producer or consumer was not notified of the termination.
     pub fn check_termination_seen(&self, topic: usize) -> Result<(), Violation> {
         let mut producers = self
             .producers
@@ -246,13 +247,15 @@ impl SimClient {
         match producer.or_else(|| consumers.next().map(ToString::to_string)) {
             None => Ok(()),
             Some(client) => {
-                let text = format!("topic {topic} is terminated, and nobody told {client}");
-                Err(Violation::new("everybody is told of the end", text))
+                let text = format!(
+                    "topic {topic} is terminated, but this client was not notified: {client}"
+                );
+                Err(Violation::new("missing termination notice", text))
             }
         }
     }
 
-    /// What is not done, for a report.
+    /// Describes outstanding work, for a failure report.
     #[must_use]
     pub fn describe_pending(&self) -> String {
         let producers = self.producers.iter().map(ToString::to_string);

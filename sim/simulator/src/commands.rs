@@ -1,4 +1,4 @@
-//! What the command line calls: power cuts, syncs left out, the city's own life.
+//! The simulator's subcommands: `cuts`, `syncs` and `run`.
 
 pub mod arguments;
 mod coverage;

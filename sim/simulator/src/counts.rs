@@ -1,21 +1,21 @@
-//! How often each kind of thing happened, so that a seed proves something.
+//! Event counters, which show what a run exercised.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Things by name, and how often.
+/// Counters by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     by_name: BTreeMap<String, u64>,
 }
 
 impl Counts {
-    /// It happened.
+    /// Increments a counter.
     pub fn add(&mut self, name: &str) {
         self.add_many(name, 1);
     }
 
-    /// It happened so often.
+    /// Adds `times` to a counter.
     pub fn add_many(&mut self, name: &str, times: u64) {
         if let Some(count) = self.by_name.get_mut(name) {
             *count += times;
@@ -24,25 +24,25 @@ impl Counts {
         }
     }
 
-    /// It happened, as one of a group.
+    /// Increments the counter `name` prefixed with `group`.
     pub fn add_prefixed(&mut self, group: &str, name: &str) {
         self.add(&format!("{group}{name}"));
     }
 
-    /// How often it happened.
+    /// Returns a counter's value, or 0 if it is absent.
     #[must_use]
     pub fn get(&self, name: &str) -> u64 {
         self.by_name.get(name).copied().unwrap_or(0)
     }
 
-    /// Adds another's numbers.
+    /// Adds all counters of `other`.
     pub fn merge(&mut self, other: &Counts) {
         for (name, count) in &other.by_name {
             self.add_many(name, *count);
         }
     }
 
-    /// All of them, by name.
+    /// Iterates over the counters in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, u64)> {
         self.by_name
             .iter()

@@ -1,31 +1,31 @@
-//! Time as a heap of events: the next one that is due is what happens next, and it sets the clock.
+//! Virtual time: a priority queue of events in which popping an event advances the clock.
 
 use hulse_model::{Instant, Now, WallTime};
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// The wall clock at moment zero, milliseconds since 1970.
+/// The wall clock at instant zero, in Unix milliseconds.
 const WALL_AT_START_MS: u64 = 1_750_000_000_000;
 
-/// What will happen, in order; events of one moment happen in the order in which they were put in.
+/// Scheduled events, ordered by time and then by insertion.
 #[derive(Debug)]
 pub struct EventQueue<Event> {
     events: BinaryHeap<Scheduled<Event>>,
     sequence: u64,
     now: Instant,
-    /// The wall clock is so much ahead of the truth.
+    /// Offset of the wall clock from true time.
     wall_offset_ms: i64,
 }
 
-/// When an event happens, and after which others of the same moment.
+/// An event with its time and insertion sequence number.
 #[derive(Debug)]
 struct Scheduled<Event> {
     at: (Instant, u64),
     event: Event,
 }
 
-/// The earliest is the greatest: a heap gives out that one.
+/// Reversed, so that the max-heap yields the earliest event.
 impl<Event> Ord for Scheduled<Event> {
     fn cmp(&self, other: &Scheduled<Event>) -> Ordering {
         other.at.cmp(&self.at)
@@ -58,7 +58,7 @@ impl<Event> Default for EventQueue<Event> {
 }
 
 impl<Event> EventQueue<Event> {
-    /// Both clocks.
+    /// The current monotonic and wall-clock time.
     #[must_use]
     pub fn now(&self) -> Now {
         Now {
@@ -70,24 +70,24 @@ impl<Event> EventQueue<Event> {
         }
     }
 
-    /// Somebody sets the wall clock: it is so much ahead of the truth from now on. Moments go on as before.
+    /// Sets the wall clock's offset from true time. The monotonic clock is unaffected.
     pub fn set_wall_offset(&mut self, wall_offset_ms: i64) {
         self.wall_offset_ms = wall_offset_ms;
     }
 
-    /// The event will happen after so long.
+    /// Schedules an event after a delay.
     pub fn schedule_after(&mut self, delay: Duration, event: Event) {
         self.schedule_at(self.now.after(delay), event);
     }
 
-    /// The event will happen at that moment, or now if that has passed.
+    /// Schedules an event at an instant, or now if that has passed.
     pub fn schedule_at(&mut self, instant: Instant, event: Event) {
         self.sequence += 1;
         let at = (instant.max(self.now), self.sequence);
         self.events.push(Scheduled { at, event });
     }
 
-    /// The next event, unless it lies after `until`; the clock goes with it.
+    /// Pops the next event and advances the clock to it, unless it is later than `until`.
     pub fn pop_next(&mut self, until: Instant) -> Option<Event> {
         let instant = self.events.peek()?.at.0;
         if instant > until {
@@ -97,7 +97,7 @@ impl<Event> EventQueue<Event> {
         self.events.pop().map(|due| due.event)
     }
 
-    /// Nothing happens until that moment.
+    /// Advances the clock without running events.
     pub fn advance_to(&mut self, instant: Instant) {
         self.now = self.now.max(instant);
     }

@@ -1,4 +1,5 @@
-//! Clients that want a topic for themselves. They write letters to its desk as sessions do, and have no connections.
+//! Producers that compete for exclusive access to a topic. They have no connections and send
+//! commands directly to the shard, as sessions do.
 
 use crate::broker::SimBroker;
 use crate::counts::Counts;
@@ -8,34 +9,34 @@ use hulse_model::{Now, ProducerId, RequestId, SessionId, TopicName};
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::MessageMetadata;
 
-/// Their sessions are numbered from here, far from those of connections.
+/// The first of their session ids, far above those of connections.
 pub const FIRST_SESSION: SessionId = SessionId(1 << 60);
 
-/// Whether a session is one of theirs.
+/// Whether a session belongs to an exclusive producer.
 #[must_use]
 pub fn is_exclusive_session(session: SessionId) -> bool {
     (FIRST_SESSION.0..FIRST_SESSION.0 << 1).contains(&session.0)
 }
 
-/// Each has one producer at a time.
+/// Each session has one producer at a time.
 const PRODUCER: ProducerId = 1;
 
-/// No answer tells which of a session's requests it is for: there is one of each kind.
+/// A session has one request of each kind, so request ids need not differ.
 const REQUEST: RequestId = 1;
 
-/// One of them.
+/// A producer that requests exclusive access.
 #[derive(Debug)]
 pub struct ExclusiveProducer {
     topic: TopicName,
     number: usize,
     session: SessionId,
-    /// An earlier one that is gone, and the broker has not noticed.
+    /// An earlier session whose disconnect the broker has not yet noticed.
     stale_session: Option<SessionId>,
     state: State,
-    /// Under which it had the topic last.
+    /// The topic epoch of its last exclusive access.
     epoch: Option<u64>,
     next_sequence_id: u64,
-    /// It had the topic since everybody was told to come to an end.
+    /// Whether it has had access since the drain began.
     is_done: bool,
 }
 
@@ -46,12 +47,12 @@ enum State {
     Waiting,
     Open,
     Closing,
-    /// Its connection is gone, and the broker has not noticed.
+    /// Disconnected without the broker noticing.
     HalfOpen,
 }
 
 impl ExclusiveProducer {
-    /// One that has not come yet.
+    /// Creates a closed producer.
     #[must_use]
     pub fn new(topic: TopicName, number: usize) -> ExclusiveProducer {
         ExclusiveProducer {
@@ -66,19 +67,19 @@ impl ExclusiveProducer {
         }
     }
 
-    /// Whether it had its turn, and left.
+    /// Whether it had access during the drain and then closed.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.is_done && self.state == State::Closed && self.stale_session.is_none()
     }
 
-    /// The house has died.
+    /// Resets the producer after a broker exit.
     pub fn on_broker_exit(&mut self) {
         self.stale_session = None;
         self.state = State::Closed;
     }
 
-    /// Reads what came, and does a little of its work. `session`: a number that nobody had.
+    /// Handles pending events and takes one action. `session` must be an unused id.
     pub fn step(
         &mut self,
         broker: &mut SimBroker,
@@ -124,7 +125,7 @@ impl ExclusiveProducer {
         }
     }
 
-    /// The broker notices.
+    /// Lets the broker notice the earlier disconnect.
     fn close_stale_session(&mut self, broker: &mut SimBroker) {
         if let Some(stale_session) = self.stale_session.take() {
             let command = TopicCommand::SessionClosed;
@@ -141,19 +142,19 @@ impl ExclusiveProducer {
             SessionEvent::ProducerReady { topic_epoch, .. } => {
                 counts.add("exclusive access granted");
                 self.epoch = topic_epoch;
-                // It may have asked to leave before it heard.
+                // It may have requested to close before this response arrived.
                 if self.state != State::Closing {
                     self.state = State::Open;
                 }
             }
             SessionEvent::ProducerRejected { .. } => {
-                counts.add("exclusive access refused");
+                counts.add("exclusive access rejected");
                 self.state = State::Closed;
-                // Who was told that others were before it asks for a new epoch.
+                // After a rejection, request a new epoch.
                 self.epoch = None;
             }
             SessionEvent::CloseProducer { .. } | SessionEvent::UnloadedProducer { .. } => {
-                counts.add("exclusive access taken away");
+                counts.add("exclusive access revoked");
                 self.state = State::Closed;
             }
             SessionEvent::ProducerClosed { .. } | SessionEvent::RequestRejected { .. } => {

@@ -1,4 +1,4 @@
-//! What everybody did and saw, over all lives of the house, and whether the promises were kept.
+//! Records and checks what clients sent and received, across broker restarts.
 
 use crate::checks::ack_receipts::AckReceipts;
 use crate::checks::deduplication::DeduplicationChecker;
@@ -14,50 +14,52 @@ use std::collections::BTreeSet;
 pub struct History {
     /// Confirmed messages.
     pub confirmed: ConfirmedMessages,
-    /// Order.
+    /// The message order check.
     pub order: Order,
     /// Confirmed acks.
     pub receipts: AckReceipts,
-    /// Where messages lie, if each must lie in one place.
+    /// The duplicate check, if deduplication is enabled.
     pub deduplication: Option<DeduplicationChecker>,
-    /// How long messages live, if they do not live for ever.
+    /// The expiry check, if a message TTL is set.
     pub expiry: Option<ExpiryChecker>,
-    /// Messages that the fickle subscription had in chunks. Some of these may come once more, alone.
+    /// Chunked messages reassembled by a recreated subscription. Single chunks of them may be
+    /// delivered again.
     pub reassembled: BTreeSet<MessageName>,
-    /// Somebody set the wall clock: nobody knows any more what is early.
+    /// The wall clock has jumped, so early delivery can no longer be checked.
     pub clock_was_set: bool,
-    /// Messages that came to consumers.
+    /// Number of messages received by consumers.
     pub received: u64,
-    /// Those that their subscription had seen before.
+    /// Number of those that the subscription had already received.
     pub redelivered: u64,
 }
 
-/// One message as it came to a consumer.
+/// A message as received by a consumer.
 #[derive(Clone, Debug)]
 pub struct Observation<'a> {
-    /// Of which subscription.
+    /// The consumer's subscription.
     pub subscription: &'a SubscriptionName,
-    /// The subscription did not begin with the first message of its topic.
+    /// The subscription's initial position is Latest.
     pub starts_at_latest: bool,
-    /// With which others it keeps its order.
+    /// The scope in which its order is guaranteed, if any.
     pub order_scope: Option<OrderScope>,
-    /// What its payload says.
+    /// The identity parsed from the payload.
     pub message: MessageName,
-    /// Where the broker says it lies.
+    /// The location reported by the broker.
     pub location: MessageLocation,
-    /// In which life of the house the connection was opened that it came on.
+    /// The broker generation in which the connection was opened.
     pub generation: u32,
-    /// It comes before its time by so many milliseconds.
+    /// Milliseconds by which it arrived before its delivery time.
     pub early_ms: u64,
-    /// Its subscription ends now and then. What comes twice then is known at the door.
+    /// The subscription is repeatedly deleted and recreated, so only the shard checker can judge
+    /// redeliveries.
     pub is_recreated: bool,
 }
 
 impl History {
-    /// A message came to a consumer.
+    /// Checks a received message.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn on_message(&mut self, observation: &Observation<'_>) -> Result<(), Violation> {
         self.received += 1;
         if observation.early_ms > 0 && !self.clock_was_set {
@@ -68,12 +70,12 @@ impl History {
                 ..
             } = observation;
             return Err(Violation::new(
-                "nothing comes early",
-                format!("{subscription} gets {message} {early_ms} ms before its time"),
+                "early delivery",
+                format!("{subscription} received {message} {early_ms} ms before its delivery time"),
             ));
         }
         self.on_entry(observation)?;
-        // What was under way when its topic was deleted is stored in the new one, too.
+        // A send in flight during a topic deletion is also stored in the recreated topic.
         if observation.is_recreated {
             return self
                 .confirmed
@@ -89,7 +91,7 @@ impl History {
             self.redelivered += 1;
             return Ok(());
         }
-        // What was gone may come back with a crash, before it goes for good.
+        // A crash may bring back expired messages, so order is not checked with a TTL.
         match observation.order_scope.filter(|_| self.expiry.is_none()) {
             Some(order_scope) => self.order.first_received(
                 observation.subscription,
@@ -101,10 +103,10 @@ impl History {
         }
     }
 
-    /// An entry came that is no message by itself.
+    /// Checks only the ack receipts, for entries such as chunks that are not messages on their own.
     ///
     /// # Errors
-    /// It was acknowledged, with a receipt.
+    /// The entry's ack was already confirmed.
     pub fn on_entry(&self, observation: &Observation<'_>) -> Result<(), Violation> {
         if observation.is_recreated {
             return Ok(());

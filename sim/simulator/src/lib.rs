@@ -1,7 +1,11 @@
-//! Owns: a broker and many clients in one thread, from one seed: network, faults, power cuts, and the checks of what was promised.
-//! Never: decides anything that the house itself decides; it only composes the same rooms as the program does.
-//! Told: seeds. Says: what happened, how often, and which promise was broken.
-//! Read first: [`plan`], [`simulation`], then [`broker`], [`client`], [`checks`]; [`commands`] is what the command line calls.
+//! Deterministic simulator: a broker and many clients in one thread, driven by one seed, with a
+//! simulated network, fault injection, power cuts and invariant checks.
+//!
+//! It composes the same components as the real server and contains no broker logic of its own. A
+//! run reports its trace, event counts and any violated invariant.
+//!
+//! Start with [`plan`] and [`simulation`], then [`broker`], [`client`] and [`checks`]. [`commands`]
+//! implements the command line.
 
 pub mod plan;
 

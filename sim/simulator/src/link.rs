@@ -1,4 +1,5 @@
-//! A connection between a client and a session: two streams of bytes that arrive late, in pieces, and may end anywhere.
+//! A simulated connection: two byte streams with delay and fragmentation, which may break at any
+//! byte.
 
 use bytes::Bytes;
 use hulse_io::Rng;
@@ -6,36 +7,36 @@ use hulse_model::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Which way bytes go.
+/// The direction of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// From the client to the house.
+    /// From the client to the broker.
     Up,
-    /// From the house to the client.
+    /// From the broker to the client.
     Down,
 }
 
-/// How slow and how broken up.
+/// Network delay and fragmentation.
 #[derive(Clone, Copy, Debug)]
 pub struct NetworkProfile {
-    /// A piece takes at least so long.
+    /// Minimum delay of a fragment.
     pub delay_min: Duration,
-    /// And at most so much longer.
+    /// Maximum additional delay.
     pub jitter: Duration,
-    /// Out of eight sends, so many arrive in several pieces.
+    /// Probability, in eighths, that a send is fragmented.
     pub splits_of_eight: u64,
 }
 
-/// What arrives at the end of a stream.
+/// An item received from a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// Bytes.
     Bytes(Bytes),
-    /// The connection is gone.
+    /// End of stream.
     End,
 }
 
-/// One direction.
+/// One direction of a connection.
 #[derive(Debug, Default)]
 pub struct Stream {
     fragments: VecDeque<Arrival>,
@@ -45,7 +46,7 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Sends; answers when each piece will arrive.
+    /// Sends bytes and returns the arrival time of each fragment.
     pub fn send(
         &mut self,
         now: Instant,
@@ -73,7 +74,7 @@ impl Stream {
         instants
     }
 
-    /// The next thing to arrive.
+    /// Takes the next item.
     pub fn take(&mut self) -> Option<Arrival> {
         let arrival = self.fragments.pop_front()?;
         if let Arrival::Bytes(bytes) = &arrival {
@@ -82,14 +83,14 @@ impl Stream {
         Some(arrival)
     }
 
-    /// Whether a sender may send more, where only so many bytes may be on their way.
+    /// Whether fewer than `max` bytes are in flight.
     #[must_use]
     pub fn has_capacity(&self, max: usize) -> bool {
         self.in_flight_bytes < max
     }
 
-    /// The connection breaks: of what is under way some beginning still arrives, cut anywhere, then the end. Answers
-    /// when the end is noticed.
+    /// Breaks the stream: a random prefix of the data in flight arrives, then the end. Returns when
+    /// the end arrives.
     pub fn abort(
         &mut self,
         now: Instant,
@@ -104,7 +105,7 @@ impl Stream {
         self.fragments.truncate(whole);
         if let Some(Arrival::Bytes(mut bytes)) = torn {
             bytes.truncate(rng.below(bytes.len() as u64) as usize);
-            // Its arrival was announced already, so an empty piece does no harm.
+            // Its arrival is already scheduled, so an empty fragment is harmless.
             self.fragments.push_back(Arrival::Bytes(bytes));
         }
         let left = self.fragments.iter().map(|fragment| match fragment {
@@ -115,7 +116,8 @@ impl Stream {
         Some(self.end(now, network, rng))
     }
 
-    /// The sender closes in good order: everything under way arrives, then the end. Answers when.
+    /// Closes the stream cleanly: all data in flight arrives, then the end. Returns when the end
+    /// arrives.
     pub fn close(
         &mut self,
         now: Instant,
@@ -125,16 +127,16 @@ impl Stream {
         (!self.ended).then(|| self.end(now, network, rng))
     }
 
-    /// Nothing that is sent from now on arrives before that moment.
+    /// Delays all further sends until the given instant.
     pub fn stall(&mut self, until: Instant) {
         self.last_arrival = self.last_arrival.max(until);
     }
 
-    /// Nothing more arrives, and the other side does not learn before that moment that the connection is gone.
+    /// Drops the data in flight, and hides the close from the receiver until the given instant.
     pub fn blackhole(&mut self, until: Instant) {
         for fragment in &mut self.fragments {
             if let Arrival::Bytes(bytes) = fragment {
-                // Its arrival was announced already, so an empty piece does no harm.
+                // Its arrival is already scheduled, so an empty fragment is harmless.
                 bytes.clear();
             }
         }
@@ -186,7 +188,7 @@ mod tests {
         let mut arrived = Vec::new();
         for _ in instants {
             let Some(Arrival::Bytes(bytes)) = stream.take() else {
-                panic!("a piece for each moment")
+                panic!("expected one fragment per arrival time")
             };
             arrived.extend_from_slice(&bytes);
         }
@@ -214,13 +216,16 @@ mod tests {
                 match stream.take() {
                     Some(Arrival::Bytes(bytes)) => arrived.extend_from_slice(&bytes),
                     Some(Arrival::End) => break,
-                    None => panic!("the end is always noticed"),
+                    None => panic!("the end must always arrive"),
                 }
             }
             let sent: Vec<u8> = (0..4_u8).flat_map(|number| [number; 3]).collect();
             assert!(sent.starts_with(&arrived));
             lengths.insert(arrived.len());
         }
-        assert!(lengths.len() > 8, "it breaks anywhere: {lengths:?}");
+        assert!(
+            lengths.len() > 8,
+            "expected varied break points: {lengths:?}"
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! `city`: power cuts, syncs left out, and the life of a city, from seeds.
+//! `hulse-simulator`: seeded runs with power cuts, skipped syncs or the full workload.
 
 use hulse_simulator::commands::arguments::{self, Command};
 use hulse_simulator::commands::{cuts, cuts_one, run, run_one, syncs};
 use std::process::ExitCode;
 
-/// A life in the city makes and drops so many small things that a quarter of its time is memory's.
+/// A run makes so many small allocations that they take a quarter of its time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,4 +1,4 @@
-//! What a seed decides before anything happens: who is there, and what they will do.
+//! The configuration that a seed determines before a run: topics, clients and their behaviour.
 
 mod admin_actions;
 mod deletions;
@@ -17,56 +17,56 @@ use hulse_sim_io::SimDice;
 pub use limits::Limits;
 use std::time::Duration;
 
-/// Everything that a seed decides.
+/// The configuration of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Desks.
+    /// Number of shards.
     pub shards: usize,
-    /// Topics, by number: those that clients write to, then those for dead letters.
+    /// Topics by index: those that clients publish to, then dead-letter topics.
     pub topics: Vec<TopicName>,
     /// Clients, each with one connection at a time.
     pub clients: Vec<ClientPlan>,
     /// All subscriptions.
     pub subscriptions: Vec<SubscriptionName>,
-    /// How the network is.
+    /// Network delay and fragmentation.
     pub network: NetworkProfile,
-    /// How long a turn of a desk or a disk may be waited for.
+    /// Scale of the random delay before a shard or storage step.
     pub step_delay: Duration,
     /// Size of a segment, bytes.
     pub segment_bytes: u32,
-    /// Memory for young entries, bytes; small, so that entries are read from the disk too.
+    /// Entry cache size; small, so that entries are also read from disk.
     pub cache_bytes: usize,
-    /// Entries after which a ledger is left for a new one.
+    /// Entries per ledger before rollover.
     pub ledger_entries_max: i64,
-    /// Records after which a cursor's ledger is left for a new one.
+    /// Records per cursor ledger before rollover.
     pub cursor_ledger_entries_max: i64,
-    /// Snapshots up to so many bytes are kept in the cursor's node.
+    /// Maximum size of a cursor snapshot stored in its metadata node.
     pub node_snapshot_bytes_max: usize,
-    /// Keys are shared out by a ring; otherwise by halves.
+    /// Whether Key_Shared uses consistent hashing instead of range splitting.
     pub consistent_hashing: bool,
-    /// What is sent twice is stored once.
+    /// Whether deduplication is enabled.
     pub deduplicates: bool,
     /// Messages that a consumer may hold unacknowledged.
     pub unacked_per_consumer_max: u64,
     /// Messages that all consumers of a subscription may hold unacknowledged.
     pub unacked_per_subscription_max: u64,
-    /// What is older counts as acknowledged; zero: nothing does.
+    /// The message TTL; zero disables it.
     pub message_ttl: Duration,
-    /// What topics may keep.
+    /// Topic limits.
     pub limits: Limits,
-    /// Very many consumers share a subscription.
+    /// Whether one subscription has dozens of consumers.
     pub has_many_consumers: bool,
-    /// The disk stands still now and then.
+    /// Whether disk stalls are injected.
     pub has_slow_disk: bool,
-    /// So many clients want the last topic for themselves; most seeds have none.
+    /// Number of exclusive producers competing for the last topic; 0 for most seeds.
     pub exclusive_producers: usize,
-    /// What an operator does; most seeds have none.
+    /// The enabled admin actions; empty for most seeds.
     pub admin_actions: Vec<AdminAction>,
-    /// A subscription that is ended again and again.
+    /// A subscription that is repeatedly deleted and recreated.
     pub recreated_subscription: Option<SubscriptionName>,
-    /// A topic that is terminated some day.
+    /// A topic that is terminated during the run.
     pub terminated: Option<usize>,
-    /// A topic that is deleted again and again.
+    /// A topic that is repeatedly deleted and recreated.
     pub recreated_topic: Option<usize>,
 }
 
@@ -82,66 +82,67 @@ pub struct ClientPlan {
 /// A producer.
 #[derive(Clone, Debug)]
 pub struct ProducerPlan {
-    /// Over all clients.
+    /// Producer index, unique across clients.
     pub number: usize,
-    /// The topic's number.
+    /// The topic index.
     pub topic: usize,
-    /// Most messages in an entry; 1: it does not batch.
+    /// Maximum batch size; 1 disables batching.
     pub batch_max: u64,
-    /// Entries without a receipt at a time.
+    /// Maximum number of pending sends.
     pub pending_max: usize,
-    /// Bytes of a message.
+    /// Payload size.
     pub message_bytes: usize,
-    /// Whether it chose its own name.
+    /// Whether it has a user-provided name.
     pub has_name: bool,
-    /// How many keys its messages have; 0: none.
+    /// Number of distinct keys; 0 for unkeyed messages.
     pub keys: u64,
-    /// Out of a hundred sends, so many are to be delivered later.
+    /// Percentage of sends with delayed delivery.
     pub delayed_percent: u64,
-    /// Out of a hundred sends, so many are one message in several chunks.
+    /// Percentage of sends that are chunked messages.
     pub chunked_percent: u64,
-    /// Its messages say a color, for those who filter by it.
+    /// Whether messages carry a color property for filters.
     pub has_colors: bool,
 }
 
 /// A consumer.
 #[derive(Clone, Debug)]
 pub struct ConsumerPlan {
-    /// Over all clients.
+    /// Consumer index, unique across clients.
     pub number: usize,
     /// What it subscribes to.
     pub subscription: SubscriptionName,
-    /// How it is shared.
+    /// The subscription type.
     pub kind: SubscriptionType,
     /// Where a new subscription begins.
     pub initial_position: InitialPosition,
     /// How it acknowledges.
     pub acks: AckMode,
-    /// Permits that it keeps granted.
+    /// Receiver queue size.
     pub permits: u32,
-    /// 0 is best.
+    /// Dispatch priority; 0 is highest.
     pub priority_level: i32,
-    /// How it wants keys shared out (Key_Shared).
+    /// The Key_Shared policy.
     pub keys: KeySharedPolicy,
-    /// Which messages it wants; all consumers of a subscription want the same.
+    /// The message filter, identical for all consumers of a subscription.
     pub filter: MessageFilter,
-    /// What becomes of those that are given back again and again, if the subscription says so.
+    /// The subscription's dead-letter policy, if any.
     pub dead_letters: Option<DeadLetterPolicy>,
-    /// Its topic has the dead letters of this subscription: nobody's order, and messages of another topic.
+    /// Set if it consumes this subscription's dead-letter topic, whose messages are unordered and
+    /// originate in another topic.
     pub reads_dead_letters_of: Option<SubscriptionName>,
-    /// It unsubscribes now and then. What its subscription has to get is known at the desk's door only, where it is known
-    /// when the subscription ended.
+    /// Whether it occasionally unsubscribes. Only the shard checker knows when the subscription was
+    /// deleted, and hence what it must receive.
     pub is_recreated: bool,
 }
 
-/// How a consumer wants keys shared out.
+/// How keys are assigned to a Key_Shared consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeySharedPolicy {
-    /// The broker divides them, and messages of a key come in order.
+    /// Auto-split with per-key ordering.
     InOrder,
-    /// The broker divides them, and nobody cares for the order.
+    /// Auto-split with out-of-order delivery allowed.
     OutOfOrder,
-    /// It takes these slots, from the first to the last.
+    /// A fixed, inclusive hash range.
     Sticky((i32, i32)),
 }
 
@@ -150,14 +151,14 @@ pub enum KeySharedPolicy {
 pub enum AckMode {
     /// Entry by entry, in any order.
     Individual,
-    /// Message by message, with sets for parts of batches.
+    /// Message by message, using batch index acks.
     BatchIndex,
     /// Up to a message.
     Cumulative,
 }
 
 impl Plan {
-    /// The plan of a seed; `shards` overrules it, if given.
+    /// Derives the plan from a seed. `shards` overrides the shard count.
     #[must_use]
     pub fn from_seed(seed: u64, shards: Option<usize>) -> Plan {
         let rng = &mut SimDice::new(seed ^ 0x0070_6c61_6e00_0000);
@@ -210,7 +211,8 @@ impl Plan {
     fn add_producers(&mut self, rng: &mut SimDice) {
         let producers = self.topics.len() + rng.below(2) as usize;
         for number in 0..producers {
-            // Somebody always sends a lot at a time, so that a seed is worth its name.
+            // The first producer always sends large batches, so that every seed reaches its message
+            // target.
             let size = if number == 0 { 2 } else { rng.below(3) };
             let batch_max = [1, 8, 80][size as usize];
             let producer = ProducerPlan {
@@ -295,7 +297,7 @@ impl Plan {
         }
     }
 
-    /// Whether messages come to an end by themselves.
+    /// Whether a message TTL is set.
     #[must_use]
     pub fn has_ttl(&self) -> bool {
         !self.message_ttl.is_zero()
@@ -309,14 +311,14 @@ impl Plan {
         names.map(|name| &*name.name)
     }
 
-    /// The number of a topic.
+    /// The index of a topic.
     #[must_use]
     pub fn topic_index(&self, name: &TopicName) -> Option<usize> {
         self.topics.iter().position(|topic| topic == name)
     }
 }
 
-/// All slots are shared out among consumers that say which they take.
+/// Returns one of `count` equal parts of the sticky hash range.
 fn hash_range(index: u64, count: u64) -> (i32, i32) {
     const HASH_RANGE_SIZE: u64 = 65_536;
     let border = |index: u64| i32::try_from(HASH_RANGE_SIZE * index / count).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! When the power goes: kinds of disk operations by name, and the choice of the one that it goes with.
+//! Classifies disk operations by name and chooses the one at which the power is cut.
 
 use hulse_io::Rng;
 use hulse_sim_io::{DiskOp, OpKind, SimDisk, SyncKind, SyncWhat};
@@ -35,25 +35,25 @@ const KINDS: [&str; 26] = [
     "set_len metadata.redb",
 ];
 
-/// The sync of names that the process before this one gave to segments.
+/// The startup sync that persists segment renames made by the previous process.
 const STARTUP_DIR_SYNC: &str = "sync_dir log/segments while opening";
 
-/// Which operation the power goes with.
+/// The disk operation at which the power is cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cut {
-    /// After so many more.
+    /// After this many more operations.
     After(u64),
-    /// After so many more of that kind.
+    /// After this many more operations of one kind.
     AfterOfKind(u64, &'static str),
-    /// After so many more from the next sync that is left out.
+    /// This many operations after the next skipped sync.
     AfterSkip(u64),
 }
 
 impl Cut {
-    /// One that a seed chooses.
+    /// Picks a random cut.
     pub fn random(rng: &mut dyn Rng) -> Cut {
         match rng.below(8) {
-            // Early: the opening itself is cut.
+            // Early enough to interrupt startup.
             0..=1 => Cut::After(rng.below(60)),
             2 => Cut::After(rng.below(400)),
             _ => {
@@ -63,12 +63,13 @@ impl Cut {
         }
     }
 
-    /// One that is sure to come soon, if anything is written at all.
+    /// Picks a cut that triggers soon, provided that anything is written.
     pub fn soon(rng: &mut dyn Rng) -> Cut {
         Cut::After(rng.below(60))
     }
 
-    /// One that leaves something for a sync that is left out. Mostly at a sync of entries: they are written, and nobody was told.
+    /// Picks a kill point that leaves unsynced data for the skipped sync. Usually this is an entry
+    /// sync, when entries are written but unconfirmed.
     pub fn before(sync: &str, rng: &mut dyn Rng) -> Cut {
         match sync == STARTUP_DIR_SYNC {
             true => Cut::AfterOfKind(rng.below(2), "rename log/segments/*.seg"),
@@ -76,7 +77,8 @@ impl Cut {
         }
     }
 
-    /// One that follows a sync that is left out. Names are missed where something stands on them that was synced since.
+    /// Picks a cut that follows a skipped sync. A lost rename shows only once later synced data
+    /// depends on it.
     pub fn after_skip(sync: &str, rng: &mut dyn Rng) -> Cut {
         if sync == STARTUP_DIR_SYNC && rng.chance(1, 2) {
             let kinds = ["rename log/segments/*.spare", "rename log/segments/*.seg"];
@@ -87,7 +89,7 @@ impl Cut {
         Cut::AfterSkip(rng.below(max))
     }
 
-    /// From now on the disk waits for that operation. `skips` counts the syncs that were left out.
+    /// Arms the disk to cut at this operation. `skips` counts the skipped syncs.
     pub fn arm(&self, disk: &SimDisk, skips: &Arc<AtomicU64>) {
         let skips = Arc::clone(skips);
         let skipped_before = skips.load(Ordering::Relaxed);
@@ -104,7 +106,7 @@ impl Cut {
     }
 }
 
-/// A kind of operation by name: what is done, and to which sort of file.
+/// Names an operation by its verb and path pattern.
 #[must_use]
 pub fn name_of(operation: &DiskOp) -> String {
     let verb = match operation.kind {
@@ -122,8 +124,8 @@ pub fn name_of(operation: &DiskOp) -> String {
     format!("{verb} {}", path_pattern(&operation.path))
 }
 
-/// A sync by name: enough to tell apart each line of code that calls one. `None`: it has nothing to do, so that leaving
-/// it out changes nothing.
+/// Names a sync precisely enough to identify its call site. Returns `None` if nothing is dirty,
+/// since skipping it would have no effect.
 #[must_use]
 pub fn name_of_sync(sync: &SyncWhat, while_opening: bool) -> Option<String> {
     if sync.kind == SyncKind::Dir {
@@ -134,7 +136,8 @@ pub fn name_of_sync(sync: &SyncWhat, while_opening: bool) -> Option<String> {
             .map(path_pattern)
             .collect();
         let directory = directory(&sync.path);
-        // Whatever the process before it had not synced, a start has one call for it, beside that for a segment it removes.
+        // Startup has one call for everything the previous process left unsynced, and another after
+        // removing a segment.
         let is_startup_sync = while_opening && !change.iter().eq(["remove", "log/segments/*.seg"]);
         return Some(match is_startup_sync && directory == "log/segments" {
             true => format!("sync_dir {directory} while opening"),
@@ -153,7 +156,7 @@ pub fn name_of_sync(sync: &SyncWhat, while_opening: bool) -> Option<String> {
     }
     let opening = if while_opening { " while opening" } else { "" };
     Some(match (sync.kind, sync.reaches_end) {
-        // A segment that is closed early, by a stop or by the next start.
+        // A segment sealed early, by a shutdown or the next startup.
         (SyncKind::All, _) => format!("{call} {pattern} (footer)"),
         (_, true) => format!("{call} {pattern} (footer of a full one)"),
         (_, false) => format!("{call} {pattern} (entries){opening}"),
@@ -164,7 +167,7 @@ fn directory(path: &str) -> &str {
     if path.is_empty() { "of the root" } else { path }
 }
 
-/// The path with a star for the name of a numbered file.
+/// Replaces a numeric file stem with `*`.
 fn path_pattern(path: &str) -> String {
     let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
     match name.rsplit_once('.') {

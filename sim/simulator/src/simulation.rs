@@ -1,4 +1,5 @@
-//! The city: the house, the clients, the connections between them, and the heap of events that is their time.
+//! The simulation: the broker, its clients, their connections and the event queue that drives
+//! virtual time.
 
 mod admin;
 mod broker_driver;
@@ -34,21 +35,21 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// Everything, from one seed.
+/// The state of one run, fully determined by its seed.
 pub struct Simulation {
     plan: Plan,
     rng: SimDice,
     events: EventQueue<Event>,
     disk: SimDisk,
     broker: Option<SimBroker>,
-    /// Counts the openings of the house.
+    /// Incremented on each broker start.
     generation: u32,
     links: BTreeMap<u64, Link>,
     last_link_id: u64,
     clients: Vec<ClientSlot>,
     exclusive_producers: Vec<ExclusiveProducer>,
     exclusive_sessions: u64,
-    /// An operator has set some, which he has not taken away.
+    /// Whether an admin action has set namespace policies that are still in effect.
     has_policies: bool,
     history: History,
     checker: ShardChecker,
@@ -56,27 +57,27 @@ pub struct Simulation {
     counts: Counts,
     fault_level: FaultLevel,
     draining: bool,
-    /// Whether the house is being opened, for those who watch the disk.
+    /// Whether the broker is starting; read by the disk hooks.
     opening: Arc<AtomicBool>,
     syncs: Arc<Mutex<Counts>>,
     skipped_sync: Option<String>,
-    /// Whether the next outage takes the process only.
+    /// Whether the next outage is a process kill rather than a power cut.
     outage_is_kill: bool,
-    /// Others leave only so much of the disk.
+    /// Whether a fault currently limits disk space.
     disk_is_limited: bool,
     disk_stall: DiskStall,
-    /// Syncs left out so far.
+    /// Number of syncs skipped so far.
     skips: Arc<AtomicU64>,
 }
 
 struct ClientSlot {
     client: SimClient,
     link: Option<u64>,
-    /// Its application is there.
+    /// Whether the client's application has started.
     is_started: bool,
 }
 
-/// A connection. Its number is also its session's.
+/// A connection. Its id is also its session id.
 struct Link {
     client: usize,
     generation: u32,
@@ -107,7 +108,7 @@ enum Event {
 }
 
 impl Simulation {
-    /// A city with an empty disk; nothing happens until it runs.
+    /// Creates a simulation with an empty disk, without running it.
     #[must_use]
     pub fn new(
         seed: u64,
@@ -164,7 +165,7 @@ impl Simulation {
         );
         let many_consumers = u64::from(sim.plan.has_many_consumers);
         sim.counts
-            .add_many("crowds at a subscription", many_consumers);
+            .add_many("subscriptions with many consumers", many_consumers);
         sim.events
             .schedule_after(Duration::ZERO, Event::StartBroker);
         sim.schedule_admin_step();
@@ -182,16 +183,16 @@ impl Simulation {
         sim
     }
 
-    /// Lets so much time pass.
+    /// Runs for the given virtual time.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
         let until = self.events.now().instant.after(duration);
         self.run_until(until, |_| false).map(drop)
     }
 
-    /// Lets time pass until that moment, or until `enough` is true; says whether it was.
+    /// Runs until the deadline or until `is_done` holds. Returns whether it held.
     pub(crate) fn run_until(
         &mut self,
         until: Instant,
@@ -207,7 +208,7 @@ impl Simulation {
         Ok(true)
     }
 
-    /// How often what happened.
+    /// The event counts of this run.
     #[must_use]
     pub fn counts(&self) -> Counts {
         let mut counts = self.counts.clone();
@@ -215,15 +216,15 @@ impl Simulation {
         counts.add_many("messages received again", self.history.redelivered);
         counts.add_many("dead letters delivered", self.checker.dead_letters.count());
         let (ended, kept) = self.checker.unsubscribes.counts();
-        counts.add_many("subscriptions ended", ended);
-        counts.add_many("subscriptions not ended", kept);
+        counts.add_many("subscriptions deleted", ended);
+        counts.add_many("subscriptions not deleted", kept);
         let (deleted, rejected) = self.checker.deletions.counts();
         counts.add_many("topics deleted", deleted);
         counts.add_many("topics not deleted", rejected);
         let notified = self.checker.terminations.count();
-        counts.add_many("consumers told of the end", notified);
+        counts.add_many("end-of-topic notifications", notified);
         if let Some(expiry) = &self.history.expiry {
-            counts.add_many("messages expired unseen", expiry.count());
+            counts.add_many("messages expired undelivered", expiry.count());
         }
         if let Ok(syncs) = self.syncs.lock() {
             counts.merge(&syncs);
@@ -231,7 +232,7 @@ impl Simulation {
         counts
     }
 
-    /// The counts of the checkers themselves.
+    /// Numbers of confirmed messages and confirmed acks, according to the checkers.
     #[must_use]
     pub fn confirmed(&self) -> (u64, u64) {
         (
@@ -240,13 +241,14 @@ impl Simulation {
         )
     }
 
-    /// What happened.
+    /// The trace of this run.
     #[must_use]
     pub fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// Syncs of this name do nothing from now on, and say that they did; the power goes mostly soon after one.
+    /// Turns syncs with this name into no-ops that report success. Most power cuts then follow soon
+    /// after one.
     pub fn skip_syncs(&mut self, name: String) {
         self.skipped_sync = Some(name.clone());
         let skips = Arc::clone(&self.skips);
@@ -314,7 +316,7 @@ impl Simulation {
             Event::SessionWake(generation, session) if generation == self.generation => {
                 self.with_broker(|broker, now| broker.handle_timeout(session, now));
             }
-            // Of a house that has died.
+            // The event belongs to an earlier broker generation.
             _ => return Ok(()),
         }
         self.poll_outage()?;
@@ -347,7 +349,7 @@ impl Simulation {
         self.trace.log(self.events.now(), message);
     }
 
-    /// A while that differs each time, at most so long.
+    /// A random duration of at most `max`.
     fn random_delay(&mut self, max: Duration) -> Duration {
         Duration::from_nanos(self.rng.below(max.as_nanos() as u64 + 1))
     }

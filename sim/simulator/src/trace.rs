@@ -1,6 +1,5 @@
-//! What happened, line by line: the last lines for people, all of them where somebody wants them, and a sum over all.
-//! Most seeds are lived without one: writing lines takes longer than living. What led to a broken promise is told by
-//! living the seed again.
+//! The trace of a run: its last lines, a hash of all lines and an optional sink. Tracing costs more
+//! than the simulation itself, so most seeds run without it and are rerun if they fail.
 
 use foldhash::fast::FixedState;
 use hulse_model::Now;
@@ -11,20 +10,20 @@ use std::hash::{BuildHasher, Hasher};
 /// Lines kept for a report.
 const LAST_LINES: usize = 60;
 
-/// Where lines go.
+/// Receives each trace line.
 pub type LineSink = Box<dyn FnMut(&str) + Send>;
 
-/// How much is told.
+/// How much is recorded.
 pub enum TraceMode {
     /// Nothing.
     Off,
-    /// The last lines, and the sum of all.
+    /// The last lines and a hash of all lines.
     Summary,
-    /// Each line goes there, too.
+    /// Like `Summary`, and each line is also passed to the sink.
     Sink(LineSink),
 }
 
-/// What happened so far.
+/// The trace of a run.
 pub struct Trace {
     last: VecDeque<String>,
     lines: u64,
@@ -34,12 +33,12 @@ pub struct Trace {
 
 impl fmt::Debug for Trace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Transcript({} lines)", self.lines)
+        write!(f, "Trace({} lines)", self.lines)
     }
 }
 
 impl Trace {
-    /// An empty one.
+    /// Creates an empty trace.
     #[must_use]
     pub fn new(mode: TraceMode) -> Trace {
         Trace {
@@ -50,13 +49,13 @@ impl Trace {
         }
     }
 
-    /// Whether anybody wants lines.
+    /// Whether lines are recorded.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !matches!(self.mode, TraceMode::Off)
     }
 
-    /// Something happened.
+    /// Records a line.
     pub fn log(&mut self, now: Now, message: fmt::Arguments<'_>) {
         if !self.is_enabled() {
             return;
@@ -80,19 +79,19 @@ impl Trace {
         self.last.push_back(line);
     }
 
-    /// A number that depends on every line.
+    /// Hash of all lines.
     #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
+    /// Number of lines recorded.
     #[must_use]
     pub fn lines(&self) -> u64 {
         self.lines
     }
 
-    /// The last lines, one below the other.
+    /// The last lines, joined by newlines.
     #[must_use]
     pub fn tail(&self) -> String {
         let lines: Vec<&str> = self.last.iter().map(String::as_str).collect();

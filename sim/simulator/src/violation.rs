@@ -1,18 +1,18 @@
-//! What a checker says when the house broke a promise.
+//! The error that a check returns.
 
 use std::fmt;
 
-/// A broken promise.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// Which check found it.
     pub check: &'static str,
-    /// What was promised to whom, and what happened instead.
+    /// The expected and actual behaviour.
     pub text: String,
 }
 
 impl Violation {
-    /// A broken promise.
+    /// Creates a violation of the named check.
     pub fn new(check: &'static str, text: impl Into<String>) -> Violation {
         Violation {
             check,

@@ -1,4 +1,4 @@
-//! Small versions of what the program does at length.
+//! Short versions of the simulator's commands.
 
 use hulse_simulator::commands::{Outcome, Scenario, run_scenario};
 use std::sync::{Arc, Mutex};
@@ -10,12 +10,12 @@ fn assert_passed(outcome: Outcome) -> Outcome {
     outcome
 }
 
-/// Every line of a seed's transcript.
+/// The full trace of a seed.
 fn trace_of(seed: u64, shards: usize, scenario: &Scenario) -> String {
     let trace = Arc::new(Mutex::new(String::new()));
     let into = Arc::clone(&trace);
     let sink = move |line: &str| {
-        let mut trace = into.lock().expect("nobody panics with it");
+        let mut trace = into.lock().expect("lock is not poisoned");
         trace.push_str(line);
         trace.push('\n');
     };
@@ -25,7 +25,7 @@ fn trace_of(seed: u64, shards: usize, scenario: &Scenario) -> String {
         scenario,
         Some(Box::new(sink)),
     ));
-    let trace = trace.lock().expect("nobody panics with it");
+    let trace = trace.lock().expect("lock is not poisoned");
     trace.clone()
 }
 
@@ -35,12 +35,12 @@ fn invariants_hold_across_power_cuts() {
     for seed in 1..=6 {
         let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cuts(8), None));
         cuts += outcome.counts.get("power cuts");
-        in_recovery += outcome.counts.get("cuts while opening");
+        in_recovery += outcome.counts.get("cuts during startup");
         confirmed += outcome.confirmed.0;
         acks += outcome.confirmed.1;
     }
     assert_eq!(cuts, 48);
-    assert!(in_recovery > 2, "{in_recovery} cuts while opening");
+    assert!(in_recovery > 2, "{in_recovery} cuts during startup");
     assert!(confirmed > 1000, "{confirmed} messages confirmed");
     assert!(acks > 200, "{acks} acks confirmed");
 }

@@ -1,20 +1,20 @@
-//! What a store of ledgers is asked and what it answers.
+//! The requests and replies of a ledger store.
 //!
-//! A ledger is an append-only run of entries 0, 1, 2, ... written by one writer, sealed once, then
-//! immutable (BookKeeper's model). Requests are values; each gets exactly one reply, in any order
-//! across ledgers; replies to appends of one ledger come in the order of their entries. A reply of
-//! `Ok` to an append means that the entry survives a power cut.
+//! As in BookKeeper, a ledger is an append-only sequence of entries 0, 1, 2, ... with a single
+//! writer, and is immutable once sealed. Each request gets exactly one reply, in any order across
+//! ledgers. Append replies for one ledger arrive in entry order, and `Ok` means that the entry
+//! survives a power failure.
 
 use bytes::Bytes;
 
-/// Chosen by the asker, echoed in the reply, never interpreted.
+/// An opaque id chosen by the caller and echoed in the reply.
 pub type OpId = u64;
 
-/// One thing asked of the store.
+/// A request to the store.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
 pub enum LedgerRequest {
-    /// Makes a new, empty ledger with a fresh id. `custom` goes into its metadata (BookKeeper's custom metadata).
+    /// Creates an empty ledger with a new id. `custom` is BookKeeper's custom metadata.
     Create {
         op_id: OpId,
         custom: Vec<(String, Vec<u8>)>,
@@ -40,53 +40,53 @@ pub enum LedgerRequest {
         last: i64,
         bytes_max: usize,
     },
-    /// Seals a ledger of which this asker is the writer, after its last append was answered.
+    /// Seals a ledger that the caller wrote, after the reply to its last append.
     Seal {
         op_id: OpId,
         ledger: i64,
         last_entry: i64,
         length: u64,
     },
-    /// Forgets a ledger and everything in it. Fine if it is gone already.
+    /// Deletes a ledger. Succeeds if it does not exist.
     Delete { op_id: OpId, ledger: i64 },
 }
 
-/// One answer.
+/// A reply from the store.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
 pub enum LedgerReply {
-    /// To `Create`.
+    /// Reply to `Create`: the ledger id.
     Created {
         op_id: OpId,
         result: Result<i64, LedgerError>,
     },
-    /// To `Recover`: the last entry (-1: empty) and the sum of body bytes.
+    /// Reply to `Recover`: the last entry (-1 if empty) and the total body bytes.
     Recovered {
         op_id: OpId,
         ledger: i64,
         result: Result<(i64, u64), LedgerError>,
     },
-    /// To `Append`.
+    /// Reply to `Append`.
     Appended {
         ledger: i64,
         entry: i64,
         result: Result<(), LedgerError>,
     },
-    /// To `Read`: the entries from `first` on, contiguous. A damaged entry in the middle ends the
-    /// run before it; asked for first, it is the error [`LedgerError::Corrupt`].
+    /// Reply to `Read`: contiguous entries from `first`, up to the first damaged one. If `first`
+    /// itself is damaged, the result is [`LedgerError::Corrupt`].
     Read {
         op_id: OpId,
         ledger: i64,
         first: i64,
         result: Result<Vec<Entry>, LedgerError>,
     },
-    /// To `Seal`.
+    /// Reply to `Seal`.
     Sealed {
         op_id: OpId,
         ledger: i64,
         result: Result<(), LedgerError>,
     },
-    /// To `Delete`.
+    /// Reply to `Delete`.
     Deleted {
         op_id: OpId,
         ledger: i64,
@@ -97,45 +97,45 @@ pub enum LedgerReply {
 /// An entry as read back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its number.
+    /// The entry id.
     pub entry: i64,
     /// The bytes that were appended.
     pub body: Bytes,
 }
 
-/// Why a request failed. The class decides what the asker does (BookKeeper's three classes: only
-/// `NoSuchLedger` and `NoSuchEntry` are certain negatives; all else means "unknown").
+/// Why a request failed. As in BookKeeper, only `NoSuchLedger` and `NoSuchEntry` prove that data is
+/// absent; after any other error that is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerError {
-    /// Certain: no such ledger.
+    /// The ledger definitely does not exist.
     #[error("ledger {0} does not exist")]
     NoSuchLedger(i64),
-    /// Certain: the ledger ends before this entry.
+    /// The ledger definitely ends before this entry.
     #[error("entry {0}:{1} does not exist")]
     NoSuchEntry(i64, i64),
-    /// Someone recovered the ledger: this writer may not write to it any more.
+    /// The ledger was recovered, so this writer can no longer write to it.
     #[error("ledger {0} is fenced: another writer took over")]
     Fenced(i64),
     /// The stored bytes do not match their checksum. The rest of the ledger is readable.
     #[error("entry {0}:{1} is damaged on disk: {2}")]
     Corrupt(i64, i64, String),
-    /// No space for it. Reading and deleting still work.
+    /// The store is out of space. Reads and deletes still work.
     #[error("no space left for ledger data: {0}")]
     Full(String),
-    /// Asked against the rules of the seam (wrong entry number, sealed ledger).
+    /// The request violates the interface (wrong entry id, sealed ledger).
     #[error("not allowed on ledger {0}: {1}")]
     NotAllowed(i64, String),
-    /// It may or may not have happened.
-    #[error("no answer in time: {0}")]
+    /// The outcome is unknown.
+    #[error("ledger request timed out: {0}")]
     Timeout(String),
-    /// The disk or the store said no.
+    /// The disk or the store failed.
     #[error("ledger storage failed: {0}")]
     Io(String),
 }
 
-/// A store of ledgers. Replies come back through whatever the provider was built with: a queue in
-/// the real process, a turn's return value in the simulator.
+/// A ledger store. Reply delivery depends on the implementation: a queue in the broker, the return
+/// value of `step` in the simulator.
 pub trait LedgerStore {
-    /// Hands over requests, in order. Never blocks for long and never fails: trouble is a reply.
+    /// Submits requests in order. Never blocks for long; errors are reported as replies.
     fn submit(&mut self, requests: Vec<LedgerRequest>);
 }

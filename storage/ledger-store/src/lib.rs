@@ -1,7 +1,8 @@
-//! Owns: the seam for sealed-once logs (BookKeeper's ledgers): append, read, seal, delete; an adversary in memory; the suite.
-//! Never: knows what a topic is.
-//! Told: [`LedgerRequest`]s. Says: [`LedgerReply`]s.
-//! Read first: [`interface`]; then [`suite`], which says what every provider must keep, and [`memory`].
+//! The ledger store interface, modelled on BookKeeper: append, read, seal and delete. It takes
+//! [`LedgerRequest`]s, returns [`LedgerReply`]s and knows nothing about topics.
+//!
+//! Start with [`interface`]. [`suite`] holds the conformance tests for every implementation, and
+//! [`memory`] is an in-memory store with fault injection.
 
 pub mod interface;
 pub mod memory;

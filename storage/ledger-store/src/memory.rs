@@ -1,9 +1,10 @@
-//! A store in memory that keeps the seam's contract and not a hair more: an adversary for those who ask it.
+//! An in-memory ledger store that guarantees only what the interface requires, for testing its
+//! callers.
 //!
-//! With [`Faults`] it answers late, ledgers overtake each other, reads overtake appends, and calls end in
-//! `Timeout` that did happen, or did not. Appends of one ledger are never reordered. After an append that
-//! timed out the writer is broken: every later append times out too, and what was carried out of them is a
-//! prefix (BookKeeper's handle behaves so); whoever wants to know recovers the ledger.
+//! With [`Faults`], replies are delayed and reordered across ledgers, reads overtake appends, and
+//! calls end in `Timeout` whether or not they were applied. Appends to one ledger are never
+//! reordered. As with a BookKeeper handle, once an append times out all later ones do too, and a
+//! prefix of them is applied; recovering the ledger shows which.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,16 +13,16 @@ use hulse_io::Rng;
 
 use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore};
 
-/// How bad it gets.
+/// Fault injection settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// A request waits for up to this many turns.
+    /// The maximum delay of a request, in steps.
     pub delay_steps_max: u64,
-    /// So many calls in a thousand are answered with `Timeout`.
+    /// Calls per thousand that end in `Timeout`.
     pub timeouts_per_thousand: u64,
 }
 
-/// The store. Memory: all that was appended and not deleted, and all that waits.
+/// The store. Holds all undeleted entries and queued requests in memory.
 #[derive(Debug, Default)]
 pub struct MemoryLedgerStore {
     faults: Faults,
@@ -44,7 +45,7 @@ enum Lane {
 #[derive(Debug)]
 struct QueuedRequest {
     request: LedgerRequest,
-    /// Turns to wait; drawn when first seen.
+    /// The step at which the request runs; chosen when it reaches the front of its lane.
     due: Option<u64>,
 }
 
@@ -54,7 +55,7 @@ struct Ledger {
     state: State,
     /// An append timed out.
     writer_broken: bool,
-    /// One of them was not carried out, so none behind it may be.
+    /// A timed-out append was not applied, so no later one may be.
     writer_stuck: bool,
 }
 
@@ -78,22 +79,22 @@ impl MemoryLedgerStore {
         }
     }
 
-    /// From now on there is, or is no, room for entries.
+    /// Sets whether appends fail with `Full`.
     pub fn set_full(&mut self, is_full: bool) {
         self.is_full = is_full;
     }
 
-    /// From now on it gets this bad.
+    /// Replaces the fault injection settings.
     pub fn set_faults(&mut self, faults: Faults) {
         self.faults = faults;
     }
 
-    /// Whether requests wait for an answer.
+    /// Whether no request is pending.
     pub fn is_idle(&self) -> bool {
         self.lanes.is_empty()
     }
 
-    /// Lets some time pass; returns what was answered in it.
+    /// Advances one step and returns its replies.
     pub fn step(&mut self, rng: &mut dyn Rng) -> Vec<LedgerReply> {
         self.steps += 1;
         let mut replies = Vec::new();
@@ -127,8 +128,8 @@ impl MemoryLedgerStore {
         replies
     }
 
-    /// The asker's process died and another one starts: what waits is carried out or not, a prefix in each
-    /// lane, and never answered; open ledgers have no writer any more.
+    /// Simulates a restart of the caller. A random prefix of each lane is applied without replies,
+    /// and open ledgers lose their writer.
     pub fn restart(&mut self, rng: &mut dyn Rng) {
         for (_, waiting) in std::mem::take(&mut self.lanes) {
             let keep = rng.below(waiting.len() as u64 + 1) as usize;
@@ -160,7 +161,7 @@ impl MemoryLedgerStore {
 
     fn time_out(&mut self, request: LedgerRequest, rng: &mut dyn Rng) -> LedgerReply {
         let is_applied = rng.chance(1, 2);
-        let text = || LedgerError::Timeout("the answer was lost on the way".into());
+        let text = || LedgerError::Timeout("injected fault: the reply was lost".into());
         if let LedgerRequest::Append { ledger, .. } = request
             && let Some(found) = self.ledgers.get_mut(&ledger)
             && found.state == State::Open
@@ -260,11 +261,11 @@ impl MemoryLedgerStore {
         }
         let next = found.last() + 1;
         if entry != next {
-            let text = format!("entry {entry} was sent where {next} comes next");
+            let text = format!("got entry {entry}, expected {next}");
             return Err(LedgerError::NotAllowed(ledger, text));
         }
         if is_full {
-            return Err(LedgerError::Full("made to be full".into()));
+            return Err(LedgerError::Full("injected fault".into()));
         }
         found.entries.push(body);
         Ok(())
@@ -280,7 +281,7 @@ impl MemoryLedgerStore {
         if first < 0 || last < first {
             return Err(LedgerError::NotAllowed(
                 ledger,
-                format!("there are no entries {first} to {last}"),
+                format!("invalid entry range {first} to {last}"),
             ));
         }
         let found = self.find(ledger)?;
@@ -349,7 +350,6 @@ impl LedgerStore for MemoryLedgerStore {
     }
 }
 
-/// The reply that says no.
 fn error_reply(request: LedgerRequest, error: LedgerError) -> LedgerReply {
     match request {
         LedgerRequest::Create { op_id, .. } => LedgerReply::Created {

@@ -4,7 +4,7 @@ use hulse_io::Rng;
 use crate::suite::{self, StoreUnderTest};
 use crate::{Faults, LedgerError, LedgerReply, LedgerRequest, LedgerStore, MemoryLedgerStore};
 
-/// xorshift: enough for tests, and this crate needs nobody else's.
+/// Good enough for tests, and avoids a dependency.
 struct XorShift(u64);
 
 impl Rng for XorShift {

@@ -1,4 +1,4 @@
-//! What every provider of the seam must keep. Each check gets a new store and panics where the store fails it.
+//! Conformance tests for ledger stores. Each check gets a new store and panics on a violation.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,18 @@ mod fault_injection;
 
 use client::Client;
 
-/// A store and the world it lives in.
+/// A store and its environment.
 pub trait StoreUnderTest {
-    /// Hands over requests, in order.
+    /// Submits requests in order.
     fn submit(&mut self, requests: Vec<LedgerRequest>);
-    /// Lets the store work for a moment; returns what it answered. Called again and again.
+    /// Lets the store make progress and returns its replies. Called repeatedly.
     fn step(&mut self) -> Vec<LedgerReply>;
-    /// The asker's process ends without a word, and a new one starts on the same store. What was not
-    /// answered by then never is.
+    /// Crashes the calling process and starts a new one on the same store. Pending requests never
+    /// get a reply.
     fn restart(&mut self);
 }
 
-/// Runs every check on stores without trouble.
+/// Runs every check on stores without injected errors.
 pub fn run(mut make: impl FnMut() -> Box<dyn StoreUnderTest>) {
     for (name, check) in contract::CHECKS {
         println!("ledger-store suite: {name}");
@@ -32,21 +32,21 @@ pub fn run(mut make: impl FnMut() -> Box<dyn StoreUnderTest>) {
     }
 }
 
-/// Runs random work on stores that may answer late, out of order or with `Timeout`, and restarts them: no
-/// confirmed entry is ever missing, order is kept, each request has one reply at most (one exactly without a
-/// restart). `make` is called once for each seed.
+/// Runs a random workload with restarts on stores that may delay, reorder or time out. Checks that
+/// no confirmed entry is lost, order is kept, and each request gets at most one reply (exactly one
+/// without a restart). `make` is called once per seed.
 pub fn run_with_faults(
     seeds: u64,
     mut make: impl FnMut(u64) -> Box<dyn StoreUnderTest>,
     rng: impl Fn(u64) -> Box<dyn Rng>,
 ) {
     for seed in 0..seeds {
-        println!("ledger-store suite: rough, seed {seed}");
+        println!("ledger-store suite: fault injection, seed {seed}");
         fault_injection::run(&mut Client::new(make(seed)), &mut *rng(seed));
     }
 }
 
-/// A body that tells where it belongs.
+/// A body that identifies its ledger and entry.
 fn body(ledger: i64, entry: i64) -> Bytes {
     let text = format!("body of {ledger}:{entry} ");
     Bytes::from(text.repeat(1 + entry.rem_euclid(40) as usize * 7 % 40))
@@ -67,7 +67,7 @@ fn entries(ledger: i64, numbers: impl Iterator<Item = i64>) -> Vec<Entry> {
     numbers.map(entry).collect()
 }
 
-/// Every ticket once.
+/// Allocates operation ids and checks that each gets only one reply.
 #[derive(Debug, Default)]
 struct OpIds {
     last: OpId,
@@ -84,7 +84,7 @@ impl OpIds {
     fn complete(&mut self, op_id: OpId) {
         assert!(
             self.pending.remove(&op_id),
-            "ticket {op_id} was answered twice or never asked"
+            "duplicate or unexpected reply for operation {op_id}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Clusters: what is known of this one and of others. Nothing is replicated yet; the records are kept for tools.
+//! Cluster metadata. Replication is not implemented; the records are stored for tools.
 
 use crate::paths::{CLUSTERS, cluster as path_of, cluster_policies, is_valid_name};
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
@@ -16,7 +16,7 @@ pub(crate) fn get(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
     }
 }
 
-/// With what Pulsar shows of a cluster of which it was not set.
+/// Adds the defaults that Pulsar returns for unset fields.
 fn with_defaults(data: Value) -> Value {
     let mut merged = json!({
         "brokerClientTlsEnabled": false,
@@ -54,14 +54,14 @@ pub(crate) fn put(
     }
 }
 
-/// Whether the cluster's topics are in another one, and where.
+/// Whether the cluster has migrated, and where to.
 pub(crate) fn migration(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
     if node_of(view, cluster)?.is_some()
         && let Some((policies, _)) = view.json(&cluster_policies(cluster))?
     {
         return respond(policies);
     }
-    // Pulsar says the same where only nothing was set.
+    // Pulsar returns the same error for an existing cluster without policies.
     reject(ResourceErrorKind::NotFound, "Cluster does not exist")
 }
 

@@ -1,4 +1,4 @@
-//! Which policies of a namespace, or of one topic, topics live by, read from their stored form.
+//! Parses stored namespace and topic policies into the policies that topics enforce.
 
 use crate::{paths, topic_policies};
 use hulse_entry_filter::Filter;
@@ -10,15 +10,15 @@ use hulse_model::{NamespaceName, TopicName};
 use serde_json::Value;
 use std::time::Duration;
 
-/// Below it lie the policies of all tenants and namespaces.
+/// The path prefix of tenant and namespace policies.
 pub const POLICIES_PREFIX: &str = "/admin/policies/";
 
-/// Below it lie the policies of single topics.
+/// The path prefix of topic-level policies.
 pub const TOPIC_POLICIES_PREFIX: &str = "/hulse/topic-policies/";
 
 const MIB: u64 = 1024 * 1024;
 
-/// Fields of the stored policies that something acts on, or that say nothing more than what is so anyway.
+/// Stored policy fields that are enforced or purely descriptive.
 const ENFORCED: [&str; 27] = [
     "autoSubscriptionCreationOverride",
     "autoTopicCreationOverride",
@@ -61,7 +61,7 @@ pub fn namespace_of(path: &str) -> Option<NamespaceName> {
     NamespaceName::parse(path.strip_prefix(POLICIES_PREFIX)?).ok()
 }
 
-/// Where the policies of a cluster as a whole lie.
+/// The path of a cluster's policies.
 #[must_use]
 pub fn cluster_policies_path(cluster: &str) -> String {
     paths::cluster_policies(cluster)
@@ -73,8 +73,8 @@ pub fn topic_of(path: &str) -> Option<TopicName> {
     paths::topic_of(path.strip_prefix(TOPIC_POLICIES_PREFIX)?)
 }
 
-/// What topics live by: the policies of their namespace, and of this cluster as a whole (empty: none). What is not as
-/// Pulsar writes it counts as not said: another program may have written it.
+/// Parses a namespace's policies together with this cluster's (empty if it has none). A value that
+/// is not in Pulsar's format counts as unset, since another program may have written it.
 #[must_use]
 pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Policies {
     let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
@@ -85,7 +85,7 @@ pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Polici
     }
 }
 
-/// What one topic lives by: what it says for this cluster alone goes before what it says for all.
+/// Parses topic-level policies. Local ones take precedence over global ones.
 #[must_use]
 pub fn policies_of_topic(stored: &[u8], cluster: &str) -> Policies {
     let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
@@ -118,7 +118,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             let (messages, bytes) = ("publishThrottlingRateInMsg", "publishThrottlingRateInByte");
             rate(value, messages, Some(bytes), 1)
         }),
-        // The second is an older name, read where the first says nothing.
+        // `clusterDispatchRate` is the older name, used as a fallback.
         dispatch_rate: for_cluster("topicDispatchRate")
             .or_else(|| for_cluster("clusterDispatchRate"))
             .and_then(dispatch_rate),
@@ -154,7 +154,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
     }
 }
 
-/// Only the cluster knows where; whether, it or the namespace.
+/// The URL comes from the cluster; either the cluster or the namespace can set `migrated`.
 fn migrated_to(namespace: &Value, cluster: &Value) -> Option<ClusterUrl> {
     let is_migrated = |of: &Value| of.get("migrated").and_then(Value::as_bool) == Some(true);
     let value = cluster.get("migratedClusterUrl")?;
@@ -178,12 +178,12 @@ fn auto_topics(value: &Value) -> Option<AutoTopics> {
     })
 }
 
-/// Below 0 nothing is said; 0 says that there is no limit.
+/// A negative value means unset; 0 means unlimited.
 fn limit<T: TryFrom<i64>>(stored: &Value, field: &str) -> Option<T> {
     T::try_from(stored.get(field)?.as_i64().filter(|limit| *limit >= 0)?).ok()
 }
 
-/// None named, or none that is known: all may subscribe.
+/// `None`, which allows all types, if no known type is listed.
 fn subscription_types(stored: &Value) -> Option<Vec<SubscriptionType>> {
     let named = stored.get("subscription_types_enabled")?.as_array()?;
     let known = named
@@ -200,7 +200,8 @@ fn rates_of_subscriptions(stored: &Value) -> Vec<(String, Rate)> {
         .collect()
 }
 
-/// A rate beyond what is published is not built: held to it alone, consumers would fall behind.
+/// Whether a rate is relative to the publish rate. Such rates are not implemented: enforced as
+/// absolute, they would make consumers fall behind.
 #[must_use]
 pub fn is_relative(rate: &Value) -> bool {
     rate.get("relativeToPublishRate") == Some(&Value::Bool(true))
@@ -217,7 +218,7 @@ fn dispatch_rate(value: &Value) -> Option<Rate> {
     rate(value, messages, Some(bytes), 1)
 }
 
-/// Pulsar takes a rate without any limit as not said.
+/// Pulsar treats a rate without any limit as unset.
 fn rate(value: &Value, messages: &str, bytes: Option<&str>, seconds: u64) -> Option<Rate> {
     let number = |field: &str| value.get(field).and_then(Value::as_u64).unwrap_or(0);
     let period = match number("ratePeriodInSecond") {
@@ -246,7 +247,7 @@ fn delayed_delivery(value: &Value) -> Option<DelayedDelivery> {
     })
 }
 
-/// -1 is for ever, or any size.
+/// -1 means unlimited time or size.
 fn retention(value: &Value) -> Option<Retention> {
     let number = |field: &str| value.get(field).and_then(Value::as_i64);
     let minutes = number("retentionTimeInMinutes")?;

@@ -1,4 +1,4 @@
-//! Stored policies as Pulsar 4.0.8 writes them, and what topics are told of them.
+//! Parses policies as Pulsar 4.0.8 stores them.
 
 use crate::enforced::{is_enforced, namespace_of, policies};
 use hulse_entry_filter::Filter;

@@ -1,5 +1,6 @@
-//! Topics that are being deleted or get more partitions, both of which take more than one change. Each has a note here from
-//! before the first until after the last, so that what was interrupted is found at the next start without a look at all topics.
+//! Intent records for topic deletions and partition increases, which take several writes. An intent
+//! exists from before the first write until after the last, so startup finds interrupted operations
+//! without scanning all topics.
 
 use crate::paths;
 use crate::topics;
@@ -9,8 +10,8 @@ use hulse_model::TopicName;
 use hulse_model::name::url_decode;
 use serde_json::{Value, json};
 
-/// What is noted, with what is known of each: `[{"topic": name, "isMarked": …, "partitions": …}]`. Both are null for a topic
-/// that is not partitioned: its log knows whether it is being deleted.
+/// Lists the intents as `[{"topic": name, "isMarked": …, "partitions": …}]`. Both values are null
+/// for a non-partitioned topic, whose log records the deletion.
 pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
     let mut found = Vec::new();
     for leaf in view.children(paths::DELETIONS)? {
@@ -28,7 +29,7 @@ pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
     respond(found)
 }
 
-/// How many partitions a topic was to get; 0: nobody was interrupted who wanted that.
+/// The target count of an unfinished partition increase, or 0 if there is none.
 pub(crate) fn target_partitions(view: &mut View, topic: &TopicName) -> Result<u32, Halt> {
     let intent = view.node(&paths::deletion(topic))?;
     let intent = intent.and_then(|(value, _)| serde_json::from_slice::<Value>(&value).ok());
@@ -38,7 +39,7 @@ pub(crate) fn target_partitions(view: &mut View, topic: &TopicName) -> Result<u3
         .unwrap_or_default())
 }
 
-/// The note that a topic is to have so many partitions.
+/// The write that records a topic's target partition count.
 pub(crate) fn record_partitions(
     view: &mut View,
     topic: &TopicName,
@@ -52,7 +53,7 @@ pub(crate) fn record_partitions(
     })
 }
 
-/// Whether it was not noted yet.
+/// Responds with whether the intent is new.
 pub(crate) fn record_deletion(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let path = paths::deletion(topic);
     let is_new = view.node(&path)?.is_none();

@@ -1,11 +1,15 @@
-//! Owns: what is above single topics: clusters, tenants, namespaces and their policies, partitioned topics, lists of topics.
-//! Never: opens a topic; knows who asks (a page or a command) or how the metadata store is reached.
-//! Told: a [`ResourceRequest`], then replies of the metadata store. Says: requests to the store, then an answer or a [`ResourceError`].
-//! Read first: [`operation`], then [`view`] (how decisions read), then the files of the questions; [`enforced`] is what topics
-//! are told of a namespace's policies.
+//! Metadata resources, like Pulsar's `PulsarResources`: clusters, tenants, namespaces, policies,
+//! partitioned topics and topic lists.
 //!
-//! Paths and values are Pulsar's (BROKER.md B2, B3, B19), so that other tools may read and write the same nodes. Every
-//! change is a compare-and-set; one that comes too late is decided again on what is there now.
+//! A [`ResourceRequest`] becomes a series of metadata store requests and ends in a response or a
+//! [`ResourceError`]. This crate does no I/O, never opens a topic, and serves the REST API and the
+//! binary protocol alike.
+//!
+//! Start with [`operation`], then [`view`] (how handlers read), then the module of each resource.
+//! [`enforced`] parses the policies that topics enforce.
+//!
+//! Paths and values are Pulsar's, so other tools can read and write the same nodes. Every change is
+//! a compare-and-set; on a conflict the request is evaluated again with fresh reads.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -51,31 +55,31 @@ mod watchers_tests;
 use hulse_model::{NamespaceName, TopicName};
 use serde_json::{Map, Value};
 
-/// What is asked.
+/// A request to read or change a resource.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each variant's text explains its fields")]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
 pub enum ResourceRequest {
     /// The names of all clusters.
     Clusters,
-    /// What is known of a cluster.
+    /// A cluster's `ClusterData`.
     Cluster { cluster: String },
-    /// Makes a cluster known, or changes what is known of it.
+    /// Creates or updates a cluster.
     PutCluster {
         cluster: String,
         data: Value,
         must_be_new: bool,
     },
-    /// Whether a cluster's topics are in another one, and where (`ClusterPolicies`).
+    /// Whether a cluster has migrated, and where to (`ClusterPolicies`).
     Migration { cluster: String },
-    /// Sets that.
+    /// Sets a cluster's migration state.
     SetMigration { cluster: String, policies: Value },
-    /// Forgets a cluster.
+    /// Deletes a cluster.
     DeleteCluster { cluster: String },
     /// The names of all tenants.
     Tenants,
     /// A tenant's TenantInfo.
     Tenant { tenant: String },
-    /// Makes a tenant, or changes it.
+    /// Creates or updates a tenant.
     PutTenant {
         tenant: String,
         info: Value,
@@ -85,9 +89,9 @@ pub enum ResourceRequest {
     DeleteTenant { tenant: String },
     /// The namespaces of a tenant, `tenant/namespace`.
     Namespaces { tenant: String },
-    /// The policies of a namespace, whole.
+    /// All policies of a namespace.
     Policies { namespace: NamespaceName },
-    /// Makes a namespace with these policies (none: the defaults).
+    /// Creates a namespace with these policies, or the defaults if `None`.
     CreateNamespace {
         namespace: NamespaceName,
         policies: Option<Value>,
@@ -107,39 +111,41 @@ pub enum ResourceRequest {
         field: &'static str,
         value: Value,
     },
-    /// Sets some entries of fields of a namespace's policies that are maps (null: removes one). The others stay.
+    /// Sets entries of map-valued namespace policies; null removes an entry. Other entries are
+    /// unchanged.
     SetPolicyEntries {
         namespace: NamespaceName,
         fields: Vec<&'static str>,
         entries: Map<String, Value>,
     },
-    /// The policies of a topic itself, in the form of a namespace's: `{"local": {…}, "global": {…}}`; null: it has none.
+    /// Topic-level policies in the namespace format, `{"local": {…}, "global": {…}}`, or null if
+    /// there are none.
     TopicPolicies { topic: TopicName },
     /// Sets one policy of a topic (null: removes it), or one entry of a policy that is a map.
     SetTopicPolicy {
         topic: TopicName,
-        /// For all clusters that have the topic; what is said for this one alone goes before it.
+        /// Applies to all clusters of the topic. Local policies take precedence.
         is_global: bool,
         field: &'static str,
         key: Option<String>,
         value: Value,
     },
-    /// Forgets everything that a topic itself says.
+    /// Deletes all topic-level policies.
     DeleteTopicPolicies { topic: TopicName },
-    /// Who may do what in a namespace or with one of its topics: actions by role.
+    /// The permitted actions by role, for a namespace or one of its topics.
     Permissions {
         namespace: NamespaceName,
         topic: Option<String>,
     },
-    /// Sets what a role may do in a namespace or with one of its topics (null: nothing more).
+    /// Sets a role's actions on a namespace or one of its topics; null revokes them.
     SetPermission {
         namespace: NamespaceName,
         topic: Option<String>,
         role: String,
         actions: Value,
     },
-    /// The topics of a namespace: every partition of the partitioned ones, and the others; without system topics
-    /// unless asked for. A namespace that is not there has none, or is refused.
+    /// The partitions and non-partitioned topics of a namespace, with system topics only on
+    /// request. A missing namespace is an error if `must_exist`, and empty otherwise.
     Topics {
         namespace: NamespaceName,
         with_system_topics: bool,
@@ -150,53 +156,55 @@ pub enum ResourceRequest {
         namespace: NamespaceName,
         persistent: bool,
     },
-    /// Makes a topic without partitions.
+    /// Creates a non-partitioned topic.
     CreateTopic { topic: TopicName },
-    /// Makes a partitioned topic with all its partitions.
+    /// Creates a partitioned topic and all its partitions.
     CreatePartitioned {
         topic: TopicName,
         partitions: u32,
         limit: u32,
         properties: Value,
     },
-    /// Makes a partitioned topic with all its partitions because somebody uses it. Answer: how many it has; if somebody
-    /// has made it otherwise meanwhile, as that is (0: without partitions).
+    /// Auto-creates a partitioned topic and all its partitions. Returns the partition count, which
+    /// is that of the existing topic if one was created meanwhile (0 if non-partitioned).
     AutoCreatePartitioned {
         topic: TopicName,
         partitions: u32,
         limit: u32,
     },
-    /// The properties of a partitioned topic, by name; null: it was never given any.
+    /// The properties of a partitioned topic, or null if none were ever set.
     PartitionedProperties { topic: TopicName },
-    /// Keeps properties of a partitioned topic, and forgets some (`None`).
+    /// Sets properties of a partitioned topic; `None` removes one.
     ChangePartitionedProperties {
         topic: TopicName,
         changes: Vec<(String, Option<String>)>,
     },
-    /// Whether a topic may be deleted as one without partitions; no change.
+    /// Checks that a topic can be deleted as non-partitioned. Changes nothing.
     CheckNonPartitioned { topic: TopicName },
-    /// Marks a partitioned topic as being deleted, so that no partition is made again; or takes the mark away. Answer:
-    /// `{"partitions": their number, "wasMarked": whether it was marked before}`.
+    /// Sets or clears a partitioned topic's `deleted` flag, which prevents its partitions from
+    /// being recreated. Returns `{"partitions": count, "wasMarked": previous flag}`.
     MarkPartitionedDeleted { topic: TopicName, deleted: bool },
-    /// Forgets a partitioned topic that is marked; its partitions are deleted already.
+    /// Deletes the metadata of a marked partitioned topic whose partitions are already deleted.
     DeletePartitioned { topic: TopicName },
-    /// Whether a topic is kept in the store, with partitions or without.
+    /// Whether a topic exists in the store, partitioned or not.
     TopicExists { topic: TopicName },
-    /// The topics that are noted as being deleted or growing: `[{"topic": name, "isMarked": …, "partitions": …}]`. `isMarked`:
-    /// whether the record of a partitioned topic says that it is being deleted; `partitions`: how many it has, or was to get.
-    /// Both null for other topics, whose logs know it.
+    /// The topics with an unfinished deletion or partition increase: `[{"topic": name, "isMarked":
+    /// …, "partitions": …}]`. `isMarked` is the partitioned topic's `deleted` flag and `partitions`
+    /// its current or target count. Both are null for a non-partitioned topic, whose log records
+    /// the deletion.
     Intents,
-    /// Notes that a topic is about to be deleted. Answer: whether it was not noted yet; if it was, something that
-    /// was interrupted is still to be finished.
+    /// Records that a topic is about to be deleted. Returns `false` if an intent already exists: an
+    /// interrupted operation then still has to be finished.
     RecordIntent { topic: TopicName },
-    /// That is over, or never began.
+    /// Removes the intent of an operation that finished or never started.
     ClearIntent { topic: TopicName },
-    /// Makes the partitions that a partitioned topic is to get, and notes how many that is. Nobody uses them until they count.
+    /// Creates a topic's new partitions and records the target count. They stay unused until
+    /// `UpdatePartitions`.
     PreparePartitions {
         topic: TopicName,
         partitions: u32,
         limit: u32,
     },
-    /// From now on a partitioned topic has so many partitions.
+    /// Sets the partition count of a partitioned topic.
     UpdatePartitions { topic: TopicName, partitions: u32 },
 }

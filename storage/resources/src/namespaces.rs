@@ -1,4 +1,4 @@
-//! Namespaces: their making and their end.
+//! Lists, creates and deletes namespaces.
 
 use crate::paths::{self, partitioned_of};
 use crate::policies;
@@ -9,7 +9,8 @@ use hulse_metadata_store::Condition;
 use hulse_model::{Domain, NamespaceName};
 use serde_json::{Value, json};
 
-/// More bundles than any cluster has brokers to share them. Pulsar allows a million, whose names alone take 13 MB.
+/// More bundles than any cluster has brokers. Pulsar allows a million, whose boundaries alone take
+/// 13 MB.
 const BUNDLES_MAX: u32 = 10_000;
 
 pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
@@ -77,7 +78,7 @@ pub(crate) fn create(
     change(vec![Write::new(path, stored)])
 }
 
-/// Refuses clusters that the tenant may not use.
+/// Rejects clusters that the tenant may not use.
 fn check_clusters(policies: &Value, name: &str, tenant: &Value) -> Result<(), Halt> {
     let names = |of: &Value, field: &str| {
         let names = of.get(field).and_then(Value::as_array);
@@ -102,7 +103,7 @@ fn is_empty(list: Option<&Value>) -> bool {
     list.and_then(Value::as_array).is_none_or(Vec::is_empty)
 }
 
-/// The hash space in equal parts (BROKER.md B4).
+/// Splits the hash space into equal bundles.
 fn split_bundles(count: u32) -> Value {
     let width = (1u64 << 32) / u64::from(count.max(1));
     let mut boundaries: Vec<String> = (0..u64::from(count.max(1)))
@@ -121,7 +122,7 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
         );
     };
     let mut writes = vec![Write::delete(path, version)];
-    // Topics that are not stored may have left theirs.
+    // Non-persistent topics may have left topic policies.
     writes.extend(topic_policies::delete_all(view, namespace)?);
     let local = paths::local_policies(namespace);
     if let Some((_, version)) = view.node(&local)? {
@@ -137,7 +138,7 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
                 "Cannot delete non empty namespace",
             );
         }
-        // A client may make a topic at any moment.
+        // A client may create a topic concurrently.
         only_if.push(Condition::NothingBelow(parent));
     }
     for write in &mut writes {
@@ -146,7 +147,7 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
     change(writes)
 }
 
-/// Refuses to go on in a namespace that is not there.
+/// Fails with `text` if the namespace does not exist.
 pub(crate) fn check_exists(
     view: &mut View,
     namespace: &NamespaceName,

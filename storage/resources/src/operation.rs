@@ -1,4 +1,4 @@
-//! One question on its way through the store to its answer.
+//! Runs one resource request against the metadata store.
 
 use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write};
 use crate::{
@@ -8,33 +8,33 @@ use crate::{
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 use serde_json::Value;
 
-/// How often a decision is made anew because somebody else changed what it stands on. Of those who change the same thing one
-/// wins each time, so this is more than a broker has errands under way at once.
+/// Maximum evaluations of a request that keeps conflicting. One competing writer wins each round,
+/// so this exceeds the number of operations that a broker runs concurrently.
 const TRIES_MAX: u32 = 200;
 
-/// A question under way.
+/// A resource request in progress.
 #[derive(Debug)]
 pub struct ResourceOp {
     request: ResourceRequest,
     view: View,
     tries: u32,
-    /// Changes that were asked for, and the answer if they are made.
+    /// The writes in flight, and the response if they succeed.
     pending_writes: Option<(Vec<Write>, Value)>,
-    /// Some were made of a decision that came too late, and are being taken back.
+    /// The partial writes of a conflicting attempt are being undone.
     rolling_back: bool,
 }
 
 /// What to do next.
 #[derive(Debug, PartialEq)]
 pub enum Step {
-    /// Ask the store all of these, then call [`ResourceOp::advance`] with the replies, in order.
+    /// Send these to the store, then call [`ResourceOp::advance`] with the replies, in order.
     Send(Vec<MetadataRequest>),
-    /// The answer: JSON, null where nothing is to be said.
+    /// The result as JSON; null if there is nothing to return.
     Done(Result<Value, ResourceError>),
 }
 
 impl ResourceOp {
-    /// A question; begin with `go_on(Vec::new())`.
+    /// Creates the operation. Start it with `advance(Vec::new())`.
     #[must_use]
     pub fn new(request: ResourceRequest) -> ResourceOp {
         ResourceOp {
@@ -46,7 +46,7 @@ impl ResourceOp {
         }
     }
 
-    /// Takes the replies to what was asked last.
+    /// Handles the replies to the previous step and returns the next.
     pub fn advance(&mut self, replies: Vec<MetadataReply>) -> Step {
         if let Some((writes, response)) = self.pending_writes.take() {
             return self.on_written(&writes, response, replies);
@@ -71,7 +71,8 @@ impl ResourceOp {
             MetadataReply::Children { path, result, .. } => {
                 self.view.insert_children(path, result?);
             }
-            // Nothing else is asked for while reading; news of keys that change are decided by the writes.
+            // Reads get no other replies. Change notifications are ignored, because the writes
+            // detect conflicts.
             _ => {}
         }
         Ok(())
@@ -108,7 +109,7 @@ impl ResourceOp {
                 Ok(()) if write.may_exist => created.push(Write::delete(write.path.clone(), 0)),
                 Ok(()) => {}
                 Err(MetadataError::BadVersion(..)) => conflict |= !write.may_exist,
-                // Somebody made something below it meanwhile.
+                // A child node was created concurrently.
                 Err(MetadataError::NotEmpty(_)) => conflict = true,
                 Err(error) => return failed(&error),
             }
@@ -118,14 +119,14 @@ impl ResourceOp {
         }
         self.tries += 1;
         if self.tries >= TRIES_MAX {
-            let text = "others change the same again and again; try again later";
+            let text = "too many concurrent modifications; try again later";
             return Step::Done(Err(ResourceError::new(ResourceErrorKind::Storage, text)));
         }
         self.view.clear();
         if created.is_empty() {
             return self.evaluate();
         }
-        // Partitions of a topic that somebody else has made with fewer.
+        // Remove our partitions: another writer may have created the topic with fewer.
         self.rolling_back = true;
         Step::Send(created.iter().map(|write| write.request(0)).collect())
     }

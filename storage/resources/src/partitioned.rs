@@ -14,7 +14,7 @@ pub(crate) fn properties(view: &mut View, topic: &TopicName) -> Result<Outcome, 
     respond(found.record.get(FIELD).cloned().unwrap_or(Value::Null))
 }
 
-/// Keeps some, and forgets others (`None`).
+/// Sets properties; `None` removes one.
 pub(crate) fn change_properties(
     view: &mut View,
     topic: &TopicName,

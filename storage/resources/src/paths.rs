@@ -1,4 +1,4 @@
-//! Where things lie (BROKER.md B2).
+//! Metadata store paths.
 
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName};
@@ -6,14 +6,14 @@ use hulse_model::{Domain, NamespaceName, TopicName};
 pub(crate) const CLUSTERS: &str = "/admin/clusters";
 pub(crate) const POLICIES: &str = "/admin/policies";
 
-/// Notes of deletions under way; Pulsar has nothing there.
+/// Intents of unfinished deletions and partition increases. Hulse only.
 pub(crate) const DELETIONS: &str = "/hulse/deletions";
 
 pub(crate) fn deletion(topic: &TopicName) -> String {
     format!("{DELETIONS}/{}", url_encode(topic.as_str()))
 }
 
-/// Policies of single topics. Pulsar keeps them as messages, in a topic of each namespace.
+/// Topic-level policies. Pulsar stores them as messages in a system topic of each namespace.
 pub(crate) const TOPIC_POLICIES: &str = "/hulse/topic-policies";
 
 pub(crate) fn topic_policies(topic: &TopicName) -> String {
@@ -29,7 +29,7 @@ pub(crate) fn cluster(name: &str) -> String {
     format!("{CLUSTERS}/{name}")
 }
 
-/// What Pulsar keeps of a cluster beside its record.
+/// The path of Pulsar's `ClusterPolicies`.
 pub(crate) fn cluster_policies(name: &str) -> String {
     format!("{}/policies", cluster(name))
 }
@@ -42,7 +42,7 @@ pub(crate) fn policies(namespace: &NamespaceName) -> String {
     format!("{POLICIES}/{namespace}")
 }
 
-/// What a broker of Pulsar writes about a namespace beside its policies.
+/// The path of Pulsar's `LocalPolicies`.
 pub(crate) fn local_policies(namespace: &NamespaceName) -> String {
     format!("/admin/local-policies/{namespace}")
 }
@@ -65,18 +65,18 @@ pub(crate) fn logs_of(namespace: &NamespaceName) -> String {
     )
 }
 
-/// The log of a persistent topic: that it is there is what makes the topic exist.
+/// The managed ledger node of a persistent topic. The topic exists if this node does.
 pub(crate) fn log(topic: &TopicName) -> String {
     format!("/managed-ledgers/{}", topic.persistence_name())
 }
 
-/// The topic whose log a path is; `None` for all other paths, those of cursors too.
+/// The topic of a managed ledger path; `None` for any other path, including a cursor's.
 pub(crate) fn topic_of_log(path: &str) -> Option<TopicName> {
     let topic = topic_of(path.strip_prefix("/managed-ledgers/")?);
     topic.filter(|topic| topic.domain() == Domain::Persistent)
 }
 
-/// The topic that a path names at its end, as `tenant/namespace/domain/local`.
+/// Parses the path suffix `tenant/namespace/domain/local`.
 pub(crate) fn topic_of(names: &str) -> Option<TopicName> {
     let mut parts = names.split('/');
     let namespace = NamespaceName::new(parts.next()?, parts.next()?).ok()?;
@@ -88,7 +88,7 @@ pub(crate) fn topic_of(names: &str) -> Option<TopicName> {
     TopicName::parse(&format!("{domain}://{namespace}/{local}")).ok()
 }
 
-/// Whether Pulsar's grammar allows it as the name of a tenant, namespace or cluster.
+/// Whether Pulsar allows this as the name of a tenant, namespace or cluster.
 pub(crate) fn is_valid_name(name: &str) -> bool {
     NamespaceName::new(name, "x").is_ok()
 }

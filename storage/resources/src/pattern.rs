@@ -1,29 +1,31 @@
-//! Which topics a pattern subscription means.
+//! Topic name matching for pattern subscriptions.
 
 use hulse_model::TopicName;
 use regex::{Regex, RegexBuilder};
 use std::sync::Arc;
 
-/// The program of one pattern, bytes: ordinary ones need a quarter of it. With all that is made from the program a pattern
-/// takes two or three times as much. Matching takes time in proportion to the name, whatever the pattern is.
+/// Size limit of a compiled pattern; typical ones need a quarter of it. With derived structures a
+/// pattern takes two to three times as much. Matching is linear in the length of the name for any
+/// pattern.
 const PATTERN_BYTES_MAX: usize = 16 * 1024;
 
-/// What matching may remember of a pattern for each thread, bytes.
+/// Size limit of a pattern's DFA cache, per thread.
 const DFA_BYTES_MAX: usize = 16 * 1024;
 
 /// A pattern over names of topics without their domain, as in `public/default/orders-.*`; it must match the whole name.
 #[derive(Clone, Debug)]
 pub struct TopicPattern {
-    /// `None`: whatever the name.
+    /// `None` matches every name.
     regex: Option<Arc<Regex>>,
 }
 
 impl TopicPattern {
-    /// Reads a pattern; a domain in front of it is left out.
+    /// Parses a pattern, ignoring a leading domain.
     ///
     /// # Errors
-    /// It is no regular expression of the kind that RE2 and this broker know (no look-around, no back-references), or it
-    /// takes too much memory.
+    ///
+    /// The pattern is not an RE2-style regular expression (no look-around or back-references), or
+    /// it exceeds the size limit.
     pub fn parse(pattern: &str) -> Result<TopicPattern, regex::Error> {
         let without_domain = pattern
             .split_once("://")
@@ -36,18 +38,18 @@ impl TopicPattern {
         Ok(TopicPattern { regex })
     }
 
-    /// Equal patterns have the same.
+    /// The regex source, which is the same for equal patterns.
     pub(crate) fn text(&self) -> &str {
         self.regex.as_ref().map_or("", |regex| regex.as_str())
     }
 
-    /// The pattern of all topics.
+    /// The pattern that matches all topics.
     #[must_use]
     pub fn any() -> TopicPattern {
         TopicPattern { regex: None }
     }
 
-    /// Whether it means this topic: a partition is meant where its partitioned topic is.
+    /// Whether the topic matches. A partition matches if its partitioned topic does.
     #[must_use]
     pub fn matches(&self, topic: &TopicName) -> bool {
         #[cfg(test)]
@@ -59,7 +61,8 @@ impl TopicPattern {
     }
 }
 
-/// Digits and letters are those of ASCII, as RE2 and Java have it. All of Unicode's would take fifty times as much memory.
+/// Restricts `\d` and `\w` to ASCII, as in RE2 and Java. The Unicode classes would take fifty times
+/// the memory.
 fn with_ascii_classes(pattern: &str) -> String {
     let mut rewritten = String::with_capacity(pattern.len());
     let mut rest = pattern.chars();
@@ -84,6 +87,6 @@ fn with_ascii_classes(pattern: &str) -> String {
 
 #[cfg(test)]
 thread_local! {
-    /// How often any pattern was held against a name.
+    /// Counts match attempts.
     pub(crate) static MATCHES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }

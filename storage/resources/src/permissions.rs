@@ -1,4 +1,4 @@
-//! Who may do what in a namespace or with one of its topics: a part of the namespace's policies.
+//! Namespace and topic permissions, stored in the namespace's policies.
 
 use crate::policies;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, reject, respond};
@@ -15,7 +15,7 @@ const ACTIONS: [&str; 6] = [
     "sources",
 ];
 
-/// Of a topic, what its namespace allows counts too.
+/// A topic's permissions include those of its namespace.
 pub(crate) fn list(
     view: &mut View,
     namespace: &NamespaceName,

@@ -1,4 +1,4 @@
-//! A namespace's policies: stored as they are given, shown with Pulsar's defaults in between.
+//! Namespace policies: stored as given, and returned with Pulsar's defaults for unset fields.
 
 use crate::paths;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value, json};
 
-/// Longest policies of a namespace that are stored, bytes.
+/// Maximum size of a namespace's stored policies.
 const POLICIES_BYTES_MAX: usize = 512 * 1024;
 
 const MIB: i64 = 1024 * 1024;
@@ -18,7 +18,7 @@ const QUOTAS: &str = "backlog_quota_map";
 /// The kind of quota that limits bytes.
 const SIZE_QUOTA: &str = "destination_storage";
 
-/// What Pulsar shows for a namespace of which nothing was set.
+/// The values that Pulsar returns for unset policies.
 fn defaults() -> Value {
     json!({
         "auth_policies": {"namespace_auth": {}, "destination_auth": {}, "subscription_auth_roles": {}},
@@ -46,7 +46,7 @@ fn defaults() -> Value {
     })
 }
 
-/// Whether this says of a field what is so where nothing is said.
+/// Whether `value` is the field's default.
 #[must_use]
 pub fn is_default(field: &str, value: &Value) -> bool {
     defaults().get(field) == Some(value)
@@ -55,7 +55,7 @@ pub fn is_default(field: &str, value: &Value) -> bool {
 pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let (stored, _) = stored(view, namespace)?;
     let mut policies = with_defaults(stored);
-    // Shown by Pulsar where one cluster has the namespace; never stored.
+    // Pulsar returns this field if the namespace is in a single cluster. It is never stored.
     let clusters = policies.get("replication_clusters");
     let clusters = clusters.and_then(Value::as_array);
     if let Some([only]) = clusters.map(Vec::as_slice) {
@@ -110,7 +110,7 @@ pub(crate) fn set_entries(
     entries: &Map<String, Value>,
 ) -> Result<Outcome, Halt> {
     let (mut policies, version) = stored(view, namespace)?;
-    // Pulsar compares this kind alone.
+    // Pulsar checks only this quota type.
     let quota = entries.get(SIZE_QUOTA).filter(|_| fields.contains(&QUOTAS));
     if let (Some(quota), Some(retention)) = (quota, policies.get(RETENTION))
         && exceeds_retention(quota, retention)
@@ -131,7 +131,7 @@ pub(crate) fn set_entries(
     write(namespace, &policies, version)
 }
 
-/// Whether messages would be thrown away that still count as backlog.
+/// Whether a backlog quota reaches the retention size or time.
 #[must_use]
 pub fn exceeds_retention(quota: &Value, retention: &Value) -> bool {
     let number = |of: &Value, name: &str| of.get(name).and_then(Value::as_i64).unwrap_or(0);
@@ -142,7 +142,7 @@ pub fn exceeds_retention(quota: &Value, retention: &Value) -> bool {
     is_too_large || is_too_old
 }
 
-/// Changed policies on their way to the store.
+/// Stores changed policies by compare-and-set.
 pub(crate) fn write(
     namespace: &NamespaceName,
     policies: &Value,
@@ -156,12 +156,13 @@ pub(crate) fn write(
     )])
 }
 
-/// Policies as they are stored. Who could store more could not change them afterwards.
+/// Serializes policies. The size limit also applies on creation, since larger policies could never
+/// be updated.
 pub(crate) fn encode(namespace: &NamespaceName, policies: &Value) -> Result<Bytes, Halt> {
     let value = policies.to_string();
     if value.len() > POLICIES_BYTES_MAX {
         let text = format!(
-            "The policies of namespace {namespace} would have {} bytes; at most {POLICIES_BYTES_MAX} are kept",
+            "The policies of namespace {namespace} would have {} bytes; the limit is {POLICIES_BYTES_MAX}",
             value.len()
         );
         return reject(ResourceErrorKind::Precondition, text);

@@ -7,11 +7,11 @@ use hulse_model::{NamespaceName, TopicName};
 use hulse_sim_io::SimDice;
 use serde_json::{Map, Value, json};
 
-/// A store, and whoever asks it.
+/// Runs resource requests against an in-memory store.
 pub(crate) struct Fixture {
     store: MemoryStore,
     rng: SimDice,
-    /// Keys that were written.
+    /// The number of successful puts.
     written: usize,
 }
 
@@ -61,7 +61,7 @@ impl Fixture {
         }
     }
 
-    /// The same, while somebody else does something between its reads and its changes.
+    /// Like `run`, but calls `concurrent` between the request's reads and its writes.
     fn run_with_race(
         &mut self,
         request: ResourceRequest,
@@ -86,7 +86,7 @@ impl Fixture {
     }
 
     pub fn rejected(&mut self, request: ResourceRequest) -> (ResourceErrorKind, String) {
-        let error = self.run(request).expect_err("a no");
+        let error = self.run(request).expect_err("the request fails");
         (error.kind, error.message)
     }
 }
@@ -276,7 +276,7 @@ fn a_size_quota_must_stay_below_retention() {
     fixture.run(retention(6)).unwrap();
     let beyond = quota("destination_storage", megabytes(6));
     assert_eq!(fixture.rejected(beyond).0, ResourceErrorKind::Precondition);
-    // The other kind is not compared, and nothing keeps anybody from taking a quota away.
+    // The age quota is not checked, and removing a quota is always allowed.
     fixture.run(quota("message_age", megabytes(6))).unwrap();
     fixture
         .run(quota("destination_storage", Value::Null))
@@ -421,7 +421,7 @@ fn prepared_partitions_are_tracked_until_committed() {
     let topic = topic("p");
     let expected = json!([{"topic": topic.as_str(), "isMarked": false, "partitions": 4}]);
     assert_eq!(intents, expected);
-    // Who deletes the topic deletes them, too.
+    // Deleting the topic includes the prepared partitions.
     let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
         topic: topic.clone(),
         deleted,
@@ -542,7 +542,7 @@ fn no_topic_outlives_its_namespace() {
             fixture.written = 0;
         });
         assert_eq!(created.unwrap_err().kind, ResourceErrorKind::NotFound);
-        // Not even for a moment: a crash would leave it.
+        // Nothing is written even temporarily, because a crash would leave it behind.
         assert_eq!(fixture.written, 0);
 
         let mut fixture = Fixture::new();
@@ -606,7 +606,7 @@ fn a_conflict_reevaluates_the_request() {
     fixture.put("/admin/policies/public/default", r#"{"b":2}"#);
     let replies = fixture.step(writes);
     let Step::Send(reads) = op.advance(replies) else {
-        panic!("it was too late, and reads again")
+        panic!("it reads again after the conflict")
     };
     let replies = fixture.step(reads);
     let Step::Send(writes) = op.advance(replies) else {
@@ -656,10 +656,10 @@ fn patterns_ignore_domain_and_partition() {
     assert!(!matches("public/default/b|a", "public/other/a"));
     assert!(TopicPattern::parse("(").is_err());
     assert!(TopicPattern::parse("(?=a)").is_err(), "no look-around");
-    // Fifty characters are enough for half a megabyte.
+    // A pattern of fifty characters can compile to half a megabyte.
     let huge = "(.{90}){3}";
     assert!(TopicPattern::parse(huge).is_err(), "bounded memory");
-    // Digits and letters of all Unicode would not fit, and Java does not mean them.
+    // Unicode classes would exceed the size limit, and Java's are ASCII too.
     let long = r"public/default/\w+-[\w.]+-\d{8}-\w{8}-\W\D";
     assert!(matches(long, "a_1-b.c-20261224-abcdefgh-.."));
     assert!(!matches(r"public/default/\w", "\u{e9}"));
@@ -718,7 +718,7 @@ fn topic_permissions_include_namespace_permissions() {
     );
 }
 
-/// An administrator makes it while a client makes it by using it.
+/// An admin request races with auto-creation.
 #[test]
 fn concurrent_creation_leaves_no_extra_partitions() {
     let mut fixture = Fixture::new();
@@ -745,7 +745,7 @@ fn concurrent_creation_leaves_no_extra_partitions() {
     }
     let rejected = matches!(decided, [Step::Done(Ok(_)), Step::Done(Err(_))]);
     assert!(rejected, "{decided:?}");
-    // Lists of topics pass over the others, but the namespace could not be deleted for them.
+    // Extra partitions would prevent deleting the namespace.
     let logs = fixture.step(vec![MetadataRequest::Children {
         ticket: 0,
         path: "/managed-ledgers/public/default/persistent".to_owned(),

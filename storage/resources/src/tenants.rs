@@ -1,4 +1,4 @@
-//! Tenants: who administers them, and which clusters they may use.
+//! Tenants, with their admin roles and allowed clusters.
 
 use crate::paths::{POLICIES, cluster, is_valid_name, tenant as path_of};
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};

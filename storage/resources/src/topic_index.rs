@@ -1,26 +1,26 @@
-//! The topics of a watched namespace, and which of them each pattern means.
+//! The topics of a watched namespace, and which of them each pattern matches.
 //!
-//! A new topic costs little, however many there are and however many watch them: it is held against each pattern once, and
-//! no other topic is. For that the names are kept once, in order, in blocks, and a pattern has for each block a bit for each
-//! name and the hash of those it means: 24 bytes for some fifty names. The hash of its whole list is put together from those.
+//! A new topic is matched once against each pattern, and no other topic is matched again, however
+//! many topics and watchers there are. Names are stored once, sorted, in blocks. For each block a
+//! pattern has one bit per name and the hash of the matching names: 24 bytes for about fifty names.
+//! The hash of a pattern's whole list is combined from the block hashes.
 
 use crate::pattern::TopicPattern;
 use hulse_model::TopicName;
 use hulse_pulsar_wire::topics_hash::PartialTopicsHash;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names of a block: as many as a pattern has bits for it.
+/// Maximum names per block: the width of the match bitmap.
 const BLOCK_NAMES_MAX: usize = 64;
 
-/// Names of a block at first, so that some more find room.
+/// Initial names per block, leaving space for inserts.
 const BLOCK_NAMES: usize = 48;
 
-/// See above.
 #[derive(Debug)]
 pub(crate) struct TopicIndex {
-    /// Sorted. There is always one, and none is empty beside others.
+    /// Sorted. There is at least one block, and only a sole block can be empty.
     blocks: Vec<Vec<Name>>,
-    /// By the texts of their patterns.
+    /// Keyed by pattern text.
     patterns: BTreeMap<String, PatternState>,
 }
 
@@ -30,34 +30,34 @@ struct Name {
     joined: PartialTopicsHash,
 }
 
-/// What one pattern means.
+/// The matches of one pattern.
 #[derive(Debug)]
 struct PatternState {
     pattern: TopicPattern,
-    /// How many want to know it.
+    /// The number of watchers with this pattern.
     watchers: usize,
     /// One for each block.
     parts: Vec<BlockMatches>,
-    /// What came and went since somebody asked.
+    /// Matching topics created and deleted since the last update.
     created: Vec<String>,
     deleted: Vec<String>,
 }
 
-/// What a pattern means of one block.
+/// A pattern's matches within one block.
 #[derive(Debug, Default)]
 struct BlockMatches {
-    /// A bit for each name, from the lowest on.
+    /// One bit per name, starting at the least significant.
     bits: u64,
-    /// Of those that are meant; `None`: not counted yet.
+    /// The hash state of the matching names, or `None` if not yet computed.
     joined: Option<PartialTopicsHash>,
 }
 
-/// What has changed for those who know what a pattern means.
+/// The changes to one pattern's topic list.
 #[derive(Debug)]
 pub(crate) struct TopicListUpdate {
     pub created: Vec<String>,
     pub deleted: Vec<String>,
-    /// Of all names that are meant now.
+    /// The hash of all names that match now.
     pub hash: String,
 }
 
@@ -78,7 +78,7 @@ impl TopicIndex {
         self.locate(name).1.is_ok()
     }
 
-    /// What a pattern means, for somebody who wants to hear what changes of it until he leaves.
+    /// Returns a pattern's matches and tracks changes to them until `unwatch`.
     pub fn watch(&mut self, pattern: &TopicPattern) -> Vec<String> {
         let state = self.patterns.entry(pattern.text().to_owned());
         let state = state.or_insert_with(|| PatternState::new(pattern, &self.blocks));
@@ -88,7 +88,7 @@ impl TopicIndex {
         names.map(|name| name.text.clone()).collect()
     }
 
-    /// One of those who joined leaves.
+    /// Removes one watcher of a pattern.
     pub fn unwatch(&mut self, pattern: &TopicPattern) {
         if let Some(state) = self.patterns.get_mut(pattern.text()) {
             state.watchers -= 1;
@@ -98,7 +98,8 @@ impl TopicIndex {
         }
     }
 
-    /// Topics came (true) or went: what is new to each pattern that means any of them, by its text.
+    /// Applies creations (`true`) and deletions. Returns the update for each affected pattern, by
+    /// pattern text.
     pub fn apply(&mut self, changes: BTreeMap<String, bool>) -> BTreeMap<&str, TopicListUpdate> {
         for (name, exists) in changes {
             match exists {
@@ -241,7 +242,7 @@ impl BlockMatches {
         }
     }
 
-    /// Whether it was meant.
+    /// Returns whether the removed name matched.
     fn remove(&mut self, index: usize) -> bool {
         let is_match = self.bits >> index & 1 == 1;
         self.bits = self.bits & mask_below(index) | self.bits >> 1 & !mask_below(index);
@@ -251,7 +252,7 @@ impl BlockMatches {
         is_match
     }
 
-    /// Leaves the names below.
+    /// Keeps the bits below `index` and returns the rest.
     fn split_off(&mut self, index: usize) -> BlockMatches {
         let upper = self.bits >> index;
         self.bits &= mask_below(index);
@@ -270,7 +271,6 @@ impl BlockMatches {
     }
 }
 
-/// The bits below this one.
 fn mask_below(index: usize) -> u64 {
     (1 << index) - 1
 }

@@ -30,7 +30,7 @@ fn matches_follow_creations_and_deletions() {
     for pattern in &patterns {
         assert_eq!(index.watch(pattern), matching(pattern, &names));
     }
-    // Up to some hundreds and down to none, in an order that is not that of the names.
+    // Grow to several hundred names and shrink to none, in unsorted order.
     for round in 0..60 {
         let touched = (0..29).map(|step| name((round * 29 + step) * 7919 % 997));
         let changes: BTreeMap<String, bool> = match round {
@@ -79,5 +79,5 @@ fn a_new_topic_is_matched_once_per_pattern() {
         index.unwatch(pattern);
     }
     assert!(index.apply(BTreeMap::from([(name(1008), true)])).is_empty());
-    assert_eq!(MATCHES.get(), 3, "nobody wants to know it any more");
+    assert_eq!(MATCHES.get(), 3, "unwatched patterns are not matched");
 }

@@ -1,10 +1,10 @@
-//! Policies of single topics, in the form of a namespace's, so that both are read alike. A partitioned topic has them for
+//! Topic-level policies, in the namespace format so that one parser reads both. A partitioned topic has them for
 //! all its partitions.
 //!
 //! ```text
 //! {"local": {field: value, …}, "global": {field: value, …}}
 //! ```
-//! Pulsar copies the global ones to the other clusters of a topic; in this one they hold where the local ones say nothing.
+//! Pulsar copies the global ones to the other clusters of a topic; here they apply where no local policy is set.
 
 use crate::paths;
 use crate::policies::put_field;
@@ -13,10 +13,11 @@ use bytes::Bytes;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Map, Value, json};
 
-/// Longest policies of a topic that are stored, bytes: every desk has those of all topics in memory.
+/// Maximum size of a topic's stored policies. Every shard holds the policies of all topics in
+/// memory.
 const BYTES_MAX: usize = 64 * 1024;
 
-/// What a topic itself says.
+/// Merges a topic's local policies over its global ones.
 pub(crate) fn effective(stored: &Value) -> Value {
     let scoped = |scope: &str| stored.get(scope).and_then(Value::as_object);
     let mut all: Map<String, Value> = scoped("global").cloned().unwrap_or_default();
@@ -63,7 +64,7 @@ pub(crate) fn set(
     let stored = stored.to_string();
     if stored.len() > BYTES_MAX {
         let text = format!(
-            "The policies of {topic} would have {} bytes; at most {BYTES_MAX} are kept",
+            "The policies of {topic} would have {} bytes; the limit is {BYTES_MAX}",
             stored.len()
         );
         return reject(ResourceErrorKind::Precondition, text);
@@ -83,7 +84,7 @@ pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     }
 }
 
-/// The removal of everything that topics of a namespace have said themselves.
+/// The writes that delete all topic-level policies in a namespace.
 pub(crate) fn delete_all(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Write>, Halt> {
     let mut writes = Vec::new();
     for domain in [Domain::Persistent, Domain::NonPersistent] {

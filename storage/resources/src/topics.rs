@@ -1,4 +1,4 @@
-//! Topics by name: lists of them, their making, their partitions.
+//! Lists and creates topics and manages their partitions.
 
 use crate::intents;
 use crate::namespaces;
@@ -9,7 +9,7 @@ use hulse_model::name::url_decode;
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Value, json};
 
-/// Topics that brokers keep for themselves (Pulsar's SystemTopicNames), by how their names end.
+/// Name suffixes of system topics (Pulsar's `SystemTopicNames`).
 const SYSTEM_SUFFIXES: [&str; 5] = [
     "__change_events",
     "__transaction_buffer_snapshot",
@@ -18,7 +18,8 @@ const SYSTEM_SUFFIXES: [&str; 5] = [
     "__transaction_pending_ack",
 ];
 
-/// Most partitions of one topic, whatever `maxNumPartitionsPerPartitionedTopic` says: each is a name in one answer.
+/// Hard limit on a topic's partitions, regardless of `maxNumPartitionsPerPartitionedTopic`: all
+/// their names must fit in one response.
 pub const PARTITIONS_MAX: u32 = 100_000;
 
 pub(crate) fn list(
@@ -40,7 +41,7 @@ pub(crate) fn list(
     respond(topics)
 }
 
-/// Whether a topic is a broker's own, by the part of its name after the namespace.
+/// Whether a local name is that of a system topic.
 #[must_use]
 pub fn is_system_topic(local: &str) -> bool {
     let base = local
@@ -71,7 +72,7 @@ pub(crate) fn list_partitioned(
 pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
     if topic.domain() == Domain::NonPersistent {
-        // It exists while it is used; there is nothing to be made.
+        // A non-persistent topic exists only while in use, so nothing is stored.
         return respond(Value::Null);
     }
     if let Some(parent) = parent_of(topic) {
@@ -119,7 +120,7 @@ pub(crate) fn create_partitioned(
     if properties.as_object().is_some_and(|all| !all.is_empty()) {
         crate::policies::put_field(&mut record, "properties", properties.clone());
     }
-    // A client may make a topic without partitions at any moment, and somebody else end the namespace.
+    // Guard against concurrent creation of a non-partitioned topic and deletion of the namespace.
     let mut only_if = vec![view.unchanged(paths::policies(topic.namespace()))?];
     if topic.domain() == Domain::Persistent {
         only_if.push(view.unchanged(paths::log(topic))?);
@@ -180,7 +181,7 @@ pub(crate) fn prepare_partitions(
             format!("Topic {topic} is being deleted."),
         );
     }
-    // Those that somebody wanted before are there already, if that was interrupted.
+    // An interrupted increase may already have created more partitions.
     let current = found
         .partitions
         .max(intents::target_partitions(view, topic)?);
@@ -197,7 +198,7 @@ pub(crate) fn prepare_partitions(
         );
         return reject(ResourceErrorKind::Unprocessable, text);
     }
-    // Also old ones that somebody deleted alone.
+    // This also recreates partitions that were deleted individually.
     let mut writes = vec![intents::record_partitions(view, topic, partitions)?];
     writes.extend(logs(topic, 0..partitions));
     change(writes)
@@ -257,7 +258,7 @@ pub(crate) fn mark_partitioned_deleted(
 pub(crate) fn delete_partitioned(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     let found = require_partitioned(view, topic)?;
     if !is_marked(&found.record) {
-        let text = format!("{topic} is not being deleted any more: somebody else changed it");
+        let text = format!("{topic} is no longer marked as deleted: it was modified concurrently");
         return reject(ResourceErrorKind::Conflict, text);
     }
     change(vec![Write::delete(
@@ -289,7 +290,7 @@ pub(crate) fn exists(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     respond(has_log || view.node(&paths::partitioned(topic))?.is_some())
 }
 
-/// Whether the record of a partitioned topic says that it is being deleted.
+/// Whether a partitioned topic's `deleted` flag is set.
 pub(crate) fn is_marked(record: &Value) -> bool {
     record.get("deleted") == Some(&json!(true))
 }
@@ -315,7 +316,7 @@ fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<Partitioned>
         })),
         None => reject(
             ResourceErrorKind::Storage,
-            format!("{path} names no number of partitions"),
+            format!("{path} has no valid partition count"),
         ),
     }
 }
@@ -327,7 +328,7 @@ fn check_absent(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
     }
 }
 
-/// How many partitions a topic may have where the settings say `most`; 0: nothing.
+/// The effective partition limit for a configured `limit`, where 0 means unset.
 #[must_use]
 pub fn partitions_max(limit: u32) -> u32 {
     match limit {
@@ -349,7 +350,7 @@ fn check_partition_count(partitions: u32, limit: u32) -> Result<(), Halt> {
     Ok(())
 }
 
-/// Empty logs for partitions: with them the partitions exist. One that is there already is left alone.
+/// The writes that create partitions as empty logs. Existing ones are left unchanged.
 fn logs(topic: &TopicName, indexes: std::ops::Range<u32>) -> impl Iterator<Item = Write> {
     let is_persistent = topic.domain() == Domain::Persistent;
     let names = indexes.filter(move |_| is_persistent);
@@ -360,7 +361,7 @@ fn logs(topic: &TopicName, indexes: std::ops::Range<u32>) -> impl Iterator<Item 
     })
 }
 
-/// The topic that has this one as a partition, by name.
+/// The name of a partition's partitioned topic.
 fn parent_of(topic: &TopicName) -> Option<TopicName> {
     topic.partition()?;
     TopicName::parse(topic.base()).ok()

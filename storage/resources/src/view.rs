@@ -1,43 +1,43 @@
-//! How a decision reads the store: as if everything were there already.
+//! A read cache that lets request handlers be written as synchronous code.
 //!
-//! What was not read yet pauses the decision; it is asked for, and the decision is made again from its beginning. So a
-//! decision is straight code over a consistent set of reads, and a lost compare-and-set is decided again in the same
-//! way, with fresh reads.
+//! A cache miss aborts the handler. The value is fetched and the handler runs again from the start,
+//! so it always sees one consistent set of reads. A failed compare-and-set reruns the handler in
+//! the same way, with fresh reads.
 
 use bytes::Bytes;
 use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataRequest};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// A value and its version; `None`: the key is not there.
+/// A value and its version, or `None` if the key does not exist.
 pub(crate) type Node = Option<(Bytes, i64)>;
 
-/// Why not.
+/// The category of a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResourceErrorKind {
-    /// It is not for whoever asks, or not for what he asks for.
+    /// The operation is not permitted for this caller or resource.
     Forbidden,
-    /// What is asked for is not there.
+    /// The resource does not exist.
     NotFound,
-    /// It is there already, or something that depends on it is.
+    /// The resource already exists, or another one depends on it.
     Conflict,
-    /// The name or the value cannot be.
+    /// The name or value is invalid.
     Precondition,
-    /// A number that is too small or too large.
+    /// A number is out of range.
     NotAcceptable,
-    /// A change that cannot be made to what is there.
+    /// The change cannot be applied to the current state.
     Unprocessable,
-    /// What is stored cannot be read, or the store failed.
+    /// The stored data is unreadable, or the store failed.
     Storage,
 }
 
-/// A no.
+/// The error of a resource request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ResourceError {
-    /// What kind.
+    /// The category.
     pub kind: ResourceErrorKind,
-    /// For people; Pulsar's words where clients and scripts look at them.
+    /// The message, in Pulsar's wording where clients and scripts match on it.
     pub message: String,
 }
 
@@ -50,11 +50,11 @@ impl ResourceError {
     }
 }
 
-/// Why a decision ended early.
+/// Why a handler returned early.
 pub(crate) enum Halt {
-    /// Something was not read yet.
+    /// A value has to be fetched first.
     NeedsRead,
-    /// The decision is no.
+    /// The request failed.
     Error(ResourceError),
 }
 
@@ -64,23 +64,24 @@ impl From<ResourceError> for Halt {
     }
 }
 
-/// What a decision came to: changes to be made in order, all or the decision is made again; then the answer.
+/// A handler's result: the writes to apply in order, and the response. A conflict on any write
+/// reruns the handler.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub writes: Vec<Write>,
     pub response: Value,
 }
 
-/// A change.
+/// A conditional put or delete.
 #[derive(Debug)]
 pub(crate) struct Write {
     pub path: String,
-    /// `None`: the key goes.
+    /// `None` deletes the key.
     pub value: Option<Bytes>,
     pub expect: Expect,
-    /// What else must be so at that moment.
+    /// Further conditions, checked atomically with the write.
     pub only_if: Vec<Condition>,
-    /// Somebody having been faster is fine.
+    /// An existing key is not a conflict.
     pub may_exist: bool,
 }
 
@@ -141,7 +142,7 @@ impl Write {
     }
 }
 
-/// A verdict without changes.
+/// An outcome without writes.
 pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
     Ok(Outcome {
         writes: Vec::new(),
@@ -149,7 +150,7 @@ pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
     })
 }
 
-/// A verdict that changes something and has nothing to say.
+/// An outcome with writes and a null response.
 pub(crate) fn change(writes: Vec<Write>) -> Result<Outcome, Halt> {
     Ok(Outcome {
         writes,
@@ -161,7 +162,7 @@ pub(crate) fn reject<T>(kind: ResourceErrorKind, text: impl Into<String>) -> Res
     Err(Halt::Error(ResourceError::new(kind, text)))
 }
 
-/// What was read so far, and what is wanted next.
+/// The values read so far and the reads needed next.
 #[derive(Debug, Default)]
 pub(crate) struct View {
     nodes: BTreeMap<String, Node>,
@@ -184,7 +185,7 @@ impl View {
         }
     }
 
-    /// That a key is still as it was read.
+    /// The condition that a key has not changed since it was read.
     pub fn unchanged(&mut self, path: String) -> Result<Condition, Halt> {
         let expect = match self.node(&path)? {
             Some((_, version)) => Expect::Version(version),
@@ -230,7 +231,7 @@ impl View {
         self.children.insert(path, names);
     }
 
-    /// Everything is read again.
+    /// Drops all cached reads.
     pub fn clear(&mut self) {
         self.nodes.clear();
         self.children.clear();

@@ -1,7 +1,8 @@
-//! Who watches which list of topics (WATCH_TOPIC_LIST, PIP-179).
+//! Topic list watchers (WATCH_TOPIC_LIST, PIP-179).
 //!
-//! One set of names is kept for each watched namespace, however many watch it (see `known_topics.rs`). News is noted as
-//! it is heard and told in batches, so that a burst of new topics costs one list for each batch and not one for each topic.
+//! Each watched namespace has one set of names, shared by all its watchers (see `topic_index.rs`).
+//! Changes are sent in batches, so a burst of new topics costs one update per batch instead of one
+//! per topic.
 
 use crate::pattern::TopicPattern;
 use crate::topic_index::TopicIndex;
@@ -10,50 +11,49 @@ use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, RequestId, SessionId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Below it lies what comes and goes with a topic.
+/// The path prefix of the nodes that are created and deleted with topics.
 pub const WATCHED_PREFIX: &str = "/managed-ledgers";
 
-/// The topic that comes and goes with this key of the metadata store; `None` for all other keys.
+/// The topic whose existence this metadata key represents, if any.
 #[must_use]
 pub fn topic_of(path: &str) -> Option<TopicName> {
     crate::paths::topic_of_log(path)
 }
 
-/// Different patterns that are watched at one time, those of all clients together. Each takes some 20 kB, at most 60.
+/// Maximum distinct patterns watched across all clients. Each takes about 20 kB, at most 60 kB.
 pub(crate) const PATTERNS_MAX: usize = 2000;
 
 /// All watchers of persistent topics.
 #[derive(Debug, Default)]
 pub struct Watchers {
     namespaces: BTreeMap<NamespaceName, WatchedNamespace>,
-    /// Where the watchers of each session are.
+    /// The namespace of each watcher, by session and watcher id.
     namespace_by_watcher: BTreeMap<(SessionId, u64), NamespaceName>,
-    /// Their patterns by text, each kept once, and how many watchers have it.
+    /// The distinct patterns by text, with their watcher counts.
     patterns: BTreeMap<String, (TopicPattern, usize)>,
 }
 
-/// A namespace that somebody watches.
 #[derive(Debug, Default)]
 struct WatchedNamespace {
     watchers: BTreeMap<(SessionId, u64), Watcher>,
-    /// Its topics, as the watchers were told the last time; `None`: the list is being read.
+    /// The topics as last reported to the watchers, or `None` while the list is being read.
     topics: Option<TopicIndex>,
-    /// What changed since then, or while it is read: whether the topic is there.
+    /// Changes since the last report or during the read: whether each topic now exists.
     pending_changes: BTreeMap<String, bool>,
 }
 
 #[derive(Debug)]
 struct Watcher {
     pattern: TopicPattern,
-    /// The request that began it: an answer to an earlier one of the same watcher begins nothing.
+    /// The request that started the watch. Results for the watcher's earlier requests are ignored.
     request_id: RequestId,
-    /// It has its list, so it may be told what changes.
+    /// The watcher has its initial list and can receive updates.
     has_list: bool,
 }
 
 impl Watchers {
-    /// A watch begins, or begins anew; news is collected for it from now on. Not if too many patterns are watched already: then
-    /// this is false, and there is no such watch.
+    /// Starts or restarts a watch and begins collecting changes for it. Returns `false`, leaving no
+    /// watch, if too many patterns are already watched.
     pub fn begin(
         &mut self,
         session: SessionId,
@@ -78,7 +78,7 @@ impl Watchers {
         true
     }
 
-    /// One more watcher has this pattern. `None`: there is no room for it.
+    /// Adds a reference to a pattern. `None` if the pattern limit is reached.
     fn acquire_pattern(&mut self, pattern: TopicPattern) -> Option<TopicPattern> {
         if let Some((shared, users)) = self.patterns.get_mut(pattern.text()) {
             *users += 1;
@@ -92,7 +92,6 @@ impl Watchers {
         Some(pattern)
     }
 
-    /// One watcher less has it.
     fn release_pattern(&mut self, pattern: &TopicPattern) {
         if let Some((_, users)) = self.patterns.get_mut(pattern.text()) {
             *users -= 1;
@@ -102,15 +101,16 @@ impl Watchers {
         }
     }
 
-    /// Whether the topics of a watched namespace have to be read still.
+    /// Whether the topics of a watched namespace still have to be read.
     #[must_use]
     pub fn needs_list(&self, namespace: &NamespaceName) -> bool {
         let watched = self.namespaces.get(namespace);
         watched.is_some_and(|watched| watched.topics.is_none())
     }
 
-    /// The topics of its namespace as they were at some moment after this watch began. If it has ended since, or begun anew,
-    /// the list may be older than what was heard for those who watch now, and is of no use.
+    /// Supplies the namespace's topics, as read after this watch started. Ignored if the watch has
+    /// since ended or restarted, because the list may then predate the changes collected for
+    /// current watchers.
     pub fn on_listed(
         &mut self,
         session: SessionId,
@@ -127,7 +127,7 @@ impl Watchers {
         }) else {
             return;
         };
-        // Another list came first, and is kept up to date since.
+        // Another list arrived first and has been kept up to date.
         if watched.topics.is_some() {
             return;
         }
@@ -141,8 +141,9 @@ impl Watchers {
         watched.topics = Some(TopicIndex::new(topics));
     }
 
-    /// The list with which a watch begins; what changes from here on is told. Whatever the others have to be told first
-    /// goes into `letters`. `None`: the watch has ended, or begun anew, or its list was never read.
+    /// Returns a watch's initial list; later changes are sent as updates. Pending updates for other
+    /// watchers are first added to `events`. `None` if the watch has ended or restarted, or the
+    /// list was never read.
     pub fn initial_list(
         &mut self,
         session: SessionId,
@@ -164,7 +165,7 @@ impl Watchers {
         Some(topics.watch(&watcher.pattern))
     }
 
-    /// A watch ends; one that is not there has ended already.
+    /// Ends a watch, if it exists.
     pub fn end(&mut self, session: SessionId, watcher_id: u64) {
         let Some(namespace) = self.namespace_by_watcher.remove(&(session, watcher_id)) else {
             return;
@@ -186,7 +187,7 @@ impl Watchers {
         }
     }
 
-    /// The list for this request cannot be had, so its watch ends; one that has begun anew since goes on.
+    /// Ends the watch whose list could not be read, unless it has since restarted.
     pub fn on_list_failed(&mut self, session: SessionId, watcher_id: u64, request_id: RequestId) {
         let namespace = self.namespace_by_watcher.get(&(session, watcher_id));
         let watched = namespace.and_then(|namespace| self.namespaces.get(namespace));
@@ -196,7 +197,7 @@ impl Watchers {
         }
     }
 
-    /// All watches of a session end.
+    /// Ends all watches of a session.
     pub fn remove_session(&mut self, session: SessionId) {
         let own = self
             .namespace_by_watcher
@@ -207,13 +208,13 @@ impl Watchers {
         }
     }
 
-    /// Whether anybody watches anything.
+    /// Whether there are no watchers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.namespaces.is_empty()
     }
 
-    /// A topic is there, or is not.
+    /// Records that a topic was created or deleted.
     pub fn on_topic_changed(&mut self, topic: &TopicName, exists: bool) {
         let Some(watched) = self.namespaces.get_mut(topic.namespace()) else {
             return;
@@ -224,14 +225,14 @@ impl Watchers {
         let name = topic.as_str().to_owned();
         let topics = watched.topics.as_ref();
         if topics.is_some_and(|topics| topics.contains(&name) == exists) {
-            // What came and went again meanwhile is no news to anybody.
+            // Changes that cancel out are not reported.
             watched.pending_changes.remove(&name);
         } else {
             watched.pending_changes.insert(name, exists);
         }
     }
 
-    /// What the watchers have to be told since the last time.
+    /// Returns the watchers' updates since the last call.
     pub fn take_updates(&mut self) -> Vec<ToSession> {
         let mut events = Vec::new();
         for watched in self.namespaces.values_mut() {

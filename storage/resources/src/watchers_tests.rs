@@ -64,7 +64,7 @@ fn changes_are_batched_for_matching_watchers() {
     assert_eq!(watchers.take_updates(), [changed(5, &all, &["a1"], &all)]);
     assert_eq!(watchers.take_updates(), []);
     watchers.on_topic_changed(&topic("b1"), false);
-    assert_eq!(watchers.take_updates(), [], "the pattern does not mean it");
+    assert_eq!(watchers.take_updates(), [], "the pattern does not match");
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn the_initial_list_includes_concurrent_changes() {
     assert!(watchers.needs_list(&namespace()));
     watchers.on_topic_changed(&topic("new"), true);
     watchers.on_topic_changed(&topic("old"), false);
-    assert_eq!(watchers.take_updates(), [], "nobody has a list yet");
+    assert_eq!(watchers.take_updates(), [], "no watcher has a list yet");
     watchers.on_listed(SESSION, 5, 10, names(&["old", "other"]));
     assert!(!watchers.needs_list(&namespace()));
     assert_eq!(
@@ -109,7 +109,7 @@ fn a_list_for_an_ended_watch_is_ignored() {
     let mut watchers = Watchers::default();
     watchers.begin(SESSION, 5, 10, &namespace(), TopicPattern::any());
     watchers.end(SESSION, 5);
-    // Nobody notes what comes now.
+    // Without a watcher, this change is not recorded.
     watchers.on_topic_changed(&topic("new"), true);
     watchers.begin(SESSION, 5, 11, &namespace(), TopicPattern::any());
     watchers.on_listed(SESSION, 5, 10, names(&["old"]));
@@ -191,9 +191,15 @@ fn distinct_patterns_are_limited() {
         assert!(begin(&mut watchers, id, &id.to_string()));
     }
     assert!(!begin(&mut watchers, 9_999, "new"));
-    assert!(begin(&mut watchers, 10_000, "0"), "others have it too");
+    assert!(
+        begin(&mut watchers, 10_000, "0"),
+        "the pattern is already watched"
+    );
     watchers.end(SESSION, 0);
-    assert!(!begin(&mut watchers, 9_999, "new"), "one has it still");
+    assert!(
+        !begin(&mut watchers, 9_999, "new"),
+        "the pattern still has a watcher"
+    );
     watchers.end(SESSION, 10_000);
     assert!(begin(&mut watchers, 9_999, "new"));
 }

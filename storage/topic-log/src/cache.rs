@@ -1,13 +1,13 @@
-//! Bodies of recent entries, so that who reads the tail never touches storage.
+//! Caches recent entries so that tailing reads never touch storage.
 //!
-//! Two shelves, so that a reader of old entries does not push out the tail: what was appended gets
-//! three quarters of the budget, what was read from storage one quarter. The oldest goes first, and nothing stays longer
-//! than [`TTL`]: who has not read it by then is far behind, and the memory is given back.
+//! Two FIFO queues keep backlog reads from evicting the tail: appended entries get three quarters
+//! of the budget, entries read from storage one quarter. Nothing stays longer than [`TTL`]; a
+//! consumer that has not read an entry by then is lagging, and the memory is released.
 //!
-//! A body is a slice of the buffer in which its frame came from the socket, and would keep that whole
-//! buffer alive. How large it is cannot be asked, so small bodies ([`COPY_BYTES_MAX`]) are always
-//! copied: that costs less than 100 ns, and the budget then counts what is really kept. A larger body
-//! is most of its buffer, or one of the few in it.
+//! A body is a slice of a socket read buffer and would keep that whole buffer alive. The buffer's
+//! size is unknown, so small bodies ([`COPY_BYTES_MAX`]) are always copied. That takes less than
+//! 100 ns and keeps the budget accurate. A larger body fills most of its buffer or shares it with
+//! few others.
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
@@ -15,27 +15,27 @@ use hulse_model::{Instant, Position};
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-/// How long an entry stays at most.
+/// The maximum time an entry stays cached.
 pub const TTL: Duration = Duration::from_secs(5);
 
-/// Bodies up to this size are copied when they are kept.
+/// Bodies up to this size are copied when cached.
 pub const COPY_BYTES_MAX: usize = 4 * 1024;
-/// What an entry costs beside its body, about.
+/// Approximate memory per entry in addition to its body.
 const OVERHEAD_BYTES: usize = 120;
 
-/// Which log, and where in it. Numbers of logs are not used again, so what a closed log leaves here
-/// is never found and goes with its age.
+/// Log number and position. Log numbers are not reused, so a closed log's entries are never found
+/// and simply expire.
 type Key = (u32, Position);
 
 /// The cache of one shard.
 #[derive(Debug)]
 pub struct TailCache {
-    /// Never walked.
+    /// Never iterated.
     entries: HashMap<Key, Bytes, FixedState>,
     appended: EvictionQueue,
     read: EvictionQueue,
     now: Instant,
-    /// Reads of entries that were there, and that were not.
+    /// Cache hit and miss counters.
     pub(crate) hits: u64,
     pub(crate) misses: u64,
 }
@@ -48,7 +48,7 @@ struct EvictionQueue {
 }
 
 impl TailCache {
-    /// An empty one that keeps about so many bytes at most.
+    /// Creates an empty cache limited to about `budget_bytes`.
     #[must_use]
     pub fn new(budget_bytes: usize) -> TailCache {
         let read = budget_bytes / 4;
@@ -67,12 +67,12 @@ impl TailCache {
         }
     }
 
-    /// What is kept from now on is kept since this moment.
+    /// Sets the time used for insertion and expiry.
     pub fn set_time(&mut self, now: Instant) {
         self.now = now;
     }
 
-    /// Lets go of what has stayed too long; when to do so again, if anything is left.
+    /// Evicts expired entries and returns the next expiry, if any.
     pub fn evict_expired(&mut self) -> Option<Instant> {
         let now = self.now;
         for queue in [&mut self.appended, &mut self.read] {
@@ -83,14 +83,14 @@ impl TailCache {
         self.next_expiry()
     }
 
-    /// When the oldest entry will have stayed too long.
+    /// When the oldest entry expires.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Instant> {
         let due = [self.appended.next_expiry(), self.read.next_expiry()];
         Instant::earliest(&due)
     }
 
-    /// A body as it should be kept for long.
+    /// Copies a small body so that it does not keep its read buffer alive.
     #[must_use]
     pub fn detached(body: &Bytes) -> Bytes {
         if body.len() <= COPY_BYTES_MAX {
@@ -100,14 +100,15 @@ impl TailCache {
         }
     }
 
-    /// Keeps an entry that was just stored; its body is [`detached`](TailCache::detached) already.
+    /// Caches an entry that was just stored. Its body must already be
+    /// [`detached`](TailCache::detached).
     pub fn insert_appended(&mut self, log: u32, position: Position, body: Bytes) {
         let now = self.now;
         self.appended
             .insert(&mut self.entries, now, (log, position), body);
     }
 
-    /// Keeps an entry that was just read from storage.
+    /// Caches an entry that was just read from storage.
     pub fn insert_read(&mut self, log: u32, position: Position, body: &Bytes) {
         self.read.insert(
             &mut self.entries,
@@ -123,19 +124,19 @@ impl TailCache {
         self.entries.get(&(log, position)).cloned()
     }
 
-    /// Bytes kept, with what keeping them costs.
+    /// Cached bytes, including overhead.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.appended.bytes + self.read.bytes
     }
 
-    /// Entries kept.
+    /// The number of cached entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Nothing is kept.
+    /// Whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -168,7 +169,7 @@ impl EvictionQueue {
             self.bytes -= cost;
         }
         if self.order.is_empty() {
-            // The room for the most that ever waited is not kept either.
+            // Release the queue's peak capacity too.
             self.order = VecDeque::new();
         }
     }

@@ -16,7 +16,7 @@ fn the_oldest_entries_are_evicted_at_the_budget() {
     assert!(cache.get(1, at(0)).is_none());
     assert!(cache.get(1, at(99)).is_some());
     assert!(cache.len() >= 10);
-    assert!(cache.get(2, at(99)).is_none(), "another log's");
+    assert!(cache.get(2, at(99)).is_none(), "entries are cached per log");
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! The answers to requests that nobody can carry out.
+//! Error replies for requests that cannot be executed.
 
 use hulse_events::{LogError, LogReply, LogRequest};
 
-/// What a request is answered with when it fails; nothing where nothing would have been answered.
+/// The reply to a failed request, or `None` if the request has no reply.
 pub(crate) fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
     let error = error.clone();
     Some(match request {

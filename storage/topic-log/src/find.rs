@@ -1,4 +1,4 @@
-//! What is known of a topic without opening its log: three metadata nodes.
+//! Checks a topic's existence from three metadata nodes, without opening its log.
 
 use crate::translate::from_metadata_error;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use hulse_model::TopicName;
 use hulse_model::name::url_encode;
 use serde::Deserialize;
 
-/// The nodes, in the order in which they are asked for.
+/// The nodes to read, in request order.
 pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
     let namespace = topic.namespace();
     let parent = topic
@@ -25,7 +25,7 @@ pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
     ]
 }
 
-/// One `Find` under way.
+/// A `Find` in progress.
 #[derive(Debug)]
 pub(crate) struct Find {
     pub(crate) topic: TopicName,
@@ -54,7 +54,8 @@ impl Find {
         }
     }
 
-    /// A node was read; `which` counts as in [`paths`]. The reply, when all three were.
+    /// Handles the read of the node at `index` in [`paths`]. Returns the reply once all three are
+    /// read.
     pub(crate) fn handle_reply(
         &mut self,
         index: u32,
@@ -82,7 +83,7 @@ impl Find {
 
     fn partitions(&mut self, path: &str, value: &[u8]) {
         match serde_json::from_slice::<Partitioned>(value) {
-            // Of what is being deleted no partition comes back.
+            // Partitions of a topic that is being deleted must not be recreated.
             Ok(found) if found.deleted => {
                 self.existence.partitions = self.topic.partition().map(|_| 0);
             }

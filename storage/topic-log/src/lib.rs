@@ -1,7 +1,12 @@
-//! Owns: all topic logs of one shard, over a ledger store and a metadata store; the tail cache.
-//! Never: decides delivery, nor where a log rolls or trims (`managed-ledger` does).
-//! Told: [`hulse_events::LogRequest`]s of topics, replies of both stores, the time. Says: [`Effect`]s.
-//! Read first: [`logs`], then [`read`], [`cache`]; [`memory`] is the same seam as an adversary, [`suite`] what both must pass.
+//! Drives the managed ledgers of one shard over a ledger store and a metadata store, and caches
+//! recent entries.
+//!
+//! Takes [`hulse_events::LogRequest`]s from topics, replies from both stores and timeouts, and
+//! emits [`Effect`]s. Rollover and trimming are decided in `managed-ledger`, and dispatch in the
+//! topic.
+//!
+//! Start with [`logs`], then [`read`] and [`cache`]. [`memory`] implements the same interface with
+//! fault injection, and [`suite`] holds the conformance tests for both.
 
 pub mod logs;
 

@@ -1,8 +1,8 @@
 //! All topic logs of one shard.
 //!
-//! A ticket given to a store says whose it is: the number of the log in the upper half (never used
-//! again, bit 63 clear), the number of the call in the lower; bit 31 of that marks a read. Number 0 is
-//! nobody's log: there the lower half numbers a `Find` and which of its three nodes is meant.
+//! The operation id sent to a store identifies its origin. The upper half is the log number (not
+//! reused, bit 63 clear) and the lower half the call id, in which bit 31 marks a read. Log number 0
+//! is reserved: its lower half identifies a `Find` and one of its three nodes.
 
 mod driver;
 mod existence;
@@ -26,45 +26,47 @@ use hulse_model::{Instant, Now, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The highest number of a log: what lies above, up to bit 31, is for others who ask the same stores in a shard.
+/// The highest log number. Larger values, up to bit 31, are for the shard's other users of the same
+/// stores.
 pub const LOG_NUMBER_MAX: u32 = 0x7FFF_FF00;
 
-/// Logs that are woken in one call of [`TopicLogs::handle_timeout`]; the others ask for the next one at once.
+/// Maximum logs handled per call of [`TopicLogs::handle_timeout`]. If more are due, another call is
+/// requested immediately.
 const TIMEOUTS_PER_CALL: usize = 16;
 
-/// What a shard's logs want done.
+/// An action for the shard to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Ask the ledger store.
+    /// Send a request to the ledger store.
     Ledger(LedgerRequest),
-    /// Ask the metadata store.
+    /// Send a request to the metadata store.
     Metadata(MetadataRequest),
-    /// Tell a topic.
+    /// Send a reply to a topic.
     Reply(TopicName, LogReply),
-    /// Call [`TopicLogs::handle_timeout`] then.
+    /// Call [`TopicLogs::handle_timeout`] at this instant.
     WakeAt(Instant),
 }
 
-/// The logs.
+/// The logs of one shard.
 #[derive(Debug)]
 pub struct TopicLogs {
     retentions: RetentionPolicies,
-    /// Never walked.
+    /// Never iterated.
     numbers: SegmentedMap<TopicName, u32>,
-    /// Boxed: when a shelf grows, all that lies on it is moved.
+    /// Boxed, because the map moves its values when it grows.
     logs: SegmentedMap<u32, Box<Log>>,
     next_number: u32,
-    /// Which log writes to a ledger. Never walked.
+    /// The log that writes to each ledger. Never iterated.
     writers: Writers,
     deadlines: BTreeSet<(Instant, u32)>,
     finds: BTreeMap<u32, Find>,
     next_find: u32,
     cache: TailCache,
-    /// The alarm for what the cache has kept too long is set.
+    /// Whether a timer for cache expiry is pending.
     cache_timer_set: bool,
-    /// What a machine said last; kept for its room.
+    /// A reused buffer for managed ledger effects.
     ledger_effects: Vec<hulse_managed_ledger::Effect>,
-    /// Of logs that are gone.
+    /// The summed counters of closed logs.
     closed_counters: hulse_managed_ledger::Counters,
 }
 
@@ -72,7 +74,7 @@ pub struct TopicLogs {
 struct Log {
     topic: TopicName,
     machine: ManagedLedger,
-    /// Bodies of appends not yet answered, in order.
+    /// The bodies of pending appends, in order.
     bodies: SmallQueue<Bytes>,
     reads: BTreeMap<u32, Read>,
     next_read: u32,
@@ -86,7 +88,7 @@ type Writers = SegmentedMap<i64, u32>;
 const READ_BIT: u32 = 1 << 31;
 
 impl TopicLogs {
-    /// None are open.
+    /// Starts with no open logs.
     #[must_use]
     pub fn new(settings: Settings) -> TopicLogs {
         TopicLogs {
@@ -105,7 +107,7 @@ impl TopicLogs {
         }
     }
 
-    /// Takes a request of a topic.
+    /// Handles a topic's request.
     pub fn handle_request(
         &mut self,
         now: Now,
@@ -127,7 +129,8 @@ impl TopicLogs {
         }
     }
 
-    /// From now on these logs keep so much of what is consumed; `None`: as much as the next above them says.
+    /// Sets the retention of the logs in `scope`. With `None` they inherit it from the namespace or
+    /// broker.
     pub fn set_retention(
         &mut self,
         now: Now,
@@ -152,7 +155,7 @@ impl TopicLogs {
         }
     }
 
-    /// Takes a reply of the ledger store.
+    /// Handles a ledger store reply.
     pub fn handle_ledger(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
         self.cache.set_time(now.instant);
         self.route_ledger_reply(now, reply, effects);
@@ -200,7 +203,7 @@ impl TopicLogs {
         }
     }
 
-    /// Takes a reply of the metadata store.
+    /// Handles a metadata store reply.
     pub fn handle_metadata(&mut self, now: Now, reply: MetadataReply, effects: &mut Vec<Effect>) {
         let Some(op_id) = translate::metadata_op_id(&reply) else {
             return;
@@ -214,7 +217,7 @@ impl TopicLogs {
         }
     }
 
-    /// The time that [`Effect::WakeAt`] named has come, or any other.
+    /// Runs the work scheduled by [`Effect::WakeAt`]. May be called at any time.
     pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let mut handled = 0;
         while handled < TIMEOUTS_PER_CALL
@@ -237,7 +240,8 @@ impl TopicLogs {
         effects.extend(Instant::earliest(&[log_due, cache_due]).map(Effect::WakeAt));
     }
 
-    /// The numbers as they are now. Walks all logs: for a metrics page, not for every turn.
+    /// Current statistics. Iterates over all logs, so call it for metrics, not in every event-loop
+    /// iteration.
     #[must_use]
     pub fn stats(&self) -> Stats {
         let mut stats = Stats {
@@ -258,7 +262,7 @@ impl TopicLogs {
         stats
     }
 
-    /// Reads, appends and questions without an answer. To be asked when nothing is under way; then there are none.
+    /// The number of reads, appends and finds without a reply. Must be 0 when storage is idle.
     #[must_use]
     pub fn pending_ops(&self) -> usize {
         let logs = self.logs.values();
@@ -266,7 +270,7 @@ impl TopicLogs {
         self.finds.len() + of_logs.sum::<usize>()
     }
 
-    /// What is known of the ledgers and cursors of a log that is open.
+    /// Describes the ledgers and cursors of an open log.
     #[must_use]
     pub fn details(&self, topic: &TopicName) -> Option<hulse_managed_ledger::LogDetails> {
         let log = self.logs.get(self.numbers.get(topic)?)?;
@@ -275,7 +279,7 @@ impl TopicLogs {
 
     fn open(&mut self, now: Now, topic: &TopicName, create: bool, effects: &mut Vec<Effect>) {
         if self.numbers.contains_key(topic) {
-            let error = LogError::Io(format!("the log of {topic} is open already"));
+            let error = LogError::Io(format!("the log of {topic} is already open"));
             return effects.push(Effect::Reply(topic.clone(), LogReply::OpenFailed { error }));
         }
         let settings = Arc::clone(self.retentions.for_topic(topic));
@@ -294,7 +298,7 @@ impl TopicLogs {
         self.register(topic, machine, effects);
     }
 
-    /// Whatever the machine has said already is carried out.
+    /// Adds a log and processes the effects that it has already emitted.
     fn register(&mut self, topic: &TopicName, machine: ManagedLedger, effects: &mut Vec<Effect>) {
         let number = self.allocate_number();
         let log = Log {
@@ -387,7 +391,7 @@ impl TopicLogs {
         } = storage_reply
             && !self.logs.contains_key(&number)
         {
-            // The log has ended meanwhile, and nothing will ever name this ledger.
+            // The log has closed meanwhile, so nothing will ever refer to this ledger.
             let call = StorageCall::DeleteLedger { call_id: 0, ledger };
             return effects.push(translate::request(call, |call_id| {
                 pack_op_id(NO_LOG, call_id)
@@ -403,7 +407,7 @@ fn not_open(topic: &TopicName) -> LogError {
     LogError::Io(format!("the log of {topic} is not open"))
 }
 
-/// No log has this number: whatever is answered to it is passed over.
+/// No log has this number, so ledger replies addressed to it are ignored.
 const NO_LOG: u32 = 0;
 
 fn pack_op_id(number: u32, call_id: CallId) -> u64 {

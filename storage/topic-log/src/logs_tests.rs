@@ -1,4 +1,4 @@
-//! What exactly the stores are asked for.
+//! Checks the exact requests sent to the stores.
 
 use crate::{Effect, Settings, Stats, TopicLogs};
 use bytes::Bytes;
@@ -23,7 +23,7 @@ impl Fixture {
         }
     }
 
-    /// With an open log whose ledger 5 holds so many entries, all in the cache.
+    /// A fixture with an open log whose ledger 5 holds `entries` freshly appended entries.
     fn with_entries(settings: Settings, entries: i64) -> Fixture {
         let mut fixture = Fixture::new(settings);
         fixture.send(LogRequest::Open { create: true });
@@ -76,7 +76,7 @@ impl Fixture {
         })
     }
 
-    /// Says yes to everything about nodes, and makes ledger 5.
+    /// Completes all metadata requests successfully and creates ledger 5.
     fn serve_metadata(&mut self) {
         let stat = Stat {
             version: 0,
@@ -237,7 +237,7 @@ fn a_storage_read_fetches_one_range_and_caches_it() {
     );
     let (op_id, first, last) = requested_read(&fixture.read(0, 2));
     assert_eq!((first, last), (0, 1));
-    assert_eq!(op_id >> 63, 0, "bit 63 is the bookie's own");
+    assert_eq!(op_id >> 63, 0, "bit 63 is reserved for the bookie");
     let entries = vec![Entry {
         entry: 0,
         body: Bytes::from_static(b"m0"),
@@ -328,7 +328,7 @@ fn read_at_fetches_ranges_and_skips_damaged_entries() {
     assert_eq!(
         (first, last),
         (2, 2),
-        "what the store left out is asked for again"
+        "entries that the store omitted are requested again"
     );
     let effects = fixture.ledger(LedgerReply::Read {
         op_id,
@@ -520,7 +520,7 @@ fn replies_with_unknown_ids_are_ignored() {
             op_id,
             result: Ok(3),
         });
-        // Made for a log that is no more: nobody else would ever delete it.
+        // A ledger created for a closed log would otherwise never be deleted.
         let is_orphan = op_id >> 32 != 1;
         let deletions = effects.iter().filter(|effect| {
             matches!(
@@ -550,7 +550,7 @@ fn replies_with_unknown_ids_are_ignored() {
     );
 }
 
-/// What `Find` says of a topic whose partitions are stored so.
+/// The partition count that `Find` reports for this partitioned topic metadata.
 fn partitions_of(name: &str, value: &'static [u8]) -> Option<u32> {
     let stat = Stat {
         version: 0,

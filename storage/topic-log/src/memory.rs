@@ -1,10 +1,10 @@
-//! Topic logs in memory, for tests of those who use the seam: they keep its promises and not one more.
+//! In-memory topic logs that guarantee only what the interface requires, for testing its callers.
 //!
-//! [`MemoryLogs::reliable`] answers everything in the next turn. [`MemoryLogs::with_faults`] is late,
-//! out of order across topics, says `NotStored` of appends that a crash then brings back, loses cursor
-//! records, changes ledgers, and tells a topic that its log is lost. Within one topic answers to appends
-//! keep their order. [`MemoryLogs::crash`] is a power cut: what was not answered may be there or not.
-//! What it does is decided by the dice it is handed, so a seed repeats it.
+//! [`MemoryLogs::reliable`] replies to everything in the next step. [`MemoryLogs::with_faults`]
+//! delays replies and reorders them across topics, reports `NotStored` for appends that reappear
+//! after a crash, loses cursor records, rolls ledgers over and fences logs. Append replies stay in
+//! order within a topic. [`MemoryLogs::crash`] simulates a power failure: unconfirmed writes may or
+//! may not survive. All choices come from the given RNG, so a seed reproduces a run.
 
 mod faults;
 mod requests;
@@ -18,7 +18,7 @@ use hulse_model::{NamespaceName, Position, TopicName};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use stored_log::StoredLog;
 
-/// The logs.
+/// In-memory topic logs.
 #[derive(Debug, Default)]
 pub struct MemoryLogs {
     faults: Faults,
@@ -32,13 +32,13 @@ pub struct MemoryLogs {
 }
 
 impl MemoryLogs {
-    /// Answers everything in the next turn, in order.
+    /// Logs that reply to everything in the next step, in order.
     #[must_use]
     pub fn reliable() -> MemoryLogs {
         MemoryLogs::default()
     }
 
-    /// Makes trouble.
+    /// Logs that inject these faults.
     #[must_use]
     pub fn with_faults(faults: Faults) -> MemoryLogs {
         MemoryLogs {
@@ -50,17 +50,17 @@ impl MemoryLogs {
         }
     }
 
-    /// From now on this namespace exists.
+    /// Creates a namespace.
     pub fn create_namespace(&mut self, namespace: &NamespaceName) {
         self.namespaces.insert(namespace.to_string());
     }
 
-    /// From now on this topic has so many partitions.
+    /// Creates the metadata of a partitioned topic.
     pub fn create_partitioned(&mut self, topic: &TopicName, partitions: u32) {
         self.partitioned.insert(topic.to_string(), partitions);
     }
 
-    /// From now on this entry cannot be read.
+    /// Makes an entry unreadable.
     pub fn damage(&mut self, topic: &TopicName, position: Position) {
         self.logs
             .entry(topic.clone())
@@ -69,7 +69,7 @@ impl MemoryLogs {
             .insert(position);
     }
 
-    /// Takes a request; it is answered in some later [`step`](MemoryLogs::turn).
+    /// Queues a request. A later [`step`](MemoryLogs::step) returns the reply.
     pub fn submit(&mut self, topic: &TopicName, request: LogRequest) {
         self.requests
             .entry(topic.clone())
@@ -77,13 +77,13 @@ impl MemoryLogs {
             .push_back(request);
     }
 
-    /// Nothing waits in it.
+    /// Whether no request or reply is queued.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.requests.is_empty() && self.replies.is_empty()
     }
 
-    /// Carries out what its mood lets it, and answers.
+    /// Executes requests and returns replies, subject to injected delays.
     pub fn step(&mut self, rng: &mut dyn Rng) -> Vec<(TopicName, LogReply)> {
         for topic in shuffled(self.requests.keys().cloned().collect(), rng) {
             while !rng.chance(self.faults.delay, 1000) {
@@ -108,8 +108,8 @@ impl MemoryLogs {
         delivered
     }
 
-    /// The power is cut: answers under way are gone, and of the appends and cursor records that were not
-    /// answered some happened, the earlier ones first.
+    /// Simulates a power failure. Queued replies are lost, and a random prefix of the unconfirmed
+    /// appends and cursor records survives.
     pub fn crash(&mut self, rng: &mut dyn Rng) {
         for (topic, requests) in std::mem::take(&mut self.requests) {
             let Some(log) = self.logs.get_mut(&topic) else {
@@ -158,7 +158,7 @@ impl MemoryLogs {
                 let existence = TopicExistence {
                     exists: self.logs.contains_key(topic),
                     namespace_exists: self.namespaces.contains(topic.namespace().as_str()),
-                    // Of a partition: how many its topic has.
+                    // For a partition, the count of its partitioned topic.
                     partitions: self.partitioned.get(topic.base()).copied(),
                 };
                 self.push_reply(
@@ -194,7 +194,7 @@ impl MemoryLogs {
     fn open(&mut self, topic: &TopicName, create: bool) -> LogReply {
         let failed = |error| LogReply::OpenFailed { error };
         if self.open.contains(topic) {
-            return failed(LogError::Io(format!("the log of {topic} is open already")));
+            return failed(LogError::Io(format!("the log of {topic} is already open")));
         }
         if !self.logs.contains_key(topic) {
             if !create {
@@ -249,7 +249,7 @@ impl MemoryLogs {
         }
     }
 
-    /// Another owner took the log: everything that waits fails.
+    /// Simulates a takeover by another owner: all pending requests fail.
     fn fence(&mut self, topic: &TopicName, request: LogRequest) {
         let error = LogError::Fenced(topic.to_string());
         self.open.remove(topic);
@@ -259,7 +259,7 @@ impl MemoryLogs {
         }
         let waiting = self.requests.remove(topic).unwrap_or_default();
         for request in std::iter::once(request).chain(waiting) {
-            // `Lost` is the answer to `Close`, too.
+            // `Lost` also serves as the reply to `Close` and `Delete`.
             if !matches!(request, LogRequest::Close | LogRequest::Delete) {
                 self.fail(topic, request, &error);
             }

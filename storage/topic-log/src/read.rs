@@ -1,5 +1,5 @@
-//! Reads under way: what is in the cache is answered at once, the rest is asked of the ledger store,
-//! one run of contiguous entries at a time.
+//! Read operations. Cached entries are returned immediately; the rest are fetched from the ledger
+//! store, one contiguous range at a time.
 
 use crate::cache::TailCache;
 use hulse_events::log::OpId;
@@ -9,7 +9,7 @@ use hulse_managed_ledger::{LedgerRange, ManagedLedger};
 use hulse_model::Position;
 use std::collections::VecDeque;
 
-/// Bodies asked of the store at a time when the topic set no limit.
+/// Body bytes per store request when the topic sets no limit.
 const STEP_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// One read of a topic.
@@ -19,7 +19,7 @@ pub(crate) struct Read {
     selection: Selection,
     entries: Vec<StoredEntry>,
     damaged: Vec<Position>,
-    /// What the store was asked for.
+    /// The range requested from the store.
     in_flight: Option<LedgerRange>,
 }
 
@@ -37,9 +37,9 @@ enum Selection {
 /// What a read needs next.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Next {
-    /// These entries, no more than so many bytes of bodies.
+    /// Fetch this range, up to this many body bytes.
     Fetch(LedgerRange, usize),
-    /// It is complete.
+    /// The read is complete.
     Reply(LogReply),
 }
 
@@ -79,7 +79,7 @@ impl Read {
         }
     }
 
-    /// Takes from the cache what it can; says what else is needed.
+    /// Takes what it can from the cache and returns the next action.
     pub(crate) fn next(
         &mut self,
         log: u32,
@@ -179,7 +179,7 @@ impl Read {
         range.map(|range| (range, STEP_BYTES_MAX))
     }
 
-    /// The store answered. An error ends the read; a damaged entry does not.
+    /// Handles the store's reply. An error ends the read; a damaged entry does not.
     pub(crate) fn handle_reply(
         &mut self,
         log: u32,
@@ -200,7 +200,9 @@ impl Read {
                     .map(|(_, e)| e)
                     .collect();
                 if contiguous.is_empty() {
-                    return self.fail(LogError::Io(format!("storage gave no entry for {first}")));
+                    return self.fail(LogError::Io(format!(
+                        "storage returned no entry for {first}"
+                    )));
                 }
                 self.add_entries(log, range, contiguous, cache);
             }
@@ -215,7 +217,10 @@ impl Read {
                 self.skip_trimmed(range)
             }
             Err(error @ (LedgerError::NoSuchEntry(..) | LedgerError::NoSuchLedger(_))) => {
-                tracing::error!("entries {first} to {} should be there: {error}", range.last);
+                tracing::error!(
+                    "entries {first} to {} are missing from storage: {error}",
+                    range.last
+                );
                 self.skip_damaged(range, range.last);
             }
             Err(LedgerError::Timeout(text)) => return self.fail(LogError::Timeout(text)),
@@ -244,8 +249,8 @@ impl Read {
         }
     }
 
-    /// Entries that cannot be read are named, and reading goes on behind them. The store was asked for
-    /// entries up to `asked_last`.
+    /// Reports entries as damaged and continues after them. The store request covered entries up to
+    /// `requested_last`.
     fn skip_damaged(&mut self, bad: LedgerRange, requested_last: i64) {
         self.damaged
             .extend((bad.first..=bad.last).map(|entry| Position::new(bad.ledger, entry)));
@@ -270,7 +275,7 @@ impl Read {
         }
     }
 
-    /// The reply that says it failed.
+    /// Ends the read with an error reply.
     pub(crate) fn fail(&mut self, error: LogError) -> Next {
         let damaged = std::mem::take(&mut self.damaged);
         Next::Reply(LogReply::Read {

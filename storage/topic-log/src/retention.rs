@@ -1,4 +1,5 @@
-//! How long each log keeps what is consumed: as its topic says, or else its namespace, or else the broker's settings.
+//! Resolves each log's retention: the topic's policy, else the namespace's, else the broker's
+//! settings.
 
 use foldhash::fast::FixedState;
 use hulse_events::Retention;
@@ -7,12 +8,12 @@ use hulse_model::{NamespaceName, TopicName};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Whose logs are meant.
+/// The logs that a retention policy applies to.
 #[derive(Clone, Copy, Debug)]
 pub enum RetentionScope<'a> {
-    /// Those of all topics of a namespace that say nothing of their own.
+    /// All topics of a namespace that have no policy of their own.
     Namespace(&'a NamespaceName),
-    /// That of a topic, or those of its partitions: the full name, without a partition.
+    /// A topic or all its partitions, by full name without a partition suffix.
     Topic(&'a str),
 }
 
@@ -25,13 +26,13 @@ impl RetentionScope<'_> {
     }
 }
 
-/// The settings that logs live by.
+/// Managed ledger settings by scope.
 #[derive(Debug)]
 pub(crate) struct RetentionPolicies {
     broker: Arc<Settings>,
-    /// Never walked.
+    /// Never iterated.
     namespaces: HashMap<NamespaceName, Arc<Settings>, FixedState>,
-    /// By full name, without a partition. Never walked.
+    /// By full name without a partition suffix. Never iterated.
     topics: HashMap<String, Arc<Settings>, FixedState>,
 }
 
@@ -50,7 +51,7 @@ impl RetentionPolicies {
             .unwrap_or(&self.broker)
     }
 
-    /// `None`: they say nothing any more. False: nor did they before.
+    /// Sets a policy, or removes it with `None`. Returns `false` if there was none to remove.
     pub fn set(&mut self, scope: RetentionScope<'_>, retention: Option<Retention>) -> bool {
         let settings = retention.map(|Retention { age, bytes }| {
             Arc::new(Settings {

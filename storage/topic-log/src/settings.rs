@@ -1,9 +1,9 @@
-//! What an operator may choose, and what a metrics page shows.
+//! Settings and statistics of a shard's logs.
 
 /// Settings of a shard's logs.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Of each log.
+    /// The settings of each log.
     pub managed_ledger: hulse_managed_ledger::Settings,
     /// `managedLedgerCacheSizeMB`, in bytes, for all logs of the shard together.
     pub cache_bytes: usize,
@@ -18,21 +18,21 @@ impl Default for Settings {
     }
 }
 
-/// Numbers for the metrics page.
+/// Statistics for the metrics endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Entries served from the cache.
     pub cache_hits: u64,
-    /// Reads that had to ask the store.
+    /// Reads that went to the store.
     pub cache_misses: u64,
     /// Bytes in the cache.
     pub cache_bytes: u64,
     /// Logs that are open or being opened.
     pub logs: u64,
-    /// Logs with a ledger that takes entries.
+    /// Logs with a ledger open for writing.
     pub ledgers_open: u64,
-    /// Ledgers left for a new one, since the start.
+    /// Ledger rollovers since startup.
     pub rollovers: u64,
-    /// Ledgers removed after everything in them was consumed, since the start.
+    /// Consumed ledgers trimmed since startup.
     pub trims: u64,
 }

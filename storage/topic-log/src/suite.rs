@@ -1,8 +1,8 @@
-//! What every provider of topic logs must pass: the seam's contract as checks that need nothing but logs.
+//! Conformance tests for implementations of the topic log interface.
 //!
-//! A provider implements [`LogsUnderTest`] in its tests and calls [`run`] with logs that answer straight,
-//! and [`storm()`] with logs that make all the trouble they can. A check panics with a message that names
-//! what was promised.
+//! An implementation provides [`LogsUnderTest`] in its tests, and calls [`run`] with error-free
+//! logs and [`run_with_faults()`] with all faults enabled. A failed check panics with the violated
+//! guarantee.
 
 mod buckets;
 mod cursors;
@@ -19,15 +19,15 @@ pub use fault_injection::{RunStats, run_with_faults};
 
 /// Topic logs as the suite drives them.
 pub trait LogsUnderTest {
-    /// Makes a namespace.
+    /// Creates a namespace.
     fn create_namespace(&mut self, namespace: &NamespaceName);
-    /// Makes the metadata of a partitioned topic.
+    /// Creates the metadata of a partitioned topic.
     fn create_partitioned(&mut self, topic: &TopicName, partitions: u32);
-    /// Hands over a request.
+    /// Submits a request.
     fn submit(&mut self, topic: &TopicName, request: LogRequest);
-    /// Carries on a little; time passes.
+    /// Advances time by one step and returns the replies.
     fn step(&mut self) -> Vec<(TopicName, LogReply)>;
-    /// The process dies and starts again: no log is open, what was promised to last is there.
+    /// Crashes and restarts the process: no log is open, and confirmed data survives.
     fn crash(&mut self);
 }
 
@@ -44,7 +44,7 @@ const CHECKS: &[Check] = &[
     ("open twice", lifecycle::a_log_cannot_be_opened_twice),
     ("not open", lifecycle::an_unopened_log_rejects_requests),
     ("delete", lifecycle::deletion_removes_all_contents),
-    ("raze", lifecycle::an_unopened_log_can_be_deleted),
+    ("delete unopened", lifecycle::an_unopened_log_can_be_deleted),
     ("terminate", lifecycle::a_terminated_log_rejects_appends),
     ("close", lifecycle::entries_survive_close),
     (
@@ -65,7 +65,7 @@ const CHECKS: &[Check] = &[
         cursors::create_is_exclusive_and_delete_is_idempotent,
     ),
     ("bucket", buckets::buckets_survive_close_and_crash),
-    ("buckets go", buckets::a_deleted_bucket_is_not_recovered),
+    ("delete buckets", buckets::a_deleted_bucket_is_not_recovered),
 ];
 
 /// Runs every check on fresh logs.

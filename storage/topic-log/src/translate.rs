@@ -1,4 +1,4 @@
-//! Between the words of `managed-ledger` and those of the two storage seams.
+//! Conversions between the types of `managed-ledger` and those of the ledger and metadata stores.
 
 use hulse_events::LogRequest;
 use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest};
@@ -9,7 +9,8 @@ use hulse_metadata_store::{
 
 use crate::logs::Effect;
 
-/// What a topic asks of its log, as the log is told it; `None`: that is done before or beside it.
+/// Converts a topic's request to a managed ledger input. `None` for requests that `TopicLogs`
+/// handles itself.
 pub fn input(request: LogRequest) -> Option<Input> {
     Some(match request {
         LogRequest::CreateCursor {
@@ -73,7 +74,7 @@ pub fn input(request: LogRequest) -> Option<Input> {
     })
 }
 
-/// The request that a call means. `ticket` numbers it for the whole shard.
+/// Converts a call to a store request. `op_id` maps the call id to a shard-wide id.
 pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
     match call {
         StorageCall::CreateLedger { call_id, custom } => Effect::Ledger(LedgerRequest::Create {
@@ -173,7 +174,7 @@ pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
     }
 }
 
-/// The answer that a reply of the ledger store is, with its tag replaced by the log's own.
+/// Converts a ledger store reply, replacing its operation id with the log's `call_id`.
 pub fn from_ledger_reply(reply: LedgerReply, call_id: CallId) -> StorageReply {
     match reply {
         LedgerReply::Created { result, .. } => StorageReply::Created {
@@ -216,7 +217,7 @@ pub fn from_ledger_reply(reply: LedgerReply, call_id: CallId) -> StorageReply {
     }
 }
 
-/// The answer that a reply of the metadata store is; none for a notification.
+/// Converts a metadata store reply; `None` for a notification.
 pub fn from_metadata_reply(reply: MetadataReply, call_id: CallId) -> Option<StorageReply> {
     Some(match reply {
         MetadataReply::Got { result, .. } => {
@@ -248,7 +249,7 @@ pub fn from_metadata_reply(reply: MetadataReply, call_id: CallId) -> Option<Stor
     })
 }
 
-/// The ticket that a reply of the ledger store bears; none for an append.
+/// The operation id of a ledger store reply; `None` for an append.
 pub fn ledger_op_id(reply: &LedgerReply) -> Option<u64> {
     match reply {
         LedgerReply::Created { op_id, .. }
@@ -260,7 +261,7 @@ pub fn ledger_op_id(reply: &LedgerReply) -> Option<u64> {
     }
 }
 
-/// The ticket that a reply of the metadata store bears; none for a notification.
+/// The operation id of a metadata store reply; `None` for a notification.
 pub fn metadata_op_id(reply: &MetadataReply) -> Option<u64> {
     match reply {
         MetadataReply::Got { ticket: op_id, .. }
@@ -273,7 +274,6 @@ pub fn metadata_op_id(reply: &MetadataReply) -> Option<u64> {
     }
 }
 
-/// What follows from an error of the ledger store.
 pub(crate) fn from_ledger_error(error: LedgerError) -> StorageError {
     let text = error.to_string();
     match error {
@@ -287,7 +287,6 @@ pub(crate) fn from_ledger_error(error: LedgerError) -> StorageError {
     }
 }
 
-/// What follows from an error of the metadata store.
 pub(crate) fn from_metadata_error(error: MetadataError) -> StorageError {
     let text = error.to_string();
     match error {

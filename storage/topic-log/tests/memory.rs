@@ -1,4 +1,4 @@
-//! The memory provider passes the suite, and keeps its promises in a storm.
+//! Runs the conformance and fault injection tests on the in-memory logs.
 
 use hulse_events::{LogReply, LogRequest};
 use hulse_model::{NamespaceName, TopicName};
@@ -60,6 +60,6 @@ fn loses_nothing_under_faults() {
     }
     assert!(
         stored > 20_000 && interruptions > 1_000,
-        "{stored} stored, {interruptions} ends"
+        "{stored} stored, {interruptions} interruptions"
     );
 }

@@ -1,4 +1,4 @@
-//! Topic logs over real stores pass the suite, and lose nothing in a storm.
+//! Runs the conformance and fault injection tests on `TopicLogs` over ledger and metadata stores.
 
 mod support;
 

@@ -1,47 +1,42 @@
-//! Owns: the codecs that producers compress payloads with, read only.
-//! Never: compresses; believes a size that a message claims before checking it.
-//! Told: a codec, bytes, the size that is to come out.
-//! Says: the bytes as the producer had them, or why not.
-//! Read first: [`decompress`].
+//! Decompression of message payloads; see [`decompress`]. The size declared by a message is checked
+//! before use. This crate does not compress.
 
 use hulse_pulsar_wire::proto::CompressionType;
 use std::io::{ErrorKind, Read};
 use thiserror::Error;
 
-/// No broker takes entries beyond this, and no payload is believed to be larger, bytes.
+/// Maximum uncompressed payload size, in bytes. No broker accepts larger entries.
 const PAYLOAD_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// How Snappy's framing format begins. The Rust client pulsar-rs writes that, all others a block without frames; as a block this
-/// would be a copy of what does not exist.
+/// The start of Snappy's framing format, which pulsar-rs writes; all other clients write a raw
+/// block. No valid raw block starts this way, since it would copy from nonexistent data.
 const SNAPPY_FRAME_MAGIC: &[u8] = b"\xff\x06\x00\x00sNaPpY";
 
-/// Why a payload cannot be shown.
+/// The reason a payload cannot be decompressed.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum DecompressError {
-    /// The metadata claims an impossible size.
-    #[error(
-        "the message says that it has {0} bytes without compression; at most {PAYLOAD_BYTES_MAX} are read"
-    )]
+    /// The declared uncompressed size exceeds the limit.
+    #[error("declared uncompressed size of {0} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}")]
     TooLarge(usize),
-    /// The codec did not understand its input.
-    #[error("the payload is not {codec}: {reason}")]
+    /// The payload is not valid for the codec.
+    #[error("the payload is not valid {codec}: {reason}")]
     Corrupt {
-        /// The codec by its protocol name.
+        /// The codec's name in the protocol.
         codec: &'static str,
-        /// What the codec said.
+        /// The codec's error message.
         reason: String,
     },
-    /// Other bytes came out than were promised.
-    #[error("the payload has {found} bytes without compression, its message says {expected}")]
+    /// The uncompressed size differs from the declared size.
+    #[error("the uncompressed payload has {found} bytes, but the metadata declares {expected}")]
     WrongSize {
-        /// As the metadata says.
+        /// The size declared in the metadata.
         expected: usize,
-        /// What came out.
+        /// The actual size.
         found: usize,
     },
 }
 
-/// Undoes a producer's compression; `size` is what the metadata says comes out.
+/// Decompresses a payload. `size` is the uncompressed size declared in the metadata.
 pub fn decompress(
     codec: CompressionType,
     payload: &[u8],
@@ -95,14 +90,14 @@ pub fn decompress(
     }
 }
 
-/// Reads one byte more than expected at most, so that too much is noticed and costs nothing.
+/// Reads at most `size + 1` bytes, which detects oversized output cheaply.
 fn read_limited(reader: impl Read, size: usize) -> std::io::Result<Vec<u8>> {
     let mut plain = Vec::new();
     reader.take(size as u64 + 1).read_to_end(&mut plain)?;
     Ok(plain)
 }
 
-/// The Java client flushes its zlib stream and does not end it, so what follows the last byte may be its end or nothing.
+/// The Java client flushes its zlib stream without finishing it, so a missing trailer is accepted.
 fn inflate(payload: &[u8], size: usize) -> std::io::Result<Vec<u8>> {
     let mut decoder = flate2::read::ZlibDecoder::new(payload);
     let mut plain = Vec::new();

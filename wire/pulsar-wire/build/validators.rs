@@ -1,4 +1,5 @@
-//! Writes Rust from the original descriptors: `validate()` per message, names of commands, and a table for the tests.
+//! Generates `validate()` for each message, the command types and a test table from the original
+//! descriptors.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -7,7 +8,7 @@ use super::{FieldDescriptorProto, FileDescriptorSet, Label, Messages, PACKAGE, T
 
 const BASE_COMMAND: &str = "BaseCommand";
 
-/// An open enum: newer brokers append codes, and a code we do not know still says "it failed".
+/// An open enum: newer brokers add codes, and an unknown code still indicates failure.
 const OPEN_ENUM: &str = ".pulsar.proto.ServerError";
 
 pub fn messages_by_name(set: &FileDescriptorSet) -> Messages {
@@ -39,15 +40,15 @@ pub fn implementations(messages: &Messages) -> String {
             check_field(&mut body, message.name(), field, &checked);
         }
         let note = if checked.contains(full_name) {
-            "Whether every required field is there, in this message and those inside it."
+            "Checks that all required fields are present, including in nested messages."
         } else {
-            "Nothing is required in this message; it is here so that callers need not know."
+            "Always succeeds: this message has no required fields."
         };
         writeln!(
             out,
             "impl crate::proto::{name} {{\n/// {note}\npub fn validate(&self) -> Result<(), MissingField> {{\n{body}Ok(())\n}}\n}}"
         )
-        .expect("a String takes text");
+        .expect("writing to a String cannot fail");
     }
     out
 }
@@ -103,10 +104,10 @@ fn check_field(
         }
         _ => return,
     };
-    writeln!(out, "{code}").expect("a String takes text");
+    writeln!(out, "{code}").expect("writing to a String cannot fail");
 }
 
-/// For every body of BaseCommand: its type, and its check.
+/// Generates `Cmd::command_type` and `Cmd::validate`.
 pub fn command_names(set: &FileDescriptorSet) -> String {
     let messages = messages_by_name(set);
     let base = &messages[&format!("{PACKAGE}.{BASE_COMMAND}")];
@@ -124,8 +125,10 @@ pub fn command_names(set: &FileDescriptorSet) -> String {
             upper_camel(field.name()),
             upper_camel(&value.name().to_lowercase()),
         );
-        writeln!(type_arms, "Cmd::{arm}(_) => Type::{kind},").expect("a String takes text");
-        writeln!(check_arms, "Cmd::{arm}(body) => body.validate(),").expect("a String takes text");
+        writeln!(type_arms, "Cmd::{arm}(_) => Type::{kind},")
+            .expect("writing to a String cannot fail");
+        writeln!(check_arms, "Cmd::{arm}(body) => body.validate(),")
+            .expect("writing to a String cannot fail");
     }
     format!(
         "impl Cmd {{\n\
@@ -149,7 +152,7 @@ pub fn test_table(messages: &Messages) -> String {
             "({:?}, |bytes| hulse_pulsar_wire::proto::{name}::decode(bytes).expect(\"decodes\").validate()),",
             message.name()
         )
-        .expect("a String takes text");
+        .expect("writing to a String cannot fail");
     }
     out.push(']');
     out

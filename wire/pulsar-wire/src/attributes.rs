@@ -1,39 +1,39 @@
-//! What a message says of itself: its properties and its key, read in place.
+//! Zero-copy access to a message's properties and key.
 
 use crate::entry::length_prefixed;
 use crate::scan::{Field, Fields, Malformed};
 
-/// The metadata of one message: an entry's own, or that of a message within a batch.
+/// The encoded metadata of a non-batched entry or of one message in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetadataView<'a> {
     metadata: &'a [u8],
-    /// Numbers of the fields with properties and with the key.
+    /// Protobuf field numbers of the properties and the key.
     fields: (u32, u32),
 }
 
-/// One thing that a message says.
+/// A property or the key of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attribute<'a> {
-    /// A property, its name first. Of two with the same name the later one counts.
+    /// A property's name and value. If a name repeats, the last value wins.
     Property(&'a str, &'a str),
-    /// The partition key, as the producer wrote it: keys that are bytes are base64.
+    /// The partition key as sent by the producer. Binary keys are base64-encoded.
     Key(&'a str),
 }
 
 impl<'a> MetadataView<'a> {
-    /// By the encoded MessageMetadata of an entry that is no batch.
+    /// Wraps the encoded MessageMetadata of a non-batched entry.
     pub fn from_entry(metadata: &'a [u8]) -> MetadataView<'a> {
         let fields = (4, 6);
         MetadataView { metadata, fields }
     }
 
-    /// By the encoded SingleMessageMetadata of a message in a batch.
+    /// Wraps the encoded SingleMessageMetadata of a message in a batch.
     pub fn from_single(metadata: &'a [u8]) -> MetadataView<'a> {
         let fields = (1, 2);
         MetadataView { metadata, fields }
     }
 
-    /// All that it says, in order. Keys and properties that are no text say nothing.
+    /// The attributes in encoded order. Keys and properties that are not UTF-8 are skipped.
     pub fn attributes(self) -> impl Iterator<Item = Result<Attribute<'a>, Malformed>> {
         Fields::new(self.metadata).filter_map(move |field| self.parse_attribute(field).transpose())
     }
@@ -71,8 +71,8 @@ fn pair(message: &[u8]) -> Result<Option<(&str, &str)>, Malformed> {
     Ok(as_text(name).zip(as_text(value)))
 }
 
-/// The messages of a batch that is neither compressed nor encrypted, in order. `None` stands for one that cannot be read;
-/// nothing follows it, because the next one's place is unknown.
+/// The metadata of each message in an uncompressed, unencrypted batch. Yields `None` for a
+/// malformed message and then stops, because the next message's offset is unknown.
 pub fn batch_metadata(batch: &[u8]) -> impl Iterator<Item = Option<MetadataView<'_>>> {
     let mut rest = Some(batch);
     std::iter::from_fn(move || {

@@ -1,5 +1,5 @@
-//! Single messages in a batch: `length:u32 | SingleMessageMetadata | payload`, one after the other, as many as the
-//! entry's `num_messages_in_batch` says. The batch must be decrypted and uncompressed already.
+//! Batch payloads: `length:u32 | SingleMessageMetadata | payload`, repeated `num_messages_in_batch`
+//! times. The batch must already be decrypted and decompressed.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -12,37 +12,37 @@ use crate::validate::MissingField;
 /// One message of a batch.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SingleMessage {
-    /// Its own metadata, every required field present.
+    /// The message's validated metadata.
     pub metadata: SingleMessageMetadata,
-    /// Its payload, sharing the batch's bytes. Empty for tombstones and where the producer sent nothing.
+    /// The payload, sharing the batch's buffer. Empty for tombstones and empty messages.
     pub payload: Bytes,
 }
 
-/// Why a batch cannot be walked further.
+/// An error decoding a batch.
 #[derive(Debug, Clone, PartialEq, Error)]
 #[error("message {index} of a batch of {count}: {problem}")]
 pub struct BatchError {
-    /// Which message, from 0.
+    /// The index of the invalid message.
     pub index: u32,
-    /// How many the batch should hold.
+    /// The declared number of messages.
     pub count: u32,
-    /// What is wrong with it.
+    /// The kind of error.
     pub problem: BatchErrorKind,
 }
 
-/// What is wrong with one message of a batch.
+/// The reason a message in a batch is invalid.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum BatchErrorKind {
     /// The batch ends within or before the message.
     #[error("the batch ends within its {part}")]
     Truncated {
-        /// The part that is cut off.
+        /// The truncated part.
         part: &'static str,
     },
-    /// The metadata is no protobuf message of that shape.
+    /// The metadata is not a valid SingleMessageMetadata.
     #[error("its metadata cannot be decoded: {0}")]
     Undecodable(#[from] prost::DecodeError),
-    /// A required field of the metadata is not there.
+    /// A required metadata field is missing.
     #[error(transparent)]
     MissingField(#[from] MissingField),
     /// The metadata states a negative payload size.
@@ -50,9 +50,10 @@ pub enum BatchErrorKind {
     NegativeSize(i32),
 }
 
-/// Walks a batch; after an error there is nothing more, because the next message's place is unknown.
+/// Iterates over the messages of a batch. Stops after an error, because the next message's offset
+/// is unknown.
 ///
-/// Bytes after the last message are left alone, as Pulsar's clients leave them; `rest` shows them.
+/// Trailing bytes are ignored, as in Pulsar's clients; `rest` returns them.
 #[derive(Debug, Clone)]
 pub struct BatchIter {
     rest: Bytes,
@@ -62,7 +63,7 @@ pub struct BatchIter {
 }
 
 impl BatchIter {
-    /// Starts at the first of `count` messages. Nothing is read or set aside yet, however large `count` is.
+    /// Creates an iterator over `count` messages without reading or allocating.
     pub fn new(batch: Bytes, count: u32) -> BatchIter {
         BatchIter {
             rest: batch,
@@ -72,7 +73,7 @@ impl BatchIter {
         }
     }
 
-    /// What has not been walked.
+    /// The bytes not yet consumed.
     pub fn rest(&self) -> &Bytes {
         &self.rest
     }
@@ -144,12 +145,12 @@ impl BatchBuilder {
         self.count += 1;
     }
 
-    /// How many messages it holds: the entry's `num_messages_in_batch`.
+    /// The number of messages, for the entry's `num_messages_in_batch`.
     pub fn count(&self) -> u32 {
         self.count
     }
 
-    /// Its size so far, bytes: the entry's `uncompressed_size`.
+    /// The current size in bytes, for the entry's `uncompressed_size`.
     pub fn size_bytes(&self) -> usize {
         self.bytes.len()
     }

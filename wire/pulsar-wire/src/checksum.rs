@@ -1,4 +1,4 @@
-//! CRC32C (Castagnoli), the one checksum of Pulsar's entries.
+//! CRC32C (Castagnoli), the checksum of Pulsar entries.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
@@ -7,13 +7,13 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
     crc32c_parts(&[bytes])
 }
 
-/// CRC32C of several slices read one after the other.
+/// CRC32C of the concatenated slices.
 pub fn crc32c_parts(parts: &[&[u8]]) -> u32 {
     let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
     for part in parts {
         digest.update(part);
     }
-    // A 32-bit CRC in the library's 64-bit answer.
+    // The library returns the 32-bit CRC as a u64.
     digest.finalize() as u32
 }
 

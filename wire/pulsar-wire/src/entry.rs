@@ -1,7 +1,7 @@
 //! The headers of an entry, as SEND and MESSAGE carry it and storage keeps it:
 //!
 //! ```text
-//! [0x0e02:u16 | length:u32 | BrokerEntryMetadata]   only what a broker put there itself
+//! [0x0e02:u16 | length:u32 | BrokerEntryMetadata]   optional; added by a broker
 //! [0x0e01:u16 | crc32c:u32]                         optional; covers all that follows
 //! length:u32 | MessageMetadata | payload
 //! ```
@@ -16,48 +16,48 @@ use thiserror::Error;
 use crate::checksum;
 use crate::proto::MessageMetadata;
 
-/// Marks the section with the broker's own metadata.
+/// Marks the broker entry metadata section.
 const BROKER_ENTRY_METADATA_MAGIC: u16 = 0x0e02;
 
 /// Marks the checksum.
 const CHECKSUM_MAGIC: u16 = 0x0e01;
 
-/// Bytes of the checksum and its magic.
+/// Size of the checksum and its magic, in bytes.
 const CHECKSUM_SECTION_SIZE: usize = 6;
 
-/// An entry's parts, as slices of the entry (`Bytes::slice_ref` turns each into shared bytes without a copy).
-/// Nothing in them was decoded: see `peek` for the metadata.
+/// The undecoded parts of an entry, as slices (`Bytes::slice_ref` converts them without copying).
+/// See `peek` for reading the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryHeaders<'a> {
-    /// The encoded BrokerEntryMetadata, where the entry has one.
+    /// The encoded BrokerEntryMetadata, if present.
     pub broker_entry_metadata: Option<&'a [u8]>,
-    /// The CRC32C the producer sent, where it sent one.
+    /// The producer's CRC32C, if present.
     pub checksum: Option<u32>,
-    /// What the checksum covers: the metadata's length, the metadata, the payload.
+    /// The bytes covered by the checksum: metadata length, metadata and payload.
     pub covered: &'a [u8],
     /// The encoded MessageMetadata.
     pub metadata: &'a [u8],
-    /// What follows the metadata: one message or a batch, compressed or encrypted as the metadata says. May be empty.
+    /// One message or a batch, compressed or encrypted as the metadata specifies. May be empty.
     pub payload: &'a [u8],
 }
 
-/// Why bytes are not an entry.
+/// The reason an entry is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum EntryError {
     /// The entry ends within a part of its headers.
     #[error("entry of {entry_length} bytes ends within its {part}")]
     Truncated {
-        /// The part that is cut off.
+        /// The truncated part.
         part: &'static str,
-        /// The entry's length, bytes.
+        /// The entry's length in bytes.
         entry_length: usize,
     },
-    /// The content does not have the checksum the entry states.
+    /// The checksum does not match the content.
     #[error(transparent)]
     Checksum(#[from] ChecksumMismatch),
 }
 
-/// The content does not have the checksum the entry states.
+/// An entry's checksum does not match its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("checksum mismatch: the entry says {stated:#010x}, its content has {computed:#010x}")]
 pub struct ChecksumMismatch {
@@ -99,8 +99,8 @@ impl<'a> EntryHeaders<'a> {
         })
     }
 
-    /// Compares the content with the stated checksum. An entry without one passes: Pulsar's broker accepts it, and
-    /// `checksum` says which case it was.
+    /// Verifies the checksum. An entry without one passes, as in Pulsar's broker; `checksum`
+    /// distinguishes the two cases.
     pub fn verify_checksum(&self) -> Result<(), ChecksumMismatch> {
         let Some(stated) = self.checksum else {
             return Ok(());
@@ -114,11 +114,12 @@ impl<'a> EntryHeaders<'a> {
     }
 }
 
-/// The entry with a checksum: itself where it has one already (right or wrong), else one copy with the checksum in
-/// front of the content.
+/// Returns a copy of the entry with a checksum inserted, or the entry itself if it already has one
+/// (valid or not).
 ///
-/// `Expectation:` the Go client treats an entry without checksum as corrupt, pulsar-rs drops the connection over it and
-/// pulsar-flex skips six bytes unseen, so no entry without checksum may reach a consumer.
+/// `Expectation:` without a checksum, the Go client treats an entry as corrupt, pulsar-rs drops the
+/// connection and pulsar-flex blindly skips six bytes. Every entry sent to a consumer must
+/// therefore have one.
 pub fn add_checksum(entry: &Bytes) -> Result<Bytes, EntryError> {
     let headers = EntryHeaders::parse(entry)?;
     if headers.checksum.is_some() {
@@ -134,8 +135,8 @@ pub fn add_checksum(entry: &Bytes) -> Result<Bytes, EntryError> {
     Ok(out.freeze())
 }
 
-/// The entry without the broker's own section in front, sharing its bytes.
-/// Consumers get it this way unless they and the configuration ask for more.
+/// Removes the broker entry metadata without copying. Consumers receive it only if both they and
+/// the configuration enable it.
 pub fn strip_broker_entry_metadata(entry: &Bytes) -> Result<Bytes, EntryError> {
     match after_magic(entry, BROKER_ENTRY_METADATA_MAGIC) {
         None => Ok(entry.clone()),
@@ -149,8 +150,8 @@ pub fn strip_broker_entry_metadata(entry: &Bytes) -> Result<Bytes, EntryError> {
     }
 }
 
-/// Writes a new entry, checksum included: what a producer sends. The payload is taken as it is, compressed and
-/// encrypted already if the metadata says so.
+/// Encodes an entry with a checksum, as a producer does. The payload must already be compressed and
+/// encrypted as the metadata specifies.
 pub fn encode_entry(metadata: &MessageMetadata, payload: &[u8]) -> Bytes {
     let metadata = metadata.encode_to_vec();
     let length = (metadata.len() as u32).to_be_bytes();
@@ -173,9 +174,10 @@ fn put_length_prefixed(bytes: &[u8], out: &mut BytesMut) {
     out.put_slice(bytes);
 }
 
-/// What follows the magic, if the bytes begin with it.
+/// Strips the magic, if the bytes start with it.
 ///
-/// Without magic an entry begins with the metadata's length; to look like a magic it would have to exceed 234 MB.
+/// An entry without a magic starts with the metadata length, which would have to exceed 234 MB to
+/// be mistaken for one.
 fn after_magic(bytes: &[u8], magic: u16) -> Option<&[u8]> {
     bytes.strip_prefix(&magic.to_be_bytes())
 }

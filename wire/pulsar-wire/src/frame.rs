@@ -1,8 +1,8 @@
-//! Frames: `total:u32 | command_length:u32 | BaseCommand [| payload]`, all numbers big-endian, `total` counting
-//! everything after itself. SEND and MESSAGE carry a payload (see `entry`), no other command does.
+//! Frames: `total:u32 | command_length:u32 | BaseCommand [| payload]`. Integers are big-endian, and
+//! `total` excludes itself. Only SEND and MESSAGE carry a payload (see `entry`).
 //!
-//! Decoding is a pure function of the buffer: nothing is remembered between calls, and nothing is allocated by a
-//! length before it was checked. An error ends the connection; the buffer's content is then of no further use.
+//! Decoding is stateless and checks lengths before allocating. After an error the buffer is
+//! unusable and the connection must be closed.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -12,16 +12,16 @@ use crate::proto::BaseCommand;
 use crate::proto::base_command::{Cmd, Type};
 use crate::validate::InvalidCommand;
 
-/// Default of `maxMessageSize`, bytes.
+/// The default `maxMessageSize`, in bytes.
 pub const DEFAULT_MAX_MESSAGE_SIZE: u32 = 5 * 1024 * 1024;
 
-/// What a frame may hold beyond `maxMessageSize`, bytes: room for the command and its headers.
+/// Bytes allowed beyond `maxMessageSize`, for the command and headers.
 pub const FRAME_PADDING: u32 = 10 * 1024;
 
 /// Width of each of the two length fields.
 const LENGTH_SIZE: usize = 4;
 
-/// The largest `total` to accept or send where messages may have `max_message_size` bytes.
+/// The largest `total` to accept or send for the given maximum message size.
 pub fn max_frame_size(max_message_size: u32) -> u32 {
     max_message_size.saturating_add(FRAME_PADDING)
 }
@@ -36,53 +36,54 @@ pub struct Frame {
     pub payload: Option<Bytes>,
 }
 
-/// Why a frame was refused. Each ends the connection: where the next frame begins can no longer be trusted.
+/// The reason a frame was rejected. Every error closes the connection, because frame boundaries can
+/// no longer be trusted.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum FrameError {
-    /// `total` exceeds the limit. Seen as soon as the first four bytes are.
+    /// `total` exceeds the limit. Detected from the first four bytes.
     #[error(
         "frame of {total} bytes exceeds the limit of {limit}; send smaller messages or raise maxMessageSize"
     )]
     TooLarge {
-        /// Bytes after the first length field, as the frame says.
+        /// The declared frame size, excluding the size field.
         total: u32,
-        /// The most it may say.
+        /// The maximum frame size.
         limit: u32,
     },
-    /// `total` leaves no room for the command's length.
+    /// `total` is too small to contain the command length.
     #[error("frame of {total} bytes cannot hold the length of its command")]
     TooShort {
-        /// Bytes after the first length field, as the frame says.
+        /// The declared frame size, excluding the size field.
         total: u32,
     },
     /// The command would end after the frame.
     #[error("command of {command_length} bytes does not fit into its frame of {total} bytes")]
     CommandBeyondFrame {
-        /// The command's length, as the frame says.
+        /// The declared command length.
         command_length: u32,
-        /// Bytes after the first length field, as the frame says.
+        /// The declared frame size, excluding the size field.
         total: u32,
     },
-    /// The command is larger than this side takes commands. Seen as soon as the first eight bytes are.
+    /// The command exceeds the command size limit. Detected from the first eight bytes.
     #[error("command of {command_length} bytes exceeds the limit of {limit} for commands")]
     CommandTooLarge {
-        /// The command's length, as the frame says.
+        /// The declared command length.
         command_length: u32,
-        /// The most it may say.
+        /// The maximum command length.
         limit: u32,
     },
-    /// The command's bytes are no protobuf message of that shape.
+    /// The command is not a valid protobuf BaseCommand.
     #[error("command of {command_length} bytes cannot be decoded: {reason}")]
     Undecodable {
         /// The command's length.
         command_length: u32,
-        /// What the protobuf decoder said.
+        /// The protobuf decoding error.
         reason: prost::DecodeError,
     },
-    /// The command is not whole: a required field is missing, its type is unknown, or its body is another's.
-    #[error("command refused: {0}")]
+    /// A required field is missing, the type is unknown, or the body does not match the type.
+    #[error("invalid command: {0}")]
     Invalid(#[from] InvalidCommand),
-    /// A SEND or MESSAGE without the entry it is about.
+    /// A SEND or MESSAGE has no payload.
     #[error("{command:?} command carries no payload")]
     MissingPayload {
         /// The command.
@@ -90,11 +91,11 @@ pub enum FrameError {
     },
 }
 
-/// Takes the first frame off the buffer, or `None` while it is incomplete.
+/// Removes and decodes the first frame in the buffer. Returns `None` while it is incomplete.
 ///
-/// `max_frame_size` bounds `total` (see [`max_frame_size`]); a frame beyond it is refused before its bytes arrive.
-/// A hostile command can take up to about 45 times its size in memory once decoded (two bytes become one MessageIdData),
-/// so give connections that have not introduced themselves a small limit.
+/// `max_frame_size` bounds `total` (see [`max_frame_size`]); a larger frame is rejected before its
+/// body arrives. A hostile command can expand about 45-fold when decoded (two bytes become one
+/// MessageIdData), so use a small limit before the handshake.
 pub fn decode_frame(
     buffer: &mut BytesMut,
     max_frame_size: u32,
@@ -122,14 +123,16 @@ pub fn decode_frame(
     let payload = match (carries_payload(body), frame.is_empty()) {
         (true, false) => Some(frame),
         (true, true) => return Err(FrameError::MissingPayload { command: kind }),
-        // What follows a command that has no payload means nothing, as in Pulsar; a later version may say something there.
+        // As in Pulsar, bytes after a command without payload are ignored. A later protocol version
+        // may use them.
         (false, _) => None,
     };
     Ok(Some(Frame { command, payload }))
 }
 
-/// Refuses the first frame in the buffer if it claims a command of more bytes than that (its entry does not count). To
-/// be asked before [`decode_frame`] by whoever reads from strangers: once decoded a command can be 45 times as large.
+/// Rejects the first frame in the buffer if its command, excluding the payload, exceeds `limit`.
+/// Call this before [`decode_frame`] on untrusted input, because a command can expand 45-fold when
+/// decoded.
 ///
 /// # Errors
 /// [`FrameError::CommandTooLarge`].
@@ -143,8 +146,8 @@ pub fn check_command_size(buffer: &[u8], limit: u32) -> Result<(), FrameError> {
     }
 }
 
-/// How many more bytes the first frame in the buffer needs, if its length is known already and within the limit.
-/// For a reader that wants to make room in one go.
+/// The number of bytes still missing from the first frame, if its length is known and within the
+/// limit. Lets a reader reserve capacity once.
 pub fn missing_bytes(buffer: &[u8], max_frame_size: u32) -> Option<usize> {
     let total = read_u32(buffer, 0).filter(|total| *total <= max_frame_size)?;
     Some((LENGTH_SIZE + total as usize).saturating_sub(buffer.len()))
@@ -195,20 +198,20 @@ fn read_u32(bytes: &[u8], at: usize) -> Option<u32> {
         .map(|chunk| u32::from_be_bytes(*chunk))
 }
 
-/// Writes a whole frame of a command without payload.
+/// Writes the frame of a command without payload.
 ///
 /// # Panics
-/// If the command is not whole or needs a payload: our own mistake, not the peer's.
+/// If the command is invalid or requires a payload, which is a bug in the caller.
 pub fn encode_command(command: &BaseCommand, buffer: &mut BytesMut) {
     write_header(command, 0, buffer);
 }
 
-/// Writes `total | command_length | command` of a SEND or MESSAGE. The `payload_length` bytes of its entry must follow
-/// on the connection, untouched; a vectored write puts them there without a copy.
+/// Writes `total | command_length | command` of a SEND or MESSAGE. The caller must then send the
+/// `payload_length` bytes of the entry unchanged; a vectored write avoids a copy.
 ///
 /// # Panics
-/// If the command is not whole or carries no payload, or the frame would exceed what its length field can say: our own
-/// mistake, not the peer's.
+/// If the command is invalid or takes no payload, or the frame size overflows its length field.
+/// These are bugs in the caller.
 pub fn encode_payload_header(command: &BaseCommand, payload_length: usize, buffer: &mut BytesMut) {
     // Invariant: an entry is never empty, it has at least the length of its metadata.
     assert!(payload_length > 0, "a payload frame without payload");
@@ -218,7 +221,7 @@ pub fn encode_payload_header(command: &BaseCommand, payload_length: usize, buffe
 fn write_header(command: &BaseCommand, payload_length: usize, buffer: &mut BytesMut) {
     let body = match command.validate() {
         Ok(body) => body,
-        // Invariant: we send nothing we would refuse ourselves.
+        // Invariant: outgoing commands pass the same validation as incoming ones.
         Err(error) => panic!("Invariant: an invalid command was about to be sent: {error}"),
     };
     // Invariant: payloads follow SEND and MESSAGE and nothing else.

@@ -8,7 +8,7 @@ fn decode_error(bytes: &[u8]) -> FrameError {
     decode_frame(&mut BytesMut::from(bytes), LIMIT).unwrap_err()
 }
 
-/// A frame around these bytes of a command, and what follows it.
+/// Builds a frame from raw command bytes and a payload.
 fn framed(command: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     out.put_u32((4 + command.len() + payload.len()) as u32);
@@ -217,7 +217,7 @@ fn error_message_names_missing_field() {
             &[]
         ))
         .to_string(),
-        "command refused: required field `consumer_id` of CommandFlow is missing"
+        "invalid command: required field `consumer_id` of CommandFlow is missing"
     );
 }
 

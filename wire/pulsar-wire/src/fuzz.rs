@@ -1,5 +1,5 @@
-//! One function per decoder that takes any bytes and must not panic: driven by a bounded test here and by cargo-fuzz
-//! where there is one (`fuzz/`). They also hold what must be true of whatever was accepted.
+//! One fuzz target per decoder. Each must not panic on any input, and checks invariants of accepted
+//! input. Driven by a bounded test and by cargo-fuzz (`fuzz/`).
 
 use bytes::{Bytes, BytesMut};
 
@@ -8,7 +8,7 @@ use crate::{batch, entry, frame, lenient, peek};
 
 const LIMIT: u32 = 1 << 20;
 
-/// A frame that decodes encodes to one that decodes to the same.
+/// Checks that decoded frames round-trip.
 pub fn fuzz_frame(data: &[u8]) {
     let mut buffer = BytesMut::from(data);
     while let Ok(Some(decoded)) = frame::decode_frame(&mut buffer, LIMIT) {
@@ -20,7 +20,7 @@ pub fn fuzz_frame(data: &[u8]) {
                 again.extend_from_slice(payload);
             }
         }
-        // Bits of floating-point fields may be a NaN, which equals nothing: compare what is printed.
+        // Floating-point fields may be NaN, so compare the debug output.
         let repeated = frame::decode_frame(&mut again, u32::MAX);
         assert_eq!(
             format!("{repeated:?}"),
@@ -29,7 +29,8 @@ pub fn fuzz_frame(data: &[u8]) {
     }
 }
 
-/// An entry's parts add up, and it keeps them when a checksum is added or the broker's section taken off.
+/// Checks that adding a checksum or stripping the broker entry metadata preserves the other parts
+/// of an entry.
 pub fn fuzz_entry(data: &[u8]) {
     let bytes = Bytes::copy_from_slice(data);
     let Ok(headers) = entry::EntryHeaders::parse(&bytes) else {
@@ -41,7 +42,7 @@ pub fn fuzz_entry(data: &[u8]) {
         entry::add_checksum(&bytes),
         entry::strip_broker_entry_metadata(&bytes),
     ) else {
-        panic!("an entry that parses was refused");
+        panic!("an entry that parses was rejected");
     };
     let (Ok(checked), Ok(short)) = (
         entry::EntryHeaders::parse(&with_checksum),
@@ -61,26 +62,27 @@ pub fn fuzz_entry(data: &[u8]) {
     );
 }
 
-/// The peek and those who decode everything come to one answer, groups apart (see `peek`).
+/// Checks that `peek` agrees with the full decoder, except on groups (see `peek`).
 pub fn fuzz_peek(data: &[u8]) {
     let decoded = lenient::message_metadata(data)
         .ok()
         .filter(|decoded| decoded.validate().is_ok());
     match (peek::peek(data), decoded) {
         (Ok(peeked), Some(decoded)) => assert_same(&peeked, &decoded),
-        (Ok(_), None) => panic!("the peek accepts what does not decode: {data:02x?}"),
+        (Ok(_), None) => panic!("peek accepts input that does not decode: {data:02x?}"),
         (Err(error), Some(_)) => assert!(
             matches!(
                 error,
                 peek::PeekError::Malformed(crate::scan::Malformed::Group { .. })
             ),
-            "the peek refuses what decodes: {error}: {data:02x?}"
+            "peek rejects input that decodes: {error}: {data:02x?}"
         ),
         (Err(_), None) => {}
     }
 }
 
-/// Every field the peek reports is the one that was decoded, where a key that is no text has replacement characters.
+/// Asserts that all peeked fields equal the decoded ones. A non-UTF-8 key is compared after lossy
+/// conversion.
 pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
     let key = peeked.partition_key.map(String::from_utf8_lossy);
     assert_eq!(key.as_deref(), decoded.partition_key.as_deref());
@@ -109,7 +111,7 @@ pub fn assert_same(peeked: &peek::MetadataPeek<'_>, decoded: &MessageMetadata) {
     assert_eq!(*peeked, expected);
 }
 
-/// A batch yields no more messages than asked for, nor more bytes than it has.
+/// Checks that a batch yields no more messages than requested and no more bytes than it contains.
 pub fn fuzz_batch(data: &[u8]) {
     let mut size = 0;
     let messages = batch::BatchIter::new(Bytes::copy_from_slice(data), 1000);

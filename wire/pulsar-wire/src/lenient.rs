@@ -1,16 +1,17 @@
-//! Reads metadata whose keys and properties are not UTF-8.
+//! Decodes metadata whose keys or properties are not UTF-8.
 //!
-//! The protocol's schema calls them text, but it is protobuf 2, which does not check: Go and C++ send a key of any bytes, and
-//! Java reads it. What is no text is shown with replacement characters here; the entry itself stays as it is.
+//! The schema declares them as strings, but proto2 does not validate this: Go and C++ clients send
+//! arbitrary bytes, and Java accepts them. Invalid sequences are decoded as replacement characters.
+//! The entry itself is not modified.
 
 use crate::proto::{MessageMetadata, SingleMessageMetadata};
 use crate::scan::{Fields, Malformed};
 use prost::{DecodeError, Message};
 
-/// Where a message has text that may be anything: field numbers.
+/// The numbers of a message's string fields that may contain arbitrary bytes.
 struct StringFields {
     strings: &'static [u32],
-    /// Fields that are messages with text of their own.
+    /// Nested messages that have such fields.
     inner: &'static [(u32, &'static StringFields)],
 }
 
@@ -31,18 +32,19 @@ const SINGLE: StringFields = StringFields {
     inner: &[(1, &PAIR)],
 };
 
-/// The metadata of an entry.
+/// Decodes the metadata of an entry.
 ///
 /// # Errors
-/// It is none, or the names of its producer or of a chunked message are not UTF-8, which no client sends.
+/// If the metadata is malformed, or the producer name or chunk uuid is not UTF-8, which no client
+/// sends.
 pub fn message_metadata(encoded: &[u8]) -> Result<MessageMetadata, DecodeError> {
     decode(encoded, &ENTRY)
 }
 
-/// The metadata of a message within a batch.
+/// Decodes the metadata of a message in a batch.
 ///
 /// # Errors
-/// It is none.
+/// If the metadata is malformed.
 pub fn single_message_metadata(encoded: &[u8]) -> Result<SingleMessageMetadata, DecodeError> {
     decode(encoded, &SINGLE)
 }
@@ -54,7 +56,7 @@ fn decode<M: Message + Default>(encoded: &[u8], layout: &StringFields) -> Result
     })
 }
 
-/// The same message with replacement characters where text is none.
+/// Re-encodes the message with invalid UTF-8 replaced.
 fn sanitized(message: &[u8], layout: &StringFields) -> Result<Vec<u8>, Malformed> {
     let mut result = Vec::with_capacity(message.len());
     let mut fields = Fields::new(message);

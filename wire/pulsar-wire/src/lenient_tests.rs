@@ -1,4 +1,4 @@
-//! Keys and properties of any bytes.
+//! Keys and properties that are not UTF-8.
 
 use super::{message_metadata, single_message_metadata};
 use crate::peek::peek;

@@ -1,8 +1,10 @@
-//! Owns: Pulsar's bytes: frames, commands, entry headers, batches, CRC32C.
-//! Never: remembers a previous frame, opens anything, allocates by a length a peer claims before checking it.
-//! Told: buffers filled from a connection, stored entries, commands to write.
-//! Says: values that share the buffer they came from, bytes to send, errors that name what was wrong with the input.
-//! Read first: [`frame`], then [`entry`]; `proto/PulsarApi.proto` for the names, `build.rs` for how they become Rust.
+//! Codec for the Pulsar binary protocol: frames, commands, entry headers, batches and CRC32C.
+//!
+//! The codec is stateless and does no I/O. Decoded values share the input buffer, and lengths from
+//! a peer are checked before anything is allocated.
+//!
+//! Start with [`frame`], then [`entry`]. `proto/PulsarApi.proto` defines the messages, and
+//! `build.rs` generates their Rust types.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

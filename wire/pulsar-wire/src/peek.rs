@@ -1,8 +1,9 @@
-//! What the hot path wants to know of a MessageMetadata, read in one pass without allocating.
+//! Reads the MessageMetadata fields needed on the hot path, in one pass and without allocating.
 //!
-//! The answer is that of [`crate::lenient`]: on any bytes `peek` accepts what decodes there and passes `validate`, and finds
-//! the same values, down to the form of fields it does not report, so a broker stores nothing a consumer could not read.
-//! It is stricter in one point: group wire types (3 and 4) are refused even in unknown fields (see `scan`).
+//! `peek` accepts the same input as [`crate::lenient`] followed by `validate`, and returns the same
+//! values. It also checks the encoding of fields it does not report, so the broker never stores
+//! metadata that a consumer cannot read. The one difference is that group wire types (3 and 4) are
+//! rejected even in unknown fields (see `scan`).
 
 use thiserror::Error;
 
@@ -10,65 +11,65 @@ use crate::proto::CompressionType;
 use crate::scan::{Fields, Malformed};
 use crate::validate::MissingField;
 
-/// The fields of a MessageMetadata that decide something on the way through a broker. Text and bytes are slices of the
-/// metadata. Where presence matters, and not only the value, the field is an `Option`.
+/// The MessageMetadata fields that the broker acts on. Strings and bytes borrow from the metadata.
+/// A field is an `Option` if its presence matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct MetadataPeek<'a> {
     /// The producer's name, unique per topic.
     pub producer_name: &'a str,
     /// Sequence id of the (first) message.
     pub sequence_id: u64,
-    /// When the producer published, milliseconds since 1970 by its clock.
+    /// Publish time by the producer's clock, in milliseconds since the Unix epoch.
     pub publish_time_ms: u64,
     /// Present exactly for batches, even with value 1.
     pub num_messages_in_batch: Option<i32>,
-    /// Number of the compression, `CompressionType` or one from the future.
+    /// The raw `CompressionType` value, which may be unknown to this version.
     pub compression: i32,
-    /// Size before compression, bytes; 0 where not given.
+    /// Uncompressed size in bytes, or 0 if absent.
     pub uncompressed_size: u32,
     /// Whether encryption keys are attached, so that the payload is unreadable to a broker.
     pub encrypted: bool,
-    /// The partition key, where given. Clients in Go and C++ send any bytes.
+    /// The partition key. Go and C++ clients may send arbitrary bytes.
     pub partition_key: Option<&'a [u8]>,
-    /// Whether the partition key is base64 of the real one.
+    /// Whether the partition key is base64-encoded.
     pub partition_key_b64_encoded: bool,
-    /// The ordering key, which goes before the partition key where both are given.
+    /// The ordering key, which takes precedence over the partition key.
     pub ordering_key: Option<&'a [u8]>,
-    /// Not to be delivered before this moment, milliseconds since 1970.
+    /// The earliest delivery time, in milliseconds since the Unix epoch.
     pub deliver_at_time_ms: Option<i64>,
-    /// `MarkerType` of an entry that is no message.
+    /// The `MarkerType`, if the entry is a marker.
     pub marker_type: Option<i32>,
     /// Low half of the transaction's id.
     pub txnid_least_bits: Option<u64>,
     /// High half of the transaction's id.
     pub txnid_most_bits: Option<u64>,
-    /// Sequence id of the batch's last message, where given.
+    /// Sequence id of the batch's last message, if present.
     pub highest_sequence_id: Option<u64>,
     /// Whether this is a tombstone.
     pub null_value: bool,
-    /// What the chunks of one message have in common.
+    /// The id shared by all chunks of a message.
     pub uuid: Option<&'a str>,
     /// How many chunks the message has; present exactly for chunks.
     pub num_chunks_from_msg: Option<i32>,
     /// This chunk's number, from 0.
     pub chunk_id: Option<i32>,
-    /// Size of the whole chunked message, bytes.
+    /// Size of the whole chunked message, in bytes.
     pub total_chunk_msg_size: Option<i32>,
 }
 
-/// Why bytes are no usable MessageMetadata.
+/// The reason a MessageMetadata is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum PeekError {
-    /// Not a protobuf message of that shape.
+    /// The protobuf encoding is invalid.
     #[error("message metadata cannot be decoded: {0}")]
     Malformed(#[from] Malformed),
-    /// A required field is not there.
-    #[error("message metadata refused: {0}")]
+    /// A required field is missing.
+    #[error("invalid message metadata: {0}")]
     MissingField(#[from] MissingField),
 }
 
 impl MetadataPeek<'_> {
-    /// How many messages the entry holds. Zero and negative counts, which no client means, count as one.
+    /// The number of messages in the entry. Zero and negative counts are treated as one.
     pub fn message_count(&self) -> u32 {
         self.num_messages_in_batch
             .and_then(|count| u32::try_from(count).ok())
@@ -76,7 +77,7 @@ impl MetadataPeek<'_> {
             .max(1)
     }
 
-    /// The compression, if it is one this protocol version has.
+    /// The compression type, if known to this protocol version.
     pub fn known_compression(&self) -> Option<CompressionType> {
         CompressionType::try_from(self.compression).ok()
     }
@@ -86,7 +87,7 @@ impl MetadataPeek<'_> {
 pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
     let mut peek = MetadataPeek::default();
     let (mut producer_name, mut sequence_id, mut publish_time_ms) = (None, None, None);
-    // A missing field inside is reported after everything was read: bytes that are no message at all come first.
+    // Missing nested fields are reported last, so that encoding errors take precedence.
     let mut missing_inside = None;
     for field in Fields::new(metadata) {
         let field = field?;
@@ -135,12 +136,11 @@ pub fn peek(metadata: &[u8]) -> Result<MetadataPeek<'_>, PeekError> {
     }
 }
 
-/// Keeps the first finding.
 fn keep_first(kept: &mut Option<MissingField>, found: Option<MissingField>) {
     *kept = kept.or(found);
 }
 
-/// Checks the form of a KeyValue; says which required field it lacks.
+/// Checks the encoding of a KeyValue and returns the missing required field, if any.
 fn check_key_value(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
     let (mut has_key, mut has_value) = (false, false);
     for field in Fields::new(message) {
@@ -160,7 +160,8 @@ fn check_key_value(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
     Ok(missing_field("KeyValue", has_key, has_value))
 }
 
-/// Checks the form of an EncryptionKeys; says which required field it, or a KeyValue inside, lacks.
+/// Checks the encoding of an EncryptionKeys and returns the missing required field, including in
+/// nested KeyValues.
 fn check_encryption_keys(message: &[u8]) -> Result<Option<MissingField>, Malformed> {
     let (mut has_key, mut has_value, mut missing_inside) = (false, false, None);
     for field in Fields::new(message) {

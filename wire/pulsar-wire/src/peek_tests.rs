@@ -18,7 +18,7 @@ fn bytes() -> impl Strategy<Value = Bytes> {
 }
 
 fn key_value() -> impl Strategy<Value = KeyValue> {
-    // Mostly whole: a missing field is to be found, too.
+    // Occasionally omit a required field.
     (
         option::weighted(0.98, text()),
         option::weighted(0.98, text()),
@@ -151,7 +151,7 @@ proptest! {
     }
 }
 
-/// The required fields, so that what follows decides.
+/// Prepends the required fields, so that validity depends only on `more`.
 fn with_required_fields(more: &[u8]) -> Vec<u8> {
     [b"\x0a\x01p\x10\x00\x18\x01", more].concat()
 }

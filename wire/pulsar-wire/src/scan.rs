@@ -1,42 +1,42 @@
-//! Reads protobuf fields one after the other without allocating: the ground `peek` stands on.
+//! A non-allocating protobuf field scanner, used by `peek`.
 //!
-//! Accepts what prost accepts, with one exception: group wire types (3 and 4), which nothing in Pulsar's protocol has
-//! used and protobuf gave up long ago, are refused even in unknown fields.
+//! It accepts the same input as prost, except that group wire types (3 and 4) are rejected even in
+//! unknown fields. Groups are deprecated and Pulsar has never used them.
 
 use thiserror::Error;
 
-/// Why bytes are not a protobuf message.
+/// A protobuf encoding error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Malformed {
-    /// A variable-length number does not end, or exceeds 64 bits.
+    /// A varint is truncated or exceeds 64 bits.
     #[error("a variable-length number is cut off or exceeds 64 bits")]
     Varint,
     /// A field's key holds number 0, a number too large, or an unknown wire type.
-    #[error("{key:#x} is no field key")]
+    #[error("invalid field key {key:#x}")]
     Key {
         /// The key as read.
         key: u64,
     },
     /// A field is a group.
-    #[error("field {field} is a group, which this protocol does not have")]
+    #[error("field {field} is a group, which is not supported")]
     Group {
         /// The field's number.
         field: u32,
     },
     /// A field's content would end after the message.
-    #[error("field {field} ends after its message")]
+    #[error("field {field} extends past the end of its message")]
     Overrun {
         /// The field's number.
         field: u32,
     },
-    /// A known field has a wire type that is not its own.
-    #[error("field {field} has the wire type of something else")]
+    /// A known field has the wrong wire type.
+    #[error("field {field} has the wrong wire type")]
     WireType {
         /// The field's number.
         field: u32,
     },
-    /// Text is not UTF-8.
-    #[error("text of field {field} is not UTF-8")]
+    /// A string field is not UTF-8.
+    #[error("field {field} is not valid UTF-8")]
     Utf8 {
         /// The field's number.
         field: u32,
@@ -65,7 +65,7 @@ impl<'a> Field<'a> {
         }
     }
 
-    /// An int32, uint32's bits, or an enum's number: the low half, as protobuf truncates.
+    /// An int32, uint32 or enum value, truncated to 32 bits as in protobuf.
     pub fn int32(self) -> Result<i32, Malformed> {
         Ok(self.varint()? as i32)
     }
@@ -85,7 +85,7 @@ impl<'a> Field<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|_| Malformed::Utf8 { field: self.number })
     }
 
-    /// A repeated number, one per field or packed. The values are not wanted, their form is checked.
+    /// Checks the encoding of a repeated varint, packed or not, and discards the values.
     pub fn check_repeated_varint(self) -> Result<(), Malformed> {
         match self.content {
             Content::Varint(_) => Ok(()),
@@ -100,7 +100,7 @@ impl<'a> Field<'a> {
     }
 }
 
-/// The fields of one message, in the order they come.
+/// Iterates over the fields of a message in encoded order.
 pub(crate) struct Fields<'a> {
     rest: &'a [u8],
 }
@@ -110,7 +110,7 @@ impl<'a> Fields<'a> {
         Fields { rest: message }
     }
 
-    /// What was not read yet.
+    /// The bytes not yet consumed.
     pub fn rest(&self) -> &'a [u8] {
         self.rest
     }
@@ -164,7 +164,7 @@ fn take_varint(bytes: &mut &[u8]) -> Result<u64, Malformed> {
         *bytes = rest;
         value |= u64::from(byte & 0x7f) << shift;
         if *byte < 0x80 {
-            // The tenth byte has room for one bit.
+            // Only one bit of the tenth byte fits into a u64.
             return if shift == 63 && *byte > 1 {
                 Err(Malformed::Varint)
             } else {

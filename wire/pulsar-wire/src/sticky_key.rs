@@ -1,14 +1,15 @@
-//! The bytes by which a Key_Shared subscription tells which messages belong together.
+//! The sticky key by which a Key_Shared subscription routes messages.
 
 use crate::peek::MetadataPeek;
 use std::borrow::Cow;
 
-/// Of an entry whose metadata says nothing, or whose key cannot be read.
+/// The sticky key of an entry whose metadata or key cannot be read.
 pub const NONE_KEY: &[u8] = b"NONE_KEY";
 
 impl<'a> MetadataPeek<'a> {
-    /// The ordering key; else the partition key; else one that no other message has, so that messages without a key go
-    /// to everybody. A batch has the key of its own metadata, whatever its messages say.
+    /// Returns the ordering key, else the partition key, else a key unique to the message so that
+    /// keyless messages spread over all consumers. A batch uses the key in its entry metadata, not
+    /// those of its messages.
     pub fn sticky_key(&self) -> Cow<'a, [u8]> {
         match (self.ordering_key, self.partition_key) {
             (Some(key), _) => key.into(),
@@ -16,7 +17,7 @@ impl<'a> MetadataPeek<'a> {
                 decode_base64(key).map_or(NONE_KEY.into(), Cow::Owned)
             }
             (None, Some(key)) => key.into(),
-            // As Java writes it: the id is a signed number there.
+            // Java formats the sequence id as a signed number.
             (None, None) => format!("{}-{}", self.producer_name, self.sequence_id as i64)
                 .into_bytes()
                 .into(),
@@ -24,7 +25,7 @@ impl<'a> MetadataPeek<'a> {
     }
 }
 
-/// Base64 as Java's decoder takes it: padding may be left out, but not half of it.
+/// Decodes like Java's decoder: padding may be omitted, but must not be partial.
 fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
     let digits = match text {
         [digits @ .., b'=', b'='] if text.len().is_multiple_of(4) => digits,

@@ -1,10 +1,10 @@
-//! The short name of a set of topics, by which a client says what it knows already.
+//! The hash of a topic list, which a client sends to identify the list it already has.
 
 use crate::checksum;
 
-/// CRC32C over the sorted names joined by commas, as the hexadecimal of its little-endian bytes: what
-/// GET_TOPICS_OF_NAMESPACE and WATCH_TOPIC_LIST carry as `topics_hash` (Java prints a Guava hash code that way).
-/// The order of `names` does not matter.
+/// The `topics_hash` of GET_TOPICS_OF_NAMESPACE and WATCH_TOPIC_LIST: CRC32C of the sorted,
+/// comma-joined names, as little-endian hex (Guava's hash code format). The order of `names` does
+/// not matter.
 pub fn topics_hash<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let mut names: Vec<&str> = names.into_iter().collect();
     names.sort_unstable();
@@ -12,30 +12,29 @@ pub fn topics_hash<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     format!("{:08x}", hash.swap_bytes())
 }
 
-/// Sorted names with a comma behind each, of which only the checksum is known: so the hash of many is had from those of
-/// parts, in whatever order the parts change.
+/// The checksum of sorted names, each followed by a comma. Partial hashes can be concatenated, so
+/// the hash of a long list can be updated incrementally.
 ///
-/// A checksum is a remainder in the arithmetic of polynomials: of a text with another behind it, it is the first one's times
-/// x to the number of the second one's bits, plus the second one's.
+/// A CRC is a polynomial remainder, so `crc(a + b) = crc(a) * x^bits(b) + crc(b)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartialTopicsHash {
     checksum: u32,
-    /// x to the number of bits of the text.
+    /// x raised to the length of the text in bits.
     shift: u32,
 }
 
-/// Castagnoli's polynomial; the highest bit stands for 1, as in all remainders here.
+/// The Castagnoli polynomial, reflected: in all values here the highest bit represents 1.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 const ONE: u32 = 1 << 31;
 
 impl PartialTopicsHash {
-    /// No name.
+    /// The partial hash of an empty list.
     pub const EMPTY: PartialTopicsHash = PartialTopicsHash {
         checksum: 0,
         shift: ONE,
     };
 
-    /// One name.
+    /// The partial hash of one name.
     #[must_use]
     pub fn from_name(name: &str) -> PartialTopicsHash {
         let bits = 8 * (name.len() + 1);
@@ -45,7 +44,7 @@ impl PartialTopicsHash {
         }
     }
 
-    /// With the names that follow.
+    /// Appends the names of `next`.
     #[must_use]
     pub fn concat(self, next: PartialTopicsHash) -> PartialTopicsHash {
         PartialTopicsHash {
@@ -54,13 +53,13 @@ impl PartialTopicsHash {
         }
     }
 
-    /// What [`topics_hash`] says of them.
+    /// The [`topics_hash`] of the names.
     #[must_use]
     pub fn hash(self) -> String {
         if self == PartialTopicsHash::EMPTY {
             return topics_hash([]);
         }
-        // The last comma is taken back, bit by bit.
+        // Remove the trailing comma by running the CRC backwards for eight bits.
         let state = (0..8).fold(!self.checksum, |state, _| match state & ONE {
             0 => state << 1,
             _ => (state ^ POLYNOMIAL) << 1 | 1,

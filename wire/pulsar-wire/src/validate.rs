@@ -1,15 +1,15 @@
-//! Is a decoded message whole? Proto2 makes some fields mandatory and leaves it to the reader to insist.
+//! Validation of proto2 required fields, which is the reader's responsibility.
 //!
-//! `validate()` exists on every message of `proto` and is generated from the labels in the proto files; it looks into
-//! the messages inside, too. A required enum field with a number the enum does not have counts as absent, as proto2
-//! says; `ServerError` is excepted, because brokers append codes and an unknown one still says that something failed.
+//! Every message in `proto` has a generated `validate()` that also checks nested messages. As
+//! proto2 specifies, a required enum field with an unknown value counts as absent. `ServerError` is
+//! exempt, because brokers add codes and an unknown code still indicates failure.
 
 use thiserror::Error;
 
 use crate::proto::BaseCommand;
 use crate::proto::base_command::{Cmd, Type};
 
-/// A mandatory field is not there. The peer speaks something else, or the bytes are damaged.
+/// A required field is missing: the peer uses a different protocol or the data is corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("required field `{field}` of {message} is missing")]
 pub struct MissingField {
@@ -19,30 +19,30 @@ pub struct MissingField {
     pub field: &'static str,
 }
 
-/// Why a decoded BaseCommand cannot be acted on.
+/// The reason a decoded BaseCommand is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum InvalidCommand {
-    /// A mandatory field is absent; `BaseCommand.type` counts as absent where it is 0.
+    /// A required field is missing. A `BaseCommand.type` of 0 counts as missing.
     #[error(transparent)]
     MissingField(#[from] MissingField),
-    /// `type` is a number this protocol version has no command for.
+    /// `type` is unknown to this protocol version.
     #[error("command type {0} is unknown")]
     UnknownType(i32),
-    /// `type` announces a command, and its body is not there.
-    #[error("the command says it is {0:?} but carries no body")]
+    /// The command has no body.
+    #[error("command of type {0:?} has no body")]
     MissingBody(Type),
-    /// `type` announces one command, the body belongs to another. Where several bodies came, the last one counts.
-    #[error("the command says it is {announced:?} but carries the body of {carried:?}")]
+    /// The body does not match `type`. If several bodies are present, the last one is used.
+    #[error("command of type {announced:?} has the body of {carried:?}")]
     MismatchedBody {
-        /// What `type` says.
+        /// The value of `type`.
         announced: Type,
-        /// What the body is.
+        /// The type of the body.
         carried: Type,
     },
 }
 
 impl BaseCommand {
-    /// A command with this body and the `type` that belongs to it.
+    /// Creates a command with this body and the matching `type`.
     pub fn new(cmd: Cmd) -> BaseCommand {
         BaseCommand {
             r#type: cmd.command_type() as i32,
@@ -50,8 +50,8 @@ impl BaseCommand {
         }
     }
 
-    /// The body, if the command is whole: `type` is there and known, its body and no other is present, and no required
-    /// field is missing anywhere inside. Anything else is a protocol error that ends the connection.
+    /// Returns the body if `type` is known, the body matches it, and no required field is missing.
+    /// Any error is a protocol error that closes the connection.
     pub fn validate(&self) -> Result<&Cmd, InvalidCommand> {
         if self.r#type == 0 {
             return Err(MissingField {

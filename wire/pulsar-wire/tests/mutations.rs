@@ -1,4 +1,5 @@
-//! A bounded fuzz run that needs no fuzzer: golden frames, altered by a fixed sequence, through every decoder.
+//! A bounded fuzz run without a fuzzer: deterministic mutations of the golden frames go through
+//! every decoder.
 
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::entry::EntryHeaders;
@@ -7,7 +8,7 @@ use hulse_pulsar_wire::fuzz;
 
 const ROUNDS: usize = 200_000;
 
-/// Marsaglia's xorshift: small, and the same everywhere.
+/// Marsaglia's xorshift: small and portable.
 struct Rng(u64);
 
 impl Rng {
@@ -102,7 +103,7 @@ fn run(seeds: &[Vec<u8>], seed: u64, target: fn(&[u8])) {
     }
 }
 
-/// Altered commands within lengths that fit, so that the lengths do not shield what lies behind them.
+/// Wraps a mutated command in valid length fields, so that it reaches the command decoder.
 fn fuzz_framed_command(command: &[u8]) {
     let length = command.len() as u32;
     let lengths = [(length + 4).to_be_bytes(), length.to_be_bytes()].concat();

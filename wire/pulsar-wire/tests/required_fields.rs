@@ -1,6 +1,7 @@
-//! Every required field of every message, taken out in turn: the message is refused and the error names the field.
+//! Removes each required field of each message and checks that the error names it.
 //!
-//! The messages are built from the original descriptors by reflection, so nothing here shares code with what is tested.
+//! The messages are built from the original descriptors by reflection, independently of the code
+//! under test.
 
 mod reflected;
 

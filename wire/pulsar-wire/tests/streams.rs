@@ -1,4 +1,4 @@
-//! A connection is a stream: where it is cut must not matter, and no bytes make the decoder panic.
+//! Stream decoding must not depend on how the input is split, and must never panic.
 
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{
@@ -128,7 +128,7 @@ fn encode(frames: &[Frame]) -> Vec<u8> {
     out.to_vec()
 }
 
-/// What comes out of a connection that delivers these pieces.
+/// Decodes a stream that arrives in the given pieces.
 fn decode<'a>(
     pieces: impl IntoIterator<Item = &'a [u8]>,
 ) -> (Vec<Frame>, Result<usize, FrameError>) {
@@ -186,7 +186,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..100), small_total in 0u8..80) {
         decode([&bytes[..]]).1.ok();
-        // The same behind a length that is no obstacle.
+        // The same bytes after plausible length fields.
         let mut framed = vec![0, 0, 0, small_total, 0, 0, 0, small_total.saturating_sub(4)];
         framed.extend_from_slice(&bytes);
         decode([&framed[..]]).1.ok();

@@ -1,7 +1,8 @@
-//! Commands by the names of the protocol's own tables, whatever fields they have.
+//! Converts any command to and from text, using the protobuf descriptors.
 //!
-//! `SEND producer_id=1 sequence_id=0`: fields in the order of their numbers, nothing that is absent. Numbers that stand
-//! for "none" (2^64-1) are written as -1. Bytes are a text where they are printable, else `0x` and hex digits.
+//! Example: `SEND producer_id=1 sequence_id=0`. Fields appear in field number order, and absent
+//! fields are omitted. The "none" value 2^64-1 is written as -1. Bytes are a quoted string if
+//! printable, otherwise `0x` and hex digits.
 
 use crate::node::{Node, Parts, TextError};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use prost_reflect::{
 use std::fmt::Write;
 use std::sync::LazyLock;
 
-/// `None` cannot happen: a test reads every command from it.
+/// Never `None`: a test parses every command with it.
 static BASE_COMMAND: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(hulse_pulsar_wire::proto::DESCRIPTORS).ok()?;
     pool.get_message_by_name("pulsar.proto.BaseCommand")
@@ -21,10 +22,10 @@ static BASE_COMMAND: LazyLock<Option<MessageDescriptor>> = LazyLock::new(|| {
 
 const TYPE: &str = "type";
 
-/// The command that the parts of a line name. It is not checked: required fields may be missing.
+/// Builds a command from a parsed line. It is not validated, so required fields may be missing.
 ///
 /// # Errors
-/// The protocol has no such command, field or value.
+/// If the command, a field or a value is unknown to the protocol.
 pub fn parse_command(parts: &Parts<'_>) -> Result<BaseCommand, TextError> {
     let unknown = || TextError::NoSuchCommand(parts.name.clone());
     let base = BASE_COMMAND.as_ref().ok_or_else(unknown)?;
@@ -110,7 +111,7 @@ fn value_of(field: &FieldDescriptor, node: &Node) -> Result<Value, TextError> {
     value.ok_or_else(|| bad_value(field, node))
 }
 
-/// A command as text. What has no name in our tables (a newer protocol's) is left out.
+/// Formats a command. Fields from newer protocol versions are omitted.
 #[must_use]
 pub fn print_command(command: &BaseCommand) -> String {
     print_known(command).unwrap_or_else(|| "UNKNOWN".to_owned())
@@ -176,7 +177,7 @@ fn print_value(field: &FieldDescriptor, value: &Value, text: &mut String) {
         (Value::U32(number), _) => push(text, number),
         (Value::I64(number), _) => push(text, number),
         (Value::I32(number), _) => push(text, number),
-        // With a point or an exponent, as other lines of the conversations have it.
+        // Always with a decimal point or exponent, as elsewhere in transcripts.
         (Value::F64(number), _) => push(text, format_args!("{number:?}")),
         (Value::Bool(flag), _) => push(text, flag),
         (other, _) => push(text, format_args!("{other:?}")),
@@ -188,19 +189,19 @@ fn push(text: &mut String, value: impl std::fmt::Display) {
     let _ = write!(text, "{value}");
 }
 
-/// As JSON writes it, so that any text comes back as it was.
+/// Uses JSON escaping so that any string round-trips.
 fn quote(text: &mut String, string: &str) {
     push(text, serde_json::Value::from(string));
 }
 
-/// Appends two digits for each byte.
+/// Appends two hex digits per byte.
 pub fn push_hex(text: &mut String, bytes: &[u8]) {
     for byte in bytes {
         push(text, format_args!("{byte:02x}"));
     }
 }
 
-/// What [`push_hex`] wrote; `None` if it is not that.
+/// Decodes the output of [`push_hex`]. Returns `None` for invalid hex.
 #[must_use]
 pub fn from_hex(digits: &str) -> Option<Bytes> {
     let digits: Vec<u32> = digits

@@ -64,12 +64,14 @@ fn parse_errors_name_the_problem() {
         Ok(parts) => parse_command(&parts).unwrap_err().to_string(),
         Err(error) => error.to_string(),
     };
-    assert_eq!(error("HELLO"), "there is no command HELLO");
+    assert_eq!(error("HELLO"), "unknown command HELLO");
     assert_eq!(error("PING now=1"), "CommandPing has no field now");
-    assert!(error("FLOW consumer_id=x").starts_with("Word(\"x\") is no value for consumer_id"));
+    assert!(
+        error("FLOW consumer_id=x").starts_with("Word(\"x\") is not a valid value for consumer_id")
+    );
     assert!(error("FLOW consumer_id").starts_with("expected name=value"));
     assert!(error("FLOW consumer_id={").contains("expected }"));
-    assert!(error("FLOW consumer_id=\"").contains("expected a text in quotes"));
+    assert!(error("FLOW consumer_id=\"").contains("expected a quoted string"));
     assert!(error("ACK message_id=[").contains("expected a value"));
     let deep = format!("ACK message_id={}", "[".repeat(100));
     assert!(error(&deep).contains("expected fewer brackets"));

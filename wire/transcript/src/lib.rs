@@ -1,8 +1,8 @@
-//! Owns: what a conversation between clients and a broker looks like as text: a command a line, by the protocol's names.
-//! Never: opens a file or a socket; decides whether a command is right.
-//! Told: commands, entries, who said them on which connection and when; or lines of text.
-//! Says: lines of text; or commands, and errors that name the line's part they could not read.
-//! Read first: [`mod@line`], then [`command`].
+//! Prints and parses protocol transcripts: client and broker traffic as text, one command per line,
+//! using the protocol's names.
+//!
+//! This crate does no I/O and does not validate commands. Start with [`mod@line`], then
+//! [`command`].
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)

@@ -1,7 +1,7 @@
-//! A recorded conversation, line by line.
+//! The line format of a recorded transcript.
 //!
 //! ```text
-//! # a remark
+//! # a comment
 //! 0     1 opened
 //! 3     1 C CONNECT client_version="Pulsar-Java-v4.0.13" protocol_version=21
 //! 5     1 B CONNECTED server_version="Pulsar Server" protocol_version=21
@@ -9,8 +9,8 @@
 //! 40    1 C! 0000000412345678
 //! 95    1 closed by client
 //! ```
-//! Milliseconds since the beginning, the connection's number, who speaks (C: the client, B: the broker), the command;
-//! behind a `+` the entry of SEND and MESSAGE, byte by byte. `C!` and `B!`: bytes that are no frame.
+//! Columns: milliseconds since the start, connection number, sender (C: client, B: broker) and command.
+//! The entry of a SEND or MESSAGE follows a `+`, in hex. `C!` and `B!` mark bytes that are not a valid frame.
 
 use crate::command::{from_hex, parse_command, print_command, push_hex};
 use crate::node::{self, TextError};
@@ -22,33 +22,33 @@ use std::str::FromStr;
 /// One end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Endpoint {
-    /// Who connected.
+    /// The side that opened the connection.
     Client,
-    /// Who was connected to.
+    /// The side that accepted the connection.
     Broker,
 }
 
-/// What happened on a connection.
+/// An event on a connection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LineEvent {
-    /// It was made.
+    /// The connection was opened.
     Opened,
     /// A frame.
     Frame(Endpoint, Box<Frame>),
-    /// What is no frame.
+    /// Bytes that are not a valid frame.
     Bytes(Endpoint, Bytes),
-    /// One end closed it, or it broke.
+    /// The connection was closed by this side, or failed.
     Closed(Endpoint),
 }
 
-/// One line.
+/// One line of a transcript.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Line {
-    /// Milliseconds since the beginning.
+    /// Milliseconds since the start of the recording.
     pub at_millis: u64,
     /// The number of the connection, from 1.
     pub connection: u32,
-    /// What happened.
+    /// The recorded event.
     pub event: LineEvent,
 }
 
@@ -120,7 +120,7 @@ fn parse_event(text: &str) -> Result<LineEvent, TextError> {
     }
     let (sender, rest) = text
         .split_once(' ')
-        .ok_or_else(|| expected("who says what", text))?;
+        .ok_or_else(|| expected("a sender and a command", text))?;
     match sender {
         "C" => Ok(LineEvent::Frame(Endpoint::Client, Box::new(frame(rest)?))),
         "B" => Ok(LineEvent::Frame(Endpoint::Broker, Box::new(frame(rest)?))),

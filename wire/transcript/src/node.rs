@@ -1,23 +1,23 @@
-//! Names and values: `NAME a=1 b="text" c={d=2} e=[1 2]`.
+//! Parser for names and values: `NAME a=1 b="text" c={d=2} e=[1 2]`.
 
 use thiserror::Error;
 
-/// Groups and lists within each other; the protocol's commands have three.
+/// Maximum nesting of groups and lists. Protocol commands need three levels.
 const DEPTH_MAX: u32 = 16;
 
-/// Why a text cannot be read.
+/// A transcript parse error.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TextError {
-    /// Something else was expected here.
+    /// A syntax error.
     #[error("expected {expected} at {rest:?}")]
     Expected {
-        /// What.
+        /// A description of the expected input.
         expected: &'static str,
-        /// What stands there, its beginning.
+        /// The start of the actual input.
         rest: String,
     },
     /// The protocol has no such command.
-    #[error("there is no command {0}")]
+    #[error("unknown command {0}")]
     NoSuchCommand(String),
     /// The message has no such field.
     #[error("{message} has no field {field}")]
@@ -27,14 +27,14 @@ pub enum TextError {
         /// The field.
         field: String,
     },
-    /// The value is not one of that field.
-    #[error("{value} is no value for {field}, which is {kind}")]
+    /// The value does not match the field's type.
+    #[error("{value} is not a valid value for {field} of type {kind}")]
     BadValue {
         /// The field.
         field: String,
-        /// What it holds.
+        /// The field's type.
         kind: String,
-        /// What was written.
+        /// The value found.
         value: String,
     },
 }
@@ -49,9 +49,9 @@ impl TextError {
 /// A value as written.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Node {
-    /// A number, a name, a position.
+    /// An unquoted number, name or position.
     Word(String),
-    /// A text in quotes, escaped as in JSON.
+    /// A quoted string with JSON escapes.
     Text(String),
     /// `[a b]`
     List(Vec<Node>),
@@ -59,21 +59,21 @@ pub enum Node {
     Group(Vec<(String, Node)>),
 }
 
-/// A line in its parts.
+/// A parsed line.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Parts<'a> {
     /// The first word.
     pub name: String,
-    /// What follows it.
+    /// The `name=value` pairs.
     pub fields: Vec<(String, Node)>,
-    /// What follows a `+`.
+    /// The text after `+`, if any.
     pub entry: Option<&'a str>,
 }
 
-/// `NAME a=1 b=2`, up to the end or a `+`.
+/// Parses `NAME a=1 b=2`, up to the end of the line or a `+`.
 ///
 /// # Errors
-/// Where it is not of that form.
+/// If the syntax is invalid.
 pub fn parse(line: &str) -> Result<Parts<'_>, TextError> {
     let mut reader = Reader {
         rest: line,
@@ -167,7 +167,7 @@ impl Reader<'_> {
         if self.rest.starts_with('"') {
             let mut texts = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
             let Some(Ok(text)) = texts.next() else {
-                return Err(TextError::expected("a text in quotes", self.rest));
+                return Err(TextError::expected("a quoted string", self.rest));
             };
             self.rest = self.rest.get(texts.byte_offset()..).unwrap_or_default();
             return Ok(Node::Text(text));

@@ -1,12 +1,12 @@
-//! Two answers, field by field. What differs from run to run is taken out of both first.
+//! Field-by-field comparison of two responses, ignoring values that vary between runs.
 
 use serde_json::Value;
 
-/// What stands for a value that differs from run to run.
+/// Placeholder for a value that varies between runs.
 pub const ANY: &str = "*";
 
-/// Fields whose values differ from run to run: times, names that brokers make, addresses, numbers of
-/// ledgers; and the texts of the binary protocol's errors, which are for people.
+/// Fields that vary between runs (times, generated names, addresses, ledger ids), plus the binary
+/// protocol's human-readable error texts.
 pub const VOLATILE: [&str; 46] = [
     "address",
     "brokerId",
@@ -56,7 +56,7 @@ pub const VOLATILE: [&str; 46] = [
     "zookeeperServers",
 ];
 
-/// Times among them, of which 0 says that something has not happened yet: that is the same in every run.
+/// Volatile timestamps for which 0 means "never". That value is stable, so it is compared.
 pub const NEVER_IS_ZERO: [&str; 4] = [
     "lastAckedTimestamp",
     "lastConsumedFlowTimestamp",
@@ -64,19 +64,19 @@ pub const NEVER_IS_ZERO: [&str; 4] = [
     "lastMarkDeleteAdvancedTimestamp",
 ];
 
-/// One field that is not as it should be.
+/// A field that differs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// `status`, `body`, or the way to a field of the body: `subscriptions.s.msgBacklog`.
+    /// `status`, `body`, or the path of a body field, such as `subscriptions.s.msgBacklog`.
     pub field: String,
-    /// As it should be.
+    /// The expected value.
     pub expected: String,
-    /// As it is.
+    /// The actual value.
     pub found: String,
 }
 
-/// An answer without what differs from run to run: volatile fields, addresses of this machine and the ledger of positions become `*`,
-/// a server's stack trace and a server's page of HTML too, lists of texts are sorted.
+/// Replaces volatile fields, local addresses, the ledger ids of positions, stack traces and HTML
+/// pages with `*`, and sorts arrays of strings.
 #[must_use]
 pub fn normalize(value: &Value) -> Value {
     match value {
@@ -115,7 +115,7 @@ fn normalize_text(text: &str) -> String {
     }
 }
 
-/// Where an answer is not what it should be; both are made [`normalize`] first.
+/// Returns the fields that differ after applying [`normalize`] to both responses.
 #[must_use]
 pub fn mismatches(expected: (u16, &Value), found: (u16, &Value)) -> Vec<Mismatch> {
     let mut all = Vec::new();

@@ -15,7 +15,7 @@ fn a_table_is_written_as_it_was_read() {
     assert_eq!(table.rows[2].response, json!({"a": 1}));
     assert_eq!(table.to_text(), TEXT);
     let wrong = Table::parse("head\nGET\tx\t\tmany\t").unwrap_err();
-    assert!(wrong.starts_with("line 2: no status"), "{wrong}");
+    assert!(wrong.starts_with("line 2: invalid status"), "{wrong}");
 }
 
 #[test]

@@ -1,38 +1,40 @@
-//! The list of differences between Hulse's answers and Pulsar's: the table in `docs/differences.md`.
+//! The known differences between Hulse's and Pulsar's responses, parsed from `docs/differences.md`.
 //!
 //! ```text
 //! | `GET persistent/…/stats` | `subscriptions.s.field` | why |
 //! ```
-//! The first cell names calls of the table of answers (`*` at its end: all that begin so), the second a field with all
-//! that is below it (`status`, `body`, or the way to it; `*`: all fields). Other tables of the page are for people only.
+//!
+//! The first cell names a request; a trailing `*` matches by prefix. The second names a field and
+//! its children: `status`, `body`, a field path, or `*` for all. Other tables on the page are
+//! ignored.
 
 use crate::Mismatch;
 use std::collections::BTreeSet;
 
-/// How the names of steps of conversations begin.
+/// Prefix of the names of transcript steps.
 const TRANSCRIPT_PREFIX: &str = "conversation ";
 
-/// One line of the list.
+/// A known difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Which calls.
+    /// The request name or pattern.
     pub call: String,
-    /// Which field.
+    /// The field path.
     pub field: String,
 }
 
-/// The list.
+/// The known differences.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Differences {
-    /// In order.
+    /// The rows in page order.
     pub all: Vec<Difference>,
 }
 
 impl Differences {
-    /// Reads the page.
+    /// Parses the page.
     ///
     /// # Errors
-    /// Names a line that is no difference with a reason.
+    /// Reports a row that is malformed or has no reason.
     pub fn parse(page: &str) -> Result<Differences, String> {
         let lines = page.lines().filter(|line| line.starts_with("| `"));
         let all = lines.map(|line| {
@@ -42,7 +44,7 @@ impl Differences {
                     call: call.trim_matches('`').to_owned(),
                     field: field.trim_matches('`').to_owned(),
                 }),
-                _ => Err(format!("not `call`, `field` and a reason: {line}")),
+                _ => Err(format!("expected `call`, `field` and a reason: {line}")),
             }
         });
         Ok(Differences {
@@ -50,7 +52,7 @@ impl Differences {
         })
     }
 
-    /// Those of HTTP calls.
+    /// Keeps the differences of HTTP requests.
     #[must_use]
     pub fn for_http(mut self) -> Differences {
         self.all
@@ -58,7 +60,7 @@ impl Differences {
         self
     }
 
-    /// Those of conversations.
+    /// Keeps the differences of protocol transcripts.
     #[must_use]
     pub fn for_transcripts(mut self) -> Differences {
         self.all
@@ -66,7 +68,8 @@ impl Differences {
         self
     }
 
-    /// What of these nobody has given a reason for. The numbers of the lines that did are added to `met`.
+    /// Returns the mismatches that no known difference covers. Adds the indexes of the rows that
+    /// matched to `matched`.
     pub fn unexplained(
         &self,
         name: &str,
@@ -86,7 +89,7 @@ impl Differences {
         found.into_iter().filter(is_unexplained).collect()
     }
 
-    /// Lines that explain nothing any more.
+    /// The rows that matched no mismatch.
     #[must_use]
     pub fn stale(&self, matched: &BTreeSet<usize>) -> Vec<&Difference> {
         let numbered = self.all.iter().enumerate();

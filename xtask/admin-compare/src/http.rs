@@ -1,4 +1,4 @@
-//! Asking a broker, a call at a time.
+//! A minimal blocking HTTP client for the admin API.
 
 use crate::Row;
 use serde_json::{Map, Value};
@@ -6,19 +6,19 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Longer than any answer takes.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a broker said.
+/// A parsed response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Response {
-    /// Its status.
+    /// The HTTP status.
     pub status: u16,
-    /// Its body as JSON (a text, where it is none), with the `X-Pulsar-` headers of a message; null where there is none.
+    /// The body as JSON: a string if it is not JSON, null if empty. For a message, an object with
+    /// the payload and the `X-Pulsar-` headers.
     pub body: Value,
 }
 
-/// One broker, and what is remembered of its answers.
+/// A client for one broker. Remembers the ledger id that replaces `$LEDGER`.
 #[derive(Debug)]
 pub struct AdminClient {
     web: String,
@@ -35,10 +35,10 @@ impl AdminClient {
         }
     }
 
-    /// Asks what a row asks.
+    /// Sends a row's request.
     ///
     /// # Errors
-    /// If the broker cannot be reached, or what it says is no HTTP.
+    /// If the broker is unreachable or the response is not HTTP.
     pub fn send(&mut self, row: &Row) -> io::Result<Response> {
         let path = self.substitute_ledger(&row.path);
         let path = match path.starts_with('/') {
@@ -84,21 +84,21 @@ impl AdminClient {
     }
 }
 
-/// An answer as it came.
+/// A response with an unparsed body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RawResponse {
-    /// Its status.
+    /// The HTTP status.
     pub status: u16,
-    /// Names in lower case.
+    /// The headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// Its body.
+    /// The body.
     pub body: String,
 }
 
-/// Asks whatever is asked.
+/// Sends one request.
 ///
 /// # Errors
-/// If the broker cannot be reached, or what it says is no HTTP.
+/// If the broker is unreachable or the response is not HTTP.
 pub fn call(web: &str, method: &str, path: &str, body: &str) -> io::Result<RawResponse> {
     let mut socket = TcpStream::connect(web)?;
     socket.set_read_timeout(Some(TIMEOUT))?;
@@ -114,7 +114,11 @@ pub fn call(web: &str, method: &str, path: &str, body: &str) -> io::Result<RawRe
     let mut response = Vec::new();
     socket.read_to_end(&mut response)?;
     let response = String::from_utf8_lossy(&response);
-    let invalid = || io::Error::other(format!("no HTTP answer to {method} {path}: {response:?}"));
+    let invalid = || {
+        io::Error::other(format!(
+            "invalid HTTP response to {method} {path}: {response:?}"
+        ))
+    };
     let (head, body) = response.split_once("\r\n\r\n").ok_or_else(invalid)?;
     let mut lines = head.lines();
     let status = lines.next().and_then(|line| line.split(' ').nth(1));

@@ -1,7 +1,10 @@
-//! Owns: the table of HTTP calls and the conversations with what a real Pulsar answered, the list of differences, how two answers are compared.
-//! Never: starts a broker, or says which of two answers is right.
-//! Told: the texts of both tables, where a broker listens. Says: answers, and in which fields one is not what it should be.
-//! Read first: [`table`], then [`protocol`], [`compare`], [`differences`], [`http`].
+//! Compares a broker's responses with those recorded from Apache Pulsar.
+//!
+//! Given the recorded HTTP requests, the protocol transcripts and a broker address, this crate
+//! replays them and reports the fields that differ. It does not start brokers or decide which
+//! response is correct.
+//!
+//! Start with [`table`], then [`protocol`], [`compare`], [`differences`] and [`http`].
 
 pub mod compare;
 pub mod differences;

@@ -1,15 +1,21 @@
-//! Conversations in the binary protocol: what a client says, byte by byte its own doing, and what a real Pulsar answers.
+//! Binary protocol transcripts: exact client commands with the responses of Apache Pulsar.
 //!
 //! ```text
 //! == a name
-//! # a remark
+//! # a comment
 //! > 1 PRODUCER topic="persistent://public/default/t" producer_id=0 request_id=1
 //! < 1 {"command":"PRODUCER_SUCCESS",…}
 //! ```
-//! `>`: a command on that connection, which is made for the first one; behind a `+` an entry in hex. `$LEDGER` is the ledger
-//! of the last receipt. `<`: what is answered, as [`crate::normalize`] leaves it, a connection after the other; `closed` if
-//! it is closed. Connection 0 is the broker's web address: `> 0 POST persistent/public/default/t/terminate` is a call below
-//! `/admin/v2/`, and what matters is what the others hear of it. PINGs of the broker are answered and not told. A conversation may use any topic that no other uses.
+//!
+//! `>` sends a command on the numbered connection, which is opened on first use. An entry in hex
+//! may follow a `+`. `$LEDGER` is the ledger id of the last receipt.
+//!
+//! `<` is a response after [`crate::normalize`], or `closed`. Responses are ordered by connection.
+//! The broker's PINGs are answered and not recorded.
+//!
+//! Connection 0 is the admin API: `> 0 POST persistent/public/default/t/terminate` is a request
+//! under `/admin/v2/`, and only its effect on the other connections is compared. Transcripts must
+//! not share topics.
 
 use crate::http::call;
 use crate::{Mismatch, mismatches, normalize};
@@ -26,41 +32,41 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// Longer than any answer takes.
+/// How long to wait for an expected response.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a broker may be silent before it is taken to have said all, while its answers are written down.
+/// When recording, a step is complete after this long without a response.
 const IDLE_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// No broker here sends more at once.
+/// Larger than any frame in the transcripts.
 const FRAME_BYTES_MAX: u32 = 6 * 1024 * 1024;
 
-/// A command and its answers.
+/// A command and its responses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
-    /// Remarks before it.
+    /// The comment lines before the command.
     pub comments: Vec<String>,
-    /// On which connection.
+    /// The connection number.
     pub connection: u32,
-    /// As it is written.
+    /// The command text.
     pub request: String,
-    /// What came on which connection.
+    /// The responses with their connection numbers.
     pub responses: Vec<(u32, Value)>,
 }
 
-/// One conversation.
+/// A named sequence of steps.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Transcript {
-    /// What it is about.
+    /// The name from the `==` line.
     pub name: String,
-    /// In order.
+    /// The steps in order.
     pub steps: Vec<Step>,
 }
 
-/// Reads a file of conversations.
+/// Parses a transcript file.
 ///
 /// # Errors
-/// Names the line that cannot be read.
+/// Reports the first invalid line.
 pub fn parse(text: &str) -> Result<Vec<Transcript>, String> {
     let mut all: Vec<Transcript> = Vec::new();
     let mut comments = Vec::new();
@@ -78,14 +84,18 @@ pub fn parse(text: &str) -> Result<Vec<Transcript>, String> {
             }
             continue;
         }
-        let (direction, rest) = line.split_once(' ').ok_or_else(|| parse_error("no mark"))?;
+        let (direction, rest) = line
+            .split_once(' ')
+            .ok_or_else(|| parse_error("missing direction"))?;
         let (connection, rest) = rest
             .split_once(' ')
-            .ok_or_else(|| parse_error("no number"))?;
-        let connection = connection.parse().map_err(|_| parse_error("no number"))?;
+            .ok_or_else(|| parse_error("missing connection number"))?;
+        let connection = connection
+            .parse()
+            .map_err(|_| parse_error("invalid connection number"))?;
         let last = all
             .last_mut()
-            .ok_or_else(|| parse_error("before any name"))?;
+            .ok_or_else(|| parse_error("step before the first transcript name"))?;
         match direction {
             ">" => last.steps.push(Step {
                 comments: std::mem::take(&mut comments),
@@ -94,11 +104,12 @@ pub fn parse(text: &str) -> Result<Vec<Transcript>, String> {
                 responses: Vec::new(),
             }),
             "<" => {
-                let response = serde_json::from_str(rest).map_err(|_| parse_error("no JSON"))?;
+                let response =
+                    serde_json::from_str(rest).map_err(|_| parse_error("invalid JSON"))?;
                 let step = last
                     .steps
                     .last_mut()
-                    .ok_or_else(|| parse_error("to nothing"))?;
+                    .ok_or_else(|| parse_error("response without a command"))?;
                 step.responses.push((connection, response));
             }
             _ => return Err(parse_error("neither > nor <")),
@@ -107,7 +118,7 @@ pub fn parse(text: &str) -> Result<Vec<Transcript>, String> {
     Ok(all)
 }
 
-/// As they are kept.
+/// Serializes transcripts to the file format.
 #[must_use]
 pub fn to_text(all: &[Transcript]) -> String {
     let mut text = String::new();
@@ -130,10 +141,10 @@ pub fn to_text(all: &[Transcript]) -> String {
 }
 
 impl Transcript {
-    /// Has it with a broker (`127.0.0.1:PORT`, and the same for its pages) and takes its answers.
+    /// Runs the transcript and stores the broker's responses. Both addresses are `127.0.0.1:PORT`.
     ///
     /// # Errors
-    /// If the broker cannot be reached, or a command cannot be read.
+    /// If the broker is unreachable or a command is invalid.
     pub fn record(&mut self, broker: &str, web: &str) -> io::Result<()> {
         let mut player = Player::new(broker, web);
         for step in &mut self.steps {
@@ -143,11 +154,10 @@ impl Transcript {
         Ok(())
     }
 
-    /// Has it with a broker; where its answers are not those that are written down, each with the command that it
-    /// answers.
+    /// Runs the transcript and returns each step's name and mismatches.
     ///
     /// # Errors
-    /// If the broker cannot be reached, or a command cannot be read.
+    /// If the broker is unreachable or a command is invalid.
     pub fn compare(&self, broker: &str, web: &str) -> io::Result<Vec<(String, Vec<Mismatch>)>> {
         let mut player = Player::new(broker, web);
         let mut all = Vec::new();
@@ -185,7 +195,7 @@ fn diff_responses(expected: &[(u32, Value)], received: &[(u32, Value)]) -> Vec<M
         .collect()
 }
 
-/// Connections to a broker.
+/// Plays transcript steps over connections to one broker.
 struct Player {
     broker: String,
     web: String,
@@ -197,7 +207,6 @@ struct Connection {
     socket: TcpStream,
     buffer: BytesMut,
     is_closed: bool,
-    /// Nothing can be said to it.
     write_failed: bool,
 }
 
@@ -230,7 +239,7 @@ impl Player {
         if let Some(connection) = self.connections.get_mut(&step.connection)
             && connection.socket.write_all(&frame).is_err()
         {
-            // It says so when it is read.
+            // The next read reports the closed connection.
             connection.write_failed = true;
         }
         Ok(())
@@ -241,13 +250,12 @@ impl Player {
         let done = call(&self.web, method, &format!("/admin/v2/{path}"), "")?;
         match done.status {
             200..300 => Ok(()),
-            status => Err(io::Error::other(format!(
-                "{request} is answered with {status}"
-            ))),
+            status => Err(io::Error::other(format!("{request} returned {status}"))),
         }
     }
 
-    /// Everything that comes: so many answers and what stands before the answer to a PING, or until nothing comes.
+    /// Receives `count` responses plus any that precede a final PONG. Without `count`, receives
+    /// until the broker is idle.
     fn receive(&mut self, count: Option<usize>) -> io::Result<Vec<(u32, Value)>> {
         let mut received = Vec::new();
         let mut deadline = Instant::now() + count.map_or(IDLE_TIMEOUT, |_| TIMEOUT);
@@ -265,7 +273,7 @@ impl Player {
         Ok(received)
     }
 
-    /// A PING on each connection that has introduced itself, and what comes before its PONG.
+    /// Sends a PING on each open connection and collects the responses that precede its PONG.
     fn flush(&mut self, received: &mut Vec<(u32, Value)>) -> io::Result<()> {
         let ping = encode_frame(&command(Type::Ping, Cmd::Ping(CommandPing {})), None);
         let mut waiting = Vec::new();
@@ -322,7 +330,7 @@ impl Player {
 }
 
 impl Connection {
-    /// The frames that have come; waits a little for one.
+    /// Returns the frames that have arrived, waiting briefly for data.
     fn read(&mut self) -> io::Result<Vec<Frame>> {
         if self.is_closed {
             return Ok(Vec::new());
@@ -350,7 +358,7 @@ impl Connection {
         Ok(frames)
     }
 
-    /// What is left in the buffer marks that it has not been told yet.
+    /// Leaves one byte in the buffer to mark that the close has not been reported yet.
     fn close(&mut self) {
         self.is_closed = true;
         self.buffer.clear();
@@ -365,7 +373,7 @@ fn command(kind: Type, body: Cmd) -> BaseCommand {
     }
 }
 
-/// A line as a frame, whole or not: what it lacks is a broker's to find.
+/// Encodes a line without checking required fields, so that the broker's validation can be tested.
 fn parse_frame(line: &str) -> io::Result<Bytes> {
     let parts = hulse_transcript::node::parse(line).map_err(io::Error::other)?;
     let command = parse_command(&parts).map_err(io::Error::other)?;

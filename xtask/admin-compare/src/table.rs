@@ -1,37 +1,39 @@
-//! The table: a call a line, in the order in which they are asked.
+//! The table of recorded admin requests, one per line, in execution order.
 //!
 //! ```text
 //! method TAB path TAB body TAB status TAB answer
 //! ```
-//! A path that begins with `/` is whole, others are below `/admin/v2/`. `$LEDGER` in a path or body is the ledger of the
-//! last `lastMessageId` that was answered. The method `SEND` publishes: its path is the topic, its body the messages,
-//! separated by `|`. Answers are JSON, as [`crate::normalize`] leaves it; empty: no body.
+//!
+//! A path is relative to `/admin/v2/` unless it starts with `/`. `$LEDGER` in a path or body is the
+//! ledger id of the latest `lastMessageId` response. The method `SEND` publishes: its path is the
+//! topic and its body the messages, separated by `|`. Responses are JSON after
+//! [`crate::normalize`], or empty if there was no body.
 
 use serde_json::Value;
 
-/// A call and its answer.
+/// A request and its recorded response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
     /// `GET`, …, or `SEND`.
     pub method: String,
-    /// Where.
+    /// The request path.
     pub path: String,
-    /// What is sent, if anything.
+    /// The request body; may be empty.
     pub body: String,
-    /// What a real Pulsar said.
+    /// The status that Pulsar returned.
     pub status: u16,
-    /// Its body; null where there was none.
+    /// The body that Pulsar returned; null if empty.
     pub response: Value,
 }
 
 impl Row {
-    /// How it is named in reports and in the list of differences.
+    /// The name used in reports and in the list of differences.
     #[must_use]
     pub fn name(&self) -> String {
         format!("{} {}", self.method, self.path)
     }
 
-    /// Whether it publishes.
+    /// Whether the row publishes messages.
     #[must_use]
     pub fn is_send(&self) -> bool {
         self.method == "SEND"
@@ -44,19 +46,19 @@ impl Row {
     }
 }
 
-/// All of it.
+/// The parsed table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
     header: String,
-    /// In order.
+    /// The rows in execution order.
     pub rows: Vec<Row>,
 }
 
 impl Table {
-    /// Reads it; the first line is its head.
+    /// Parses the table. The first line is the header.
     ///
     /// # Errors
-    /// Names the line that cannot be read.
+    /// Reports the first invalid line.
     pub fn parse(text: &str) -> Result<Table, String> {
         let mut lines = text.lines();
         let header = lines.next().unwrap_or_default().to_owned();
@@ -65,7 +67,7 @@ impl Table {
         Ok(Table { header, rows })
     }
 
-    /// As it is kept.
+    /// Serializes the table to the file format.
     #[must_use]
     pub fn to_text(&self) -> String {
         let mut text = format!("{}\n", self.header);
@@ -95,12 +97,12 @@ fn row(number: usize, line: &str) -> Result<Row, String> {
     let parse_error = |what: &str| format!("line {number}: {what}: {line}");
     let status = match (status.as_str(), method.as_str()) {
         ("", _) => 0,
-        (status, _) => status.parse().map_err(|_| parse_error("no status"))?,
+        (status, _) => status.parse().map_err(|_| parse_error("invalid status"))?,
     };
     let response = match response.as_str() {
         "" => Value::Null,
         response => {
-            serde_json::from_str(response).map_err(|_| parse_error("the answer is no JSON"))?
+            serde_json::from_str(response).map_err(|_| parse_error("the response is not JSON"))?
         }
     };
     Ok(Row {

@@ -51,6 +51,8 @@ fn page_distinguishes_passes_failures_and_gaps() {
 fn missing_scenario_result_is_an_error() {
     let mut results = all_but("seek");
     results.add_output("one", "ok seek\n");
-    let error = page(&results).expect_err("two says nothing").to_string();
-    assert_eq!(error, "two neither plays 'seek' nor says what it lacks");
+    let error = page(&results)
+        .expect_err("client two has no result")
+        .to_string();
+    assert_eq!(error, "two reported neither a result nor a gap for 'seek'");
 }

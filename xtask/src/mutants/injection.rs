@@ -1,4 +1,4 @@
-//! A copy of the house with every fault in it, each behind its switch.
+//! Creates a copy of the workspace with every mutant behind a runtime switch.
 
 use super::Mutant;
 use crate::run::run_checked;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-/// Where the text lies that a mutant replaces.
+/// The byte range that a mutant replaces.
 pub fn find(root: &Path, mutant: &Mutant) -> Result<Range<usize>> {
     let text = std::fs::read_to_string(root.join(&mutant.file))
         .with_context(|| format!("mutant {}: {}", mutant.name, mutant.file))?;
@@ -30,12 +30,12 @@ fn find_in(text: &str, mutant: &Mutant) -> Result<Range<usize>> {
         bail!("mutant {name}: {file} has no `{}` any more", mutant.find);
     };
     if mutant.after.is_none() && matches.next().is_some() {
-        bail!("mutant {name}: {file} has `{found}` more than once: say `after` what");
+        bail!("mutant {name}: {file} has `{found}` more than once: add an `after` line");
     }
     Ok(from + first..from + first + found.len())
 }
 
-/// Copies what git knows, plants, and answers where.
+/// Copies all files that git does not ignore, injects the mutants and returns the copy's path.
 pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> {
     let copy = workspace.target.join("mutants");
     let mut list = Command::new("git");
@@ -47,7 +47,7 @@ pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> 
     }
     for file in files.lines() {
         let Ok(mut bytes) = std::fs::read(workspace.root.join(file)) else {
-            // Deleted, and git not told yet.
+            // Deleted, but still in the git index.
             continue;
         };
         if let Some(mutants) = by_file.get(file) {
@@ -57,7 +57,7 @@ pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> 
             bytes = patch_manifest(String::from_utf8(bytes)?)?.into_bytes();
         }
         let to = copy.join(file);
-        // What did not change keeps its time, and need not be built again.
+        // Keep the modification time of unchanged files to avoid rebuilds.
         if std::fs::read(&to).is_ok_and(|before| before == bytes) {
             continue;
         }
@@ -69,7 +69,7 @@ pub fn inject_all(workspace: &Workspace, mutants: &[Mutant]) -> Result<PathBuf> 
     Ok(copy)
 }
 
-/// What is said here, and not in RUSTFLAGS, leaves the dependencies as they are built already.
+/// Patches the manifest instead of setting RUSTFLAGS, which would rebuild all dependencies.
 fn patch_manifest(mut text: String) -> Result<String> {
     for (find, put) in [
         // Branches that are never taken are not worth a warning.
@@ -77,7 +77,7 @@ fn patch_manifest(mut text: String) -> Result<String> {
             "[workspace.lints.rust]",
             "[workspace.lints.rust]\nwarnings = \"allow\"",
         ),
-        // With another profile cargo keeps the crates of the copy apart from those of the house.
+        // A different profile keeps the copy's artifacts separate from the workspace's.
         (
             "[profile.dev]\ndebug = \"line-tables-only\"",
             "[profile.dev]\ndebug = false",
@@ -96,7 +96,7 @@ fn inject(mut text: String, mutants: &[&Mutant]) -> Result<String> {
     for mutant in mutants {
         matches.push((find_in(&text, mutant)?, *mutant));
     }
-    // From the end, so that the places before stay where they are.
+    // Replace from the end so that earlier offsets stay valid.
     matches.sort_by_key(|(range, _)| std::cmp::Reverse(range.start));
     for pair in matches.windows(2) {
         if pair[1].0.end > pair[0].0.start {

@@ -1,48 +1,47 @@
-//! Who uses the cores while a client runs, and how fast its bytes move, by the system's own count.
+//! Samples CPU usage and loopback traffic from `/proc` while a client runs.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often it looks.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Ticks of the processor a second, as Linux counts them for every program.
+/// Linux's `USER_HZ`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Ticks since the machine, or the process, began.
+/// Cumulative counters. CPU times are in ticks.
 #[derive(Clone, Copy, Default)]
 struct Sample {
     server: u64,
     idle: u64,
     all: u64,
-    /// Bytes that went over the loopback device: how far the work has come, whatever the broker.
+    /// Bytes sent over the loopback device, a broker-independent measure of progress.
     loopback_bytes: u64,
-    /// Since the first look.
+    /// Time since the first sample.
     at: Duration,
 }
 
-/// What was seen.
+/// The summary of a run.
 pub struct Usage {
-    /// Processor time of the broker.
+    /// The broker's CPU time.
     pub server: Duration,
-    /// Share of all cores that was not idle while the middle half of the bytes moved. Programs start and end
-    /// before and after.
+    /// The busy fraction of all cores while the middle half of the bytes was transferred, which
+    /// excludes client startup and shutdown.
     pub busy: f64,
     /// The broker's share of all cores in that time.
     pub server_share: f64,
-    /// What share of all the work was done in a second of that time.
+    /// The fraction of all bytes transferred per second in that time.
     pub share_per_second: f64,
 }
 
-/// A thread that looks on.
+/// A sampling thread.
 pub struct Monitor {
     stop: Sender<()>,
     sampler: JoinHandle<Vec<Sample>>,
 }
 
 impl Monitor {
-    /// Begins.
+    /// Starts sampling.
     pub fn start(pid: u32) -> Monitor {
         let (stop, stopped) = channel();
         let sampler = std::thread::spawn(move || {
@@ -57,7 +56,7 @@ impl Monitor {
         Monitor { stop, sampler }
     }
 
-    /// Ends, and sums up.
+    /// Stops sampling and returns the summary.
     pub fn finish(self) -> Usage {
         drop(self.stop);
         summarize(&self.sampler.join().unwrap_or_default())

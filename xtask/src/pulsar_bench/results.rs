@@ -1,4 +1,4 @@
-//! What was found on both sides.
+//! The measurements of both brokers.
 
 use super::Measurement;
 use std::fmt::Write;
@@ -6,16 +6,16 @@ use std::fmt::Write;
 struct Series {
     name: String,
     unit: String,
-    /// Pulsar's, then Hulse's, one of each turn.
+    /// Pulsar's values, then Hulse's, one per round.
     values: [Vec<f64>; 2],
 }
 
-/// All figures, in the order in which they came.
+/// All measurements in insertion order.
 #[derive(Default)]
 pub struct Results(Vec<Series>);
 
 impl Results {
-    /// One more of a side: 0 is Pulsar, 1 is Hulse.
+    /// Adds a measurement. `side` is 0 for Pulsar and 1 for Hulse.
     pub fn add(&mut self, side: usize, (name, value, unit): Measurement) {
         let known = self.0.iter().position(|series| series.name == name);
         let at = known.unwrap_or_else(|| {
@@ -26,7 +26,7 @@ impl Results {
         self.0[at].values[side].push(value);
     }
 
-    /// As rows of a page: medians, and Hulse's share of Pulsar's.
+    /// Formats a Markdown table of the medians and the ratio of Hulse to Pulsar.
     pub fn table(&self) -> String {
         let mut text =
             "\n| what | Apache Pulsar | Hulse | ratio |\n| --- | --- | --- | --- |\n".to_owned();

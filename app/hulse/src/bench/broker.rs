@@ -1,4 +1,4 @@
-//! The broker that is measured: this program once more, on free ports of this machine, or one that runs already.
+//! The broker under test: a child process on free local ports, or a broker that is already running.
 
 use super::BenchError;
 use super::usage::Usage;
@@ -8,22 +8,22 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Those that were started here and run: a signal has to find them.
+/// Running child brokers. Global so that the signal handler can kill them.
 static CHILDREN: Mutex<Vec<Child>> = Mutex::new(Vec::new());
 
-/// A broker in a process of its own; one that was started here is killed when dropped.
+/// A broker process. A child process is killed on drop.
 pub struct Broker {
     is_child: bool,
     pid: u32,
     /// `pulsar://127.0.0.1:PORT`
     pub url: String,
-    /// Where its pages are, `127.0.0.1:PORT`.
+    /// The HTTP address, `127.0.0.1:PORT`.
     pub web: String,
-    /// When it was told to start.
+    /// When the process was spawned.
     pub started: Instant,
 }
 
-/// A broker that somebody else started, on this machine.
+/// A broker that is already running on this machine.
 #[derive(Clone, Debug)]
 pub struct ExternalBroker {
     pub url: String,
@@ -31,7 +31,7 @@ pub struct ExternalBroker {
 }
 
 impl Broker {
-    /// One that runs already.
+    /// Attaches to a running broker.
     pub fn external(running: &ExternalBroker) -> Broker {
         Broker {
             is_child: false,
@@ -42,7 +42,7 @@ impl Broker {
         }
     }
 
-    /// Starts it and waits until it serves.
+    /// Starts a broker and waits until it is ready.
     pub fn start(data: &Path, sets: &[String]) -> Result<Broker, BenchError> {
         let start_error =
             |reason: &dyn std::fmt::Display| BenchError::BrokerStart(reason.to_string());
@@ -81,7 +81,7 @@ impl Broker {
             let mut out = BufReader::new(out);
             out.read_line(&mut line)
                 .map_err(|error| start_error(&error))?;
-            // What it says later is read, so that it never waits for us.
+            // Drain stdout so that the broker never blocks on it.
             std::thread::spawn(move || out.read_to_end(&mut Vec::new()));
         }
         let word = |begin: &str| line.split_whitespace().find(|word| word.starts_with(begin));
@@ -94,7 +94,8 @@ impl Broker {
         Ok(broker)
     }
 
-    /// The whole name of a topic of ours. In a broker that was there before us, nobody else has it.
+    /// The full name of a benchmark topic. On an external broker it is prefixed to avoid
+    /// collisions.
     pub fn topic(&self, name: &str) -> String {
         let prefix = match self.is_child {
             true => String::new(),
@@ -103,12 +104,12 @@ impl Broker {
         format!("persistent://public/default/{prefix}{name}")
     }
 
-    /// What it has used so far.
+    /// Resource usage so far.
     pub fn usage(&self) -> Usage {
         Usage::read(self.pid)
     }
 
-    /// What share of one core it uses during this time.
+    /// Sleeps for `time` and returns the fraction of one core that the broker used.
     pub fn cpu_share_during(&self, time: Duration) -> f64 {
         let before = self.usage().cpu;
         std::thread::sleep(time);
@@ -127,7 +128,7 @@ impl Drop for Broker {
     }
 }
 
-/// Ends all that run. While the answer is held no other can be started, and none dropped.
+/// Kills all child brokers. No broker can be started or dropped while the guard is held.
 pub fn kill_all() -> MutexGuard<'static, Vec<Child>> {
     let mut children = children();
     children.drain(..).for_each(kill);

@@ -1,4 +1,4 @@
-//! Clients: what each does, and what it saw.
+//! Benchmark producers and consumers.
 
 use super::BenchError;
 use super::report::Latencies;
@@ -14,41 +14,42 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Clients acknowledge in groups of so many.
+/// Messages per acknowledgement command.
 const ACK_GROUP_SIZE: usize = 1000;
 
-/// A client keeps no more entries without a receipt. What is due beyond that is sent late, and counts from when it was due.
+/// Maximum entries awaiting a receipt. Further entries are sent late, but their latency counts from
+/// the scheduled time.
 const UNCONFIRMED_MAX: u32 = 1000;
 
-/// How often a consumer that gets nothing looks whether it is to go on.
+/// How often an idle consumer checks the stop flag.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How a producer sends.
+/// Producer settings.
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
     pub url: String,
     pub topic: String,
-    /// Bytes of a message.
+    /// Message size in bytes.
     pub size: usize,
-    /// Messages of a batch; 1: they are not batched.
+    /// Messages per batch; 1 disables batching.
     pub batch: usize,
-    /// Entries without a receipt.
+    /// Maximum entries awaiting a receipt.
     pub window: usize,
 }
 
-/// When entries are due.
+/// A send schedule.
 #[derive(Clone, Copy, Debug)]
 pub struct Schedule {
-    /// Between two of them.
+    /// Time between entries.
     pub interval: Duration,
-    /// After so many.
+    /// Entries between pauses.
     pub burst: u32,
-    /// Nothing is due for so long.
+    /// Length of the pause after each burst.
     pub pause: Duration,
 }
 
 impl Schedule {
-    /// Without rests.
+    /// A schedule without pauses.
     pub fn steady(interval: Duration) -> Schedule {
         let (burst, pause) = (u32::MAX, Duration::ZERO);
         Schedule {
@@ -58,12 +59,12 @@ impl Schedule {
         }
     }
 
-    /// When an entry is due, from the first one on.
+    /// The scheduled time of an entry, relative to the first.
     pub fn due(&self, number: u32) -> Duration {
         self.interval * number + self.pause * (number / self.burst)
     }
 
-    /// How many are due in this time.
+    /// The number of entries scheduled within `time`.
     pub fn count_within(&self, time: Duration) -> u32 {
         let per = |time: Duration| (time.as_nanos() / self.interval.as_nanos().max(1)) as u32;
         if self.pause.is_zero() {
@@ -74,15 +75,15 @@ impl Schedule {
     }
 }
 
-/// What a producer saw.
+/// The results of a producer run.
 #[derive(Debug, Default)]
 pub struct SendStats {
     pub messages: u64,
-    /// From when each entry was sent, or was to be sent, to its receipt.
+    /// Time from each entry's actual or scheduled send to its receipt.
     pub receipts: Latencies,
 }
 
-/// A producer that is open.
+/// A connected producer.
 pub struct Producer {
     connection: Connection,
     config: ProducerConfig,
@@ -90,7 +91,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Connects and opens it.
+    /// Connects and creates the producer.
     pub async fn open(config: &ProducerConfig) -> Result<Producer, BenchError> {
         let mut connection = Connection::open(&config.url).await?;
         connection.request(ClientRequest::CreateProducer(CreateProducer {
@@ -125,7 +126,8 @@ impl Producer {
         });
     }
 
-    /// As fast as the window allows, until then or until so many messages are sent; then waits for what is under way.
+    /// Sends as fast as the window allows until the deadline or `max` messages, then waits for
+    /// outstanding receipts.
     pub async fn send_unthrottled(
         mut self,
         until: Instant,
@@ -154,15 +156,15 @@ impl Producer {
         }
     }
 
-    /// An entry whenever the pace says so, whatever the broker does; each counts from when it was to be sent.
+    /// Sends on a fixed schedule (open loop). Latency counts from the scheduled time.
     pub async fn send_paced(
         mut self,
         schedule: Schedule,
         duration: Duration,
     ) -> Result<SendStats, BenchError> {
         let mut sent = SendStats::default();
-        let timer_error = |error| BenchError::File("the client's clock".to_owned(), error);
-        // Before the first beat, or each message would be late by an interval.
+        let timer_error = |error| BenchError::File("client timer".to_owned(), error);
+        // Read the clock before starting the ticker, or every message would be one interval late.
         let started = Instant::now();
         let clock = Ticker::start(schedule.interval).map_err(timer_error)?;
         let (mut submitted, mut confirmed) = (0u32, 0u32);
@@ -192,13 +194,13 @@ impl Producer {
     }
 }
 
-/// A consumer that is open.
+/// A connected consumer.
 pub struct Consumer {
     connection: Connection,
 }
 
 impl Consumer {
-    /// Connects, subscribes from the first message on, and waits until that is done.
+    /// Connects and subscribes at the earliest position.
     pub async fn open(url: &str, topic: &str) -> Result<Consumer, BenchError> {
         let mut connection = Connection::open(url).await?;
         connection.request(ClientRequest::Subscribe(Subscribe {
@@ -220,7 +222,7 @@ impl Consumer {
         }
     }
 
-    /// Takes and acknowledges so many messages; says when each came, counted from `since`.
+    /// Receives and acknowledges `count` messages. Returns their arrival times relative to `since`.
     pub async fn consume(
         mut self,
         count: u64,
@@ -255,7 +257,7 @@ impl Consumer {
 }
 
 impl Consumer {
-    /// Takes and acknowledges what comes, for as long as somebody lets it.
+    /// Receives and acknowledges messages until an error occurs or the future is dropped.
     pub async fn consume_forever(mut self) -> BenchError {
         let mut done = Vec::with_capacity(ACK_GROUP_SIZE);
         loop {
@@ -277,11 +279,11 @@ impl Consumer {
         }
     }
 
-    /// Takes messages, as many as there are, until told that it is enough; says how many. Acknowledges none.
+    /// Receives messages without acknowledging them until `stop` is set. Returns the count.
     pub async fn consume_until(mut self, stop: &AtomicBool) -> Result<u64, BenchError> {
         let mut count = 0;
         while !stop.load(Ordering::Relaxed) {
-            // Silence: nothing is left.
+            // The backlog is drained.
             let Ok(event) = timeout(POLL_INTERVAL, self.connection.next()).await else {
                 continue;
             };
@@ -294,7 +296,7 @@ impl Consumer {
     }
 }
 
-/// A run in which something was refused or broke is no run.
+/// Turns a failure or disconnect event into an error, because it invalidates the run.
 pub fn ensure_no_failure(event: &ClientEvent) -> Result<(), BenchError> {
     let reason = match event {
         ClientEvent::ProducerFailed { error, .. }
@@ -304,7 +306,7 @@ pub fn ensure_no_failure(event: &ClientEvent) -> Result<(), BenchError> {
         | ClientEvent::AckConfirmed {
             error: Some(error), ..
         } => error.to_string(),
-        ClientEvent::Disconnected => "the connection broke".to_owned(),
+        ClientEvent::Disconnected => "connection lost".to_owned(),
         _ => return Ok(()),
     };
     Err(BenchError::Rejected(reason))

@@ -1,11 +1,11 @@
-//! Two results side by side.
+//! Comparison of two benchmark results.
 
 use super::BenchError;
 use super::report::format_value;
 use serde_json::{Map, Value};
 use std::path::Path;
 
-/// The figures that both files have, and how the second differs.
+/// Formats the measurements present in both files, with their ratio.
 pub fn files(before: &Path, after: &Path) -> Result<String, BenchError> {
     let (before, after) = (read(before)?, read(after)?);
     let mut text = format!(
@@ -39,6 +39,6 @@ fn read(path: &Path) -> Result<Map<String, Value>, BenchError> {
     let value: Value = serde_json::from_str(&text).map_err(|error| invalid(&error.to_string()))?;
     match value.get("figures") {
         Some(Value::Object(figures)) => Ok(figures.clone()),
-        _ => Err(invalid("it has no figures")),
+        _ => Err(invalid("the `figures` object is missing")),
     }
 }

@@ -1,4 +1,4 @@
-//! The raw disk: writes followed by a sync, on a file that was written before, as the broker's log does it.
+//! Raw disk baseline: write and fsync on a prewritten file, as the broker's entry log does.
 
 use super::BenchError;
 use super::report::Latencies;
@@ -10,28 +10,28 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Size of the file that is written round and round.
+/// Size of the probe file, which is overwritten circularly.
 const FILE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Sizes of groups that are tried.
+/// Group commit sizes to measure, in bytes.
 pub const GROUP_SIZES: [usize; 3] = [64 * 1024, 256 * 1024, 1024 * 1024];
 
-/// Linux's number of file systems that are in memory.
+/// Linux magic numbers of tmpfs and ramfs.
 const MEMORY_FS_MAGIC: [i64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// How long each size is tried.
+/// How long each size is measured.
 const PROBE_TIME: Duration = Duration::from_millis(300);
 
-/// A file that is written and synced.
+/// Measures synced writes to one file.
 pub struct DiskProbe {
     file: File,
-    /// The same, as the broker's log writes it when it has much to write.
+    /// The same file, opened the way the entry log opens it for large writes.
     log: Arc<dyn DiskFile>,
     offset: u64,
     bytes: Vec<u8>,
 }
 
-/// Syncs mean nothing in memory.
+/// Rejects in-memory file systems, where fsync has no effect.
 pub fn ensure_on_disk(directory: &Path) -> Result<(), BenchError> {
     let found = rustix::fs::statfs(directory)
         .map_err(|error| BenchError::File(directory.display().to_string(), error.into()))?;
@@ -41,7 +41,7 @@ pub fn ensure_on_disk(directory: &Path) -> Result<(), BenchError> {
     }
 }
 
-/// Lets the system forget what it holds of all files below a directory, so that they are read from the disk.
+/// Evicts all files under `directory` from the page cache.
 pub fn drop_page_cache(directory: &Path) -> Result<(), BenchError> {
     let failed = |error| BenchError::File(directory.display().to_string(), error);
     for entry in std::fs::read_dir(directory).map_err(failed)? {
@@ -51,11 +51,11 @@ pub fn drop_page_cache(directory: &Path) -> Result<(), BenchError> {
             continue;
         }
         let file = match File::open(entry.path()) {
-            // The broker has removed it meanwhile.
+            // The broker deleted the file concurrently.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
             opened => opened.map_err(failed)?,
         };
-        // What is not on disk yet cannot be forgotten.
+        // Dirty pages cannot be evicted.
         file.sync_all().map_err(failed)?;
         rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)
             .map_err(|error| failed(error.into()))?;
@@ -64,7 +64,7 @@ pub fn drop_page_cache(directory: &Path) -> Result<(), BenchError> {
 }
 
 impl DiskProbe {
-    /// Writes the file once.
+    /// Creates and fills the probe file.
     pub fn new(directory: &Path) -> Result<DiskProbe, BenchError> {
         let path = directory.join("probe");
         let failed = |error| BenchError::File(path.display().to_string(), error);
@@ -74,7 +74,7 @@ impl DiskProbe {
             .truncate(true)
             .open(&path)
             .map_err(failed)?;
-        // Not all the same byte: some disks would notice.
+        // Vary the bytes, because some disks optimize uniform data.
         let bytes: Vec<u8> = (0..GROUP_SIZES[2])
             .map(|offset| (offset % 251) as u8)
             .collect();
@@ -93,21 +93,21 @@ impl DiskProbe {
         })
     }
 
-    /// Writes so many bytes through the system's cache and waits until they are on disk.
+    /// Writes `bytes` bytes through the page cache and syncs.
     pub fn write(&mut self, bytes: usize) {
         let (offset, bytes) = self.next(bytes);
         let written = self.file.write_all_at(&self.bytes[..bytes], offset);
         expect_written(written.and_then(|()| self.file.sync_data()));
     }
 
-    /// The same in the broker's way: whole blocks, and past the cache if they are many.
+    /// Writes and syncs like the entry log: whole blocks, with direct I/O for large writes.
     fn write_as_log(&mut self, bytes: usize) {
         let (offset, bytes) = self.next(bytes.next_multiple_of(4096));
         let written = self.log.write_at(&[&self.bytes[..bytes]], offset);
         expect_written(written.and_then(|()| self.log.sync_data()));
     }
 
-    /// Where the next bytes go, and how many.
+    /// Returns the offset and length of the next write.
     fn next(&mut self, bytes: usize) -> (u64, usize) {
         let bytes = bytes.clamp(1, self.bytes.len());
         if self.offset + bytes as u64 > FILE_BYTES {
@@ -118,7 +118,7 @@ impl DiskProbe {
         (offset, bytes)
     }
 
-    /// Bytes a second in groups of each size.
+    /// Bytes per second for each group size.
     pub fn group_commit(&mut self) -> [f64; 3] {
         GROUP_SIZES.map(|group| {
             let started = Instant::now();
@@ -131,7 +131,7 @@ impl DiskProbe {
         })
     }
 
-    /// Bytes a second in the largest groups, past the system's cache.
+    /// Bytes per second for the largest group size, with direct I/O.
     pub fn direct_write_rate(&mut self) -> f64 {
         self.offset = 0;
         let started = Instant::now();
@@ -143,7 +143,7 @@ impl DiskProbe {
         bytes as f64 / started.elapsed().as_secs_f64()
     }
 
-    /// How long one small write takes.
+    /// Latencies of sequential synced writes.
     pub fn sync_latency(&mut self, bytes: usize, duration: Duration) -> Latencies {
         let mut latencies = Latencies::default();
         let started = Instant::now();
@@ -155,8 +155,8 @@ impl DiskProbe {
         latencies
     }
 
-    /// Writes of so many bytes that fall due at a steady pace; those that wait are written together. From when each was
-    /// due until it is on disk.
+    /// Issues writes at a fixed interval, grouping overdue ones. Latency runs from the scheduled
+    /// time to the end of the sync.
     pub fn paced(&mut self, bytes: usize, interval: Duration, duration: Duration) -> Latencies {
         let mut latencies = Latencies::default();
         self.offset = 0;
@@ -184,7 +184,7 @@ impl DiskProbe {
     }
 }
 
-/// A disk that fails has no figures; the broker on it will say more.
+/// Panics on a write error, because a failing disk cannot be measured.
 fn expect_written(written: std::io::Result<()>) {
     assert!(written.is_ok(), "the disk cannot be written: {written:?}");
 }

@@ -1,4 +1,4 @@
-//! Topics that are written at the same time, entry by entry, so that what belongs to one lies far apart on the disk.
+//! Writes topics round-robin, so that each topic's entries are scattered on disk.
 
 use super::BenchError;
 use super::topic_setup::{await_events, open_clients};
@@ -8,7 +8,7 @@ use hulse_client_core::{ClientEvent, ClientRequest, OutMessage};
 
 const MESSAGE_BYTES: usize = 1024;
 
-/// Makes the topics with a subscription each, and publishes to all of them in turns.
+/// Creates the topics with one subscription each and publishes to them round-robin.
 pub async fn publish_interleaved(
     url: &str,
     topics: &[String],

@@ -1,5 +1,5 @@
-//! A client that sends a message a hundred times a second, and one that reads along, while others make trouble: how the broker
-//! feels from outside.
+//! A producer (100 messages per second) and a consumer that measure latency while the broker is
+//! under stress.
 
 use super::BenchError;
 use super::clients::{Consumer, ensure_no_failure};
@@ -16,33 +16,32 @@ use tokio::time::{Instant, sleep_until};
 
 const TOPIC: &str = "persistent://public/default/pulse";
 
-/// Between two messages.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A receipt that takes longer than this, and three times as long as usual, is a late one.
+/// A latency is slow if it exceeds both this and three times the baseline.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(2);
 
-/// Receipts of so long are looked at together.
+/// Length of the windows in which samples are evaluated.
 const WINDOW: Duration = Duration::from_millis(500);
 
-/// The client while it sends.
+/// A running probe.
 pub struct LatencyProbe {
     stopped: Arc<AtomicBool>,
     task: JoinHandle<Result<Vec<Sample>, BenchError>>,
 }
 
-/// A message: when its receipt came, and how long it took.
+/// The arrival time and latency of one receipt.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
     at: Instant,
     elapsed: Duration,
 }
 
-/// What it felt.
+/// The samples of a finished probe.
 pub struct Samples(Vec<Sample>);
 
 impl LatencyProbe {
-    /// Begins.
+    /// Starts the probe.
     pub async fn start(url: &str) -> Result<LatencyProbe, BenchError> {
         let reader = Consumer::open(url, TOPIC).await?;
         let mut connection = Connection::open(url).await?;
@@ -60,7 +59,7 @@ impl LatencyProbe {
         let task = tokio::spawn(async move {
             let mut reading = pin!(reader.consume_forever());
             let mut samples = Vec::new();
-            // Sent when they are due, whatever became of those before.
+            // Open loop: send on schedule regardless of outstanding receipts.
             let mut in_flight: VecDeque<Instant> = VecDeque::new();
             let mut due = Instant::now();
             while !until.load(Ordering::Relaxed) || !in_flight.is_empty() {
@@ -90,7 +89,7 @@ impl LatencyProbe {
         Ok(LatencyProbe { stopped, task })
     }
 
-    /// Ends.
+    /// Stops the probe and returns its samples.
     pub async fn stop(self) -> Result<Samples, BenchError> {
         self.stopped.store(true, Ordering::Relaxed);
         let samples = self.task.await;
@@ -100,7 +99,7 @@ impl LatencyProbe {
 }
 
 impl Samples {
-    /// How long receipts took between two moments.
+    /// Latencies of the receipts that arrived in `from..to`.
     pub fn between(&self, from: Instant, to: Instant) -> Latencies {
         let mut latencies = Latencies::default();
         let samples = self.0.iter();
@@ -110,8 +109,9 @@ impl Samples {
         latencies
     }
 
-    /// How long after `end` receipts are as quick again as they were before `begin`. A single late one is the disk's, or
-    /// somebody else's on this machine: it is over when half of those of a moment are in time, and of all moments after it.
+    /// Time after `end` until latency returns to its level before `begin`. Single outliers come
+    /// from the disk or other processes, so the broker has recovered once no later window has a
+    /// slow median.
     pub fn recovery_time(&self, begin: Instant, end: Instant) -> Duration {
         let long_ago = begin.checked_sub(Duration::from_secs(86_400));
         let baseline = self
@@ -133,7 +133,7 @@ impl Samples {
     }
 }
 
-/// Waits for one event; one that says no is an error.
+/// Waits for a matching event. A failure event is an error.
 pub async fn await_event(
     connection: &mut Connection,
     is_match: impl Fn(&ClientEvent) -> bool,

@@ -1,5 +1,5 @@
-//! A producer that costs next to nothing: one entry, packed beforehand, is sent again and again. So a small machine has its
-//! processors for the broker, and the figure is the broker's.
+//! A low-overhead producer that repeatedly sends one pre-encoded entry, so that the client is not
+//! the bottleneck on a small machine.
 
 use super::BenchError;
 use super::clients::{ProducerConfig, Schedule};
@@ -24,7 +24,7 @@ use tokio::time::Instant;
 
 const FRAME_MAX: u32 = 5 * 1024 * 1024;
 
-/// A producer that is open.
+/// A connected load producer.
 pub struct LoadProducer {
     socket: TcpStream,
     inbound: BytesMut,
@@ -34,7 +34,7 @@ pub struct LoadProducer {
 }
 
 impl LoadProducer {
-    /// Connects and opens it.
+    /// Connects and creates the producer.
     pub async fn open(config: &ProducerConfig) -> Result<LoadProducer, BenchError> {
         let address = parse_service_url(&config.url)?;
         let socket = connect(&address).await;
@@ -52,7 +52,7 @@ impl LoadProducer {
                 ..CommandConnect::default()
             }))
             .await?;
-        // Apache Pulsar serves a topic only after somebody has asked where it is.
+        // Apache Pulsar serves a topic only after a lookup.
         producer
             .request(Cmd::LookupTopic(CommandLookupTopic {
                 topic: Some(config.topic.clone()),
@@ -71,7 +71,8 @@ impl LoadProducer {
         Ok(producer)
     }
 
-    /// As fast as the window allows until then; waits for what is under way, and says how many messages were stored.
+    /// Sends as fast as the window allows until the deadline and waits for outstanding receipts.
+    /// Returns the number of messages stored.
     pub async fn send_unthrottled(mut self, until: Instant) -> Result<u64, BenchError> {
         let (mut sent, mut stored) = (0, 0);
         loop {
@@ -87,13 +88,13 @@ impl LoadProducer {
         }
     }
 
-    /// An entry whenever the pace says so, whatever the broker does; from when each was to be sent to its receipt.
+    /// Sends on a fixed schedule (open loop). Latency runs from the scheduled time to the receipt.
     pub async fn send_paced(
         mut self,
         schedule: Schedule,
         duration: Duration,
     ) -> Result<Latencies, BenchError> {
-        let timer_error = |error| BenchError::File("the client's clock".to_owned(), error);
+        let timer_error = |error| BenchError::File("client timer".to_owned(), error);
         let started = Instant::now();
         let clock = Ticker::start(schedule.interval).map_err(timer_error)?;
         let (mut sent, mut stored, count) = (0, 0, schedule.count_within(duration));
@@ -117,7 +118,7 @@ impl LoadProducer {
         Ok(receipts)
     }
 
-    /// Waits for the next one. May be dropped and called again.
+    /// Waits for the next receipt. Cancel safe.
     async fn receipt(&mut self) -> Result<(), BenchError> {
         loop {
             match self.receive().await? {
@@ -142,7 +143,7 @@ impl LoadProducer {
         written.map_err(|error| BenchError::Rejected(error.to_string()))
     }
 
-    /// Asks, and takes any answer that is no refusal.
+    /// Sends a command and accepts any success response.
     async fn request(&mut self, command: Cmd) -> Result<(), BenchError> {
         let mut bytes = BytesMut::new();
         encode_command(&command.into(), &mut bytes);
@@ -164,7 +165,7 @@ impl LoadProducer {
             }
             let read = self.socket.read_buf(&mut self.inbound).await;
             if read.map_err(|error| rejected(error.to_string()))? == 0 {
-                return Err(rejected("the connection broke".to_owned()));
+                return Err(rejected("connection lost".to_owned()));
             }
         }
     }

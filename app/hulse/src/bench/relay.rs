@@ -1,5 +1,5 @@
-//! The least that any broker has to do for a message, and nothing else: one thread reads what has come, writes it, syncs, and
-//! sends it on. What a stream of messages waits for here, it waits for because of the machine.
+//! A baseline relay: one thread reads, writes to disk, syncs and echoes. This is the minimum work
+//! of any durable broker, so its latency is due to the machine.
 
 use super::clients::Schedule;
 use super::disk::DiskProbe;
@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Runtime;
 
-/// Room for one read, bytes.
+/// Read buffer size in bytes.
 const READ_BYTES: usize = 256 * 1024;
 
-/// Sends messages of so many bytes through it for this long: from when each was due until it is back.
+/// Sends messages through the relay for `duration`. Latency runs from the scheduled send to the
+/// echo.
 pub fn measure(
     runtime: &Runtime,
     probe: &mut DiskProbe,
@@ -26,7 +27,7 @@ pub fn measure(
     let client = TcpStream::connect(listener.local_addr()?)?;
     let (server, _) = listener.accept()?;
     std::thread::scope(|scope| {
-        // If it fails its socket is closed, and the client says so.
+        // If the relay fails, its socket closes and the client reports the error.
         scope.spawn(|| relay(server, probe));
         runtime.block_on(send_and_receive(client, bytes, schedule, duration))
     })

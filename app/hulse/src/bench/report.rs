@@ -1,4 +1,4 @@
-//! Figures: shown as they come, or kept as JSON.
+//! Benchmark results, printed as they arrive or collected as JSON.
 
 use super::BenchError;
 use super::usage::total_steal_time;
@@ -6,7 +6,7 @@ use crate::exit;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
-/// How long each of many things took.
+/// Latency samples.
 #[derive(Clone, Debug, Default)]
 pub struct Latencies {
     micros: Vec<u32>,
@@ -15,8 +15,8 @@ pub struct Latencies {
 }
 
 impl Latencies {
-    /// Measures, and notes for how long the host of a virtual machine kept processors from running meanwhile (their sum): a
-    /// hundredth of the time decides a p99.
+    /// Runs `measure` and records the CPU steal time during it, summed over all CPUs. One percent
+    /// of steal time is enough to determine a p99.
     pub fn with_steal_time(
         measure: impl FnOnce() -> Result<Latencies, BenchError>,
     ) -> Result<Latencies, BenchError> {
@@ -26,24 +26,24 @@ impl Latencies {
         Ok(latencies)
     }
 
-    /// One more.
+    /// Adds a sample.
     pub fn add(&mut self, elapsed: Duration) {
         self.micros
             .push(u32::try_from(elapsed.as_micros()).unwrap_or(u32::MAX));
     }
 
-    /// Whether there are none.
+    /// Whether there are no samples.
     pub fn is_empty(&self) -> bool {
         self.micros.is_empty()
     }
 
-    /// Those of others too.
+    /// Adds the samples of `others`.
     pub fn merge(&mut self, others: Latencies) {
         self.micros.extend(others.micros);
         self.steal_time = self.steal_time.zip(others.steal_time).map(|(a, b)| a + b);
     }
 
-    /// The time within which so many of a thousand were done, milliseconds.
+    /// The quantile `per_mille / 1000`, in milliseconds.
     pub fn quantile_ms(&mut self, per_mille: usize) -> f64 {
         if self.micros.is_empty() {
             return 0.0;
@@ -54,16 +54,16 @@ impl Latencies {
     }
 }
 
-/// All figures of a run.
+/// All measurements of a run.
 pub struct Report {
     prints_live: bool,
     measurements: Map<String, Value>,
-    /// Figures that are worse than they may be.
+    /// Measurements that exceeded their limit.
     violations: Vec<String>,
 }
 
 impl Report {
-    /// `is_shown`: each figure is a line on stdout as soon as it is there.
+    /// With `prints_live`, each measurement is printed to stdout when it is added.
     pub fn new(prints_live: bool) -> Report {
         Report {
             prints_live,
@@ -72,14 +72,15 @@ impl Report {
         }
     }
 
-    /// A heading, for people only.
+    /// Prints a heading. Headings are not part of the JSON output.
     pub fn heading(&self, text: &str) {
         if self.prints_live {
             show(&format!("\n{text}"));
         }
     }
 
-    /// One figure. `name` stays the same from run to run, so that runs can be compared.
+    /// Adds a measurement. `name` is its JSON key and must stay stable so that runs can be
+    /// compared.
     pub fn add(&mut self, name: &str, value: f64, unit: &str) {
         if self.prints_live {
             show(&format!("  {name:<44} {:>12} {unit}", format_value(value)));
@@ -88,7 +89,7 @@ impl Report {
         self.measurements.insert(name.to_owned(), measurement);
     }
 
-    /// One that may be so large and no larger, or the run fails when all is measured.
+    /// Adds a measurement that fails the run, at its end, if it exceeds `max`.
     pub fn add_with_limit(&mut self, name: &str, value: f64, unit: &str, max: f64) {
         self.add(name, value, unit);
         if value > max {
@@ -98,7 +99,7 @@ impl Report {
         }
     }
 
-    /// Whether all figures are as they should be.
+    /// Fails if any measurement exceeded its limit.
     pub fn check_limits(&self) -> Result<(), BenchError> {
         match self.violations.is_empty() {
             true => Ok(()),
@@ -106,7 +107,7 @@ impl Report {
         }
     }
 
-    /// The usual three of a latency.
+    /// Adds p50, p99, p99.9 and any steal time.
     pub fn add_latency(&mut self, name: &str, latencies: &mut Latencies) {
         for (share, per_mille) in [("p50", 500), ("p99", 990), ("p99.9", 999)] {
             self.add(
@@ -124,7 +125,7 @@ impl Report {
         }
     }
 
-    /// A figure that was added before.
+    /// The value of an earlier measurement, or NaN.
     pub fn get(&self, name: &str) -> f64 {
         let measurement = self
             .measurements
@@ -133,7 +134,7 @@ impl Report {
         measurement.and_then(Value::as_f64).unwrap_or(f64::NAN)
     }
 
-    /// Everything.
+    /// The report as JSON.
     pub fn to_json(&self) -> String {
         format!(
             "{:#}",
@@ -143,11 +144,11 @@ impl Report {
 }
 
 fn show(line: &str) {
-    // Whoever reads may have seen enough; the figures are there all the same.
+    // A closed stdout does not fail the run.
     let _ = exit::print(&line);
 }
 
-/// With three digits that count.
+/// Formats with about three significant digits.
 pub fn format_value(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,5 +1,6 @@
-//! Too much of everything: all that clients can send, and a thousand entries of each under way, thousands of clients that come back at once, very
-//! many topics made in a burst and deleted again. Measured is how somebody else feels meanwhile, and how soon it is over.
+//! Stress scenarios: publish overload, thousands of clients reconnecting at once, and bursts of
+//! topic creation and deletion. Each measures the latency of an unrelated client and the time to
+//! recover.
 
 mod topics;
 
@@ -20,51 +21,51 @@ const MIB: f64 = 1024.0 * 1024.0;
 
 const PRODUCERS: u32 = 4;
 
-/// Messages of a batch, each of 1 KiB.
+/// Messages of 1 KiB per batch.
 const BATCH: usize = 127;
 
-/// Entries without receipt, of each producer, that make the highest rate.
+/// In-flight entries per producer that give the highest rate.
 const WINDOW: usize = 8;
 
-/// Entries without receipt that are too many: 125 MB of each producer, on their way or in front of the broker.
+/// In-flight entries per producer during overload (125 MB).
 const OVERLOAD_WINDOW: usize = 1000;
 
-/// Too much lasts so many times as long as other loads.
+/// The overload runs this many times as long as other workloads.
 const OVERLOAD_DURATION_FACTOR: u32 = 20;
 
 const CLIENTS: usize = 5000;
 
-/// How often all of them go and come back.
+/// How often all clients disconnect and reconnect.
 const RECONNECTS: usize = 3;
 
-/// So long after each trouble somebody else's receipts are as quick as before, or the run fails, seconds.
+/// The run fails if the probe's latency takes longer than this to return to its baseline.
 const RECOVERY_SECONDS_MAX: f64 = 5.0;
 
-/// What the broker takes of memory at most, whatever happens to it, MiB: 100 000 topics take most of that.
+/// Limit on the broker's peak memory in MiB. 100,000 topics use most of it.
 const MEMORY_MAX: f64 = 320.0;
 
-/// By how much its memory may grow while the same trouble goes on, MiB: what the allocator keeps varies by less.
+/// Limit on memory growth under constant stress, in MiB. Allocator noise is smaller.
 const GROWTH_MAX: f64 = 32.0;
 
-/// Before and after each trouble.
+/// Idle time after each scenario; half of it precedes the scenario.
 const QUIET_PERIOD: Duration = Duration::from_secs(8);
 
-/// Who has no receipt by then will never have one.
+/// A receipt that takes longer than this counts as lost.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// One kind of too much.
+/// A stress scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scenario {
-    /// More messages than go.
+    /// Producers send more than the broker can store.
     Overload,
-    /// Thousands of clients at once.
+    /// Thousands of clients reconnect at once.
     Clients,
-    /// Very many topics.
+    /// Many topics are created and deleted.
     Topics,
 }
 
 impl Scenario {
-    /// What `--only` means by this name: `storm` is all of them.
+    /// The scenarios for an `--only` name; `storm` selects all.
     pub fn from_name(name: &str) -> Vec<Scenario> {
         match name {
             "storm" => vec![Scenario::Overload, Scenario::Clients, Scenario::Topics],
@@ -76,7 +77,7 @@ impl Scenario {
     }
 }
 
-/// Some of them, on one broker.
+/// Runs the scenarios against one broker.
 pub async fn run(
     broker: &Broker,
     scenarios: &[Scenario],
@@ -84,7 +85,7 @@ pub async fn run(
     report: &mut Report,
 ) -> Result<(), BenchError> {
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
-        tracing::warn!("the limit of open files stays as it is: {error}");
+        tracing::warn!("cannot raise the open file limit: {error}");
     }
     for scenario in scenarios {
         match scenario {
@@ -96,7 +97,7 @@ pub async fn run(
     Ok(())
 }
 
-/// Lets trouble happen beside somebody who only sends now and then.
+/// Runs `workload` alongside a latency probe and reports latency, recovery time and memory.
 async fn run_with_probe(
     broker: &Broker,
     name: &str,
@@ -106,14 +107,17 @@ async fn run_with_probe(
     let probe = LatencyProbe::start(&broker.url).await?;
     sleep(QUIET_PERIOD / 2).await;
     let begin = Instant::now();
-    // A broker that died closes connections.
+    // A broker crash shows up as closed connections.
     let died = |error: BenchError| BenchError::LimitExceeded(format!("{name}: {error}"));
     workload.await.map_err(died)?;
     let end = Instant::now();
     sleep(QUIET_PERIOD).await;
     let samples = timeout(RECEIPT_TIMEOUT, probe.stop()).await;
-    let stuck =
-        |_| BenchError::LimitExceeded(format!("{name}: somebody else waits for receipts still"));
+    let stuck = |_| {
+        BenchError::LimitExceeded(format!(
+            "{name}: the latency probe timed out waiting for receipts"
+        ))
+    };
     let samples: Samples = samples.map_err(stuck)?.map_err(died)?;
     report.add(&format!("{name}: took"), (end - begin).as_secs_f64(), "s");
     report.add_latency(
@@ -147,7 +151,7 @@ async fn overload(
     duration: Duration,
     report: &mut Report,
 ) -> Result<(), BenchError> {
-    report.heading("more than the broker can take, 4 producers");
+    report.heading("publish overload, 4 producers");
     let highest = publish(broker, WINDOW, duration).await? as f64 / duration.as_secs_f64();
     report.add("overload: usual rate", highest, "messages/s");
     let run_time = duration * OVERLOAD_DURATION_FACTOR;
@@ -167,8 +171,8 @@ async fn overload(
     Ok(())
 }
 
-/// How much more memory the broker has on average in the last fifth of this time than in the second, MiB. In the first its
-/// queues fill.
+/// Growth of mean resident memory from the second fifth of the run to the last, in MiB. The first
+/// fifth is excluded because queues are still filling.
 async fn memory_growth(broker: &Broker, run_time: Duration) -> f64 {
     const SAMPLES: u32 = 20;
     let mut fifths = [0.0; 5];
@@ -181,8 +185,8 @@ async fn memory_growth(broker: &Broker, run_time: Duration) -> f64 {
     (fifths[4] - fifths[1]).max(0.0)
 }
 
-/// Producers that cost next to nothing send as much as the broker takes, as clients do that fall ever further behind twice its
-/// rate; how many messages it stored.
+/// Publishes as fast as the broker accepts, like clients that offer twice its capacity. Returns the
+/// number of messages stored.
 async fn publish(broker: &Broker, window: usize, run_time: Duration) -> Result<u64, BenchError> {
     let mut all = JoinSet::new();
     let until = Instant::now() + run_time;
@@ -208,8 +212,9 @@ async fn sum(mut all: JoinSet<Result<u64, BenchError>>) -> Result<u64, BenchErro
 }
 
 async fn reconnect_storm(broker: &Broker, report: &mut Report) -> Result<(), BenchError> {
-    report
-        .heading("5 000 clients, each with a producer and a consumer, that go and come back at once, three times");
+    report.heading(
+        "5 000 clients, each with a producer and a consumer, reconnect at once, three times",
+    );
     let mut clients = connect_all(broker).await?;
     let mut resident = [0; RECONNECTS];
     let workload = async {
@@ -226,7 +231,7 @@ async fn reconnect_storm(broker: &Broker, report: &mut Report) -> Result<(), Ben
     Ok(())
 }
 
-/// All clients at once.
+/// Connects all clients concurrently.
 async fn connect_all(broker: &Broker) -> Result<Vec<Connection>, BenchError> {
     let mut connecting = JoinSet::new();
     for number in 0..CLIENTS {

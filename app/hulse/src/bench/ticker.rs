@@ -1,19 +1,22 @@
-//! A clock that wakes a client at a steady pace, to some microseconds. The runtime's own timers count whole milliseconds: a client
-//! that is woken by them sends five messages at once instead of one each 0.2 ms, and measures itself.
+//! A periodic timer accurate to a few microseconds. Tokio's timers have millisecond resolution, so
+//! a client would send five messages at once instead of one every 0.2 ms and distort the
+//! measurement.
 
 use std::io;
 use std::time::Duration;
 
-/// A timer of the system that the client's own thread waits for, together with its sockets: no other thread is woken first.
+/// A timerfd that the client's thread polls together with its sockets, which avoids waking another
+/// thread.
 #[cfg(target_os = "linux")]
 pub struct Ticker(tokio::io::unix::AsyncFd<std::os::fd::OwnedFd>);
 
 #[cfg(target_os = "linux")]
 impl Ticker {
-    /// The first beat comes after one interval. Whoever takes the time before this is never woken before it is due.
+    /// Starts the timer. The first tick comes after one interval, so ticks are never early relative
+    /// to a clock read before this call.
     ///
     /// # Errors
-    /// The system has no timer for it.
+    /// If the timer cannot be created.
     pub fn start(interval: Duration) -> io::Result<Ticker> {
         use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
         let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
@@ -26,21 +29,21 @@ impl Ticker {
         rustix::time::timerfd_settime(&timer, TimerfdTimerFlags::empty(), &times)?;
         #[expect(
             deprecated,
-            reason = "its successor is unsafe, for files that do not stay what they are; an owned one does"
+            reason = "the replacement is unsafe because a descriptor may change; an owned one cannot"
         )]
         let registered = tokio::io::unix::AsyncFd::new(timer);
         registered.map(Ticker)
     }
 
-    /// Waits for the next beat; those that were missed are one.
+    /// Waits for the next tick. Missed ticks are coalesced.
     ///
     /// # Errors
-    /// The system said no.
+    /// If the timer cannot be read.
     pub async fn tick(&self) -> io::Result<()> {
         loop {
             let mut ready = self.0.readable().await?;
             let count = ready.try_io(|timer| Ok(rustix::io::read(timer, &mut [0; 8])?));
-            // Otherwise the beat had been heard already.
+            // `WouldBlock` means the tick was already consumed.
             if let Ok(read) = count {
                 return read.map(drop);
             }
@@ -48,18 +51,18 @@ impl Ticker {
     }
 }
 
-/// Elsewhere there are only the runtime's timers.
+/// Fallback that uses Tokio's timers.
 #[cfg(not(target_os = "linux"))]
 pub struct Ticker(Duration);
 
 #[cfg(not(target_os = "linux"))]
 impl Ticker {
-    /// See above.
+    /// Starts the timer.
     pub fn start(interval: Duration) -> io::Result<Ticker> {
         Ok(Ticker(interval))
     }
 
-    /// See above.
+    /// Waits for the next tick.
     pub async fn tick(&self) -> io::Result<()> {
         tokio::time::sleep(self.0).await;
         Ok(())

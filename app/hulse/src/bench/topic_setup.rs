@@ -1,4 +1,4 @@
-//! Very many topics, each with a subscription and one message of 1 KiB that waits for it.
+//! Creates many topics, each with a subscription and a backlog of one 1 KiB message.
 
 use super::BenchError;
 use super::clients::ensure_no_failure;
@@ -7,10 +7,9 @@ use bytes::Bytes;
 use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, OutMessage, Subscribe};
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 
-/// Topics that one connection fills at a time.
 const TOPICS_PER_CONNECTION: u64 = 1000;
 
-/// Makes topics `0..count`. Nobody stays connected.
+/// Creates topics `0..count` and disconnects.
 pub async fn create_topics(url: &str, count: u64) -> Result<(), BenchError> {
     for first in (0..count).step_by(TOPICS_PER_CONNECTION as usize) {
         let mut connection = Connection::open(url).await?;
@@ -38,7 +37,7 @@ pub async fn create_topics(url: &str, count: u64) -> Result<(), BenchError> {
     Ok(())
 }
 
-/// A consumer with a queue of so many messages and a producer for each topic, with the topic's place in the list as id.
+/// Opens a consumer and a producer on each topic. Their id is the topic's index in `topics`.
 pub async fn open_clients(
     connection: &mut Connection,
     topics: &[String],
@@ -74,7 +73,7 @@ pub async fn open_clients(
     .await
 }
 
-/// Waits for so many such events.
+/// Waits for `count` matching events.
 pub async fn await_events(
     connection: &mut Connection,
     count: usize,

@@ -1,25 +1,25 @@
-//! What a process has used so far, by the system's own count.
+//! Process resource usage, read from `/proc`.
 
 use std::time::Duration;
 
-/// Ticks of the processor a second, as Linux counts them for every program.
+/// Linux's `USER_HZ`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// A process at one moment.
+/// A snapshot of a process's resource usage.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// Time of the processor, its own and the system's on its behalf.
+    /// User plus system CPU time.
     pub cpu: Duration,
-    /// Bytes of memory that it holds now.
+    /// Resident memory in bytes.
     pub resident: u64,
-    /// The most it ever held.
+    /// Peak resident memory in bytes.
     pub peak: u64,
-    /// Bytes that went to the disk on its behalf, in whole pages.
+    /// Bytes written to disk, counted in whole pages.
     pub written: u64,
 }
 
 impl Usage {
-    /// Reads it; zeros if there is no such process.
+    /// Reads the usage of `pid`; all zero if the process does not exist.
     pub fn read(pid: u32) -> Usage {
         let read = |name: &str| std::fs::read_to_string(format!("/proc/{pid}/{name}"));
         let stat = read("stat").unwrap_or_default();
@@ -34,7 +34,7 @@ impl Usage {
     }
 }
 
-/// For how long the host of a virtual machine has kept its processors from running, all together; zero on a real one.
+/// Steal time summed over all CPUs; zero on bare metal.
 pub fn total_steal_time() -> Duration {
     parse_steal_time(&std::fs::read_to_string("/proc/stat").unwrap_or_default()).unwrap_or_default()
 }
@@ -45,7 +45,7 @@ fn parse_steal_time(stat: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(ticks / TICKS_PER_SECOND).ok()
 }
 
-/// The 14th and 15th field; the second is a name in parentheses that may hold anything.
+/// Sums fields 14 and 15. Field 2 is the process name in parentheses and may contain any character.
 fn parse_cpu_time(stat: &str) -> Option<Duration> {
     let (_, rest) = stat.rsplit_once(')')?;
     let mut fields = rest.split_whitespace().skip(11);

@@ -1,4 +1,4 @@
-//! The loads, one after another.
+//! The list of workloads and their runner.
 
 mod acks;
 mod cold_reads;
@@ -27,32 +27,32 @@ use tokio::runtime::Runtime;
 const MESSAGE_BYTES: usize = 1024;
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// Messages of a batch: as many as the Java client puts into 128 KiB.
+/// Messages per batch: as many as the Java client fits into 128 KiB.
 const BATCH: usize = 127;
 
-/// Entries without receipt that each producer may have.
+/// Maximum entries awaiting a receipt, per producer.
 const WINDOW: usize = 8;
 
 const PRODUCERS: usize = 4;
 
-/// After a rush the broker gives its memory back.
+/// Time allowed for the broker to release memory after a burst.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// How often raw disk and broker take turns; the best of each counts.
+/// Rounds of alternating raw disk and broker measurements. The best of each is reported.
 const ROUNDS: usize = 3;
 
-/// When a load runs.
+/// When a workload runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Selection {
-    /// Unless others are named; against any broker.
+    /// Runs by default, against any broker.
     AnyBroker,
-    /// Unless others are named; against a broker of its own.
+    /// Runs by default, against a child broker only.
     OwnBroker,
-    /// It takes its time: only for those who name it, against a broker of its own.
+    /// Slow: runs only when named with `--only`, against a child broker.
     OptIn,
 }
 
-/// What a load works with.
+/// Resources shared by the workloads.
 struct Context<'a> {
     runtime: &'a Runtime,
     probe: &'a mut DiskProbe,
@@ -89,29 +89,29 @@ const WORKLOADS: [(&str, Selection, Workload); 17] = [
     }),
 ];
 
-/// The names of all loads.
+/// The names of all workloads.
 pub fn names() -> impl Iterator<Item = &'static str> {
     WORKLOADS.iter().map(|(name, ..)| *name)
 }
 
-/// What is run, and where.
+/// The configuration of a benchmark run.
 pub struct Bench {
-    /// On the disk that is measured.
+    /// A directory on the disk under test.
     pub directory: PathBuf,
-    /// How long each load runs.
+    /// How long each workload runs.
     pub duration: Duration,
-    /// How many messages a load stores that is about their number.
+    /// Message count for workloads that publish a fixed number.
     pub messages: u64,
-    /// The names of loads; none: all.
+    /// The workloads to run; empty selects the defaults.
     pub only: Vec<String>,
     /// Settings for the broker.
     pub sets: Vec<String>,
-    /// A broker that is there already; none: each load starts its own.
+    /// An external broker. If `None`, each workload starts its own.
     pub external: Option<ExternalBroker>,
 }
 
 impl Bench {
-    /// Runs everything that is wanted.
+    /// Runs the selected workloads.
     pub fn run(&self, runtime: &Runtime, report: &mut Report) -> Result<(), BenchError> {
         let mut probe = DiskProbe::new(&self.directory)?;
         for (name, selection, workload) in WORKLOADS {
@@ -150,12 +150,13 @@ impl Bench {
     }
 }
 
-/// For a client that measures how long something takes: with more threads, each answer would go through two of them.
+/// A runtime for latency measurements. With more threads, each response would pay for a thread
+/// handoff.
 fn single_thread_runtime() -> Result<Runtime, BenchError> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| BenchError::File("the client's thread".to_owned(), error))
+        .map_err(|error| BenchError::File("client runtime".to_owned(), error))
 }
 
 fn producer_config(broker: &Broker, topic: &str, batch: usize, window: usize) -> ProducerConfig {

@@ -1,9 +1,9 @@
-//! Hosts, and lists of addresses by the names of listeners: `advertisedListeners` and `bindAddresses`.
+//! Parsing of hosts, `advertisedListeners` and `bindAddresses`.
 
 use hulse_broker::{AdvertisedListener, BindAddress, BrokerSettings};
 use std::collections::BTreeMap;
 
-/// A name or an address, without the brackets of IPv6.
+/// Validates a host name or IP address and strips IPv6 brackets.
 pub fn host(text: &str) -> Option<String> {
     let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | ':' | '_' | '%');
     let bare = text
@@ -13,11 +13,11 @@ pub fn host(text: &str) -> Option<String> {
     (!bare.is_empty() && bare.chars().all(is_valid)).then(|| bare.to_owned())
 }
 
-/// `NAME:SCHEME://HOST:PORT`, taken apart.
+/// A parsed `NAME:SCHEME://HOST:PORT`.
 struct Address<'a> {
     listener: &'a str,
     scheme: String,
-    /// As it was written.
+    /// The host as written, including any brackets.
     host: &'a str,
     port: u16,
 }
@@ -45,7 +45,8 @@ fn parts(text: &str) -> impl Iterator<Item = Option<Address<'_>>> {
     parts.map(Address::parse)
 }
 
-/// `advertisedListeners`; `None` if Pulsar would not start with it, or could never be reached.
+/// Parses `advertisedListeners`. Returns `None` if Pulsar would reject the value or an address
+/// could never be reached.
 pub fn parse_advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
     let mut all: Vec<AdvertisedListener> = Vec::new();
     let mut owners = BTreeMap::new();
@@ -83,7 +84,7 @@ pub fn parse_advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
     Some(all)
 }
 
-/// `bindAddresses`.
+/// Parses `bindAddresses`.
 pub fn parse_bind_addresses(text: &str) -> Option<Vec<BindAddress>> {
     let convert = |part: Option<Address<'_>>| {
         let part = part.filter(|part| part.scheme == "pulsar")?;
@@ -101,28 +102,30 @@ fn is_advertised(settings: &BrokerSettings, name: &str) -> bool {
     names.any(|known| known == name)
 }
 
-/// The internal listener, if there are others and not that one.
+/// The internal listener's name, if listeners are advertised and it is not among them.
 pub fn missing_listener(settings: &BrokerSettings) -> Option<&str> {
     let name = settings.internal_listener.as_deref()?;
     let has_others = !settings.advertised_listeners.is_empty();
     (has_others && !is_advertised(settings, name)).then_some(name)
 }
 
-/// What works only if somebody else does his part.
+/// Warnings about listeners that depend on a proxy or on client configuration.
 pub fn warnings(settings: &BrokerSettings) -> Vec<String> {
     let mut warnings = Vec::new();
     let encrypted = settings.advertised_listeners.iter();
     let encrypted = encrypted.flat_map(|one| one.binary_tls.iter().chain(&one.web_tls));
     for url in encrypted {
         warnings.push(format!(
-            "advertisedListeners sends clients to {url}: this program does not encrypt, a proxy must answer there"
+            "advertisedListeners sends clients to {url}: Hulse does not support TLS, so a proxy \
+             must terminate it there"
         ));
     }
     for address in &settings.bind_addresses {
         if !is_advertised(settings, &address.listener) {
             warnings.push(format!(
-                "bindAddresses has a port for the listener {0}, and advertisedListeners no address: who comes by it must \
-                 ask for another listener in each lookup",
+                "bindAddresses has a port for the listener {0}, which is not in \
+                 advertisedListeners: clients of that port must name another listener in each \
+                 lookup",
                 address.listener
             ));
         }

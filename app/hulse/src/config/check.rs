@@ -1,4 +1,4 @@
-//! From what was given to settings, and what must be said about the rest.
+//! Validates the raw configuration and produces broker settings and warnings.
 
 use super::addresses;
 use super::error::{ConfigError, ConfigErrors};
@@ -11,25 +11,26 @@ use super::table::{self, Class, Key};
 use hulse_broker::BrokerSettings;
 use std::time::Duration;
 
-/// Keys of our own begin so.
+/// Prefix of Hulse-specific keys.
 const HULSE_PREFIX: &str = "hulse.";
 
-/// Segments that a limit of the disk has to leave room for: those kept free, the one being written, some ahead.
+/// The minimum disk limit in segments: the reserved ones, the active one and some preallocated
+/// ones.
 const DISK_SEGMENTS_MIN: u64 = 10;
 
-/// What an entry may need beyond its message, on the wire and on disk, bytes.
+/// Maximum bytes that an entry adds to its message, on the wire and on disk.
 const ENTRY_OVERHEAD_BYTES: u32 = 16 * 1024;
 
-/// A configuration that can be used.
+/// A validated configuration.
 #[derive(Debug)]
 pub struct ValidConfig {
-    /// For the broker.
+    /// The broker settings.
     pub settings: BrokerSettings,
-    /// For the person who wrote the configuration: one line each.
+    /// Warnings for the operator, one line each.
     pub warnings: Vec<String>,
 }
 
-/// Turns what was given into settings, or says everything that is wrong with it.
+/// Converts the raw configuration to settings, or returns all errors in it.
 pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     let mut validator = Validator::default();
     for (name, value) in config.iter() {
@@ -52,14 +53,14 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
 }
 
-/// Looks at one value after another.
+/// Accumulates settings, errors and warnings.
 #[derive(Default)]
 struct Validator {
     settings: BrokerSettings,
     errors: Vec<ConfigError>,
-    /// Values that weaken durability.
+    /// Warnings about values that would weaken durability.
     weakening: Vec<String>,
-    /// Copies that somebody counts on.
+    /// The warning about requested replication.
     replication: Option<String>,
     unsupported: Vec<String>,
     not_applicable: Vec<String>,
@@ -69,7 +70,7 @@ struct Validator {
 
 impl Validator {
     fn known(&mut self, key: &'static Key, value: &Value) {
-        // A door that is closed by an empty value must not open by default.
+        // An empty port disables the listener in Pulsar, so it must not fall back to the default.
         let disables_listener =
             key.is_supported() && key.kind == Kind::Port && value.text.is_empty();
         if key.is_unset(&value.text) && !disables_listener {
@@ -89,7 +90,7 @@ impl Validator {
             Class::Guards if !is_satisfied => self.errors.push(unsupported_error(key, value)),
             Class::Guards => self.warn_about_replication(key, value),
             Class::Durable if !is_satisfied => self.weakening.push(format!(
-                "{}={} ({}) is not followed, it would weaken durability",
+                "{}={} ({}) is ignored because it would weaken durability",
                 key.name, value.text, value.origin
             )),
             Class::NotYet if !is_satisfied => self.unsupported.push(with_origin(key.name, value)),
@@ -107,7 +108,8 @@ impl Validator {
         });
     }
 
-    /// Shipped files ask for two copies, which must load; but it is said that there is one.
+    /// Pulsar's shipped files request two copies and must load, so this only warns that one is
+    /// stored.
     fn warn_about_replication(&mut self, key: &Key, value: &Value) {
         if key.name == "managedLedgerDefaultWriteQuorum" && value.text != "1" {
             self.replication = Some(format!(
@@ -126,7 +128,7 @@ impl Validator {
             let advice = match nearest(name, hulse_keys()) {
                 Some(near) => format!("did you mean {near}?"),
                 None => format!(
-                    "those of Hulse are {}",
+                    "Hulse's keys are {}",
                     hulse_keys().collect::<Vec<_>>().join(", ")
                 ),
             };
@@ -145,7 +147,8 @@ impl Validator {
         }
     }
 
-    /// A variable that Pulsar's container scripts would have taken, though it lacks the prefix.
+    /// Checks an environment variable without the prefix, which Pulsar's container scripts would
+    /// have applied.
     fn unprefixed(&mut self, name: &str, value: &Value, config: &RawConfig) {
         let Some(key) = table::find(name) else { return };
         let is_allowed = key.parse(&value.text).is_some();
@@ -168,16 +171,16 @@ impl Validator {
         warnings.extend(incomplete_retention(&self.settings));
         let lists = [
             (
-                "known to Pulsar, but not acting in this version",
+                "Pulsar settings not supported in this version",
                 &self.unsupported,
             ),
             (
-                "known to Pulsar, but without meaning here",
+                "Pulsar settings that do not apply to Hulse",
                 &self.not_applicable,
             ),
-            ("not known to Pulsar, and ignored", &self.unknown),
+            ("unknown settings, ignored", &self.unknown),
             (
-                "environment variables called like a key are not read, only those that begin with PULSAR_PREFIX_",
+                "environment variables ignored because they lack the prefix PULSAR_PREFIX_",
                 &self.unprefixed,
             ),
         ];
@@ -190,7 +193,8 @@ impl Validator {
     }
 }
 
-/// With one of its limits at 0 a retention keeps nothing, as in Pulsar, which refuses it only as a policy.
+/// Warns if exactly one retention limit is 0. Nothing is retained then, as in Pulsar, which rejects
+/// this only in a policy.
 fn incomplete_retention(settings: &BrokerSettings) -> Option<String> {
     let (time_key, size_key) = ("defaultRetentionTimeInMinutes", "defaultRetentionSizeInMB");
     let is_zero = (
@@ -203,7 +207,7 @@ fn incomplete_retention(settings: &BrokerSettings) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "{set_key} keeps nothing while {missing} is 0: set that, too (-1: no limit)"
+        "{set_key} has no effect while {missing} is 0: set both (-1 means no limit)"
     ))
 }
 
@@ -216,12 +220,12 @@ fn unsupported_error(key: &'static Key, value: &Value) -> ConfigError {
     }
 }
 
-/// Values are not repeated where it is not needed: they may be anything.
+/// Omits the value, which may be sensitive.
 fn with_origin(name: &str, value: &Value) -> String {
     format!("{} ({})", printable(name), value.origin)
 }
 
-/// What must hold between several settings.
+/// Checks constraints between settings.
 fn check_consistency(settings: &BrokerSettings) -> Result<(), ConfigError> {
     if settings.ledgers.rollover_age_min > settings.ledgers.rollover_age_max {
         return Err(ConfigError::Conflict(format!(
@@ -233,15 +237,16 @@ fn check_consistency(settings: &BrokerSettings) -> Result<(), ConfigError> {
     }
     if let Some(name) = addresses::missing_listener(settings) {
         return Err(ConfigError::Conflict(format!(
-            "internalListenerName={name} is none of the listeners in advertisedListeners: add it there, or leave \
+            "internalListenerName={name} is not in advertisedListeners: add it there, or leave \
              internalListenerName empty"
         )));
     }
     let segments = settings.disk_bytes_max / settings.segment_bytes.max(1);
     if settings.disk_bytes_max > 0 && segments < DISK_SEGMENTS_MIN {
         return Err(ConfigError::Conflict(format!(
-            "hulse.diskSpaceMb={} is less than {DISK_SEGMENTS_MIN} segments of the log (hulse.segmentSizeMb={}), with \
-             which nobody could publish: raise the one or lower the other",
+            "hulse.diskSpaceMb={} is less than {DISK_SEGMENTS_MIN} log segments \
+             (hulse.segmentSizeMb={}), which would block all publishing: raise the former or \
+             lower the latter",
             settings.disk_bytes_max / (1024 * 1024),
             settings.segment_bytes / (1024 * 1024),
         )));

@@ -95,10 +95,9 @@ fn unsupported_key_warns_once_unless_default() {
             "bookkeeper_throttle=5"
         ]),
         [
-            "known to Pulsar, but not acting in this version: \
-             statusFilePath (--set), webSocketServiceEnabled (--set)",
-            "known to Pulsar, but without meaning here: \
-             bookkeeper_throttle (--set), numIOThreads (--set)"
+            "Pulsar settings not supported in this version: statusFilePath (--set), \
+             webSocketServiceEnabled (--set)",
+            "Pulsar settings that do not apply to Hulse: bookkeeper_throttle (--set), numIOThreads (--set)"
         ]
     );
     let usual = [
@@ -144,8 +143,10 @@ fn warnings_omit_values() {
 fn an_unknown_key_is_named_with_the_nearest_known_one() {
     assert_eq!(
         warnings(&["brokerServisePort=1", "somethingElseEntirely=1"]),
-        ["not known to Pulsar, and ignored: \
-          brokerServisePort (--set); did you mean brokerServicePort?, somethingElseEntirely (--set)"]
+        [
+            "unknown settings, ignored: brokerServisePort (--set); did you mean brokerServicePort?, \
+         somethingElseEntirely (--set)"
+        ]
     );
 }
 
@@ -164,8 +165,8 @@ fn durability_cannot_be_weakened_by_pulsars_keys() {
     assert_eq!(
         warnings(&["journalSyncData=false", "journalWriteData=false"]),
         [
-            "journalSyncData=false (--set) is not followed, it would weaken durability",
-            "journalWriteData=false (--set) is not followed, it would weaken durability"
+            "journalSyncData=false (--set) is ignored because it would weaken durability",
+            "journalWriteData=false (--set) is ignored because it would weaken durability"
         ]
     );
     assert!(warnings(&["journalSyncData=true", "journalWriteData=True"]).is_empty());
@@ -188,7 +189,6 @@ fn all_errors_are_reported_together() {
     );
 }
 
-/// What a shipped file asks for without getting it.
 fn shipped_file_warnings(name: &str) -> Vec<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/data/pulsar-{name}.conf"));
     let mut raw = RawConfig::default();
@@ -211,11 +211,11 @@ fn shipped_files_load_with_warnings() {
             shipped_file_warnings(name),
             [
                 format!(
-                    "journalSyncData=false (conf:{sync}) is not followed, it would weaken durability"
+                    "journalSyncData=false (conf:{sync}) is ignored because it would weaken durability"
                 ),
                 format!(
-                    "known to Pulsar, but not acting in this version: \
-                     statusFilePath (conf:{status}), webSocketServiceEnabled (conf:{socket})"
+                    "Pulsar settings not supported in this version: statusFilePath \
+                     (conf:{status}), webSocketServiceEnabled (conf:{socket})"
                 ),
             ],
             "{name}"
@@ -238,7 +238,7 @@ fn listeners_must_have_addresses_and_a_proxy_where_they_are_encrypted() {
     let advertised =
         "advertisedListeners=outside:pulsar://b.example:6650,outside:pulsar+ssl://b.example:6651";
     let inside = "internalListenerName=inside";
-    // Shipped files name one where there is none.
+    // Shipped files name an internal listener without advertising any.
     assert_eq!(warnings(&[inside]), Vec::<String>::new());
     let output = error(&[advertised, inside]);
     assert!(output.contains("internalListenerName=inside"), "{output}");

@@ -1,4 +1,4 @@
-//! Why a configuration cannot be used. Nothing was opened when this is said.
+//! Configuration errors. They are reported before any port or data file is opened.
 
 use super::layers::Origin;
 use super::properties;
@@ -6,60 +6,58 @@ use std::fmt;
 use std::path::PathBuf;
 use thiserror::Error;
 
-/// One reason.
+/// A configuration error.
 #[derive(Debug, Error)]
 pub enum ConfigError {
-    /// The file is not there, or not ours to read.
+    /// The file is missing or unreadable.
     #[error("cannot read configuration file {path}: {reason}")]
     Unreadable {
-        /// Which file.
+        /// The configuration file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         reason: std::io::Error,
     },
-    /// Nobody writes that much configuration.
-    #[error(
-        "configuration file {path} has more than {max} bytes, which is the most that is read: is this the right file?"
-    )]
+    /// The file exceeds the size limit.
+    #[error("configuration file {path} exceeds the limit of {max} bytes: is this the right file?")]
     TooLarge {
-        /// Which file.
+        /// The configuration file.
         path: PathBuf,
-        /// What would be read, bytes.
+        /// The limit in bytes.
         max: u64,
     },
-    /// The syntax is broken.
+    /// The file has a syntax error.
     #[error("configuration file {path}, {reason}")]
     Syntax {
-        /// Which file.
+        /// The configuration file.
         path: PathBuf,
-        /// Which line, and what is wrong with it.
+        /// The line and the error.
         reason: properties::BadEscape,
     },
-    /// Bytes that are no characters.
+    /// A key or value is not valid UTF-8.
     #[error(
         "{key} ({origin}) is not UTF-8: expected UTF-8, or \\uXXXX in a file for what is not ASCII"
     )]
     NotUtf8 {
-        /// The key as far as it can be read.
+        /// The key, decoded lossily.
         key: String,
-        /// Who said it.
+        /// Where the value was set.
         origin: Origin,
     },
-    /// A word that nobody writes by hand.
+    /// A key or value exceeds the length limit.
     #[error(
         "{key} ({origin}) is too long: expected a key of at most {key_max} and a value of at most {value_max} bytes"
     )]
     TooLong {
         /// The beginning of the key.
         key: String,
-        /// Who said it.
+        /// Where the value was set.
         origin: Origin,
-        /// Longest key, bytes.
+        /// Maximum key length in bytes.
         key_max: usize,
-        /// Longest value, bytes.
+        /// Maximum value length in bytes.
         value_max: usize,
     },
-    /// A file that contradicts itself.
+    /// A file sets a key twice with different values.
     #[error(
         "{key}={value} ({origin}) contradicts line {first_line}, which says {key}={first}: remove one of the two"
     )]
@@ -68,11 +66,11 @@ pub enum ConfigError {
         key: String,
         /// The later value.
         value: String,
-        /// Where that stands.
+        /// Where the later value was set.
         origin: Origin,
         /// The earlier value.
         first: String,
-        /// Where that stands in the same file.
+        /// The line of the earlier value in the same file.
         first_line: usize,
     },
     /// A `--set` without a key or without `=`.
@@ -83,41 +81,41 @@ pub enum ConfigError {
     BadValue {
         /// The key.
         key: &'static str,
-        /// What was given, as it may be shown.
+        /// The value, redacted for display.
         value: String,
-        /// Who said it.
+        /// Where the value was set.
         origin: Origin,
-        /// What would be fine.
+        /// A description of the valid values.
         allowed: String,
     },
-    /// A value that asks for protection that is not there.
+    /// The value requests a protection that is not implemented.
     #[error("{key}={value} ({origin}) is not supported, and must not be ignored: {note}")]
     Unsupported {
         /// The key.
         key: &'static str,
-        /// What was given, as it may be shown.
+        /// The value, redacted for display.
         value: String,
-        /// Who said it.
+        /// Where the value was set.
         origin: Origin,
         /// What would be lost, and what to do.
         note: &'static str,
     },
-    /// A key of ours that does not exist. There are few, so this can only be a slip.
+    /// An unknown `hulse.` key. There are few such keys, so it must be a typo.
     #[error("{key} ({origin}) is not a key: {advice}")]
     NoSuchKey {
         /// The key.
         key: String,
-        /// Who said it.
+        /// Where the value was set.
         origin: Origin,
-        /// What was probably meant.
+        /// A suggested correction.
         advice: String,
     },
-    /// Two values that do not go together.
+    /// Two settings conflict.
     #[error("{0}")]
     Conflict(String),
 }
 
-/// All reasons, a line each.
+/// All errors, displayed one per line.
 #[derive(Debug)]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 

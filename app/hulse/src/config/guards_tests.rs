@@ -1,11 +1,12 @@
-//! No setting that protects somebody is dropped in silence: each such key, each with a value that asks for protection.
+//! Tests that unsupported security, durability and limit settings prevent startup instead of being
+//! ignored.
 
 use super::check::check;
 use super::layers::RawConfig;
 use super::table::{self, Class};
 use std::ffi::OsString;
 
-/// Every guard with values that Pulsar would follow and this program cannot.
+/// Every `guards` key, with values that Pulsar supports and Hulse does not.
 const REJECTED_VALUES: &[(&str, &[&str])] = &[
     (
         "metadataStoreUrl",

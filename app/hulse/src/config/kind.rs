@@ -1,45 +1,45 @@
-//! What a value may be: its kind, its bounds, and when two values say the same.
+//! Value types: parsing, bounds and equivalence.
 
 use std::ops::RangeInclusive;
 
-/// What kind of value a key takes. The names are those of the table's column `type`.
+/// The type of a key's value, from the table's `type` column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `true` or `false`, in any case.
     Bool,
-    /// A whole number of 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A number.
+    /// A floating-point number.
     Decimal,
-    /// A port of TCP; an empty value means no such door.
+    /// A TCP port. An empty value means the listener is disabled.
     Port,
-    /// One of a few words, in any case.
+    /// One of a fixed set of words, case-insensitive.
     Choice,
-    /// Words between commas, in any order.
+    /// An unordered, comma-separated list.
     List,
-    /// Anything.
+    /// Any text.
     Text,
-    /// Anything, but never shown.
+    /// Any text; masked in output.
     Secret,
 }
 
-/// A value that its key allows.
+/// A parsed, valid value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum TypedValue<'a> {
-    /// Of a switch.
+    /// A boolean.
     Bool(bool),
-    /// Of a whole number or a port.
+    /// An integer or a port.
     Integer(i64),
-    /// Of a number that may have a fraction.
+    /// A floating-point number.
     Decimal(f64),
-    /// Everything else, as it was written.
+    /// Any other value, as written.
     Text(&'a str),
 }
 
 impl Kind {
-    /// The kind of that name.
+    /// Parses a name from the table's `type` column.
     pub fn from_name(name: &str) -> Option<Kind> {
         Some(match name {
             "switch" => Kind::Bool,
@@ -55,7 +55,8 @@ impl Kind {
         })
     }
 
-    /// The value that `text` stands for; `None` if this kind, or `allowed` (a column of the table), forbids it.
+    /// Parses `text`. Returns `None` if it is invalid for this type or for the table column
+    /// `allowed`.
     pub fn parse<'a>(self, text: &'a str, allowed: &str) -> Option<TypedValue<'a>> {
         match self {
             Kind::Bool => parse_bool(text).map(TypedValue::Bool),
@@ -78,7 +79,8 @@ impl Kind {
         }
     }
 
-    /// The bounds of a whole number: those of `allowed`, as in `1..86400 seconds`, else those of its kind.
+    /// The integer range in `allowed`, such as `1..86400 seconds`, defaulting to the range of the
+    /// type.
     fn bounds(self, allowed: &str) -> RangeInclusive<i64> {
         let (min, max) = match self {
             Kind::Port => (0, i64::from(u16::MAX)),
@@ -90,7 +92,7 @@ impl Kind {
         from.parse().unwrap_or(min)..=to.parse().unwrap_or(max)
     }
 
-    /// What is allowed, as it completes "expected ...".
+    /// Describes the valid values, to follow "expected ".
     pub fn expected(self, allowed: &str) -> String {
         match self {
             Kind::Bool => "true or false".to_owned(),
@@ -105,13 +107,13 @@ impl Kind {
             Kind::List if !allowed.is_empty() => {
                 format!("some of {}", allowed.replace('|', ", "))
             }
-            Kind::List => "words with commas between them".to_owned(),
+            Kind::List => "a comma-separated list".to_owned(),
             Kind::Text if !allowed.is_empty() => allowed.to_owned(),
             Kind::Text | Kind::Secret => "text".to_owned(),
         }
     }
 
-    /// Whether two allowed values say the same.
+    /// Whether two valid values mean the same.
     pub fn is_equivalent(self, left: &str, right: &str) -> bool {
         match self {
             Kind::Bool | Kind::Choice => left.eq_ignore_ascii_case(right),
@@ -130,7 +132,7 @@ impl Kind {
         }
     }
 
-    /// Whether `text` is, or lies in, what `pattern` names: a value, or `..0` (any number up to 0).
+    /// Whether `text` matches `pattern`, which is a value or an upper bound such as `..0`.
     pub fn matches(self, text: &str, pattern: &str) -> bool {
         match pattern.strip_prefix("..").and_then(parse_integer) {
             Some(max) => parse_integer(text).is_some_and(|number| number <= max),
@@ -151,13 +153,13 @@ fn parse_integer(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// Java takes a letter for the width behind the number; infinity is no setting.
+/// Accepts Java's `d` and `f` suffixes. Rejects non-finite numbers.
 fn parse_decimal(text: &str) -> Option<f64> {
     let bare = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     bare.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-/// The words of a list, in an order of their own.
+/// The items of a list, sorted and deduplicated.
 fn list_items(text: &str) -> Vec<&str> {
     let mut list_items: Vec<&str> = text
         .split(',')

@@ -2,7 +2,7 @@ use super::check::check;
 use super::kind::{Kind, TypedValue};
 use super::layers::RawConfig;
 
-/// What is said about a value on the command line.
+/// Returns the error for a `--set` argument, or "fine".
 fn validate(set: &str) -> String {
     let mut config = RawConfig::default();
     config.read_set(set).unwrap();
@@ -15,7 +15,7 @@ fn validate(set: &str) -> String {
 #[test]
 fn each_kind_of_bad_value_says_what_is_allowed() {
     for (set, allowed) in [
-        // Keys that act ...
+        // Supported keys.
         (
             "maxProducersPerTopic=many",
             "whole numbers from -1 to 2147483647",
@@ -48,7 +48,7 @@ fn each_kind_of_bad_value_says_what_is_allowed() {
         ("clusterName=a/b", "letters, digits and - = : . _"),
         ("bindAddress=a b", "a host name or an IP address"),
         ("hulse.shards=65", "whole numbers from 1 to 64"),
-        // ... and others: what would keep Pulsar from starting is no good here either.
+        // Other keys: a value that Pulsar would reject is rejected here too.
         ("backlogQuotaDefaultLimitGB=ten", "a number"),
         ("backlogQuotaDefaultLimitGB=NaN", "a number"),
         ("backlogQuotaDefaultLimitGB=-Infinity", "a number"),

@@ -1,4 +1,4 @@
-//! Values with where they came from.
+//! Raw configuration values and their origins.
 
 use super::error::ConfigError;
 use super::secrets::{printable, redact};
@@ -10,53 +10,54 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-/// A configuration file beyond this is none, bytes.
+/// Maximum size of a configuration file.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Longest key, bytes. Pulsar's longest has 80.
+/// Maximum key length. Pulsar's longest key has 80 bytes.
 const KEY_BYTES_MAX: usize = 1024;
 
-/// Longest value, bytes: room for a list of a thousand names.
+/// Maximum value length, enough for a list of a thousand names.
 const VALUE_BYTES_MAX: usize = 64 * 1024;
 
-/// What the scripts of Pulsar's container images take as a setting for any key.
+/// The prefix that Pulsar's container scripts accept for any key.
 const ENVIRONMENT_PREFIX: &str = "PULSAR_PREFIX_";
 
-/// Who said it.
+/// Where a value was set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A line (from 1) of a file.
+    /// A file and a 1-based line number.
     File(PathBuf, usize),
-    /// A variable of the environment.
+    /// An environment variable.
     Environment(String),
-    /// An option of the command line, as it is spelt there.
+    /// A command-line option, such as `--set`.
     Option(&'static str),
 }
 
-/// A value somebody gave.
+/// An explicitly set value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
     /// As written, white space around it removed.
     pub text: String,
-    /// Who said it.
+    /// Where the value was set.
     pub origin: Origin,
 }
 
-/// All that was given, by key; of several values the last one.
+/// All explicitly set values by key. The last value wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RawConfig {
     values: BTreeMap<String, Value>,
-    /// Variables of the environment that are called like a key, without the prefix.
+    /// Environment variables that are named like a key but lack the prefix.
     unprefixed: BTreeMap<String, Value>,
 }
 
 impl RawConfig {
-    /// Adds what a file says.
+    /// Adds the values of a properties file.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         let bytes = read_limited(path)?;
-        // Java reads ISO 8859-1, so other bytes may stand in old comments. They are refused where they would matter.
+        // Java reads ISO 8859-1, so old comments may not be UTF-8. Invalid bytes are rejected only
+        // in keys and values.
         let text = String::from_utf8_lossy(&bytes);
-        // Some editors begin UTF-8 with a mark.
+        // Strip the byte order mark that some editors add.
         let all = properties::parse(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(
             |reason| ConfigError::Syntax {
                 path: path.to_owned(),
@@ -95,8 +96,9 @@ impl RawConfig {
         Ok(())
     }
 
-    /// Adds what the environment says. Only variables with the prefix count: one that merely is called like a key may
-    /// be there for another program. Such ones are remembered, because Pulsar's scripts would have taken them.
+    /// Adds the prefixed environment variables. An unprefixed variable named like a key may belong
+    /// to another program, so it is not applied, but it is recorded because Pulsar's scripts would
+    /// apply it.
     pub fn read_environment(
         &mut self,
         variables: impl Iterator<Item = (OsString, OsString)>,
@@ -127,14 +129,14 @@ impl RawConfig {
         Ok(())
     }
 
-    /// Adds what a `--set key=value` says.
+    /// Adds a `--set key=value` argument.
     pub fn read_set(&mut self, argument: &str) -> Result<(), ConfigError> {
         match argument.split_once('=') {
             Some((key, value)) if !key.trim().is_empty() => {
                 let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
                 self.put(key, value, Origin::Option("--set"))
             }
-            // What stands before the first `=` is all that is surely no secret.
+            // Anything after the first `=` may be a secret.
             _ => Err(ConfigError::BadSet(printable(
                 argument.split('=').next().unwrap_or_default(),
             ))),
@@ -160,20 +162,20 @@ impl RawConfig {
         self.values.iter().map(|(key, value)| (key.as_str(), value))
     }
 
-    /// The variables of the environment that are called like a key but lack the prefix.
+    /// The environment variables that are named like a key but lack the prefix.
     pub fn unprefixed(&self) -> impl Iterator<Item = (&str, &Value)> {
         self.unprefixed
             .iter()
             .map(|(key, value)| (key.as_str(), value))
     }
 
-    /// The value of a key, if somebody gave one.
+    /// The value of a key, if set.
     pub fn get(&self, key: &str) -> Option<&Value> {
         self.values.get(key)
     }
 }
 
-/// The bytes of a file; also of one whose length nobody knows beforehand, such as a pipe.
+/// Reads a file up to the size limit. Also works for pipes, whose length is unknown.
 fn read_limited(path: &Path) -> Result<Vec<u8>, ConfigError> {
     let unreadable = |reason| ConfigError::Unreadable {
         path: path.to_owned(),

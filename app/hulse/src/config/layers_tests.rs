@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-/// A file with these bytes, and what reading it says.
+/// Writes `bytes` to a file and reads it as configuration.
 fn read(bytes: &[u8]) -> (PathBuf, Result<RawConfig, String>, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("broker.conf");
@@ -85,9 +85,7 @@ fn variables_without_the_prefix_are_named_but_not_read() {
     assert_eq!(checked.settings, hulse_broker::BrokerSettings::default());
     assert_eq!(
         checked.warnings,
-        [
-            "environment variables called like a key are not read, only those that begin with PULSAR_PREFIX_: clusterName"
-        ]
+        ["environment variables ignored because they lack the prefix PULSAR_PREFIX_: clusterName"]
     );
 }
 
@@ -99,7 +97,7 @@ fn conflicting_duplicate_key_is_rejected() {
     );
     let text = read_error(b"tokenSecretKey=xyzzy1\ntokenSecretKey=xyzzy2\n");
     assert!(!text.contains("xyzzy"), "{text}");
-    // Saying it again is no contradiction.
+    // Repeating the same value is allowed.
     assert!(read(b"clusterName=a\nclusterName: a\n").1.is_ok());
 }
 
@@ -139,7 +137,7 @@ fn oversized_input_is_rejected_without_echo() {
     let text = read_error(&vec![b'#'; 16 * 1024 * 1024 + 1]);
     assert_eq!(
         text,
-        "configuration file conf has more than 16777216 bytes, which is the most that is read: is this the right file?"
+        "configuration file conf exceeds the limit of 16777216 bytes: is this the right file?"
     );
 }
 

@@ -1,14 +1,14 @@
-//! Every key with its value, its origin, its default, and whether it acts: what `hulse config` prints.
+//! The output of `hulse config`: each key with its value, origin, default and support status.
 
 use super::layers::{Origin, RawConfig, Value};
 use super::secrets::{printable, redact};
 use super::table::{self, Class, Key};
 use serde_json::json;
 
-/// How much to list.
+/// Which keys to list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeySelection {
-    /// Keys that act, and whatever was given.
+    /// Supported keys and explicitly set keys.
     SupportedOrSet,
     /// Every known key too.
     All,
@@ -84,13 +84,13 @@ fn unknown_row(name: &str, value: &Value) -> Row {
     }
 }
 
-/// Every key with its value, for the page that shows them.
+/// Every key with its value, for the admin API's configuration endpoint.
 pub fn values(config: &RawConfig) -> Vec<(String, String)> {
     let rows = rows(config, KeySelection::All).into_iter();
     rows.map(|row| (row.key, row.value)).collect()
 }
 
-/// Who said it, in one word.
+/// The short form of a value's origin.
 fn origin(value: &Value) -> String {
     match &value.origin {
         Origin::Environment(variable) => variable.clone(),
@@ -98,7 +98,7 @@ fn origin(value: &Value) -> String {
     }
 }
 
-/// Columns for people; `-` stands for an empty value.
+/// Formats a text table; `-` stands for an empty value.
 pub fn as_text(rows: &[Row]) -> String {
     let head = ["KEY", "VALUE", "DEFAULT", "ORIGIN", "ACTS"].map(str::to_owned);
     let lines: Vec<[String; 5]> = std::iter::once(head)
@@ -143,7 +143,7 @@ fn cells(row: &Row) -> [String; 5] {
     })
 }
 
-/// The same for programs: a list of objects.
+/// Formats a JSON array of objects.
 pub fn as_json(rows: &[Row]) -> serde_json::Value {
     let objects: Vec<_> = rows
         .iter()

@@ -1,4 +1,5 @@
-//! What `hulse config` prints, held to files in `tests/data/config`. With `HULSE_WRITE_GOLDEN=1` they are written anew.
+//! Compares the output of `hulse config` with the snapshots in `tests/data/config`.
+//! `HULSE_WRITE_GOLDEN=1` regenerates them.
 
 use super::layers::{Origin, RawConfig};
 use super::listing::{KeySelection, as_json, as_text, rows};

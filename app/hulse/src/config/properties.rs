@@ -1,37 +1,38 @@
-//! The syntax of Java's `.properties` files, as `java.util.Properties.load` reads it; Pulsar's conf files are such.
+//! Parser for Java `.properties` files, such as Pulsar's conf files. Follows
+//! `java.util.Properties.load`.
 //!
-//! Lines whose first visible character is `#` or `!` are comments. A line ending in an odd number of backslashes goes
-//! on in the next one. The key ends at the first `=`, `:` or white space that has no backslash before it. Escapes are
-//! `\t \n \r \f \uXXXX`; any other escaped character stands for itself.
+//! Lines whose first non-blank character is `#` or `!` are comments. A line ending in an odd number
+//! of backslashes continues on the next line. The key ends at the first unescaped `=`, `:` or white
+//! space. Escapes are `\t \n \r \f \uXXXX`; any other escaped character stands for itself.
 
 use std::iter::Peekable;
 use std::str::Chars;
 use thiserror::Error;
 
-/// One key with its value and the line (from 1) on which it began.
+/// A key-value pair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Property {
     /// The key, escapes resolved.
     pub key: String,
     /// The value, escapes resolved, white space around it removed.
     pub value: String,
-    /// Where it stands in the file.
+    /// The 1-based line on which the property starts.
     pub line: usize,
 }
 
-/// What cannot be read.
+/// An invalid Unicode escape.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
     "line {line}: '\\u{found}' is not a character: \\u must be followed by four hexadecimal digits"
 )]
 pub struct BadEscape {
-    /// Where it stands in the file.
+    /// The 1-based line number.
     pub line: usize,
     /// What followed the `\u`.
     pub found: String,
 }
 
-/// All properties of a text in their order; a key may come more than once.
+/// Parses all properties in order. Keys may repeat.
 pub fn parse(text: &str) -> Result<Vec<Property>, BadEscape> {
     logical_lines(text)
         .into_iter()
@@ -39,7 +40,7 @@ pub fn parse(text: &str) -> Result<Vec<Property>, BadEscape> {
         .collect()
 }
 
-/// Comments and blank lines are gone, continued lines are joined.
+/// Drops comments and blank lines and joins continuation lines.
 fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut joined = Vec::new();
@@ -86,7 +87,7 @@ fn parse_line(line: usize, content: &str) -> Result<Property, BadEscape> {
     Ok(Property { key, value, line })
 }
 
-/// Appends what `character`, possibly the beginning of an escape, stands for.
+/// Appends `character`, or the escape sequence that it starts, decoded.
 fn unescape(
     character: char,
     rest: &mut Peekable<Chars<'_>>,
@@ -109,7 +110,7 @@ fn unescape(
     Ok(())
 }
 
-/// The character of a `\u` escape; characters beyond 16 bits are written as two of them.
+/// Decodes a `\u` escape, including surrogate pairs.
 fn unicode_escape(rest: &mut Peekable<Chars<'_>>, line: usize) -> Result<char, BadEscape> {
     let (first, digits) = utf16_unit(rest, line)?;
     if let Some(character) = char::from_u32(first) {

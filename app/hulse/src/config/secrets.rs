@@ -1,15 +1,16 @@
-//! What of a value may be shown to people.
+//! Redaction of configuration values for display.
 
 use super::kind::Kind;
 use super::table;
 
-/// Stands for what is not shown.
+/// Replaces a secret.
 const MASK: &str = "********";
 
-/// More of a value than this helps nobody, characters.
+/// Longer values are truncated.
 const DISPLAY_CHARS_MAX: usize = 200;
 
-/// The value of a key as it may be shown: secrets masked, long ones cut, control characters escaped.
+/// Formats a value for display: masks secrets, truncates long values and escapes control
+/// characters.
 pub fn redact(key: &str, text: &str) -> String {
     if text.is_empty() {
         String::new()
@@ -20,7 +21,7 @@ pub fn redact(key: &str, text: &str) -> String {
     }
 }
 
-/// A word from outside, fit for one line.
+/// Truncates and escapes untrusted text to fit on one line.
 pub fn printable(text: &str) -> String {
     let mut printable = String::new();
     for character in text.chars().take(DISPLAY_CHARS_MAX) {
@@ -36,7 +37,7 @@ pub fn printable(text: &str) -> String {
     printable
 }
 
-/// Known keys are secret if the table says so; of others it is guessed from their names.
+/// The table marks known secrets. For unknown keys the name decides.
 fn is_secret(name: &str) -> bool {
     if let Some(key) = table::find(name) {
         return key.kind == Kind::Secret;

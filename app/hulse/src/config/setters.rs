@@ -1,4 +1,5 @@
-//! The keys that act: one line from each name to the broker's own setting. What values they take stands in the table.
+//! Maps each supported key to its field in the broker settings. The key table defines the allowed
+//! values.
 
 use super::addresses;
 use super::kind::TypedValue;
@@ -9,12 +10,12 @@ use hulse_events::{BacklogQuotaPolicy, SubscriptionType};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Puts a value into the settings; `None` if it is not allowed after all.
+/// Stores a value in the settings. Returns `None` if the value is invalid.
 type Setter = fn(&mut BrokerSettings, TypedValue<'_>) -> Option<()>;
 
 const MIB: u64 = 1024 * 1024;
 
-/// All keys that act.
+/// The setter of every supported key.
 pub const SETTERS: &[(&str, Setter)] = &[
     ("brokerServicePort", |s, v| {
         set(&mut s.binary_port, number(v))
@@ -240,7 +241,8 @@ pub const SETTERS: &[(&str, Setter)] = &[
         set(&mut s.topics.delayed_delivery.delay_max, millis(v))
     }),
     ("delayedDeliveryMinIndexCountPerBucket", |s, v| {
-        // Each is a ledger of its own. What is not in one yet is in memory, where there is room for two of the largest.
+        // Each bucket is a ledger. Entries not yet in a bucket stay in memory, which holds two
+        // buckets of the maximum size.
         let max = s.topics.delayed_max / 2;
         let entries = limit(v).map(|entries: usize| entries.clamp(1000, max));
         set(&mut s.topics.delayed_bucket_entries, entries)
@@ -346,13 +348,13 @@ pub const SETTERS: &[(&str, Setter)] = &[
     }),
 ];
 
-/// Puts the value of a key that acts into the settings; `None` if it is not allowed.
+/// Stores the value of a supported key. Returns `None` if the value is invalid.
 pub fn apply(key: &str, value: TypedValue<'_>, settings: &mut BrokerSettings) -> Option<()> {
     let (_, apply) = SETTERS.iter().find(|(name, _)| *name == key)?;
     apply(settings, value)
 }
 
-/// What would have been right, as it completes "expected ...".
+/// Describes the valid values, to follow "expected ".
 pub fn expected(key: &Key, given: &str) -> String {
     match key.name {
         "entryFilterNames" => {
@@ -406,7 +408,7 @@ fn quota_policy(value: TypedValue<'_>) -> Option<BacklogQuotaPolicy> {
     BacklogQuotaPolicy::from_name(&name)
 }
 
-/// None named is all, as in Pulsar.
+/// An empty list enables all types, as in Pulsar.
 fn subscription_types(value: TypedValue<'_>) -> Option<Vec<SubscriptionType>> {
     let names = text(value)?.split(',').map(str::trim);
     let names = names.filter(|name| !name.is_empty());
@@ -418,13 +420,13 @@ fn subscription_types(value: TypedValue<'_>) -> Option<Vec<SubscriptionType>> {
     })
 }
 
-/// A limit whose absence Pulsar writes as 0 or as a negative number.
+/// A limit where 0 or a negative number means unlimited, as in Pulsar.
 fn limit<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
     let number: i64 = number(value)?;
     T::try_from(number.max(0)).ok()
 }
 
-/// A limit of retention; `None` inside: there is none.
+/// A retention limit; `Some(None)` means unlimited.
 fn or_unlimited<T>(
     value: TypedValue<'_>,
     unit: fn(TypedValue<'_>) -> Option<T>,
@@ -436,7 +438,7 @@ fn or_unlimited<T>(
     }
 }
 
-/// `None` inside: there is none.
+/// `Some(None)` means no filter.
 fn entry_filter(value: TypedValue<'_>) -> Option<Option<Filter>> {
     let names = text(value)?;
     match names.is_empty() {
@@ -458,7 +460,7 @@ fn seconds(value: TypedValue<'_>) -> Option<Duration> {
     number(value).map(Duration::from_secs)
 }
 
-/// Pulsar writes "not at all" also as a negative number.
+/// Negative values become zero, since Pulsar treats both as disabled.
 fn millis(value: TypedValue<'_>) -> Option<Duration> {
     limit(value).map(Duration::from_millis)
 }

@@ -1,9 +1,9 @@
-//! The known word that looks most like a wrong one.
+//! Suggestions for misspelled keys.
 
-/// Farther apart than this, two words are not one word with a slip in it.
+/// The largest edit distance that counts as a typo.
 const DISTANCE_MAX: usize = 3;
 
-/// The one of `words` that `word` was probably meant to be.
+/// The closest match for `word` in `words`, if any is close enough.
 pub fn nearest<'a>(word: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word_lower = word.to_lowercase();
     words
@@ -13,7 +13,8 @@ pub fn nearest<'a>(word: &str, words: impl Iterator<Item = &'a str>) -> Option<&
         .map(|(_, known)| known)
 }
 
-/// Levenshtein's distance in bytes, or more than [`DISTANCE_MAX`] as soon as the lengths say so.
+/// The bytewise Levenshtein distance. Returns early if the lengths differ by more than
+/// [`DISTANCE_MAX`].
 fn distance(left: &str, right: &str) -> usize {
     if left.len().abs_diff(right.len()) > DISTANCE_MAX {
         return DISTANCE_MAX + 1;

@@ -1,67 +1,68 @@
-//! The table of all keys, `keys.tsv`: what each takes, its default, and what becomes of it here. The pages
-//! `docs/configuration.md` and `docs/status.md` are made from the same file.
+//! The table of all keys, `keys.tsv`, with each key's type, default and support class.
+//! `docs/configuration.md` and `docs/status.md` are generated from the same file.
 
 use super::kind::{Kind, TypedValue};
 use std::sync::OnceLock;
 
 const TABLE: &str = include_str!("keys.tsv");
 
-/// Settings for somebody else's library, handed through by Pulsar; there is no such library here.
+/// Prefixes of settings that Pulsar passes through to libraries that Hulse does not have.
 const PASSTHROUGH_PREFIXES: [(&str, &str); 2] = [
     ("bookkeeper_", "bookie inside"),
     ("brokerClient_", "no inner client"),
 ];
 
-/// What becomes of a key.
+/// How Hulse treats a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Class {
-    /// It acts as in Pulsar.
+    /// Supported as in Pulsar.
     Works,
-    /// It acts, but the note says what is missing.
+    /// Partly supported; the note says what is missing.
     Partly,
-    /// It does not act. Nothing secret is less safe for it.
+    /// Not supported. Ignoring it does not affect security.
     NotYet,
-    /// It can never matter here; the note says why in two words.
+    /// Not applicable to Hulse; the note gives a short reason.
     Inert,
-    /// It does not act, and who relies on it would lose security, durability or a limit: other values than the usual
-    /// ones keep the program from starting. The note says what would be lost and what to do.
+    /// Not supported, and ignoring it would lose security, durability or a limit. A value that
+    /// requests the feature prevents startup. The note says what would be lost and what to do.
     Guards,
-    /// It may ask for durability, which is given anyway; what would weaken it is not followed.
+    /// Controls durability, which Hulse always provides. Values that would weaken it are ignored.
     Durable,
 }
 
 /// One line of the table.
 #[derive(Debug, PartialEq)]
 pub struct Key {
-    /// Its name: Pulsar's, or one of our own, beginning with `hulse.`.
+    /// Pulsar's name for the key, or a name starting with `hulse.`.
     pub name: &'static str,
-    /// What it takes.
+    /// The value type.
     pub kind: Kind,
-    /// Its value if nobody says anything. In parentheses: worked out by Pulsar at start.
+    /// The default. A default in parentheses is computed by Pulsar at startup.
     pub default: &'static str,
     /// Bounds, words or a description, by kind.
     pub allowed: &'static str,
-    /// Other values that ask for nothing that is not given: defaults of other versions, values that shipped files
-    /// carry. `..0`: all up to 0.
+    /// Non-default values that request no missing feature: defaults of other versions and values in
+    /// shipped files. `..0` means any number up to 0.
     pub also_accepted: Vec<&'static str>,
-    /// What becomes of it.
+    /// The support class.
     pub class: Class,
-    /// For people.
+    /// Text for the documentation and error messages.
     pub note: &'static str,
 }
 
 impl Key {
-    /// The value that `text` stands for; `None` if it is not allowed.
+    /// Parses `text`. Returns `None` if it is invalid.
     pub fn parse<'a>(&self, text: &'a str) -> Option<TypedValue<'a>> {
         self.kind.parse(text, self.allowed)
     }
 
-    /// What is allowed, as it completes "expected ...".
+    /// Describes the valid values, to follow "expected ".
     pub fn expected(&self) -> String {
         self.kind.expected(self.allowed)
     }
 
-    /// Whether `text` says nothing: Pulsar's parser takes the default for an empty value, except for lists.
+    /// Whether `text` counts as unset. Pulsar uses the default for an empty value, except for
+    /// lists.
     pub fn is_unset(&self, text: &str) -> bool {
         let is_list = self.kind == Kind::List && !self.default.is_empty();
         text.is_empty() && !is_list
@@ -72,13 +73,13 @@ impl Key {
         self.is_unset(text) || self.kind.is_equivalent(text, self.default)
     }
 
-    /// Whether `text` asks for nothing that is not given.
+    /// Whether `text` is the default or another value that requests no missing feature.
     pub fn is_satisfied(&self, text: &str) -> bool {
         let is_same = |pattern: &&&str| self.kind.matches(text, pattern);
         self.is_default(text) || self.also_accepted.iter().find(is_same).is_some()
     }
 
-    /// Whether it acts at all.
+    /// Whether the key is fully or partly supported.
     pub fn is_supported(&self) -> bool {
         matches!(self.class, Class::Works | Class::Partly)
     }
@@ -90,12 +91,12 @@ pub fn keys() -> &'static [Key] {
     KEYS.get_or_init(|| TABLE.lines().skip(1).map(key).collect())
 }
 
-/// The key of that name.
+/// Looks up a key by name.
 pub fn find(name: &str) -> Option<&'static Key> {
     keys().iter().find(|key| key.name == name)
 }
 
-/// Why a key that is not in the table is nevertheless no mistake, if it is none.
+/// If `name` has a passthrough prefix, the reason why it does not apply to Hulse.
 pub fn passthrough_reason(name: &str) -> Option<&'static str> {
     PASSTHROUGH_PREFIXES
         .iter()

@@ -17,7 +17,11 @@ fn rows_are_valid_and_keys_are_unique() {
             assert!(is_valid, "{}: '{also}' is not allowed", key.name);
         }
         let needs_note = matches!(key.class, Class::Guards | Class::Inert | Class::Partly);
-        assert!(!needs_note || !key.note.is_empty(), "{}: why?", key.name);
+        assert!(
+            !needs_note || !key.note.is_empty(),
+            "{}: missing note",
+            key.name
+        );
         assert!(key.kind != Kind::Choice || !key.allowed.is_empty());
     }
 }
@@ -80,7 +84,8 @@ fn boundary_values_change_the_settings() {
     }
 }
 
-/// More are not remembered at a time: a larger bucket would never be written, and what comes behind them never read.
+/// A bucket larger than the in-memory limit would never be written, and later entries would never
+/// be read.
 #[test]
 fn a_bucket_of_delayed_messages_fits_into_memory() {
     let mut settings = BrokerSettings::default();

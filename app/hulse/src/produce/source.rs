@@ -1,4 +1,4 @@
-//! What is to be sent: the messages of the command line, or the lines of stdin as they come.
+//! Input of `hulse produce`: messages from the command line, or lines streamed from stdin.
 
 use crate::ProduceArguments;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// All messages that are not confirmed together, bytes: memory stays small whatever stdin holds.
+/// Maximum total size of unconfirmed messages, which bounds memory for any input.
 const PENDING_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
 /// Messages that are read ahead.
@@ -17,11 +17,11 @@ const READ_AHEAD_MAX: usize = 500;
 /// A message to send.
 pub struct InputMessage {
     pub payload: Bytes,
-    /// To be kept until the message is confirmed.
+    /// Memory permit, held until the message is confirmed.
     pub permit: OwnedSemaphorePermit,
 }
 
-/// The messages, read by a thread of their own. An error is the last of them.
+/// Reads messages on a separate thread. An error ends the stream.
 pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Result<InputMessage>> {
     let (sender, receiver) = channel(READ_AHEAD_MAX);
     let input_sender = InputSender {
@@ -54,7 +54,7 @@ struct InputSender {
 }
 
 impl InputSender {
-    /// Until there are no more, or nobody wants them.
+    /// Forwards messages until the input ends or the receiver is dropped.
     fn send_all(&self, messages: impl Iterator<Item = io::Result<Bytes>>) {
         for message in messages {
             let reserved = message.and_then(|payload| self.reserve(payload));
@@ -65,7 +65,7 @@ impl InputSender {
         }
     }
 
-    /// Waits for room.
+    /// Blocks until memory is available for the payload.
     fn reserve(&self, payload: Bytes) -> io::Result<InputMessage> {
         let size = u32::try_from(payload.len())
             .unwrap_or(PENDING_BYTES_MAX)
@@ -76,7 +76,7 @@ impl InputSender {
     }
 }
 
-/// The next line, without its end. One that no broker would take is not read to its end: it may have none.
+/// Reads a line and strips its terminator. Stops early on an oversized line, which may never end.
 fn line(input: &mut impl BufRead, number: u64, size_max: u32) -> io::Result<Option<Bytes>> {
     let mut line = Vec::new();
     let read_limit = u64::from(size_max) + 2;
@@ -87,8 +87,9 @@ fn line(input: &mut impl BufRead, number: u64, size_max: u32) -> io::Result<Opti
         line.pop_if(|last| *last == end);
     }
     if line.len() > size_max as usize {
-        let text =
-            format!("line {number} is longer than {size_max} bytes, the most this broker takes");
+        let text = format!(
+            "line {number} is longer than {size_max} bytes, the broker's maximum message size"
+        );
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     Ok(Some(Bytes::from(line)))

@@ -1,4 +1,4 @@
-//! Somebody who behaves, on the same broker.
+//! A well-behaved client that checks that the broker still works.
 
 use crate::peer::Peer;
 use crate::support::Broker;
@@ -14,7 +14,7 @@ pub struct Canary {
 }
 
 impl Canary {
-    /// Opens both.
+    /// Connects and creates the producer and the consumer.
     pub fn connect(broker: &Broker) -> Canary {
         let mut peer = Peer::connected(broker);
         peer.send_text(r#"PRODUCER topic="neighbour" producer_id=1 request_id=1"#);
@@ -26,7 +26,7 @@ impl Canary {
         Canary { peer, sent: 0 }
     }
 
-    /// Publishes a message, has its receipt, gets the message and acknowledges it.
+    /// Publishes a message, awaits its receipt, receives it and acknowledges it.
     pub fn round_trip(&mut self) {
         let send = CommandSend {
             producer_id: Some(1),
@@ -42,7 +42,7 @@ impl Canary {
             match self.peer.receive() {
                 Some(Cmd::SendReceipt(_)) => is_stored = true,
                 Some(Cmd::Message(message)) => got = message.message_id,
-                other => panic!("no answer to a message: {other:?}"),
+                other => panic!("unexpected response to SEND: {other:?}"),
             }
         }
         let id = got.unwrap();

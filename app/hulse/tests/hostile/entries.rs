@@ -1,4 +1,4 @@
-//! Messages that are too large, and SENDs of nobody.
+//! Oversized messages, and SENDs for unknown producers.
 
 use crate::canary::{Canary, entry};
 use crate::peer::Peer;

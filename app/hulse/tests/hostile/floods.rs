@@ -1,7 +1,7 @@
-//! Clients that ask and ask, or get and get, and read nothing.
+//! Clients that keep sending requests or receiving messages but never read their socket.
 //!
-//! Whoever does not read is not read from: at most some answers are kept for him, and a bounded number of questions is
-//! under way. What that costs is `BYTES_MAX`, whatever is asked.
+//! The broker stops reading from such a client, and bounds its buffered responses and in-flight
+//! requests. The memory cost stays below `BYTES_MAX` for any request type.
 
 use crate::canary::{Canary, entry};
 use crate::peer::{Peer, frame, message};
@@ -12,17 +12,18 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::*;
 
-/// What one client that does not read may cost the program: answers kept for it (8 MiB), what is under way to them, and
-/// what an allocator does not give back.
+/// Memory allowed for one such client: buffered responses (8 MiB), in-flight requests and memory
+/// retained by the allocator.
 const BYTES_MAX: u64 = 64 * MIB;
 
-/// More than a broker takes that stops reading: what its system takes for it, and what it answered before it stopped.
+/// Upper bound on the bytes accepted before backpressure: socket buffers plus the requests already
+/// served.
 const ACCEPTED_BYTES_MAX: usize = 64 * MIB as usize;
 
-/// A connection may have 100 000 producers, and as many consumers; each costs less than that, bytes.
+/// Memory allowed for a connection's maximum of 100,000 producers or consumers.
 const HANDLES_BYTES_MAX: u64 = 100_000 * 1536;
 
-/// Floods a broker from two connections, one after the other: the second must find no less room than the first.
+/// Floods a broker from two successive connections. Both must stay within the same memory bound.
 fn flood(bytes_max: u64, prepare: fn(&Broker), frames: fn(u64) -> Bytes) {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
@@ -33,7 +34,7 @@ fn flood(bytes_max: u64, prepare: fn(&Broker), frames: fn(u64) -> Bytes) {
     for _ in 0..2 {
         let mut peer = Peer::connected(&broker);
         let count = peer.flood(ACCEPTED_BYTES_MAX, frames);
-        println!("{count} frames were taken");
+        println!("{count} frames were accepted");
         canary.round_trip();
         assert_memory_growth_below(&broker, before, bytes_max);
         drop(peer);
@@ -44,7 +45,7 @@ fn flood(bytes_max: u64, prepare: fn(&Broker), frames: fn(u64) -> Bytes) {
 
 fn no_setup(_: &Broker) {}
 
-/// A topic that must be made first would stop a flood before it begins.
+/// Creates the topic in advance, because waiting for its creation would stall the flood.
 fn create_topic(broker: &Broker) {
     let mut peer = Peer::connected(broker);
     peer.send(producer("flooded".to_owned(), 1));
@@ -53,7 +54,7 @@ fn create_topic(broker: &Broker) {
     assert!(matches!(peer.receive(), Some(Cmd::Success(_))));
 }
 
-/// So many that a batch is written at once.
+/// Builds 64 frames for a single write.
 fn frame_batch(number: u64, one: impl Fn(u64) -> Cmd) -> Bytes {
     let frames = (number * 64..(number + 1) * 64).map(|number| frame(one(number)));
     frames.flatten().collect()
@@ -192,7 +193,7 @@ fn rate_limited_messages() {
             };
             message(send, &entry)
         });
-        // Others are read from all the while, though all the memory for messages is taken.
+        // Other clients are still served although the publish buffer is full.
         canary.round_trip();
         peers.push(peer);
     }
@@ -237,9 +238,9 @@ fn stalled_consumer_does_not_block_other_clients() {
         }
         canary.round_trip();
     }
-    // As many bytes of their messages are on their way to the disk and in the cache.
+    // Allow extra memory for pending writes and the cache.
     assert_memory_growth_below(&broker, before, BYTES_MAX + 32 * MIB);
-    // The rest is there for who reads it.
+    // Another subscription can still read all messages.
     assert_eq!(broker.consume("t", 2000, &["-s", "ears"]).len(), 2000);
     drop(stalled);
     await_cleanup(&broker);

@@ -1,4 +1,4 @@
-//! What is no frame, and commands that are not whole.
+//! Malformed frames and incomplete commands.
 
 use crate::canary::Canary;
 use crate::peer::{Peer, connect, frame};
@@ -17,7 +17,7 @@ fn a_command_without_a_required_field_ends_its_connection() {
     let mut count = 0;
     for (command, payload) in every_command() {
         for lacking in omit_each_required_field(&command) {
-            // Nobody is let in by half a CONNECT either.
+            // An incomplete CONNECT is rejected too.
             let mut peer = match lacking.message.as_str() {
                 "CommandConnect" => Peer::without_handshake(&broker),
                 _ => Peer::connected(&broker),
@@ -48,8 +48,8 @@ fn invalid_lengths_close_the_connection() {
     let fitting = 4 + command.len() as u32;
     let max = max_frame_size(DEFAULT_MAX_MESSAGE_SIZE);
     let all = [
-        ("no room for the command's length", with(0, 0)),
-        ("nearly room for it", with(3, 0)),
+        ("frame size 0", with(0, 0)),
+        ("frame too short for the command size", with(3, 0)),
         ("no command", with(4, 0)),
         ("a command beyond its frame", with(fitting, fitting - 3)),
         ("a huge command", with(fitting, u32::MAX)),
@@ -60,7 +60,7 @@ fn invalid_lengths_close_the_connection() {
             b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
         ),
         (
-            "a type that nobody knows",
+            "an unknown command type",
             vec![0, 0, 0, 6, 0, 0, 0, 2, 8, 99],
         ),
         (
@@ -93,7 +93,7 @@ fn declared_frame_size_is_not_preallocated() {
         peers.push(peer);
     }
     canary.round_trip();
-    // They claim 2 500 MiB.
+    // The declared sizes total 2,500 MiB.
     assert_memory_growth_below(&broker, before, 32 * MIB);
     drop(peers);
     await_cleanup(&broker);
@@ -118,14 +118,14 @@ fn a_frame_may_come_byte_by_byte() {
     await_cleanup(&broker);
 }
 
-/// On a slow line a large message takes longer than the broker waits for a sign of life.
+/// On a slow link, a large message can take longer than the keepalive interval.
 #[test]
 fn slow_frame_does_not_trigger_keepalive_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["keepAliveIntervalSeconds=1"]);
     let mut peer = Peer::connected(&broker);
     let ping = frame(Cmd::Ping(CommandPing {}));
-    // The time of day is what this is about: five intervals for one frame.
+    // This test needs real time: the frame takes five keepalive intervals.
     for byte in ping.iter() {
         std::thread::sleep(std::time::Duration::from_millis(5000 / ping.len() as u64));
         peer.write(&[*byte]);

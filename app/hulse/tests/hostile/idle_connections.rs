@@ -1,4 +1,4 @@
-//! Very many connections.
+//! Many connections that never send CONNECT.
 
 use crate::canary::Canary;
 use crate::peer::{Peer, connect};
@@ -6,16 +6,15 @@ use crate::resources::{MIB, assert_memory_growth_below, await_cleanup, resident}
 use crate::support::Broker;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Connections that say nothing.
 const CONNECTIONS: u64 = 10_000;
 
-/// Files that this process needs beside them.
+/// File descriptors that the test needs in addition to the connections.
 const OWN_FILES: u64 = 500;
 
-/// Memory of the program for each of them, bytes.
+/// Broker memory allowed per connection.
 const BYTES_PER_CONNECTION: u64 = 12 * 1024;
 
-/// As many as this process may open.
+/// Raises the open file limit and returns how many connections fit in it.
 fn connection_count() -> u64 {
     let mut limit = getrlimit(Resource::Nofile);
     let usual = limit.current;
@@ -54,7 +53,7 @@ fn connection_without_handshake_is_closed() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &["keepAliveIntervalSeconds=1"]);
     let mut peers: Vec<Peer> = (0..100).map(|_| Peer::without_handshake(&broker)).collect();
-    // Half a CONNECT is none, and a life sign is none either.
+    // Neither a partial CONNECT nor a PING completes the handshake.
     peers[0].write(&connect()[..9]);
     peers[1].send_text("PING");
     assert_eq!(peers[1].receive_text(), "PONG");

@@ -1,15 +1,15 @@
-//! Peers that mean no good, at the real program's door. Whatever they do: they are told no or their connection is closed,
-//! as Apache Pulsar does it; the program's memory keeps a bound that is stated; somebody who behaves notices nothing; and
-//! when they are gone, nothing of them is left.
+//! Tests of misbehaving clients against a real broker process. They get an error or are
+//! disconnected, as in Apache Pulsar. Broker memory stays within a stated bound, well-behaved
+//! clients are unaffected, and all state is released on disconnect.
 // The program's memory is read from /proc.
 #![cfg(target_os = "linux")]
 
 #[path = "../process/support.rs"]
-#[allow(dead_code, reason = "the other suite needs more of it")]
+#[allow(dead_code, reason = "shared with another test suite")]
 mod support;
 
 #[path = "../../../../wire/pulsar-wire/tests/reflected/mod.rs"]
-#[allow(dead_code, reason = "the other suite needs more of it")]
+#[allow(dead_code, reason = "shared with another test suite")]
 mod reflected;
 
 mod canary;

@@ -1,4 +1,4 @@
-//! A client of whom anything can be asked.
+//! A raw protocol client that can send arbitrary bytes.
 
 use crate::support::Broker;
 use bytes::{Bytes, BytesMut};
@@ -10,13 +10,13 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Longer than anything here takes; only a test that fails waits so long.
+/// A generous timeout that only a failing test reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A broker that has taken nothing for so long does not read from us.
+/// A write blocked for this long means that the broker has stopped reading.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// No broker here sends more at once.
+/// Larger than any frame the broker sends in these tests.
 const FRAME_BYTES_MAX: u32 = 6 * 1024 * 1024;
 
 /// One connection.
@@ -26,7 +26,7 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// One that has said nothing yet.
+    /// Opens a TCP connection without sending CONNECT.
     pub fn without_handshake(broker: &Broker) -> Peer {
         Peer::open(&broker.binary)
     }
@@ -41,12 +41,12 @@ impl Peer {
         }
     }
 
-    /// One that was let in.
+    /// Connects and completes the handshake.
     pub fn connected(broker: &Broker) -> Peer {
         Peer::connected_to(&broker.binary)
     }
 
-    /// One that was let in there.
+    /// Connects to `address` and completes the handshake.
     pub fn connected_to(address: &str) -> Peer {
         let mut peer = Peer::open(address);
         peer.write(&connect());
@@ -54,13 +54,12 @@ impl Peer {
         peer
     }
 
-    /// From now on the system keeps little of what it has not read: as if it were on another machine, whose memory is not
-    /// the broker's.
+    /// Limits the kernel memory used for unread data, as if the client were on another machine.
     pub fn shrink_receive_buffer(&self) {
         rustix::net::sockopt::set_socket_recv_buffer_size(&self.socket, 32 * 1024).unwrap();
     }
 
-    /// Sends bytes. Who has closed the connection already says so when it is read.
+    /// Sends bytes. A closed connection is detected by the next read.
     pub fn write(&mut self, bytes: &[u8]) {
         let _ = self.socket.write_all(bytes);
     }
@@ -70,7 +69,7 @@ impl Peer {
         self.write(&frame(command));
     }
 
-    /// Sends a command that is written as in the conversations, whole or not.
+    /// Sends a command in transcript syntax, even if required fields are missing.
     pub fn send_text(&mut self, line: &str) {
         let command = parse_command(&hulse_transcript::node::parse(line).unwrap()).unwrap();
         let mut bytes = BytesMut::new();
@@ -83,7 +82,8 @@ impl Peer {
         self.write(&message(send, entry));
     }
 
-    /// The next command, without the broker's PINGs, which are answered. `None`: the connection is closed.
+    /// Returns the next command, or `None` if the connection is closed. PINGs are answered and
+    /// skipped.
     pub fn receive(&mut self) -> Option<Cmd> {
         loop {
             match self.receive_frame()?.command.cmd {
@@ -108,19 +108,19 @@ impl Peer {
         }
     }
 
-    /// The next command as it is written in the conversations; `closed` if there is none.
+    /// Returns the next command in transcript syntax, or `closed`.
     pub fn receive_text(&mut self) -> String {
         let command = self.receive().map(BaseCommand::new);
         command.map_or("closed".to_owned(), |command| print_command(&command))
     }
 
-    /// Sends and sends and reads nothing, until the broker takes no more.
+    /// Sends without reading until the broker stops accepting data.
     ///
     /// # Panics
-    /// If it takes more than `most` bytes.
+    /// If the broker accepts more than `max` bytes.
     pub fn flood(&mut self, max: usize, mut frames: impl FnMut(u64) -> Bytes) -> u64 {
         use rustix::net::sockopt;
-        // Short pipes: what the system keeps for us is not what is looked at.
+        // Use small socket buffers so that kernel buffering does not skew the count.
         sockopt::set_socket_recv_buffer_size(&self.socket, 16 * 1024).unwrap();
         sockopt::set_socket_send_buffer_size(&self.socket, 64 * 1024).unwrap();
         self.socket
@@ -137,15 +137,12 @@ impl Peer {
                         left = &left[count..];
                     }
                     Err(error) if is_timeout(error.kind()) => return number,
-                    Err(error) => panic!("the broker hangs up after {accepted} bytes: {error}"),
+                    Err(error) => panic!("the broker disconnected after {accepted} bytes: {error}"),
                 }
             }
-            assert!(
-                accepted < max,
-                "the broker reads on, though nobody reads it"
-            );
+            assert!(accepted < max, "the broker applied no backpressure");
         }
-        unreachable!("numbers do not end");
+        unreachable!("the range is unbounded");
     }
 }
 
@@ -153,7 +150,7 @@ fn is_timeout(kind: ErrorKind) -> bool {
     matches!(kind, ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-/// CONNECT as a client of today says it.
+/// A CONNECT frame with a current protocol version.
 pub fn connect() -> Bytes {
     frame(Cmd::Connect(CommandConnect {
         client_version: Some("hostile".to_owned()),
@@ -162,14 +159,14 @@ pub fn connect() -> Bytes {
     }))
 }
 
-/// A whole frame.
+/// Encodes a command frame.
 pub fn frame(command: Cmd) -> Bytes {
     let mut bytes = BytesMut::new();
     encode_command(&BaseCommand::new(command), &mut bytes);
     bytes.freeze()
 }
 
-/// A whole frame with a message.
+/// Encodes a SEND frame with its payload.
 pub fn message(send: CommandSend, entry: &Bytes) -> Bytes {
     let mut bytes = BytesMut::new();
     let command = BaseCommand::new(Cmd::Send(send));

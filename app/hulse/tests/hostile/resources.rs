@@ -1,15 +1,15 @@
-//! What the program keeps: its memory, and who is in it.
+//! Checks on the broker's memory and its connection, producer and consumer counts.
 
 use crate::support::Broker;
 use std::time::{Duration, Instant};
 
-/// Longer than anything here takes; only a test that fails waits so long.
+/// A generous timeout that only a failing test reaches.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A mebibyte.
 pub const MIB: u64 = 1024 * 1024;
 
-/// The program's resident memory, bytes.
+/// The broker's resident memory in bytes.
 pub fn resident(broker: &Broker) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -17,19 +17,19 @@ pub fn resident(broker: &Broker) -> u64 {
     kibibytes.parse::<u64>().unwrap() * 1024
 }
 
-/// Panics if the program has taken more than that since.
+/// Asserts that resident memory grew by less than `max` since `before`.
 pub fn assert_memory_growth_below(broker: &Broker, before: u64, max: u64) {
     let grown = resident(broker).saturating_sub(before);
     println!("grew by {} of {} KiB", grown / 1024, max / 1024);
     assert!(
         grown < max,
-        "the program took {} MiB, allowed are {}",
+        "memory grew by {} MiB, the limit is {}",
         grown / MIB,
         max / MIB
     );
 }
 
-/// Waits until nobody is left but one neighbour.
+/// Waits until only the canary's connection, producer and consumer remain.
 pub fn await_cleanup(broker: &Broker) {
     let begin = Instant::now();
     let metrics = [

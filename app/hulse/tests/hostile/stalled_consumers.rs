@@ -1,6 +1,6 @@
-//! Very many consumers that subscribe and never read, beside producers of the largest messages.
+//! Many consumers that subscribe and never read, while producers send maximum-size messages.
 //!
-//! Each of them may have one entry on its way, which is more than the program may take for all of them together.
+//! Even one in-flight entry per consumer would exceed the broker's memory bound.
 
 use crate::canary::{Canary, entry};
 use crate::peer::Peer;
@@ -13,17 +13,17 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// What the program may take at its peak, whatever a thousand of them do.
+/// The broker's peak memory bound, even with a thousand stalled consumers.
 const RESIDENT_MAX: u64 = 256_000_000;
 
-/// Nearly the largest message that is taken.
+/// Just under the maximum message size.
 const MESSAGE_BYTES: usize = 5 * 1024 * 1024 - 1024;
 
-/// Messages that a producer has on their way at a time: 200 of them keep every disk busy for seconds.
+/// In-flight messages per producer. 200 such messages keep any disk busy for seconds.
 const WINDOW: u64 = 1;
 
-/// With `HULSE_LONG=1` there are a thousand, beside two hundred producers. On a busy machine some producer may then wait longer
-/// for its receipt than the test does. Why is not proven; the system's own memory for sockets is nearly used up by then.
+/// `HULSE_LONG=1` scales this to 1,000 consumers and 200 producers. On a busy machine a receipt may
+/// then time out. The cause is unproven; kernel socket memory is nearly exhausted by then.
 const STALLED_CONSUMERS: usize = 250;
 
 const PRODUCERS: usize = 50;
@@ -35,7 +35,7 @@ fn scale() -> usize {
     }
 }
 
-/// When so many messages are stored, or so much time has passed, it is enough.
+/// The test ends after this many messages or after `DURATION`.
 const MESSAGES: u64 = 600;
 const DURATION: Duration = Duration::from_secs(15);
 
@@ -56,7 +56,7 @@ fn consumers_that_never_read_take_no_memory_from_others() {
         }
         let begin = Instant::now();
         while begin.elapsed() < DURATION && stored.load(Ordering::Relaxed) < MESSAGES {
-            // Somebody new each time: nobody knows yet that he reads.
+            // Use a new connection each time, which the broker has not yet seen reading.
             let sent_at = Instant::now();
             Canary::connect(&broker).round_trip();
             longest = longest.max(sent_at.elapsed());
@@ -66,11 +66,11 @@ fn consumers_that_never_read_take_no_memory_from_others() {
     });
     let peak = peak(&broker);
     println!(
-        "{} messages of 5 MiB, {rounds} neighbours, the slowest took {longest:?}; at most {} MiB",
+        "{} messages of 5 MiB, {rounds} canary round trips, the slowest took {longest:?}; peak {} MiB",
         stored.load(Ordering::Relaxed),
         peak / MIB
     );
-    assert!(peak < RESIDENT_MAX, "the program took {} MiB", peak / MIB);
+    assert!(peak < RESIDENT_MAX, "peak memory was {} MiB", peak / MIB);
     drop(consumers);
     let _canary = Canary::connect(&broker);
     await_cleanup(&broker);
@@ -103,10 +103,10 @@ fn idle_http_connection_releases_large_response() {
     assert_memory_growth_below(&broker, before, 64 * MIB);
 }
 
-/// Subscribes, asks for a thousand messages, and is never heard of again.
+/// Subscribes, grants 1,000 permits and never reads again.
 fn stalled_consumer(broker: &Broker, number: usize) -> Peer {
     let mut peer = Peer::connected(broker);
-    // A thousand who keep a megabyte each use up what one system has for sockets, and it throttles everybody's.
+    // A thousand 1 MB receive buffers would exhaust kernel socket memory and throttle all sockets.
     peer.shrink_receive_buffer();
     peer.send_text(&format!(
         r#"SUBSCRIBE topic="large-{}" subscription="{number}" subType=Exclusive consumer_id=1 request_id=1"#,
@@ -148,7 +148,7 @@ fn publish(broker: &Broker, number: usize, ended: &AtomicBool, stored: &AtomicU6
     }
 }
 
-/// The most that the program has had in memory, bytes.
+/// The broker's peak resident memory in bytes.
 fn peak(broker: &Broker) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.pid())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

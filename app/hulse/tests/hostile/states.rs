@@ -1,5 +1,5 @@
-//! Commands at the wrong time, for what is not there, or of the wrong side. What Pulsar 4.0.8 answers to a connected client is
-//! in `conversations/oracle` too.
+//! Commands in the wrong state, for unknown ids, or in the wrong direction. `conversations/oracle`
+//! has Pulsar 4.0.8's responses for connected clients.
 
 use crate::canary::Canary;
 use crate::peer::Peer;
@@ -8,7 +8,7 @@ use crate::resources::await_cleanup;
 use crate::support::Broker;
 use prost_reflect::DynamicMessage;
 
-/// What clients send; the rest is the broker's to say.
+/// Commands that clients send. Only brokers send the others.
 const CLIENT_COMMANDS: [&str; 37] = [
     "connect",
     "subscribe",
@@ -120,7 +120,7 @@ fn unknown_ids_are_rejected_or_ignored() {
             not_found,
         ),
         ("GET_LAST_MESSAGE_ID consumer_id=9 request_id=5", not_found),
-        // Without an answer: the next one is that to PING.
+        // These have no response, so the PONG comes next.
         ("FLOW consumer_id=9 messagePermits=1", "PONG"),
         ("REDELIVER_UNACKNOWLEDGED_MESSAGES consumer_id=9", "PONG"),
         (
@@ -137,7 +137,7 @@ fn unknown_ids_are_rejected_or_ignored() {
     await_cleanup(&broker);
 }
 
-/// Waits until nobody is left at all.
+/// Waits until all earlier clients are cleaned up.
 fn await_cleanup_with_new_canary(broker: &Broker) {
     Canary::connect(broker).round_trip();
     let _last = Canary::connect(broker);

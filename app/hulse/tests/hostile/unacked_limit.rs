@@ -8,7 +8,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, MessageIdData};
 use std::time::Instant;
 
-/// Messages that all consumers together may hold.
+/// The broker-wide limit of unacknowledged messages.
 const LIMIT: u64 = 10;
 
 fn publish(peer: &mut Peer, sequence_id: u64) {
@@ -45,11 +45,14 @@ fn broker_unacked_limit_blocks_only_the_offender() {
     consumer.send_text("FLOW consumer_id=1 messagePermits=1000");
     (0..LIMIT).for_each(|number| publish(&mut producer, number));
     let held: Vec<MessageIdData> = (0..LIMIT).map(|_| next_id(&mut consumer)).collect();
-    // The broker looks once a second.
+    // The broker checks the limit once per second.
     let blocked = r#"pulsar_subscription_blocked_on_unacked_messages{cluster="standalone",namespace="public/default",topic="persistent://public/default/hoard""#;
     let begin = Instant::now();
     while broker.metric(blocked) != Some(1.0) {
-        assert!(begin.elapsed() < TIMEOUT, "it is never blocked");
+        assert!(
+            begin.elapsed() < TIMEOUT,
+            "the subscription was never blocked"
+        );
     }
 
     publish(&mut producer, LIMIT);

@@ -1,5 +1,5 @@
-//! The admin surface, asked what Apache Pulsar was asked: `tests/data/admin-of-pulsar-4.0.8.tsv` is what a real Pulsar
-//! 4.0.8 answered, in this order.
+//! Admin API tests. `tests/data/admin-of-pulsar-4.0.8.tsv` holds requests, in order, with the
+//! responses of Apache Pulsar 4.0.8.
 
 use crate::formats::open_format_1;
 use crate::support::Broker;
@@ -20,7 +20,7 @@ fn call(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, Option<S
     )
 }
 
-/// The table, as Pulsar answered; where Hulse answers otherwise, `docs/differences.md` says why.
+/// Responses must match the table, except for the differences listed in `docs/differences.md`.
 #[test]
 fn responses_match_pulsar() {
     let folder = tempfile::tempdir().unwrap();
@@ -63,13 +63,13 @@ fn unenforced_policies_are_stored_with_a_warning() {
     assert_eq!(status, 204);
     let warning = warning.unwrap();
     assert!(
-        warning.contains("not acting in this version: compaction_threshold"),
+        warning.contains("not enforced in this version: compaction_threshold"),
         "{warning}"
     );
     let path = "admin/v2/namespaces/public/default/dispatchRate";
     let relative = r#"{"dispatchThrottlingRateInMsg":10,"relativeToPublishRate":true}"#;
     let (_, warning, _) = call(&broker, "POST", path, relative);
-    assert!(warning.unwrap().contains("not acting"));
+    assert!(warning.unwrap().contains("not enforced"));
     let body = r#"{"retention_policies":{"retentionTimeInMinutes":1,"retentionSizeInMB":1},"compaction_threshold":5,"bundles":{"numBundles":8}}"#;
     let (status, warning, _) = call(&broker, "PUT", "/admin/v2/namespaces/public/n", body);
     assert_eq!(status, 204);
@@ -112,7 +112,8 @@ fn expiring_part_of_a_batch_keeps_the_rest() {
     }
 }
 
-/// What Pulsar Manager reads once a minute: each topic under its namespace, bundle and domain.
+/// Pulsar Manager polls this endpoint every minute. Topics are grouped by namespace, bundle and
+/// domain.
 #[test]
 fn broker_stats_list_all_topics() {
     let folder = tempfile::tempdir().unwrap();

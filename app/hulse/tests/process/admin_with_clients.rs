@@ -1,4 +1,4 @@
-//! The admin surface while somebody uses what it is about.
+//! Admin API tests on topics and namespaces that are in use.
 
 use crate::peer::Peer;
 use crate::support::{Broker, hulse, run};
@@ -7,7 +7,7 @@ use hulse_model::hash::consistent_sticky_key_hash;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Status and body of a call.
+/// Sends an admin request and returns the status and body.
 fn admin(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, String) {
     let response = call(&broker.web, method, &format!("/admin/v2/{path}"), body).unwrap();
     (response.status, response.body)
@@ -54,7 +54,7 @@ fn a_partitioned_topic_is_deleted_whole_or_not_at_all() {
     assert_eq!(status, 412, "{body}");
     let kept = broker.consume("wide-partition-0", 1, &["-s", "s"]);
     assert_eq!(kept, ["kept"]);
-    // As Python writes it.
+    // Python capitalizes booleans.
     let forced = format!("{partitions}?force=True");
     assert_eq!(admin(&broker, "DELETE", &forced, "").0, 204);
     assert_eq!(get_json(&broker, "persistent/public/default"), json!([]));
@@ -64,7 +64,7 @@ fn a_partitioned_topic_is_deleted_whole_or_not_at_all() {
 fn topic_recreated_during_deletion_keeps_its_schema() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    // Whoever forgets too late does not always meet the newcomer.
+    // Repeat, because a late schema deletion does not always race with the new producer.
     for topic in (0..40).map(|index| format!("t{index}")) {
         let open = format!(
             "PRODUCER topic=\"{topic}\" producer_id=1 request_id=1 schema={{name=\"s\" schema_data=\"\" type=String}}"
@@ -79,7 +79,7 @@ fn topic_recreated_during_deletion_keeps_its_schema() {
         std::thread::scope(|scope| {
             let deleted = scope.spawn(|| admin(&broker, "DELETE", &forced, "").0);
             assert!(producer.receive_text().starts_with("CLOSE_PRODUCER"));
-            // It tries again until it is let in.
+            // Retry until the producer is accepted.
             loop {
                 producer.send_text(&open);
                 let response = producer.receive_text();
@@ -121,7 +121,7 @@ fn stats_report_earliest_time_in_backlog() {
     let (behind, done, all) = earliest(&broker);
     assert!((before..=after).contains(&u128::try_from(behind).unwrap()));
     assert_eq!((done, all), (-1, behind));
-    // Then the message itself has to say it.
+    // After a restart the time must be read from the entry.
     broker.signal("TERM");
     let broker = Broker::start(folder.path(), &[]);
     let (behind, done, all) = earliest(&broker);
@@ -182,11 +182,11 @@ fn initial_namespace_policies_are_validated() {
     assert_eq!(create("n", r#"{"message_ttl_in_seconds":"60"}"#).0, 204);
     let policies = get_json(&broker, "namespaces/public/n");
     assert_eq!(policies["message_ttl_in_seconds"], 60);
-    // What is shown of one can be given to another.
+    // The policies returned for one namespace are valid for creating another.
     let path = "admin/v2/namespaces/public/copy";
     let copied = call(&broker.web, "PUT", path, &policies.to_string()).unwrap();
     assert_eq!(copied.status, 204, "{copied:?}");
-    // And there is nothing to be said of what is so anyway.
+    // Default values cause no warning.
     assert!(copied.headers.iter().all(|(name, _)| name != "warning"));
     assert_eq!(get_json(&broker, "namespaces/public/copy"), policies);
 }
@@ -227,7 +227,7 @@ fn namespace_clear_backlog_and_unsubscribe_cover_all_topics() {
     assert_eq!(backlogs(), [Some(0), None, None]);
 }
 
-/// Terraform reads the group of every namespace that it configures, whether it has one or not.
+/// Terraform reads the anti-affinity group of every namespace that it manages, even if none is set.
 #[test]
 fn anti_affinity_group_round_trips() {
     let folder = tempfile::tempdir().unwrap();
@@ -246,7 +246,7 @@ fn anti_affinity_group_round_trips() {
 fn producer_on_partitioned_base_name_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    // It asked when there was no such topic, and comes when somebody has made it.
+    // Simulates a client that fetched the partition metadata before the topic was created.
     let partitions = "persistent/public/default/wide/partitions";
     assert_eq!(admin(&broker, "PUT", partitions, "3").0, 204);
     let mut producer = Peer::connected(&broker);
@@ -284,7 +284,7 @@ fn partitioned_topic_tolerates_a_deleted_partition() {
         let count = stats["partitions"].as_object().map(|all| all.len());
         assert_eq!(count, Some(2), "{endpoint}");
     }
-    // What is done to all partitions reaches those behind it.
+    // Operations on all partitions continue past the deleted one.
     broker.produce("wide-partition-2", &["x"]);
     let backlog = || {
         let stats = get_json(&broker, &format!("{path}-partition-2/stats"));
@@ -366,7 +366,7 @@ fn why_covers_partitions_with_the_subscription() {
     assert!(why(&["s", "1:0:2"]).contains("has 2 partitions"));
 }
 
-/// Who copies a topic brings the properties that the other one told.
+/// A tool that copies a topic passes on all properties of the source topic.
 #[test]
 fn a_topic_is_made_with_its_properties_or_not_at_all() {
     let folder = tempfile::tempdir().unwrap();

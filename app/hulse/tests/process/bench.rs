@@ -1,4 +1,4 @@
-//! `hulse bench`: that it measures, not what it finds.
+//! Smoke tests of `hulse bench`. They do not check performance.
 
 use crate::support::{failure, hulse, run, text};
 use serde_json::Value;
@@ -46,5 +46,5 @@ fn invalid_result_file_is_reported() {
         "Cargo.toml",
         "Cargo.toml",
     ])));
-    assert!(output.contains("Cargo.toml is no result"), "{output}");
+    assert!(output.contains("Cargo.toml is not a result"), "{output}");
 }

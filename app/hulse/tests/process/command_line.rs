@@ -1,4 +1,4 @@
-//! What the program says to wrong and to missing words, and to those who do not listen.
+//! CLI behaviour on invalid or missing arguments and on stdin and stdout errors.
 
 use crate::support::{Broker, failure, hulse, run, standalone, text};
 use std::ffi::OsStr;
@@ -60,7 +60,7 @@ fn client_commands_need_a_valid_reachable_url() {
     ])));
     assert_eq!(code, Some(2));
     assert!(output.contains("expected pulsar://host:port"), "{output}");
-    // Port 1 is nobody's.
+    // Nothing listens on port 1.
     let (code, output) = failure(run(&mut hulse(&[
         "consume",
         "t",

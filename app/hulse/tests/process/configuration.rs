@@ -1,4 +1,4 @@
-//! Where settings come from, and what `hulse config` says about them: with the real program.
+//! Configuration layers and the output of `hulse config`, tested on the real binary.
 
 use crate::support::{failure, hulse, run, standalone, text};
 use std::io::{BufRead, BufReader};
@@ -11,7 +11,7 @@ fn shipped(name: &str) -> PathBuf {
         .join(name)
 }
 
-/// The line of a key.
+/// The columns of a key's row.
 fn line<'a>(output: &'a str, key: &str) -> Vec<&'a str> {
     let mut lines = output
         .lines()
@@ -57,7 +57,7 @@ fn every_layer_is_shown_with_its_origin() {
     );
     let (_, memory) = output.split_once("MEMORY").unwrap();
     assert!(
-        memory.contains("48 MB  requests in front of the desks (hulse.shards)"),
+        memory.contains("48 MB  commands queued for shards (hulse.shards)"),
         "{memory}"
     );
     assert!(memory.contains("old segments of the log"), "{memory}");
@@ -86,7 +86,7 @@ fn all_changed_and_json_options() {
     let json = text(run(hulse(&["config", "--json"]).args(set)));
     let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     let memory = json["memory"].as_array().unwrap();
-    let shard_queues = "requests in front of the desks";
+    let shard_queues = "commands queued for shards";
     let shard_queues = memory.iter().find(|it| it["what"] == shard_queues).unwrap();
     assert_eq!(
         (&shard_queues["bytes"], &shard_queues["key"]),

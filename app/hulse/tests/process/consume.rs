@@ -1,4 +1,4 @@
-//! Who reads what `hulse consume` says: gone early, slow, or told of an error.
+//! `hulse consume` with a closed or slow stdout, and with unprintable messages.
 
 use crate::peer::Peer;
 use crate::support::{Broker, failure, run, wait_for_exit};
@@ -13,7 +13,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 const BACKLOG: &str = "pulsar_subscription_back_log{";
 
-/// Messages of a kilobyte.
+/// Publishes `count` messages of 1 kB.
 fn publish(broker: &Broker, count: usize) -> Vec<String> {
     let messages: Vec<String> = (0..count).map(|number| format!("{number:01000}")).collect();
     let texts: Vec<&str> = messages.iter().map(String::as_str).collect();
@@ -21,7 +21,7 @@ fn publish(broker: &Broker, count: usize) -> Vec<String> {
     messages
 }
 
-/// A message as no client of ours sends it.
+/// Publishes an entry with metadata that `hulse produce` cannot create.
 fn publish_entry(broker: &Broker, metadata: MessageMetadata, payload: &[u8]) {
     let mut peer = Peer::connected(broker);
     peer.send_text(r#"PRODUCER topic="t" producer_id=1 request_id=1"#);
@@ -42,7 +42,7 @@ fn publish_entry(broker: &Broker, metadata: MessageMetadata, payload: &[u8]) {
     assert!(peer.receive_text().starts_with("SEND_RECEIPT"));
 }
 
-/// A consumer, and what it says.
+/// Returns the process and its stdout.
 fn spawn_consumer(command: &mut Command) -> (Child, BufReader<ChildStdout>) {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().unwrap();
@@ -75,7 +75,7 @@ fn messages_printed_before_an_error_are_acknowledged() {
     assert_eq!(broker.metric(BACKLOG), Some(1.0));
 }
 
-/// LZ4 that saves nothing: a block of which all is literal.
+/// Encodes an LZ4 block that contains only literals.
 fn lz4(plain: &[u8]) -> Vec<u8> {
     let beyond = plain.len() - 15;
     let mut block = vec![0xf0];
@@ -114,7 +114,7 @@ fn consume_exits_when_stdout_closes() {
     let (consumer, mut out) = spawn_consumer(&mut broker.consumer());
     out.read_line(&mut String::new()).unwrap();
     drop(out);
-    // No other message comes.
+    // The process must exit without a further message.
     assert!(wait_for_exit(consumer).status.success());
     assert_eq!(broker.metric(BACKLOG), Some(0.0));
 }
@@ -127,7 +127,8 @@ fn a_slow_reader_gets_every_message_once() {
     let (consumer, mut out) = spawn_consumer(broker.consumer().args(["-n", "300"]));
     let mut output = String::new();
     out.read_line(&mut output).unwrap();
-    // Each of these is sent away after a second, and a client that does not answer PINGs after two.
+    // Each idle connection is closed after a second, so this outlasts the consumer's two-second
+    // keepalive timeout.
     for _ in 0..4 {
         assert_eq!(Peer::without_handshake(&broker).receive_text(), "closed");
     }

@@ -1,4 +1,4 @@
-//! A disk that fills: who publishes waits, who reads goes on, and what was consumed makes room.
+//! A full disk blocks producers, consumers continue, and consuming frees space.
 
 use crate::support::{Broker, hulse};
 use hulse_admin_compare::http::call;
@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Stdio};
 
-/// Small segments and ledgers, and room for sixteen of them.
+/// Small segments and ledgers, with space for sixteen segments.
 const SMALL: [&str; 5] = [
     "hulse.segmentSizeMb=1",
     "hulse.diskSpaceMb=16",
@@ -16,7 +16,8 @@ const SMALL: [&str; 5] = [
     "managedLedgerMinLedgerRolloverTimeMinutes=0",
 ];
 
-/// Ten messages that make a megabyte, from somebody who is still at it; `None`: all are stored.
+/// Publishes ten messages (1 MB). Returns the producer process if it is blocked, or `None` if all
+/// were stored.
 fn publish(broker: &Broker) -> Option<Child> {
     let message = "x".repeat(100_000);
     let mut command = hulse(&["produce", "flood", "--url", &broker.url]);
@@ -54,9 +55,9 @@ fn much_more_than_the_disk_holds_passes_through_it() {
                 break waiting;
             }
             round += 1;
-            assert!(round < 16, "it never got full");
+            assert!(round < 16, "the disk never filled up");
         };
-        // Others can be read, and acknowledged.
+        // Stored messages can still be consumed and acknowledged.
         broker.consume("flood", round * 10, &["-s", "s"]);
         assert!(waiting.wait().unwrap().success());
         broker.consume("flood", 10, &["-s", "s"]);
@@ -83,7 +84,8 @@ fn consuming_frees_space_in_open_ledgers() {
             break waiting;
         }
     };
-    // Some of the ten may have been stored before there was no more room, and the ledger goes when all of it is consumed.
+    // Some of the last ten messages may have been stored, and the ledger is deleted only when fully
+    // consumed.
     let stats = call(
         &broker.web,
         "GET",
@@ -96,7 +98,8 @@ fn consuming_frees_space_in_open_ledgers() {
     assert!(waiting.wait().unwrap().success());
 }
 
-/// Somebody else's file in the same room, as large as what is left of it and `more`. The broker has held back its part.
+/// Waits for the broker's reserve file, then creates a foreign file as large as the free space plus
+/// `more`.
 fn fill_disk(data: &Path, more: u64) {
     let reserved = || fs::metadata(data.join("reserve")).map_or(0, |found| found.len());
     while reserved() < 5 << 19 {
@@ -113,19 +116,19 @@ fn bytes_below(directory: &Path) -> u64 {
     let bytes = |entry: fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() => bytes_below(&entry.path()),
         Ok(found) => found.len(),
-        // It went meanwhile.
+        // Deleted concurrently.
         Err(_) => 0,
     };
     entries.map(bytes).sum()
 }
 
-/// The status of an answer to the wish for a new topic.
+/// Creates a topic and returns the HTTP status.
 fn create_topic(broker: &Broker, number: u32) -> u16 {
     let topic = format!("/admin/v2/persistent/public/default/t{number}");
     call(&broker.web, "PUT", &topic, "").unwrap().status
 }
 
-/// The room ends while everything is under way, and not by our doing.
+/// Another process fills the disk while the broker is running.
 #[test]
 fn consumers_continue_when_other_files_fill_the_disk() {
     let folder = tempfile::tempdir().unwrap();
@@ -147,7 +150,7 @@ fn consumers_continue_when_other_files_fill_the_disk() {
         }
     };
     subscribe(&broker, "empty");
-    // A subscription that is made now, and gets what is stored.
+    // A new subscription can be created and reads stored messages.
     broker.consume("flood", 1, &["-s", "late"]);
     for number in 0..100 {
         assert_eq!(create_topic(&broker, number), 204, "topic {number}");
@@ -156,20 +159,20 @@ fn consumers_continue_when_other_files_fill_the_disk() {
     let gone = call(&broker.web, "DELETE", gone, "").unwrap();
     assert_eq!(gone.status, 204, "{gone:?}");
     broker.consume("flood", stored / 2, &["-s", "s"]);
-    // Also after a death in the middle of it.
+    // Consuming also works after a kill while the disk is full.
     let _ = waiting.kill();
     waiting.wait().unwrap();
     broker.kill();
     let broker = Broker::start(data, &SMALL);
     broker.consume("flood", stored - stored / 2, &["-s", "s"]);
     broker.consume("flood", stored - 1, &["-s", "late"]);
-    let mut waiting = publish(&broker).expect("it is still full");
+    let mut waiting = publish(&broker).expect("the disk is still full");
     fs::remove_file(data.join("others")).unwrap();
     assert!(waiting.wait().unwrap().success());
     broker.consume("flood", 10, &["-s", "s"]);
 }
 
-/// What was held back is not enough: then a wish fails, and the next one may work.
+/// When the reserve is not enough, a request fails but later ones may succeed.
 #[test]
 fn exhausted_reserve_fails_requests_without_a_crash() {
     let folder = tempfile::tempdir().unwrap();
@@ -183,12 +186,12 @@ fn exhausted_reserve_fails_requests_without_a_crash() {
     broker.produce("kept", &["a", "b"]);
     fill_disk(data, 16 << 20);
     let rejected = (0..5000).find(|number| create_topic(&broker, *number) != 204);
-    let rejected = rejected.expect("metadata needs room at some time");
+    let rejected = rejected.expect("metadata eventually needs more space");
     assert!(create_topic(&broker, rejected) >= 500);
     assert_eq!(broker.consume("kept", 2, &["-s", "s"]).len(), 2);
     fs::remove_file(data.join("others")).unwrap();
     assert_eq!(create_topic(&broker, rejected), 204);
-    assert_eq!(create_topic(&broker, 0), 409, "what was confirmed is there");
+    assert_eq!(create_topic(&broker, 0), 409, "the confirmed topic exists");
     broker.kill();
     let broker = Broker::start(data, &SMALL);
     assert_eq!(create_topic(&broker, rejected), 409);

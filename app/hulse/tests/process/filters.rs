@@ -1,4 +1,4 @@
-//! Entry filters and lag, from the outside.
+//! End-to-end tests of entry filters and `hulse lag`.
 
 use crate::support::{Broker, hulse, run, text};
 use hulse_admin_compare::http::call;

@@ -1,10 +1,10 @@
-//! A data directory of each released format, opened as a user's upgrade would.
+//! Upgrade tests: opens a data directory of each released format.
 
 use crate::support::Broker;
 use std::fs::{self, File};
 use std::path::Path;
 
-/// What the last segment measured before its zeros were left out of the repository.
+/// The original size of the last segment. The fixture omits its trailing zeros.
 const SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
 
 fn copy(from: &Path, to: &Path) {
@@ -19,7 +19,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A broker on such a directory, which is a copy in `folder`.
+/// Copies the format 1 fixture to `folder` and starts a broker on it.
 pub fn open_format_1(folder: &tempfile::TempDir) -> Broker {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/format-1");
     copy(&fixture, folder.path());

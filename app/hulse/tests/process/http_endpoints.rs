@@ -1,4 +1,4 @@
-//! The HTTP pages of the real process.
+//! HTTP lookup, health and metrics endpoints.
 
 use crate::support::Broker;
 
@@ -145,7 +145,8 @@ fn metrics_and_stats_count_messages() {
     );
 }
 
-/// An alert on a consumer that is gone must not clear itself a minute later, when its topic sleeps.
+/// A backlog alert for a missing consumer must not clear when the idle topic is unloaded a minute
+/// later.
 #[test]
 fn backlog_metrics_survive_topic_unload() {
     let folder = tempfile::tempdir().unwrap();
@@ -173,9 +174,13 @@ fn backlog_metrics_survive_topic_unload() {
     let out = of_topic("pulsar_out_messages_total");
     let expected = [Some(3.0), out, Some(2.0), Some(2.0), Some(0.0), Some(2.0)];
     assert_eq!(metrics(), expected);
-    assert_eq!(of_topic("pulsar_producers_count"), None, "it sleeps");
+    assert_eq!(
+        of_topic("pulsar_producers_count"),
+        None,
+        "the topic is unloaded"
+    );
     assert_eq!(call("GET", &format!("{topic}/stats")).status, 200);
-    assert_eq!(metrics(), expected, "awake again");
+    assert_eq!(metrics(), expected, "after reloading");
     assert!(out > Some(0.0));
     assert_eq!(call("DELETE", topic).status, 204);
     assert_eq!(of_topic("pulsar_in_messages_total"), None);

@@ -1,15 +1,15 @@
-//! What Ctrl-C ends, and what it leaves behind.
+//! Exit and cleanup of CLI commands on Ctrl-C.
 
 use crate::support::{Broker, hulse, send_signal, wait_for_exit, wait_with_timeout};
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-/// Reads what a process says up to a line that begins so.
+/// Reads a child's stdout up to a line that starts with `prefix`.
 fn wait_for(child: &mut Child, prefix: &str) {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let found = lines.any(|line| line.unwrap().starts_with(prefix));
-    assert!(found, "it never said {prefix:?}");
+    assert!(found, "no line started with {prefix:?}");
     std::thread::spawn(move || lines.count());
 }
 
@@ -54,7 +54,7 @@ fn consume_exits_on_interrupt_when_the_broker_hangs() {
     wait_for(&mut consumer, "one");
     send_signal("STOP", broker.pid());
     send_signal("INT", consumer.id());
-    // After 30 seconds without an answer it would give the broker up.
+    // Stay below 30 seconds, after which the client would time out anyway.
     let end = wait_with_timeout(Duration::from_secs(25), consumer);
     assert_eq!(end.status.code(), Some(0));
 }

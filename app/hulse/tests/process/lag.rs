@@ -1,4 +1,4 @@
-//! How far the subscriptions of a topic with partitions are behind: each partition has its own line.
+//! Subscription lag: per-partition backlogs and rates.
 
 use crate::support::{Broker, hulse, run, text};
 use serde_json::Value;
@@ -41,7 +41,7 @@ fn lag_is_reported_per_partition() {
         (&backlog[..], &backlog[..])
     );
     assert_eq!(numbers("guessed"), [Some(0.0); 3]);
-    // Nothing comes or goes while it is measured.
+    // There is no traffic during the measurement.
     assert_eq!(numbers("drainRate"), [Some(0.0); 3]);
     assert_eq!(numbers("secondsToDrain"), [None, Some(0.0), None]);
     let age_max = begin.elapsed().as_secs_f64() * 1000.0 + 1000.0;
@@ -60,7 +60,8 @@ fn lag_is_reported_per_partition() {
     assert_eq!(output[1], done);
 }
 
-/// Whatever the pace of this machine: for each message that comes while it is measured, five are acknowledged.
+/// Five messages are acknowledged per message published, so the ratio is independent of machine
+/// speed.
 #[test]
 fn publish_and_drain_rates_match_the_traffic() {
     let folder = tempfile::tempdir().unwrap();
@@ -91,10 +92,10 @@ fn publish_and_drain_rates_match_the_traffic() {
             (all[0].clone(), rounds)
         })
     };
-    // A machine that stood still for that second shows nothing.
+    // Retry, because the machine may stall during the one-second measurement.
     let mut tries = std::iter::repeat_with(measure).take(30);
     let found = tries.find(|(lag, _)| lag["publishRate"].as_f64() > Some(2.0));
-    let (lag, rounds) = found.expect("messages came");
+    let (lag, rounds) = found.expect("a measurement with traffic");
     let [publish_rate, drain_rate, backlog, seconds] =
         ["publishRate", "drainRate", "messages", "secondsToDrain"]
             .map(|name| lag[name].as_f64().unwrap());

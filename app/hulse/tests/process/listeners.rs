@@ -1,4 +1,4 @@
-//! One broker under several addresses.
+//! Advertised listeners and bind addresses.
 
 use crate::peer::Peer;
 use crate::support::Broker;
@@ -9,7 +9,7 @@ use std::net::{TcpListener, TcpStream};
 const LISTENERS: &str = "advertisedListeners=inside:pulsar://10.0.0.1:6650,outside:pulsar://b.example:6650,\
                          outside:pulsar+ssl://b.example:6651";
 
-/// What a client is told that comes by that port and asks for that listener.
+/// Sends a LOOKUP to `address` and returns the response.
 fn lookup(address: &str, extra_fields: &str) -> String {
     let mut peer = Peer::connected_to(address);
     peer.send_text(&format!("LOOKUP topic=\"t\" request_id=1{extra_fields}"));
@@ -22,7 +22,7 @@ fn connect_to(urls: &str) -> String {
     )
 }
 
-/// Status and body of the page that looks a topic up.
+/// Returns the raw response of an HTTP topic lookup.
 fn http_lookup(broker: &Broker, query: &str, header: &str) -> String {
     let mut socket = TcpStream::connect(&broker.web).unwrap();
     write!(
@@ -65,7 +65,7 @@ fn unload_sends_assigned_broker_url_when_enabled() {
 #[test]
 fn a_lookup_names_the_address_of_the_listener_asked_for_or_of_the_port() {
     let folder = tempfile::tempdir().unwrap();
-    // A port of an address that no other test uses, so that it is still free in a moment.
+    // No other test uses this address, so the port stays free until the broker binds it.
     let free = TcpListener::bind("127.0.0.77:0").unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
@@ -100,7 +100,7 @@ fn a_lookup_names_the_address_of_the_listener_asked_for_or_of_the_port() {
     assert!(rejected.contains("the broker do not have beside listener"));
 }
 
-/// `0.0.0.0` is every address of this machine, as it is for Pulsar: those of IPv6 too, where there are any.
+/// As in Pulsar, `0.0.0.0` binds all local addresses, including IPv6 if available.
 #[test]
 fn every_address_of_the_machine_is_served() {
     let folder = tempfile::tempdir().unwrap();

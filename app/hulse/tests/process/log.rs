@@ -1,4 +1,4 @@
-//! What goes to stderr, and what becomes of it when nobody reads.
+//! Logging to stderr, including a blocked stderr.
 
 use crate::support::{Broker, failure, hulse, run, standalone};
 use std::io::{ErrorKind, Read, Write};
@@ -13,7 +13,7 @@ fn blocked_stderr_does_not_block_the_broker() {
     let command = command.env("RUST_LOG", "debug").stderr(Stdio::piped());
     let mut broker = Broker::spawn(command);
     let mut unread = broker.stderr();
-    // Each of these is a line or two; a pipe holds 64 KiB.
+    // Each connection logs a line or two; a pipe holds 64 KiB.
     for _ in 0..1500 {
         let mut socket = TcpStream::connect(&broker.binary).unwrap();
         socket
@@ -43,7 +43,7 @@ fn empty_rust_log_uses_the_default_level() {
     ]);
     let output = run(command.env("RUST_LOG", ""));
     let output = String::from_utf8(output.stderr).unwrap();
-    assert!(output.contains("not acting in this version"), "{output}");
+    assert!(output.contains("not supported in this version"), "{output}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A broker that does not have the topic.
+//! The CLI follows a lookup to the broker that owns the topic.
 
 use crate::peer::frame;
 use crate::support::{Broker, hulse, run, text};
@@ -9,7 +9,7 @@ use hulse_transcript::parse_command;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-/// Says of every topic that this broker has it.
+/// A mock broker that answers every lookup with `broker`.
 fn serve_redirects(broker: &str, listener: &TcpListener) {
     let (mut client, _) = listener.accept().unwrap();
     let mut inbound = BytesMut::new();

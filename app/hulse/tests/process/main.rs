@@ -1,4 +1,4 @@
-//! The real program: what it says, serves, keeps and survives.
+//! End-to-end tests of the `hulse` binary.
 
 mod admin;
 mod admin_with_clients;
@@ -17,7 +17,7 @@ mod log;
 mod lookup_redirect;
 mod migration;
 #[path = "../hostile/peer.rs"]
-#[allow(dead_code, reason = "the other suite needs more of it")]
+#[allow(dead_code, reason = "shared with another test suite")]
 mod peer;
 mod policies;
 mod produce;

@@ -1,4 +1,4 @@
-//! A cluster whose topics are in another one: two brokers, and clients that are sent from the first to the second.
+//! Cluster migration: clients are redirected from one broker to another.
 
 use crate::peer::Peer;
 use crate::support::{Broker, hulse};
@@ -8,7 +8,7 @@ use std::process::Stdio;
 
 const MIGRATE: &str = "/admin/v2/clusters/standalone/migrate";
 
-/// Status and body of a call.
+/// Sends an admin request and returns the status and body.
 fn admin(broker: &Broker, method: &str, path: &str, body: &str) -> (u16, String) {
     let response = call(&broker.web, method, path, body).unwrap();
     (response.status, response.body)
@@ -62,7 +62,7 @@ fn migration_redirects_clients_and_can_be_undone() {
         producer.receive_text(),
         "CLOSE_PRODUCER producer_id=1 request_id=-1"
     );
-    // A message is left for it.
+    // The subscription still has a backlog, so consumers are accepted.
     let (mut other, response) = subscribe(&first);
     assert_eq!(response, "SUCCESS request_id=1");
     let skip_all = format!("{subscription}/skip_all");
@@ -122,6 +122,6 @@ fn cli_warns_once_and_retries_temporary_rejections() {
         assert!(child.wait().unwrap().success());
         let mut rest = String::new();
         errors.read_to_string(&mut rest).unwrap();
-        assert_eq!(rest, "", "it is said once");
+        assert_eq!(rest, "", "the warning is logged once");
     }
 }

@@ -1,4 +1,4 @@
-//! Policies of namespaces that act: set over HTTP, felt by who publishes and consumes.
+//! Policies set over HTTP are enforced on producers and consumers.
 
 use crate::support::{Broker, failure, hulse, run};
 use hulse_admin_compare::http::call;
@@ -7,7 +7,7 @@ use std::process::Stdio;
 
 const NAMESPACE: &str = "/admin/v2/namespaces/public/default";
 
-/// A call that has to work; its answer's body.
+/// Sends a request that must succeed without a warning, and returns the body.
 fn admin_ok(broker: &Broker, method: &str, path: &str, body: &str) -> String {
     let response = call(&broker.web, method, path, body).unwrap();
     assert!(
@@ -24,7 +24,7 @@ fn produce_error(broker: &Broker, topic: &str) -> String {
     failure(run(&mut hulse(&produce))).1
 }
 
-/// Publishes to a subscription that nobody reads until there are more than 2000 bytes.
+/// Creates a subscription with a backlog of more than 2000 bytes.
 fn fill(broker: &Broker, topic: &str) {
     let subscription = format!("/admin/v2/persistent/public/default/{topic}/subscription/s");
     admin_ok(broker, "PUT", &subscription, "");
@@ -75,7 +75,11 @@ fn namespace_quota_overrides_the_default_and_persists() {
     admin_ok(&broker, "POST", &quota, eviction);
     broker.produce("full", &["more"]);
     admin_ok(&broker, "GET", "/admin/v2/brokers/backlog-quota-check", "");
-    assert_eq!(backlog(&broker, "full"), 4, "one of five had to go");
+    assert_eq!(
+        backlog(&broker, "full"),
+        4,
+        "one of five messages was evicted"
+    );
     let evictions = "pulsar_storage_backlog_quota_exceeded_evictions_total";
     assert_eq!(broker.metric(evictions), Some(1.0));
     admin_ok(&broker, "DELETE", &quota, "");
@@ -120,7 +124,7 @@ fn a_topics_own_quota_holds_for_its_partitions_and_no_other_topic() {
 
     let broker = Broker::start(folder.path(), &[]);
     assert_enforced(&broker);
-    // What the next topic of that name does not inherit.
+    // A recreated topic does not inherit the policies.
     admin_ok(&broker, "DELETE", &format!("{topics}/held"), "");
     fill(&broker, "held");
     broker.produce("held", &["more"]);

@@ -1,10 +1,10 @@
-//! What `hulse produce` says when not everything can be stored.
+//! Error reporting of `hulse produce`.
 
 use crate::support::{Broker, failure, hulse, wait_for_exit};
 use std::io::Write;
 use std::process::{Child, Stdio};
 
-/// The largest entry that a broker takes.
+/// The broker's default `maxMessageSize`.
 const MESSAGE_SIZE_MAX: usize = 5 * 1024 * 1024;
 
 fn spawn_producer(broker: &Broker) -> Child {
@@ -19,13 +19,13 @@ fn everything_that_was_stored_before_a_failure_is_counted() {
     let broker = Broker::start(folder.path(), &[]);
     let mut producer = spawn_producer(&broker);
     let mut lines = "small\n".repeat(100);
-    // It fits, but not together with what is said about it.
+    // The payload fits, but not together with its metadata.
     lines.push_str(&"x".repeat(MESSAGE_SIZE_MAX));
     lines.push_str("\nafter\n");
     let mut stdin = producer.stdin.take().unwrap();
-    // It may be gone before the last of it.
+    // The process may exit before reading everything.
     let _ = stdin.write_all(lines.as_bytes());
-    // Whoever writes may have more to say.
+    // The process must exit although stdin is still open.
     let (code, output) = failure(wait_for_exit(producer));
     drop(stdin);
     assert_eq!(code, Some(1));
@@ -44,7 +44,7 @@ fn oversized_line_is_rejected_before_its_end() {
     let mut producer = spawn_producer(&broker);
     let mut stdin = producer.stdin.take().unwrap();
     stdin.write_all(b"small\n").unwrap();
-    // It may be gone before it has read all of this.
+    // The process may exit before reading everything.
     let _ = stdin.write_all(&vec![b'x'; MESSAGE_SIZE_MAX + 100_000]);
     let (code, output) = failure(wait_for_exit(producer));
     drop(stdin);

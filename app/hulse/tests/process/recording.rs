@@ -1,11 +1,11 @@
-//! `hulse record` between the terminal's commands and a broker.
+//! `hulse record` between the CLI clients and a broker.
 
 use crate::support::{Broker, failure, hulse, run};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-/// A recorder on a free port, and its url.
+/// Starts a recorder on a free port and returns its URL.
 fn record(broker: &Broker, file: &Path) -> (Child, String) {
     let mut command = hulse(&["record", "--listen", "127.0.0.1:0", "--to", &broker.url]);
     let mut child = command
@@ -23,7 +23,7 @@ fn record(broker: &Broker, file: &Path) -> (Child, String) {
     let url = url
         .unwrap_or_else(|| panic!("no url of a recorder: {output:?}"))
         .to_owned();
-    // What it says at its end goes nowhere, and it may go on.
+    // Drain stderr so that the recorder can keep writing to it.
     std::thread::spawn(move || std::io::copy(&mut err, &mut std::io::sink()));
     (child, url)
 }
@@ -76,7 +76,7 @@ fn a_recording_overwrites_nothing() {
     let mut command = hulse(&["record", "--listen", "127.0.0.1:0", "--file"]);
     let (code, output) = failure(run(command.arg(&file)));
     assert_eq!(code, Some(1));
-    assert!(output.contains("is there already"), "{output}");
+    assert!(output.contains("already exists"), "{output}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "precious");
 }
 

@@ -1,4 +1,4 @@
-//! Messages through the real process, and what is left of them after it died.
+//! Producing and consuming through a real broker process, including restarts and kills.
 
 use crate::support::{Broker, failure, hulse, run, text, wait_for_exit};
 use std::io::Write;
@@ -61,7 +61,7 @@ fn lines_of_stdin_are_messages_and_keys_travel_with_them() {
 #[test]
 fn messages_and_acks_survive_a_kill() {
     let folder = tempfile::tempdir().unwrap();
-    // What all have acknowledged is kept here too, so that it can be looked at.
+    // Retain acknowledged messages so that a new subscription can check them.
     let retention = [
         "defaultRetentionTimeInMinutes=-1",
         "defaultRetentionSizeInMB=-1",
@@ -88,7 +88,7 @@ fn subscription_resumes_after_restart() {
         );
     }
     assert_eq!(broker.signal("TERM").0, Some(0));
-    // Another number of shards: topics may lie elsewhere, their data does not.
+    // With a different shard count, topics may move between shards but keep their data.
     let broker = Broker::start(folder.path(), &["hulse.shards=2"]);
     for topic in ["a", "b", "c", "d"] {
         assert_eq!(
@@ -123,7 +123,7 @@ fn consume_survives_a_broker_restart() {
     assert_eq!(String::from_utf8(output.stdout).unwrap(), "m0\nm1\n");
 }
 
-/// They are looked for each minute, and whenever the broker was away.
+/// The consumer checks for partitions every minute and after each reconnect.
 #[test]
 fn a_consumer_finds_partitions_that_are_added() {
     let folder = tempfile::tempdir().unwrap();
@@ -234,5 +234,5 @@ fn why_explains_undelivered_messages() {
     assert_eq!(code, Some(1));
     assert!(error.contains("Subscription other not found"), "{error}");
     let (_, error) = failure(why(&["s", "x"]));
-    assert!(error.contains("'x' is no message id"), "{error}");
+    assert!(error.contains("'x' is not a message id"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Starting, being refused, ending.
+//! Startup, startup errors and shutdown.
 
 use crate::support::{Broker, failure, run, send_signal, standalone, wait_for_exit};
 use bytes::BytesMut;
@@ -25,7 +25,7 @@ fn locked_directory_error_names_the_owner() {
         "{output}"
     );
     first.kill();
-    // What a killed process held is free at once.
+    // A killed process releases the lock immediately.
     Broker::start(folder.path(), &[]);
 }
 
@@ -60,13 +60,13 @@ fn sigterm_and_sigint_shut_down_gracefully() {
     }
 }
 
-/// A start may take a while, and containers are killed when they do not listen.
+/// Startup can be slow, and a container that ignores signals is killed.
 #[test]
 fn a_start_that_hangs_can_be_ended() {
     for signal in ["TERM", "INT"] {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("log")).unwrap();
-        // Opening a pipe to read from it waits for somebody who writes.
+        // Opening a FIFO for reading blocks until there is a writer.
         let manifest = folder.path().join("log/MANIFEST");
         let created = Command::new("mkfifo").arg(manifest).status().unwrap();
         assert!(created.success());
@@ -111,9 +111,9 @@ fn ignored_settings_are_logged_at_startup() {
         .unwrap();
     child.wait().unwrap();
     for part in [
-        "not acting in this version: webSocketServiceEnabled (--set)",
+        "not supported in this version: webSocketServiceEnabled (--set)",
         "did you mean brokerServicePort?",
-        "journalSyncData=false (--set) is not followed",
+        "journalSyncData=false (--set) is ignored",
     ] {
         assert_eq!(output.matches(part).count(), 1, "{part}: {output}");
     }
@@ -176,7 +176,7 @@ fn invalid_data_directory_is_reported() {
     assert!(output.contains("is a file; choose a directory"), "{output}");
     let output = rejected(folder.path());
     assert!(
-        output.contains("holds file and nothing of a broker"),
+        output.contains("contains file but no broker data"),
         "{output}"
     );
     let mut command = standalone(
@@ -195,7 +195,7 @@ fn immediate_second_sigterm_is_ignored() {
     let pid = broker.pid().to_string();
     let sent = Command::new("kill").args(["-TERM", &pid]).status();
     assert!(sent.unwrap().success());
-    // It may be gone already.
+    // The broker may have exited already.
     let (code, output) = broker.signal_if_running("TERM");
     assert_eq!((code, output.as_str()), (Some(0), "hulse has stopped\n"));
 }
@@ -225,13 +225,13 @@ fn a_command_too_large_ends_its_connection_and_no_other() {
     peer.write_all(&bytes).unwrap();
     let mut connected = [0; 4];
     peer.read_exact(&mut connected).unwrap();
-    // Within the limit for frames, but all of it command: an ACK of a million empty ids.
+    // Within the frame limit, but the command fills the frame, like an ACK of a million empty ids.
     let mut lengths = Vec::new();
     lengths.extend_from_slice(&2_000_004u32.to_be_bytes());
     lengths.extend_from_slice(&2_000_000u32.to_be_bytes());
     peer.write_all(&lengths).unwrap();
     let mut rest = Vec::new();
-    // It is closed without waiting for the rest; the answer to CONNECT is all that was said.
+    // The broker closes without waiting for the rest, having sent only CONNECTED.
     peer.read_to_end(&mut rest).unwrap();
     assert_eq!(rest.len(), u32::from_be_bytes(connected) as usize);
     broker.produce("t", &["one"]);
@@ -242,7 +242,7 @@ fn a_command_too_large_ends_its_connection_and_no_other() {
 fn open_file_limit_is_raised() {
     let folder = tempfile::tempdir().unwrap();
     let plain = standalone(folder.path(), &[]);
-    // As a shell starts it.
+    // Start with a low soft limit, as a shell would.
     let mut child = Command::new("sh")
         .args(["-c", "ulimit -S -n 200 && exec \"$@\"", "sh"])
         .arg(plain.get_program())
@@ -267,7 +267,7 @@ fn open_file_limit_is_raised() {
     assert_ne!(numbers[0], "200");
 }
 
-/// A log on a disk that is full.
+/// Simulates a log file on a full disk.
 #[test]
 fn it_serves_though_its_log_cannot_be_written() {
     let folder = tempfile::tempdir().unwrap();
@@ -286,7 +286,7 @@ fn it_serves_though_its_log_cannot_be_written() {
     assert!(output.starts_with("hulse is ready"), "{output}");
 }
 
-/// Numbers of ledgers begin again where the copy was made, and nobody there knows what came later.
+/// Restored metadata has an old ledger id counter and does not reference later ledgers.
 #[test]
 fn stale_metadata_deletes_no_messages_on_first_start() {
     let folder = tempfile::tempdir().unwrap();
@@ -311,7 +311,7 @@ fn stale_metadata_deletes_no_messages_on_first_start() {
     let mut log = String::new();
     output.read_to_string(&mut log).unwrap();
     assert!(
-        log.contains("the metadata is older than the messages"),
+        log.contains("metadata is older than the ledger data"),
         "{log}"
     );
 

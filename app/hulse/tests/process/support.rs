@@ -1,4 +1,4 @@
-//! A real `hulse standalone` on free ports, and the commands that visit it.
+//! Test helpers that run `hulse standalone` on free ports and CLI commands against it.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, ChildStderr, ChildStdout, Command, Output, Stdio};
 use std::time::Duration;
 
-/// Longer than anything here takes; only a test that fails waits so long.
+/// A generous timeout that only a failing test reaches.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running broker, killed when dropped.
@@ -48,12 +48,12 @@ pub fn standalone(data: &Path, sets: &[&str]) -> Command {
 }
 
 impl Broker {
-    /// Starts one and waits for its line.
+    /// Starts a broker and waits for its ready line.
     pub fn start(data: &Path, sets: &[&str]) -> Broker {
         Broker::spawn(standalone(data, sets).stderr(Stdio::null()))
     }
 
-    /// The same, with a command that says where its log goes.
+    /// Like `start`, with a prepared command, for example to capture stderr.
     pub fn spawn(command: &mut Command) -> Broker {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap());
@@ -63,7 +63,7 @@ impl Broker {
             let word = line
                 .split_whitespace()
                 .find_map(|word| word.strip_prefix(scheme));
-            word.unwrap_or_else(|| panic!("not the line of a broker that is ready: {line:?}"))
+            word.unwrap_or_else(|| panic!("expected the ready line, got {line:?}"))
                 .to_owned()
         };
         let (binary, web) = (word("pulsar://"), word("http://"));
@@ -81,7 +81,7 @@ impl Broker {
         self.child.id()
     }
 
-    /// What it says on stderr, if that is a pipe.
+    /// Takes the broker's stderr, which must be piped.
     pub fn stderr(&mut self) -> ChildStderr {
         self.child.stderr.take().unwrap()
     }
@@ -92,13 +92,13 @@ impl Broker {
         self.child.wait().unwrap();
     }
 
-    /// Sends a signal, waits for the end; returns the exit code and what it said last on stdout.
+    /// Sends a signal and waits for exit. Returns the exit code and the remaining stdout.
     pub fn signal(self, name: &str) -> (Option<i32>, String) {
         send_signal(name, self.pid());
         self.wait()
     }
 
-    /// Like `signal`, of a process that may have ended by itself.
+    /// Like `signal`, for a process that may already have exited.
     pub fn signal_if_running(self, name: &str) -> (Option<i32>, String) {
         let _ = Command::new("kill")
             .args([format!("-{name}"), self.pid().to_string()])
@@ -130,7 +130,7 @@ impl Broker {
         ])
     }
 
-    /// Consumes so many messages; returns their lines.
+    /// Consumes `count` messages and returns the printed lines.
     pub fn consume(&self, topic: &str, count: usize, more: &[&str]) -> Vec<String> {
         let count = count.to_string();
         let mut command = hulse(&[
@@ -142,7 +142,7 @@ impl Broker {
             .collect()
     }
 
-    /// Status and body of a page.
+    /// Sends a GET request and returns the status and body.
     pub fn get(&self, path: &str) -> (u16, String) {
         let mut socket = TcpStream::connect(&self.web).unwrap();
         write!(
@@ -160,7 +160,7 @@ impl Broker {
         )
     }
 
-    /// The value of a metric whose line begins so.
+    /// The value of the first metric line that starts with `prefix`.
     pub fn metric(&self, prefix: &str) -> Option<f64> {
         let metrics = self.get("/metrics").1;
         let line = metrics.lines().find(|line| line.starts_with(prefix))?;
@@ -187,39 +187,39 @@ pub fn send_signal(name: &str, pid: u32) {
     );
 }
 
-/// Runs a command to its end; one that does not end is a failure.
+/// Runs a command to completion. Panics on timeout.
 pub fn run(command: &mut Command) -> Output {
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     wait_for_exit(command.spawn().unwrap())
 }
 
-/// Waits for the end of a process; one that does not end is a failure.
+/// Waits for a process to exit. Panics on timeout.
 pub fn wait_for_exit(child: Child) -> Output {
     wait_with_timeout(TIMEOUT, child)
 }
 
-/// The same, for a process that would end by itself after a while.
+/// Like `wait_for_exit`, with a custom timeout.
 pub fn wait_with_timeout(timeout: Duration, child: Child) -> Output {
     let pid = child.id().to_string();
     let (sender, receiver) = std::sync::mpsc::channel();
-    // What it says is read while it runs: pipes are short.
+    // Read the output while the process runs, so that it does not block on a full pipe.
     std::thread::spawn(move || sender.send(child.wait_with_output()));
     match receiver.recv_timeout(timeout) {
         Ok(output) => output.unwrap(),
         Err(_) => {
             let _ = Command::new("kill").args(["-KILL", &pid]).status();
-            panic!("it did not end; it said {:?}", receiver.recv());
+            panic!("the process did not exit; output: {:?}", receiver.recv());
         }
     }
 }
 
-/// What a command said that worked.
+/// Asserts success and returns stdout.
 pub fn text(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Exit code and stderr of a command that did not work.
+/// Asserts failure and returns the exit code and stderr.
 pub fn failure(output: Output) -> (Option<i32>, String) {
     assert!(!output.status.success(), "{output:?}");
     (

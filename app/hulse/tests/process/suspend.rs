@@ -1,4 +1,4 @@
-//! A process that is stopped for a while, as a laptop that sleeps or a machine that is moved.
+//! A suspended broker process, as after laptop sleep or VM migration.
 
 use crate::peer::Peer;
 use crate::support::{Broker, hulse, text};
@@ -25,7 +25,7 @@ fn suspended_broker_resumes() {
     let connected = consumer(&["asleep", "-s", "connected", "-n", "2"]);
     broker.produce("asleep", &["before"]);
     signal(&broker, "-STOP");
-    // What it asks lies in the socket until the process goes on.
+    // The requests wait in the socket buffer until the broker resumes.
     let waiting = consumer(&["asleep", "-s", "s", "-n", "1"]);
     signal(&broker, "-CONT");
     assert_eq!(text(waiting.wait_with_output().unwrap()), "before\n");
@@ -35,7 +35,7 @@ fn suspended_broker_resumes() {
     assert_eq!(
         text(output),
         "before\nafter\n",
-        "who was connected all the time"
+        "the consumer that stayed connected"
     );
 }
 
@@ -45,7 +45,7 @@ fn suspension_does_not_time_out_clients() {
     let broker = Broker::start(folder.path(), &["keepAliveIntervalSeconds=2"]);
     let mut peer = Peer::connected(&broker);
     signal(&broker, "-STOP");
-    // Not waiting for anything: this is the sleep, longer than a PING and its PONG may take.
+    // This sleep is the suspension itself. It exceeds the keepalive timeout.
     std::thread::sleep(Duration::from_secs(5));
     signal(&broker, "-CONT");
     for _ in 0..2 {

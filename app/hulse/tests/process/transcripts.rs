@@ -1,5 +1,5 @@
-//! Conversations in the binary protocol, had with Hulse as with Apache Pulsar: `conversations/oracle` keeps what a real
-//! Pulsar 4.0.8 answered. Where Hulse answers otherwise, `docs/differences.md` says why.
+//! Replays the protocol transcripts in `conversations/oracle`, recorded from Apache Pulsar 4.0.8.
+//! Responses must match, except for the differences listed in `docs/differences.md`.
 
 use crate::support::Broker;
 use hulse_admin_compare::differences::Difference;

@@ -1,4 +1,4 @@
-//! A client, its session, and one topic, joined by queues: no socket, no clock.
+//! A client, a broker session and one topic, connected by queues without sockets or a clock.
 
 mod topic;
 
@@ -178,7 +178,7 @@ impl Fixture {
     }
 }
 
-/// Through bytes, as on a real connection.
+/// Encodes and decodes a frame, as a real connection would.
 fn round_trip(command: &BaseCommand, payload: Option<&[u8]>) -> hulse_pulsar_wire::frame::Frame {
     let mut bytes = bytes::BytesMut::new();
     match payload {

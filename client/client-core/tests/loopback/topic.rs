@@ -1,4 +1,4 @@
-//! The least a topic can be: a list of entries and one Shared subscription.
+//! A minimal topic: a list of entries and one Shared subscription.
 
 use bytes::Bytes;
 use hulse_events::{
@@ -12,17 +12,17 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub struct Topic {
     pub entries: Vec<Bytes>,
-    /// What is not acked, by entry.
+    /// Unacked batch indexes, by entry.
     remaining: BTreeMap<usize, AckSet>,
     consumer: Option<Consumer>,
     producers: Vec<u64>,
     pub holds_receipts: bool,
     pub fails_writes: bool,
     pub reject_with: Option<BrokerError>,
-    /// Of PRODUCER, as they came.
+    /// Epochs of the PRODUCER commands, in arrival order.
     pub epochs: Vec<u64>,
     pub names: Vec<String>,
-    /// Sums over all FLOWs and deliveries.
+    /// Permit totals over all FLOWs and deliveries.
     pub granted: i64,
     pub used: i64,
 }
@@ -52,7 +52,7 @@ impl Topic {
             | TopicCommand::PublishesDropped { .. }
             | TopicCommand::DeleteTopic { .. }
             | TopicCommand::Admin { .. }) => {
-                panic!("this client never asks for it: {other:?}")
+                panic!("unexpected command from this client: {other:?}")
             }
             TopicCommand::AddProducer(add) => {
                 let (request_id, producer_id) = (add.request_id, add.producer_id);
@@ -177,7 +177,7 @@ impl Topic {
                 self.producers.clear();
                 return vec![];
             }
-            // This client asks none of these.
+            // This client never sends these.
             TopicCommand::Unsubscribe { .. }
             | TopicCommand::Seek { .. }
             | TopicCommand::GetLastMessageId { .. }

@@ -1,4 +1,4 @@
-//! A client whose broker is played by hand.
+//! A fixture in which the test plays the broker.
 
 use bytes::Bytes;
 use hulse_client_core::{
@@ -13,7 +13,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::*;
 use std::time::Duration;
 
-/// A client, and what it said last.
+/// A client and its recorded effects.
 pub struct Fixture {
     pub client: Client,
     pub now: Now,
@@ -35,7 +35,7 @@ impl Fixture {
         }
     }
 
-    /// With a producer 1 and a consumer 1 of type Failover and a queue of 4.
+    /// Creates a client with producer 1 and Failover consumer 1 (queue size 4) open.
     pub fn open() -> Fixture {
         let mut fixture = Fixture::with_settings(ClientSettings::default());
         fixture.handle(ClientInput::Connected);
@@ -93,7 +93,7 @@ impl Fixture {
         self.handle(ClientInput::Timeout);
     }
 
-    /// Answers PARTITIONED_METADATA and LOOKUP.
+    /// Responds to PARTITIONED_METADATA and LOOKUP.
     pub fn complete_lookup(&mut self, partitions: u32) {
         self.respond_partitions(partitions);
         if partitions == 0 {
@@ -127,7 +127,7 @@ impl Fixture {
             Cmd::Subscribe(request) => request.request_id(),
             Cmd::CloseProducer(request) => request.request_id(),
             Cmd::CloseConsumer(request) => request.request_id(),
-            other => panic!("{other:?} is no request"),
+            other => panic!("{other:?} is not a request"),
         }
     }
 

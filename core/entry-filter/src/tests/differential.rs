@@ -1,4 +1,4 @@
-//! What comes out is what the standard's interpreter says, for expressions that nobody thought of.
+//! Compares results with the CEL interpreter on randomly generated expressions.
 
 use super::{eval, message};
 use crate::Filter;
@@ -6,7 +6,7 @@ use cel::{Context, Program, Value};
 use proptest::prelude::*;
 use std::collections::HashMap;
 
-/// Texts that tend to meet each other, and to be numbers.
+/// Strings chosen to often match each other or parse as numbers.
 const TEXTS: [&str; 7] = ["", "a", "ab", "ba", "é", "1", "-12"];
 
 fn text() -> impl Strategy<Value = String> {
@@ -76,7 +76,6 @@ proptest! {
         prop_assert_eq!(eval(&question, &entry), expected, "{}", question);
     }
 
-    /// Whatever somebody writes, he gets an answer.
     #[test]
     fn arbitrary_text_does_not_panic(parts in prop::collection::vec(prop::sample::select(vec![
         "key", "properties", ".", "a", "'", "\"", "(", ")", "[", "]", "{", "}", "==", "!", "-", "1", "0x", "1e999", "u",

@@ -1,8 +1,9 @@
-//! A cursor that nobody wants any more, and what it leaves behind.
+//! Deletes a cursor and its ledgers.
 //!
-//! One that never had a ledger of its own is its node: that is removed, and it is gone. For any other the node first says
-//! that the cursor is gone and which ledgers are left of it, and with that the asker has its answer. Then the ledgers go, and
-//! the node last: a process that dies in between leaves the rest to the next opening of the log.
+//! A cursor that never had a ledger is deleted by removing its node. Otherwise the node first
+//! becomes a tombstone that lists the remaining ledgers, and the caller gets its reply. Then the
+//! ledgers are deleted, and the node last. After a crash, the next open of the log finishes the
+//! work.
 
 use super::{CursorWriter, Fenced, Step};
 use crate::context::{Context, TRIES_MAX};
@@ -12,7 +13,7 @@ use crate::storage::{StorageCall, StorageError, StorageReply};
 use hulse_events::log::OpId;
 
 impl CursorWriter {
-    /// What an earlier process left of a cursor that was removed.
+    /// A deleted cursor whose tombstone an earlier process left.
     pub(crate) fn removed(mut self, version: i64, ledgers: Vec<i64>) -> CursorWriter {
         self.version = Some(version);
         self.stale_ledgers = ledgers;
@@ -20,7 +21,7 @@ impl CursorWriter {
         self
     }
 
-    /// Goes on with the removal that [`CursorWriter::removed`] found half done.
+    /// Resumes the interrupted deletion of a [`CursorWriter::removed`] cursor.
     pub(crate) fn resume_deletion(&mut self, ctx: &mut Context) {
         if self.is_removed && matches!(self.step, Step::Idle) {
             self.delete_next_ledger(ctx, 0);
@@ -40,7 +41,7 @@ impl CursorWriter {
         self.step = Step::WritingTombstone { write, op_id };
     }
 
-    /// All that there may be.
+    /// All ledgers of this cursor that may exist.
     fn own_ledgers(&self) -> Vec<i64> {
         let open = self.open.as_ref().map(|open| open.ledger);
         let open = open.filter(|open| Some(*open) != self.stored_ledger);
@@ -79,7 +80,7 @@ impl CursorWriter {
         Ok(())
     }
 
-    /// The node says that the cursor is gone: its ledgers go, one after the other, then the node.
+    /// Deletes the tombstone's ledgers one at a time, then the node.
     fn delete_next_ledger(&mut self, ctx: &mut Context, tries: u32) {
         match self.stale_ledgers.last() {
             Some(ledger) => {
@@ -107,7 +108,8 @@ impl CursorWriter {
                 self.stale_ledgers.pop();
                 self.delete_next_ledger(ctx, 0);
             }
-            // The node goes on naming them, for the next opening of the log or a cursor of this name.
+            // The tombstone keeps listing the ledgers, for the next open or the next cursor with
+            // this name.
             _ if tries + 1 >= TRIES_MAX => {
                 let left = self.stale_ledgers.iter();
                 left.for_each(|ledger| ctx.delete_in_background(*ledger, 0));
@@ -116,7 +118,7 @@ impl CursorWriter {
         }
     }
 
-    /// `ticket`: who hears of it, if it is not known yet that the cursor is gone.
+    /// `op_id` is the operation to reply to, unless the deletion was already confirmed.
     fn start_node_deletion(&mut self, ctx: &mut Context, op_id: Option<OpId>, tries: u32) {
         let path = self.path.clone();
         let pending_call = ctx.call(&self.caller, |call_id| StorageCall::GetNode {
@@ -130,8 +132,8 @@ impl CursorWriter {
         };
     }
 
-    /// Removing a node is: read; absent, so done; there as we left it, so delete at that version; and when
-    /// the answer to that is unclear, read again.
+    /// Reads the node and, if it is as we left it, deletes it at that version. An absent node ends
+    /// the deletion; an unknown outcome causes another read.
     pub(super) fn handle_node_deletion_reply(
         &mut self,
         ctx: &mut Context,
@@ -186,7 +188,7 @@ impl CursorWriter {
                     self.start_node_deletion(ctx, op_id, tries + 1);
                     return Ok(());
                 }
-                // Perhaps there is no node any more that names the ledger, so nothing in it would count.
+                // The node may be gone, so further records in the ledger might never be found.
                 self.unconfirmed_writes.push(None);
                 self.abandon_ledger();
                 if let Some(op_id) = op_id {

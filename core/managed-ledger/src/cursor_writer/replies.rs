@@ -1,4 +1,4 @@
-//! What storage answered a keeper.
+//! Handles storage replies for a cursor writer.
 
 use super::{CursorWriter, Fenced, Records, Step};
 use crate::context::{Context, TRIES_MAX};
@@ -193,7 +193,7 @@ impl CursorWriter {
                     self.fail(ctx, op_id, &error);
                 }
             },
-            // An answer of a ledger that was given up.
+            // A reply for an abandoned ledger.
             other => self.step = other,
         }
         Ok(())
@@ -217,7 +217,7 @@ impl CursorWriter {
         ctx.reply_cursor_saved(op_id, &self.name, Err(error.to_log_error(&self.path)));
     }
 
-    /// Only a snapshot helps now, and it begins a ledger of its own.
+    /// Requires the next record to be a snapshot, which starts a new ledger.
     pub(super) fn abandon_ledger(&mut self) {
         self.needs_snapshot = true;
         self.base_state = None;

@@ -14,7 +14,8 @@ use prost::Message;
 
 const MAGIC: [u8; 2] = [0x47, 0x78];
 
-/// The protobuf bytes within a stored value. Codec NONE is read; another one is an error that names it.
+/// Returns the protobuf bytes of a stored value. Any codec other than NONE is an error that names
+/// the codec.
 pub fn body(value: &Bytes) -> Result<Bytes, FormatError> {
     if !value.starts_with(&MAGIC) {
         return Ok(value.clone());
@@ -22,24 +23,22 @@ pub fn body(value: &Bytes) -> Result<Bytes, FormatError> {
     let unreadable =
         |reason: &str| FormatError::Unreadable("compression header", reason.to_owned());
     let mut rest = value.slice(MAGIC.len()..);
-    let header_bytes = rest
-        .try_get_u32()
-        .map_err(|_| unreadable("it is cut short"))? as usize;
+    let header_bytes = rest.try_get_u32().map_err(|_| unreadable("truncated"))? as usize;
     if header_bytes > rest.len() {
-        return Err(unreadable("it is longer than the value"));
+        return Err(unreadable("longer than the value"));
     }
     let header = ManagedLedgerInfoMetadata::decode(rest.split_to(header_bytes))
         .map_err(|error| unreadable(&error.to_string()))?;
     let number = header
         .compression_type
-        .ok_or_else(|| unreadable("it names no codec"))?;
+        .ok_or_else(|| unreadable("missing codec"))?;
     let size = header
         .uncompressed_size
-        .ok_or_else(|| unreadable("it gives no size"))?;
+        .ok_or_else(|| unreadable("missing size"))?;
     match CompressionType::try_from(number) {
         Ok(CompressionType::None) if usize::try_from(size) == Ok(rest.len()) => Ok(rest),
         Ok(CompressionType::None) => Err(unreadable(&format!(
-            "it says {size} bytes and {} follow",
+            "declares {size} bytes, but {} follow",
             rest.len()
         ))),
         Ok(codec) => Err(FormatError::Codec(codec.as_str_name().to_owned())),

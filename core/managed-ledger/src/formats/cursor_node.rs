@@ -1,8 +1,8 @@
-//! Where a cursor is kept: the value of `/managed-ledgers/<persistence name>/<url-encoded cursor>`,
-//! Pulsar's `ManagedCursorInfo`.
+//! A cursor's metadata node: Pulsar's `ManagedCursorInfo` at `/managed-ledgers/<persistence
+//! name>/<url-encoded cursor>`.
 //!
-//! While there is no cursor ledger (`cursorsLedgerId` is -1), the state lies in the node itself: ours
-//! in a field of our own, which holds a snapshot as the cursor room writes it.
+//! While there is no cursor ledger (`cursorsLedgerId` is -1), the node itself holds the state, in a
+//! Hulse-specific field with a snapshot in the cursor crate's format.
 
 use super::proto::ManagedCursorInfo;
 use super::{FormatError, compressed};
@@ -10,24 +10,24 @@ use bytes::Bytes;
 use hulse_model::WallTime;
 use prost::Message;
 
-/// What a cursor's node says.
+/// The contents of a cursor's node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CursorNode {
     /// The state is this snapshot.
     Inline(Bytes),
     /// The state is in a cursor ledger.
     InLedger {
-        /// Which.
+        /// The cursor ledger's id.
         ledger: i64,
-        /// The snapshot with which that ledger begins, if it is small: for the day on which the ledger cannot be read.
-        /// (Pulsar's node keeps the mark of that moment for the same purpose.)
+        /// The ledger's first snapshot, if small; used if the ledger becomes unreadable. Pulsar
+        /// keeps the mark-delete position in the node for the same purpose.
         fallback: Option<Bytes>,
-        /// Those whose place it took: they may be there yet.
+        /// Replaced cursor ledgers that may still exist.
         previous: Vec<i64>,
     },
-    /// The cursor was removed. The node goes when these ledgers of it are gone.
+    /// The tombstone of a deleted cursor. The node is deleted after its ledgers.
     Removed {
-        /// They may be there yet; at least one.
+        /// Ledgers that may still exist; never empty.
         ledgers: Vec<i64>,
     },
 }
@@ -51,18 +51,16 @@ impl CursorNode {
                 ledgers: info.hulse_before,
             }),
             (Some(-1), None) => Err(FormatError::Invalid(
-                "the cursor's state is there in a form that only Apache Pulsar reads".to_owned(),
+                "the cursor state is in a format that only Apache Pulsar reads".to_owned(),
             )),
             (Some(ledger), _) => Err(FormatError::Invalid(format!(
-                "{ledger} is no id of a cursor ledger"
+                "invalid cursor ledger id {ledger}"
             ))),
-            (None, _) => Err(FormatError::Invalid(
-                "no cursor ledger id is given".to_owned(),
-            )),
+            (None, _) => Err(FormatError::Invalid("missing cursor ledger id".to_owned())),
         }
     }
 
-    /// Writes it, with the time at which the cursor was last in use.
+    /// Encodes the node with the time at which the cursor was last active.
     #[must_use]
     pub fn encode(&self, last_active: WallTime) -> Bytes {
         let (ledger, snapshot, previous) = match self {

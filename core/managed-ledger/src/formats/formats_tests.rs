@@ -1,4 +1,4 @@
-//! Stored forms against bytes put together by hand.
+//! Checks the stored formats against hand-assembled bytes.
 
 use super::FormatError;
 use super::compressed::body;
@@ -7,7 +7,7 @@ use super::ledger_list::{LedgerList, ListedLedger};
 use bytes::Bytes;
 use hulse_model::{Position, WallTime};
 
-/// A protobuf field of length-delimited kind.
+/// A length-delimited protobuf field.
 fn nested(field: u8, inner: &[u8]) -> Vec<u8> {
     [&[field << 3 | 2, inner.len() as u8], inner].concat()
 }
@@ -142,7 +142,7 @@ fn cursor_node_variants_round_trip() {
     assert_eq!(CursorNode::decode(&bytes.into()), Ok(removed));
     let of_pulsar = [&[8][..], &none, &[16, 3, 24, 4]].concat();
     let text = CursorNode::decode(&of_pulsar.into())
-        .expect_err("no snapshot of ours")
+        .expect_err("no Hulse snapshot")
         .to_string();
     assert!(text.contains("Pulsar"), "{text}");
 }

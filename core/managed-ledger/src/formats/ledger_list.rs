@@ -9,16 +9,16 @@ use bytes::Bytes;
 use hulse_model::Position;
 use prost::Message;
 
-/// The property of a ledger that says how many messages its entries hold. Pulsar keeps what it does not know.
+/// The ledger property that holds the message count. Pulsar preserves unknown properties.
 const MESSAGES: &str = "hulse.messages";
 
-/// The same with the latest time that one of them names, milliseconds since 1970.
+/// The ledger property that holds the latest delivery time, in Unix milliseconds.
 const DELAYED_UNTIL: &str = "hulse.delayed-until";
 
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ListedLedger {
-    /// Its id.
+    /// The ledger id.
     pub ledger: i64,
     /// Number of entries; 0 while it is open.
     pub entries: i64,
@@ -26,18 +26,19 @@ pub struct ListedLedger {
     pub size: i64,
     /// When it was sealed, milliseconds since 1970; 0 while it is open.
     pub closed_at_ms: i64,
-    /// Sum of the messages of its entries, a property of ours; `None`: nobody was there to count when it ended.
+    /// Total messages in the ledger (a Hulse property); `None` if its writer did not seal it.
     pub messages: Option<u64>,
-    /// The latest time that one of its entries names, also a property of ours; `None`: none does, or nobody was there.
+    /// The latest delivery time of any entry (a Hulse property); `None` if no entry is delayed or
+    /// the writer did not seal the ledger.
     pub delayed_until_ms: Option<u64>,
-    /// What the stored form says beside that (offload context, properties), kept as it was.
+    /// The other stored fields (offload context, properties), preserved unchanged.
     rest: LedgerInfo,
 }
 
-/// The list with what else its node holds.
+/// The ledger list and the other contents of its node.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LedgerList {
-    /// In order; ids grow.
+    /// The ledgers, by ascending id.
     pub ledgers: Vec<ListedLedger>,
     /// Set when the topic was terminated: its last position.
     pub terminated: Option<Position>,
@@ -46,7 +47,7 @@ pub struct LedgerList {
 }
 
 impl ListedLedger {
-    /// A ledger that was just made.
+    /// A newly created ledger.
     #[must_use]
     pub fn open(ledger: i64) -> ListedLedger {
         ListedLedger {
@@ -60,7 +61,7 @@ impl ListedLedger {
         }
     }
 
-    /// The number of its last entry, -1 if it has none.
+    /// The last entry id, or -1 if the ledger is empty.
     #[must_use]
     pub fn last_entry(&self) -> i64 {
         self.entries - 1
@@ -81,7 +82,7 @@ impl LedgerList {
                 .is_some_and(|before| before.ledger >= ledger.ledger)
             {
                 return invalid(format!(
-                    "ledger {} does not come in growing order",
+                    "ledger {} is not in ascending order",
                     ledger.ledger
                 ));
             }
@@ -100,14 +101,14 @@ impl LedgerList {
         })
     }
 
-    /// Whether it knows of any ledger, be it one that was to go.
+    /// Whether the list refers to any ledger, including those awaiting deletion.
     #[must_use]
     pub fn references_ledgers(&self) -> bool {
         let mut own = self.properties.iter().map(|(key, _)| key);
         !self.ledgers.is_empty() || own.any(|key| is_reserved(key))
     }
 
-    /// Writes it as Pulsar does, uncompressed.
+    /// Encodes the list as Pulsar does, uncompressed.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let info = ManagedLedgerInfo {
@@ -146,7 +147,7 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
     })
 }
 
-/// The value of a property of ours, which is none of the others any more.
+/// Removes a numeric property and returns its value.
 fn take_number(properties: &mut Vec<KeyValue>, name: &str) -> Option<u64> {
     let has_name = |pair: &KeyValue| pair.key.as_deref() == Some(name);
     let found = properties.iter().position(has_name)?;
@@ -177,7 +178,7 @@ fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
 fn read_position(info: NestedPositionInfo) -> Result<Position, FormatError> {
     match (info.ledger_id, info.entry_id) {
         (Some(ledger), Some(entry)) => Ok(Position::new(ledger, entry)),
-        _ => invalid("the position of termination is incomplete".to_owned()),
+        _ => invalid("the terminated position is incomplete".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What is stored in metadata nodes, in Pulsar's own bytes.
+//! The formats of metadata nodes, byte-compatible with Pulsar.
 
 pub mod compressed;
 pub mod cursor_node;
@@ -13,18 +13,18 @@ pub mod proto {
 #[cfg(test)]
 mod formats_tests;
 
-/// Why stored bytes could not be read. The text says what was wrong; the caller adds where.
+/// Why stored bytes could not be decoded. The caller adds the location to the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
-    /// Not the protobuf message it should be.
+    /// Not the expected protobuf message.
     #[error("not a readable {0}: {1}")]
     Unreadable(&'static str, String),
-    /// Compressed in a way that is not supported.
+    /// Compressed with an unsupported codec.
     #[error(
         "compressed with {0}, which is not supported here: write it with managedLedgerInfoCompressionType=NONE and managedCursorInfoCompressionType=NONE"
     )]
     Codec(String),
-    /// The message can be read but says something impossible.
+    /// The message decodes, but its contents are invalid.
     #[error("{0}")]
     Invalid(String),
 }

@@ -1,4 +1,4 @@
-//! The end of opening a log: what lies in its buckets. `crate::buckets` writes them.
+//! The last step of an open: recovers the buckets written by `crate::buckets`.
 
 use super::{Opening, OpeningStep};
 use crate::context::{Caller, Effect};
@@ -10,7 +10,7 @@ use hulse_model::Now;
 use std::collections::BTreeMap;
 
 impl ManagedLedger {
-    /// The cursors are there; then the last block of each bucket, which says what is in it.
+    /// Reads the last block of each bucket, which describes its contents.
     pub(super) fn recover_buckets(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let complete: Vec<(i64, u32)> = self.buckets.complete().collect();
         if complete.is_empty() {
@@ -42,7 +42,7 @@ impl ManagedLedger {
         }
     }
 
-    /// One that is damaged is given up: what it knew can be found out again.
+    /// Discards a damaged bucket: the index can be rebuilt from the entries.
     pub(super) fn on_bucket_read(
         &mut self,
         now: Now,
@@ -54,7 +54,8 @@ impl ManagedLedger {
             Ok(blocks) => blocks.into_iter().next(),
             Err(StorageError::NotFound(_) | StorageError::Corrupt(_)) => None,
             Err(_) if self.may_retry() => return self.recover_bucket(now, bucket, effects),
-            // The disk cannot read it, now or ever: the messages count, not what is known of them.
+            // An unreadable index, even a temporarily unreadable one, must not make the messages
+            // unavailable.
             Err(StorageError::Timeout(_) | StorageError::Io(_)) => None,
             Err(error) => {
                 return self.fail_to_open(error.to_log_error(self.topic.as_str()), effects);

@@ -1,4 +1,4 @@
-//! Every cursor of the log, as it was saved last.
+//! Recovers all cursors of a log during open.
 
 use super::OpeningStep;
 use crate::context::{Caller, Context, Effect};
@@ -49,7 +49,7 @@ impl ManagedLedger {
             let path = format!("{}/{leaf}", self.path);
             let Some(name) = url_decode(&leaf) else {
                 return self.fail_to_open(
-                    LogError::Damaged(format!("{path}: not the name of a cursor")),
+                    LogError::Damaged(format!("{path}: invalid cursor name")),
                     effects,
                 );
             };

@@ -1,4 +1,4 @@
-//! What became of the ledgers that the list names: the last writer's are sealed, those that were to go are deleted.
+//! Ledger recovery during open: seals the previous writer's ledgers and deletes dropped ones.
 
 use super::{Opening, OpeningStep};
 use crate::context::{Caller, Context, Effect};
@@ -10,7 +10,7 @@ use hulse_model::Now;
 use std::collections::BTreeMap;
 
 impl ManagedLedger {
-    /// Ledgers without a number of entries were left open. Others were to be deleted, and may be there yet.
+    /// Ledgers listed without an entry count were left open. Dropped ledgers may still exist.
     pub(super) fn recover_ledgers(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let open: Vec<i64> = self
             .list
@@ -54,7 +54,7 @@ impl ManagedLedger {
         effects: &mut Vec<Effect>,
     ) {
         match result {
-            // Certain: it holds nothing, or is not there at all.
+            // The ledger is definitely empty or missing.
             Ok((-1, _)) | Err(StorageError::NotFound(_)) => {
                 self.list.ledgers.retain(|listed| listed.ledger != ledger);
                 self.dropped.push(ledger);
@@ -100,7 +100,7 @@ impl ManagedLedger {
         self.claim_if_recovered(now, effects);
     }
 
-    /// Claims the log when nothing more is to be known of its ledgers.
+    /// Claims the log once all recoveries and deletes have finished.
     pub(super) fn claim_if_recovered(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let done = matches!(&self.phase, Phase::Opening(Opening { step: OpeningStep::Ledgers(pending), .. }) if pending.is_empty());
         if done {

@@ -1,4 +1,4 @@
-//! A bucket counts when it is whole, and leaves no ledger behind when it does not.
+//! A bucket is either stored completely or leaves no ledger behind.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -30,7 +30,7 @@ fn written(fixture: &mut Fixture) -> Option<BucketId> {
     })
 }
 
-/// Opens the log anew: its buckets. Then time passes, so that what has to go is gone.
+/// Reopens the log, lets cleanup finish and returns the recovered buckets.
 fn reopen(fixture: &mut Fixture) -> (OwnerId, Vec<BucketId>) {
     let next = fixture.open();
     fixture.settle();
@@ -58,17 +58,17 @@ fn a_bucket_write_is_atomic_across_crashes() {
         let new = written(&mut fixture);
         fixture.crash(owner);
         let (_, buckets) = reopen(&mut fixture);
-        assert_eq!(buckets.first(), Some(&old), "after {steps} answers");
+        assert_eq!(buckets.first(), Some(&old), "after {steps} replies");
         assert!(
             new.is_none_or(|new| buckets == [old, new]),
-            "after {steps} answers: {buckets:?}, {new:?} was confirmed"
+            "after {steps} replies: {buckets:?}, {new:?} was confirmed"
         );
         outcomes[buckets.len() - 1] += 1;
-        // Between the making of a ledger and its first mention in the list a crash leaves an empty one, as everywhere.
+        // As with any ledger, a crash between creating and listing it leaves an empty orphan.
         let full = fixture.storage.ledgers.iter();
         let full = full.filter(|(_, ledger)| !ledger.entries.is_empty());
         let full: Vec<_> = full.map(|(id, _)| *id).collect();
-        assert_eq!(full, buckets, "after {steps} answers");
+        assert_eq!(full, buckets, "after {steps} replies");
     }
     assert!(outcomes.iter().all(|count| *count > 0), "{outcomes:?}");
 }
@@ -97,7 +97,7 @@ fn closing_leaves_no_orphan_ledger() {
         let (_, buckets) = reopen(&mut fixture);
         let kept = 1 + buckets.len();
         let ledgers: Vec<_> = fixture.storage.ledgers.keys().collect();
-        assert_eq!(ledgers.len(), kept, "after {steps} answers: {ledgers:?}");
+        assert_eq!(ledgers.len(), kept, "after {steps} replies: {ledgers:?}");
     }
 }
 
@@ -136,7 +136,7 @@ fn storage_faults_are_reported_and_leak_nothing() {
     assert!(outcomes.iter().all(|count| *count > 20), "{outcomes:?}");
 }
 
-/// The messages are there; only what is known of their times is not.
+/// Only the index of delivery times is lost, not the messages.
 #[test]
 fn an_unreadable_bucket_does_not_prevent_open() {
     let (mut fixture, owner) = opened(1);

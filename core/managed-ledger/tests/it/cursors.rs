@@ -1,4 +1,4 @@
-//! How cursors are kept and restored, on a storage that does as it is told.
+//! Cursor persistence and recovery, on scripted storage.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -111,7 +111,7 @@ fn a_cursor_is_recovered_from_its_node_and_successive_ledgers() {
     assert_eq!(
         fixture.storage.ledgers.len(),
         1,
-        "a ledger that is left behind is deleted"
+        "a replaced ledger is deleted"
     );
     fixture.send(
         owner,
@@ -252,7 +252,7 @@ fn a_cursor_node_conflict_fences_the_log() {
     assert_eq!(restored(&mut fixture, second).1, "zero+1");
 }
 
-/// What is lost of the one cursor, after a crash, and its snapshot.
+/// Crashes and reopens the log. Returns the cursor's snapshot and why its ledger was lost.
 fn restored_from_fallback(
     fixture: &mut Fixture,
     owner: OwnerId,
@@ -294,7 +294,7 @@ fn an_unreadable_cursor_ledger_falls_back_to_the_node() {
             assert_eq!(found, fallback);
             let lost = lost.expect("something is lost");
             assert!(lost.contains(&format!("ledger {ledger}")), "{lost}");
-            // A delta to what is not there would be nonsense; a snapshot makes it whole, in a ledger of its own.
+            // A delta on a lost state is rejected; a snapshot starts a new ledger.
             save(&mut fixture, owner, 3, delta("3"));
             save(&mut fixture, owner, 4, snapshot("four"));
             save(&mut fixture, owner, 5, delta("5"));
@@ -364,7 +364,7 @@ fn a_snapshot_restores_a_cursor_after_a_failed_delete() {
     }
 }
 
-/// Nearly nothing is answered in time for a while, but some of it happens: nobody else has written here.
+/// Most calls time out for a while, but some of them are applied. There is no other writer.
 #[test]
 fn own_timed_out_writes_are_not_conflicts() {
     for seed in 0..300 {
@@ -399,7 +399,7 @@ fn own_timed_out_writes_are_not_conflicts() {
     }
 }
 
-/// Who was told that there is no such cursor can make it, whatever lies in its node by then.
+/// The retry succeeds whatever the failed attempts left in the node.
 #[test]
 fn a_failed_cursor_creation_can_be_retried() {
     for seed in 0..300 {

@@ -1,4 +1,4 @@
-//! A log is deleted for good, whatever storage does and whenever the process ends.
+//! Log deletion under storage faults and crashes.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -99,13 +99,14 @@ fn deletion_is_atomic_across_crashes() {
         let left = fixture.entries(next).len();
         assert!(
             left == entries || (left == 0 && fixture.storage.ledgers.is_empty()),
-            "after {steps} answers: {left} entries, {:?}",
+            "after {steps} replies: {left} entries, {:?}",
             fixture.storage.ledgers.keys()
         );
     }
 }
 
-/// A bad spot under the newest record of a cursor keeps the topic closed. Who gives it up gets its name and its space back.
+/// A bad sector under a cursor's newest record prevents opening the topic. Deleting it frees its
+/// name and space.
 #[test]
 fn an_unopenable_log_can_be_deleted() {
     let (mut fixture, owner) = filled(1);

@@ -1,4 +1,4 @@
-//! Ledgers that nobody needs go, whatever comes in between.
+//! Obsolete ledgers are deleted despite crashes and storage faults.
 
 use crate::support::OwnerId;
 use crate::support::fixture::Fixture;
@@ -55,7 +55,7 @@ fn trim(fixture: &mut Fixture, owner: OwnerId, up_to: Position) {
     );
 }
 
-/// Ledgers that are there and that the log does not know.
+/// Stored ledgers that the log does not refer to.
 fn orphans(fixture: &Fixture, owner: OwnerId) -> Vec<i64> {
     let details = fixture.owners[&owner].details();
     let of_cursors = details.cursor_ledgers.iter().map(|(_, ledger)| *ledger);
@@ -75,7 +75,7 @@ fn a_crash_during_trim_leaves_no_orphan() {
         }
         fixture.crash(owner);
         let owner = opened(&mut fixture);
-        assert_eq!(orphans(&fixture, owner), [], "after {steps} answers");
+        assert_eq!(orphans(&fixture, owner), [], "after {steps} replies");
     }
 }
 
@@ -98,7 +98,7 @@ fn a_failed_delete_is_retried_at_the_next_list_write() {
     assert_eq!(orphans(&fixture, owner), []);
 }
 
-/// Its deletion fails while a list without any ledger is being written.
+/// The delete fails while an empty ledger list is being written.
 #[test]
 fn a_failed_delete_does_not_move_the_first_position_back() {
     for seed in 0..200 {
@@ -195,9 +195,9 @@ fn a_replaced_cursor_ledger_is_deleted_after_a_crash() {
         fixture.crash(owner);
         let owner = opened(&mut fixture);
         let old = orphans(&fixture, owner).contains(&1);
-        assert!(!old, "after {steps} answers");
+        assert!(!old, "after {steps} replies");
     }
-    assert!(left > 0, "no crash came in between");
+    assert!(left > 0, "no crash hit the window before the delete");
 }
 
 #[test]
@@ -237,20 +237,24 @@ fn a_crash_during_unsubscribe_leaves_no_orphan() {
         fixture.crash(owner);
         let owner = opened(&mut fixture);
         let replies = fixture.take_replies();
-        assert!(replies.is_empty(), "nobody asked for anything: {replies:?}");
-        assert_eq!(orphans(&fixture, owner), [], "after {steps} answers");
+        assert!(replies.is_empty(), "unexpected replies: {replies:?}");
+        assert_eq!(orphans(&fixture, owner), [], "after {steps} replies");
         let exists = !fixture.owners[&owner].details().cursor_ledgers.is_empty();
         assert!(
             !(was_confirmed && exists),
-            "after {steps} answers it is back"
+            "after {steps} replies the deleted cursor reappeared"
         );
-        assert_eq!(exists, fixture.storage.nodes.len() == 3, "and its node");
+        assert_eq!(
+            exists,
+            fixture.storage.nodes.len() == 3,
+            "the node exists only with the cursor"
+        );
         if is_over {
             break;
         }
         steps += 1;
     }
-    assert!(between > 0, "no crash came in between");
+    assert!(between > 0, "no crash hit the window before the delete");
 }
 
 #[test]
@@ -310,7 +314,7 @@ fn cursor_cleanup_is_retried_at_the_next_list_write() {
     fixture.settle();
     assert_eq!(orphans(&fixture, owner), [1]);
     fixture.storage.undeletable = false;
-    // The first entry needs a ledger, which the list has to name.
+    // The first entry creates a ledger, which forces a list write.
     append(&mut fixture, owner, 4);
     fixture.settle();
     assert_eq!(orphans(&fixture, owner), []);

@@ -1,6 +1,5 @@
-//! A managed ledger under answers in any order, failures, calls that are said to be late and happened
-//! or did not, owners that die at any point and owners that fight; held against a list of what was
-//! confirmed.
+//! Randomized test with reordered replies, errors, timeouts, crashes and competing owners, checked
+//! against a model of the confirmed data.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -12,27 +11,28 @@ use hulse_model::Position;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What must be there.
+/// The data that must survive.
 #[derive(Default)]
 struct Model {
     next_op_id: u64,
     submitted: BTreeMap<u64, Bytes>,
-    /// Appends not answered, by owner, in order.
+    /// Appends awaiting a reply, by owner, in order.
     pending: BTreeMap<OwnerId, Vec<u64>>,
     confirmed: BTreeMap<Position, Bytes>,
-    /// The last confirmed entry when an owner came.
+    /// The last confirmed entry when each owner opened the log.
     confirmed_before: BTreeMap<OwnerId, Option<Position>>,
-    /// What was confirmed of the cursor when an owner came.
+    /// The confirmed cursor records when each owner opened the log.
     cursor_before: BTreeMap<OwnerId, Vec<String>>,
     trimmed: Option<Position>,
-    /// The records that make up the cursor as confirmed; all that were ever asked, with whether they are snapshots.
+    /// The cursor: whether it exists, its confirmed records, and all submitted records (`true` for
+    /// snapshots).
     cursor_exists: bool,
     cursor_confirmed: Vec<String>,
     cursor_submitted: BTreeMap<String, bool>,
     needs_snapshot: bool,
-    /// The highest value of the property that was confirmed; values grow.
+    /// The highest confirmed property value; values only increase.
     property_confirmed: Option<u64>,
-    /// The same when an owner came.
+    /// `property_confirmed` when each owner opened the log.
     property_before: BTreeMap<OwnerId, Option<u64>>,
     lost: u64,
 }
@@ -211,7 +211,7 @@ impl Scenario {
         }
     }
 
-    /// Another owner comes while the first one thinks it is fine.
+    /// Opens the log with a second owner while the first is still running.
     fn take_over(&mut self) {
         self.owner = Some(self.open());
         self.usable = false;
@@ -255,7 +255,12 @@ impl Scenario {
                 }
                 LogReply::Stored { op_id, position } => {
                     self.on_append_reply(owner, op_id);
-                    let body = self.model.submitted.get(&op_id).expect("was given").clone();
+                    let body = self
+                        .model
+                        .submitted
+                        .get(&op_id)
+                        .expect("was submitted")
+                        .clone();
                     let last = self.model.confirmed.last_key_value().map(|(last, _)| *last);
                     assert!(Some(position) > last, "{position} comes after {last:?}");
                     self.model.confirmed.insert(position, body);
@@ -299,7 +304,7 @@ impl Scenario {
         assert_eq!(
             pending.first(),
             Some(&op_id),
-            "answers come in the order of the appends"
+            "replies arrive in append order"
         );
         pending.remove(0);
     }
@@ -323,7 +328,7 @@ impl Scenario {
         if let Some(pending) = self.model.pending.remove(&owner) {
             assert!(
                 pending.is_empty(),
-                "every append is answered before the log is gone: {pending:?}"
+                "every append gets a reply before the log closes: {pending:?}"
             );
         }
         self.fixture.owners.remove(&owner);
@@ -344,7 +349,8 @@ impl Scenario {
         owner
     }
 
-    /// (What another owner confirmed meanwhile may be missing: then this one has lost already.)
+    /// Entries that another owner confirmed meanwhile may be missing: this owner is then already
+    /// fenced.
     fn check_entry_ranges(&self, owner: OwnerId, entry_ranges: &[(i64, i64)]) {
         let before = self.model.confirmed_before[&owner];
         for position in self.retained().filter(|position| Some(*position) <= before) {
@@ -366,10 +372,10 @@ impl Scenario {
             .filter(move |position| Some(*position) > trimmed)
     }
 
-    /// The cursor as found holds every confirmed record since the newest snapshot among confirmed
-    /// ones, or begins with a later snapshot; and it holds nothing that was never asked. (What another
-    /// owner confirmed since this one came may be missing: then the node has changed since it was read,
-    /// and this one loses the cursor at its first write.)
+    /// The recovered cursor holds every confirmed record since the newest confirmed snapshot, or
+    /// starts with a later snapshot, and holds only submitted records. Records that another owner
+    /// confirmed meanwhile may be missing: the node has then changed, and this owner is fenced at
+    /// its first write.
     fn check_cursor(&mut self, owner: OwnerId, found: Option<Vec<String>>) {
         let before = self.model.cursor_before[&owner].clone();
         let Some(found) = found else {
@@ -401,7 +407,7 @@ impl Scenario {
             } else {
                 let submitted = self.model.cursor_submitted.get(record);
                 let is_snapshot =
-                    submitted.unwrap_or_else(|| panic!("{record} was never asked: {found:?}"));
+                    submitted.unwrap_or_else(|| panic!("{record} was never submitted: {found:?}"));
                 if *is_snapshot && found.first() == Some(record) {
                     left = &[];
                 }
@@ -410,7 +416,7 @@ impl Scenario {
         left
     }
 
-    /// Holds at every moment, whoever died where.
+    /// Checks the invariants that hold after every step and every crash.
     fn check_stored(&self) {
         let Some(list) = self.fixture.stored_list() else {
             return;
@@ -432,14 +438,15 @@ impl Scenario {
                 listed.unwrap_or_else(|| panic!("ledger of {position} is not listed: {list:?}"));
             assert!(
                 listed.entries == 0 || position.entry < listed.entries,
-                "{position} is behind the end"
+                "{position} is past the end"
             );
             let ledger = &self.fixture.storage.ledgers[&position.ledger];
             assert_eq!(&ledger.entries[position.entry as usize], body);
         }
     }
 
-    /// Storage gets well; whoever has the log then can use it and finds everything.
+    /// Stops injecting faults, then checks that the owner can append and read all confirmed
+    /// entries.
     fn finish(&mut self) {
         self.fixture.storage.faults = Faults::default();
         for _ in 0..200 {
@@ -454,8 +461,8 @@ impl Scenario {
             self.fixture.advance_time(2_000);
             self.handle_replies();
         }
-        let owner = self.owner.expect("somebody has the log");
-        assert!(self.usable, "the log opens when storage is well");
+        let owner = self.owner.expect("the log has an owner");
+        assert!(self.usable, "the log opens on healthy storage");
         let before = self.model.confirmed.len();
         for _ in 0..20 {
             self.append();
@@ -465,7 +472,7 @@ impl Scenario {
         if self.owner == Some(owner) {
             assert!(
                 self.model.confirmed.len() > before,
-                "the log stores when storage is well"
+                "appends succeed on healthy storage"
             );
             let entries: BTreeMap<Position, Bytes> =
                 self.fixture.entries(owner).into_iter().collect();
@@ -492,6 +499,6 @@ fn no_confirmed_data_is_lost_under_faults() {
     }
     assert!(
         lost > 500 && confirmed > 50_000,
-        "{lost} lost, {confirmed} confirmed: too calm to mean anything"
+        "{lost} lost, {confirmed} confirmed: too few for a meaningful test"
     );
 }

@@ -1,4 +1,4 @@
-//! A managed ledger on a made-up storage: its rules one by one, its cursors, and storms.
+//! Managed ledger tests on simulated storage.
 
 mod buckets;
 mod cursors;

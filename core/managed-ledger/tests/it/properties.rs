@@ -174,7 +174,7 @@ fn reserved_properties_are_rejected() {
     let owner = opened(&mut fixture);
     for (op_id, key) in [(1, "hulse.deleting"), (2, "hulse.buckets")] {
         set(&mut fixture, owner, op_id, key, "1:0");
-        let error = LogError::Io(format!("{key} is the log's own"));
+        let error = LogError::Io(format!("property {key} is reserved"));
         let result = Err(error);
         let reply = LogReply::PropertiesSet { op_id, result };
         assert_eq!(fixture.take_replies(), [(owner, reply)]);
@@ -183,7 +183,7 @@ fn reserved_properties_are_rejected() {
     assert_eq!(stored(&fixture), []);
 }
 
-/// The mark of a topic that has dead letters begins as the log's own do.
+/// The dead-letter property has the same prefix as the reserved ones.
 #[test]
 fn other_hulse_properties_are_returned_on_open() {
     let mut fixture = Fixture::new(1, Settings::default());

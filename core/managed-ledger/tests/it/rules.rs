@@ -1,4 +1,4 @@
-//! The rules of a managed ledger, one by one, on a storage that does as it is told.
+//! The rules of a managed ledger, one per test, on scripted storage.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -15,7 +15,7 @@ fn no_min_rollover_age() -> Settings {
     }
 }
 
-/// Each ledger takes so many entries.
+/// A fixture whose ledgers roll over after `entries` entries.
 fn with_ledgers_of(entries: i64) -> Fixture {
     let settings = Settings {
         ledger_entries_max: entries,
@@ -168,7 +168,7 @@ fn an_old_ledger_is_sealed_without_an_append() {
     fixture.settle();
     let wake = fixture.owners[&owner]
         .next_deadline()
-        .expect("wants to roll by age");
+        .expect("a rollover deadline");
     let minutes = wake.since(fixture.now().instant).as_secs_f64() / 60.0;
     assert!((240.0..=252.0).contains(&minutes), "{minutes}");
     fixture.advance_time(253 * 60 * 1000);
@@ -280,7 +280,7 @@ fn trimming_is_delayed_without_a_subscription() {
         assert_eq!(fixture.storage.deleted.is_empty(), no_subscription);
         fixture.advance_time(5 * 3_600_000);
         fixture.settle();
-        // At once, in any order.
+        // The deletes run concurrently, in any order.
         fixture.storage.deleted.sort_unstable();
         assert_eq!(fixture.storage.deleted, [1, 2]);
     }
@@ -465,7 +465,7 @@ fn a_log_that_stalled_can_be_closed() {
     let mut fixture = Fixture::new(1, no_min_rollover_age());
     let owner = opened(&mut fixture);
     append(&mut fixture, owner, 0..1);
-    assert!(fixture.step(), "the ledger is made");
+    assert!(fixture.step(), "the ledger is created");
     fixture.storage.faults = Faults {
         errors: 1000,
         timeouts: 0,
@@ -586,7 +586,7 @@ fn expect_damaged(path: &str, named: &str, value: Vec<u8>) {
 
 #[test]
 fn a_recovered_ledger_is_stamped_with_the_recovery_time() {
-    // What retention keeps for an hour would otherwise go at once.
+    // Otherwise time-based retention would delete the ledger immediately.
     let mut fixture = Fixture::new(1, no_min_rollover_age());
     let first = opened(&mut fixture);
     append(&mut fixture, first, 0..3);

@@ -1,4 +1,4 @@
-//! The end of a log's growth, and trims that somebody waits for.
+//! Termination and `TrimNow`.
 
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
@@ -124,7 +124,7 @@ fn a_failed_termination_is_reported_and_can_be_retried() {
     );
 }
 
-/// Producers hear of it, and consumers have to.
+/// Producers see the termination, so consumers must be notified too.
 #[test]
 fn a_termination_stored_after_an_error_is_reported() {
     let (mut fixture, owner) = opened(Settings::default());

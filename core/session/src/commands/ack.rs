@@ -1,4 +1,4 @@
-//! ACK: messages are done. Answer: ACK_RESPONSE if the client put a request id, else none.
+//! ACK. Response: ACK_RESPONSE, only if the client sent a request id.
 
 use super::subscribe::ack_set;
 use crate::authorization::{Action, Resource};
@@ -10,8 +10,8 @@ use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandAck, CommandAckResponse, command_ack};
 
-/// `Expectation:` pulsar-flex asks for an ACK_RESPONSE to every ACK and waits ten seconds for it. Pulsar leaves it
-/// waiting where the consumer is unknown; here it is told.
+/// `Expectation:` pulsar-flex requests an ACK_RESPONSE for every ACK and waits ten seconds for it.
+/// Pulsar sends none for an unknown consumer; Hulse sends an error.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandAck) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id);
     let topic = match validate(session, &command) {
@@ -51,7 +51,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     );
 }
 
-/// The rules that do not need the topic. Returns its name.
+/// Runs the checks that need no topic state and returns the topic name.
 fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, BrokerError> {
     let Some(consumer) = session.consumers.ready(command.consumer_id()) else {
         let text = format!(
@@ -65,12 +65,12 @@ fn validate(session: &Session, command: &CommandAck) -> Result<TopicName, Broker
         Resource::Subscription(&consumer.topic, &consumer.subscription),
     )?;
     if command.txnid_least_bits.is_some() && command.txnid_most_bits.is_some() {
-        let text = "Transactions are not served by this broker yet";
+        let text = "Transactions are not supported by this broker yet";
         return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
     }
     if command.ack_type() == command_ack::AckType::Cumulative && command.message_id.len() != 1 {
         let text = format!(
-            "A cumulative ack names one message, this one names {}",
+            "A cumulative ack must have exactly one message id, got {}",
             command.message_id.len()
         );
         return Err(BrokerError::new(ErrorCode::NotAllowedError, text));

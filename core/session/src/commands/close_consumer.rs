@@ -1,4 +1,4 @@
-//! CLOSE_CONSUMER, from either side. Answer to the client's: SUCCESS, also for what is not there.
+//! CLOSE_CONSUMER in both directions. The client's gets SUCCESS, even for an unknown consumer.
 
 use crate::authorization::{Action, Resource};
 use crate::error_responses::{self, NO_REQUEST};
@@ -45,7 +45,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     }
 }
 
-/// Tells the client that its SUBSCRIBE came to nothing.
+/// Fails the pending SUBSCRIBE.
 fn cancel(session: &mut Session, ctx: &mut Context<'_>, op_id: u64, error: BrokerError) {
     if let Some(PendingRequest::Consumer { request_id, .. }) = session.take_pending(op_id) {
         session.send_error(ctx, request_id, error);
@@ -79,7 +79,7 @@ fn request_close(
     );
 }
 
-/// The topic let it go.
+/// The topic confirmed the close.
 pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
     let Some(PendingRequest::CloseConsumer {
         consumer_id,
@@ -105,7 +105,7 @@ pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64
     }
 }
 
-/// The topic threw it out. `assigned`: where the client finds it without looking it up.
+/// `assigned` is the address at which the client can reconnect without a lookup.
 pub(crate) fn on_closed_by_topic(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -121,14 +121,15 @@ pub(crate) fn on_closed_by_topic(
                 session.close(ctx, CloseReason::CloseUnsupported("a consumer"));
             }
         }
-        // Crossed the client's own CLOSE, whose answer is on its way; or meant an earlier one of that id.
+        // The event raced with the client's own CLOSE_CONSUMER, or refers to an earlier consumer
+        // with this id.
         Some(HandleState::Closing(_) | HandleState::Pending(_)) | None => {
             session.counters.events_dropped += 1
         }
     }
 }
 
-/// The broker goes down: the client is told when the topic has let its consumer go.
+/// Closes the consumer and notifies the client once the topic has removed it.
 pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
     match session.consumers.get(id).map(|consumer| consumer.state) {
         Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),

@@ -1,4 +1,4 @@
-//! CLOSE_PRODUCER, from either side. Answer to the client's: SUCCESS, also for what is not there.
+//! CLOSE_PRODUCER in both directions. The client's gets SUCCESS, even for an unknown producer.
 
 use crate::authorization::{Action, Resource};
 use crate::error_responses::{self, NO_REQUEST};
@@ -46,7 +46,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     }
 }
 
-/// Tells the client that its PRODUCER came to nothing, unless it was told already that it has to wait.
+/// Fails the pending PRODUCER, unless the client was already told that it is queued.
 fn cancel(session: &mut Session, ctx: &mut Context<'_>, op_id: u64, error: BrokerError) {
     if let Some(PendingRequest::Producer {
         request_id,
@@ -85,7 +85,7 @@ fn request_close(
     );
 }
 
-/// The topic let it go; all its SENDs are answered.
+/// The topic confirmed the close. All the producer's SENDs have completed.
 pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
     let Some(PendingRequest::CloseProducer {
         producer_id,
@@ -108,7 +108,7 @@ pub(crate) fn on_closed(session: &mut Session, ctx: &mut Context<'_>, op_id: u64
     }
 }
 
-/// The topic threw it out. `assigned`: where the client finds it without looking it up.
+/// `assigned` is the address at which the client can reconnect without a lookup.
 pub(crate) fn on_closed_by_topic(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -124,14 +124,15 @@ pub(crate) fn on_closed_by_topic(
                 session.close(ctx, CloseReason::CloseUnsupported("a producer"));
             }
         }
-        // Crossed the client's own CLOSE, whose answer is on its way; or meant an earlier one of that id.
+        // The event raced with the client's own CLOSE_PRODUCER, or refers to an earlier producer
+        // with this id.
         Some(HandleState::Closing(_) | HandleState::Pending(_)) | None => {
             session.counters.events_dropped += 1
         }
     }
 }
 
-/// The broker goes down: the client is told when its SENDs are answered.
+/// Closes the producer and notifies the client once its SENDs have completed.
 pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId) {
     match session.producers.get(id).map(|producer| producer.state) {
         Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),
@@ -143,9 +144,9 @@ pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: Prod
     }
 }
 
-/// A SEND was damaged on its way, and the client sends it again. What came behind it must not be stored before: the
-/// repetition would then be taken for one of an entry that is stored. So this producer takes nothing more, and begins anew with
-/// the first message that has no receipt.
+/// The client resends a SEND that was corrupted in transit. If later SENDs were stored first, the
+/// resend would be treated as a duplicate. So the producer is closed, and restarts from its first
+/// message without a receipt.
 pub(crate) fn on_checksum_error(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId) {
     if session.peer.supports_close_producer() {
         request_close(session, ctx, id, CloseNotification::Close);

@@ -1,4 +1,4 @@
-//! CONNECT: who the client is, and what both can do. Answer: CONNECTED, or ERROR(-1) and the end.
+//! CONNECT. Response: CONNECTED, or ERROR with request id -1 followed by a disconnect.
 
 use crate::authorization::{Action, Resource};
 use crate::error_responses;
@@ -8,8 +8,8 @@ use crate::session::{Context, Phase, Session};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
 
-/// Credentials are not looked at, as in Pulsar with authentication disabled. Nor is `proxy_to_broker_url`: a
-/// client that was told to keep to the address it used names us there.
+/// Credentials are ignored, as in Pulsar with authentication disabled. So is `proxy_to_broker_url`:
+/// after `proxy_through_service_url`, clients set it to this broker.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandConnect) {
     session
         .peer
@@ -32,7 +32,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
     session.send(ctx, Cmd::Connected(connected));
 }
 
-/// Only what is served: clients rely on a flag without asking again.
+/// Advertises only implemented features, because clients rely on the flags without checking
+/// further.
 fn supported_features(session: &Session) -> FeatureFlags {
     let watchers = session.settings.topic_watchers_enabled;
     FeatureFlags {

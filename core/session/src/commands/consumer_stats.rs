@@ -1,4 +1,4 @@
-//! CONSUMER_STATS: how does a consumer fare? Answer: CONSUMER_STATS_RESPONSE, errors inside.
+//! CONSUMER_STATS. Response: CONSUMER_STATS_RESPONSE, which also carries errors.
 
 use super::authorized_consumer;
 use crate::authorization::{Action, Resource};
@@ -24,7 +24,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
     session.send_to_topic(ctx, &topic, topic_command);
 }
 
-/// Pulsar closes the connection where the id is unknown, by mistake; what it meant to say is said here.
+/// Pulsar unintentionally closes the connection for an unknown id. Hulse sends the error that
+/// Pulsar intends.
 fn validate(session: &Session, consumer_id: u64) -> Result<TopicName, BrokerError> {
     if session.consumers.ready(consumer_id).is_none() {
         session.authorize(Action::ReadConsumerStats, Resource::Broker)?;
@@ -49,7 +50,7 @@ pub(crate) fn on_rejected(
     session.reject(ctx, response);
 }
 
-/// The error code is left out: clients take its presence for an error.
+/// Omits the error code, because clients treat its presence as a failure.
 pub(crate) fn on_stats(session: &mut Session, ctx: &mut Context<'_>, report: ConsumerReport) {
     let Some(PendingRequest::ConsumerStats { request_id }) =
         session.take_pending(report.request_id)
@@ -68,7 +69,7 @@ pub(crate) fn on_stats(session: &mut Session, ctx: &mut Context<'_>, report: Con
         msg_throughput_out: Some(report.bytes_out_rate),
         msg_rate_redeliver: Some(report.redelivered_rate),
         consumer_name: Some(report.name),
-        // On the wire the number is unsigned; Java reads a negative one back.
+        // The wire field is unsigned; Java decodes it back to a negative number.
         available_permits: Some(report.permits as u64),
         unacked_messages: Some(report.unacked_messages),
         blocked_consumer_on_unacked_msgs: Some(report.blocked_on_unacked),
@@ -83,7 +84,7 @@ pub(crate) fn on_stats(session: &mut Session, ctx: &mut Context<'_>, report: Con
     session.send(ctx, Cmd::ConsumerStatsResponse(response));
 }
 
-/// As Pulsar writes moments: `2024-02-29T23:59:59.5Z`, the fraction without zeros at its end.
+/// Formats a time as Pulsar does, without trailing zeros in the fraction: `2024-02-29T23:59:59.5Z`.
 fn format_utc(time: WallTime) -> String {
     let (seconds, millis) = (time.0 / 1000, time.0 % 1000);
     let (days, of_day) = (seconds / 86_400, seconds % 86_400);
@@ -96,8 +97,8 @@ fn format_utc(time: WallTime) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
-/// The Gregorian date so many days after 1970-01-01. Years are counted from March, so that leap days come last, in
-/// eras of 400 years, which all have the same number of days.
+/// The Gregorian date `days` after 1970-01-01. Years start in March so that leap days come last,
+/// and are grouped in 400-year eras of equal length.
 fn date(days: u64) -> (u64, u64, u64) {
     const ERA_DAYS: u64 = 146_097;
     // 0000-03-01 lies 719 468 days before 1970-01-01.

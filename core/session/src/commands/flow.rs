@@ -1,13 +1,13 @@
-//! FLOW: a consumer takes so many more messages. No answer.
+//! FLOW: grants permits to a consumer. No response.
 
 use crate::authorization::{Action, Resource};
 use crate::session::{Context, Session};
 use hulse_events::TopicCommand;
 use hulse_pulsar_wire::proto::CommandFlow;
 
-/// Passed over for unknown consumers, as in Pulsar (a consumer may have been closed meanwhile). So are 0, which Pulsar
-/// punishes by closing the connection with all that others have on it, and what a Java broker reads as negative:
-/// neither grants anything, so there is nothing to protect.
+/// Ignored for unknown consumers, as in Pulsar, since the consumer may just have been closed. Zero
+/// permits (on which Pulsar closes the whole connection) and values that Java reads as negative are
+/// also ignored: they grant nothing and are harmless.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandFlow) {
     let (consumer_id, permits) = (command.consumer_id(), command.message_permits());
     let Some(consumer) = session.consumers.ready(consumer_id) else {

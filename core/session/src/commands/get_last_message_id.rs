@@ -1,4 +1,5 @@
-//! GET_LAST_MESSAGE_ID: what is the last message that can be delivered? Answer: GET_LAST_MESSAGE_ID_RESPONSE, or ERROR.
+//! GET_LAST_MESSAGE_ID. Response: GET_LAST_MESSAGE_ID_RESPONSE with the last deliverable message,
+//! or ERROR.
 
 use super::authorized_consumer;
 use super::send::message_id;
@@ -12,7 +13,7 @@ use hulse_pulsar_wire::proto::{
     CommandGetLastMessageId, CommandGetLastMessageIdResponse, MessageIdData,
 };
 
-/// What a topic found.
+/// The topic's response.
 pub(crate) struct LastMessage {
     pub position: Position,
     pub batch_index: Option<u32>,
@@ -57,8 +58,8 @@ pub(crate) fn on_found(
         .batch_index
         .and_then(|index| i32::try_from(index).ok())
         .unwrap_or(-1);
-    // `Expectation:` a reader at "latest" takes what it may read from comparing the mark with the last message; without
-    // the mark it reads nothing.
+    // `Expectation:` a reader at "latest" compares the mark-delete position with the last message
+    // id to see whether messages are available. Without it, the reader reads nothing.
     let mark_delete = (last.mark_delete.ledger >= 0).then(|| {
         let (ledger, entry) = last.mark_delete.to_wire();
         MessageIdData {

@@ -1,5 +1,5 @@
-//! LOOKUP: which broker has a topic? Answer: LOOKUP_RESPONSE, errors inside. There is one broker, so it is always
-//! the owner, and nobody is ever sent elsewhere.
+//! LOOKUP. Response: LOOKUP_RESPONSE, which also carries errors. The single broker owns every
+//! topic, so it never redirects.
 
 use super::parse_topic;
 use super::partitioned_metadata::to_lookup_error;

@@ -1,4 +1,4 @@
-//! MESSAGE, ACTIVE_CONSUMER_CHANGE and REACHED_END_OF_TOPIC: what a topic has for a consumer.
+//! Commands pushed to consumers: MESSAGE, ACTIVE_CONSUMER_CHANGE and REACHED_END_OF_TOPIC.
 
 use super::send::message_id;
 use crate::handles::HandleState;
@@ -13,7 +13,7 @@ use hulse_pulsar_wire::proto::{
     BaseCommand, CommandActiveConsumerChange, CommandMessage, CommandReachedEndOfTopic,
 };
 
-/// Deliveries to a consumer that is leaving are dropped: its topic gives them to others when it has left.
+/// Drops deliveries to a closing consumer. The topic redelivers them after the close.
 pub(crate) fn deliver(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -55,14 +55,15 @@ pub(crate) fn deliver(
     }
 }
 
-/// An entry as consumers get it. Every entry has a checksum since it arrived here; one that came another way gets it now
-/// (see `add_checksum`), and one that cannot be read goes out as it is: its consumer acks it as such.
+/// Prepares an entry for MESSAGE. Entries published here already have a checksum; others get one
+/// now (see `add_checksum`). An unparsable entry is sent unchanged, and the consumer acks it with a
+/// validation error.
 #[must_use]
 pub fn entry_for_delivery(entry: Bytes) -> Bytes {
     add_checksum(&entry).unwrap_or(entry)
 }
 
-/// May come before SUCCESS of the SUBSCRIBE: a topic says it while it lets the consumer in.
+/// Can precede the SUCCESS for SUBSCRIBE, because the topic emits it while adding the consumer.
 pub(crate) fn active_consumer_changed(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -80,7 +81,7 @@ pub(crate) fn active_consumer_changed(
     }
 }
 
-/// The topic is terminated, and this consumer's subscription has nothing left.
+/// The topic is terminated and the subscription has no backlog.
 pub(crate) fn reached_end_of_topic(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
     if session.consumers.ready(id).is_some() && session.peer.supports_end_of_topic() {
         let end = CommandReachedEndOfTopic {

@@ -1,4 +1,4 @@
-//! One file per command, named after it: the command itself, and the letters that answer it.
+//! One module per protocol command, handling the command and the topic events that respond to it.
 
 pub(crate) mod connect;
 pub(crate) mod ping;
@@ -35,7 +35,7 @@ use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::{NameError, TopicName};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 
-/// A command of a connected client (or CONNECT) to its rule.
+/// Routes a command to its handler.
 pub(crate) fn dispatch(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -69,7 +69,7 @@ pub(crate) fn dispatch(
     }
 }
 
-/// The topic a command names, if this broker can serve one of that name.
+/// Parses a topic name, rejecting invalid and unsupported ones.
 pub(crate) fn parse_topic(text: &str) -> Result<TopicName, BrokerError> {
     TopicName::parse(text).map_err(|error| {
         let code = match error {
@@ -80,7 +80,7 @@ pub(crate) fn parse_topic(text: &str) -> Result<TopicName, BrokerError> {
     })
 }
 
-/// The consumer that a request is about, if it is in and may be asked that.
+/// Returns the consumer if it is ready and `action` is authorized.
 pub(crate) fn authorized_consumer(
     session: &Session,
     action: Action,
@@ -94,17 +94,17 @@ pub(crate) fn authorized_consumer(
         });
     session.authorize(action, resource)?;
     session.consumers.ready(consumer_id).ok_or_else(|| {
-        // Pulsar's code and words.
+        // Pulsar's error code and message.
         BrokerError::new(ErrorCode::MetadataError, "Consumer not found")
     })
 }
 
-/// `Expectation:` the Go client sends empty texts where others leave the field out.
+/// `Expectation:` the Go client sends empty strings where others omit the field.
 pub(crate) fn non_empty(text: Option<String>) -> Option<String> {
     text.filter(|text| !text.is_empty())
 }
 
-/// Refuses names and key-value pairs that a topic would have to keep and no client means.
+/// Rejects oversized names and metadata, which the topic would have to keep.
 pub(crate) fn check_length(what: &str, bytes: usize, max: usize) -> Result<(), BrokerError> {
     if bytes <= max {
         return Ok(());
@@ -120,7 +120,7 @@ pub(crate) fn pairs(from: Vec<hulse_pulsar_wire::proto::KeyValue>) -> Vec<(Strin
         .collect()
 }
 
-/// How many bytes a client's key-value pairs take here: empty ones take some, too.
+/// The memory used by key-value pairs, including per-pair overhead.
 pub(crate) fn size_of_pairs(pairs: &[hulse_pulsar_wire::proto::KeyValue]) -> usize {
     const PAIR_BYTES: usize = size_of::<(String, String)>();
     let pair_len =

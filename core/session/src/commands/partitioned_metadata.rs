@@ -1,4 +1,4 @@
-//! PARTITIONED_METADATA: how many partitions has a topic? Answer: PARTITIONED_METADATA_RESPONSE, errors inside.
+//! PARTITIONED_METADATA. Response: PARTITIONED_METADATA_RESPONSE, which also carries errors.
 
 use super::parse_topic;
 use crate::authorization::{Action, Resource};
@@ -59,7 +59,7 @@ pub(crate) fn respond(
     match result {
         Ok(partitions) => {
             response.response = Some(LookupType::Success as i32);
-            // A partition has no partitions, whatever its name makes of the question.
+            // A partition itself always reports 0 partitions.
             response.partitions = Some(if topic.partition().is_some() {
                 0
             } else {
@@ -76,8 +76,8 @@ pub(crate) fn respond(
     session.send(ctx, Cmd::PartitionMetadataResponse(response));
 }
 
-/// `Expectation:` Java, Go and C++ close the connection, with everything on it, over ServiceNotReady in the answer
-/// to a lookup; MetadataError they retry.
+/// `Expectation:` the Java, Go and C++ clients close the whole connection on ServiceNotReady in a
+/// lookup response, but retry on MetadataError.
 pub(crate) fn to_lookup_error(error: BrokerError) -> BrokerError {
     match error.code {
         ErrorCode::ServiceNotReady => BrokerError {

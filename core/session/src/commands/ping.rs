@@ -1,4 +1,4 @@
-//! PING and PONG, and the question of topics whether the peer is alive.
+//! PING, PONG and liveness checks requested by topics.
 
 use crate::session::{Context, Session};
 use hulse_events::TopicCommand;
@@ -10,9 +10,11 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>) {
     session.send(ctx, Cmd::Pong(CommandPong {}));
 }
 
-/// Somebody wants a place this peer holds. Any frame from now on shows that it is alive.
+/// Probes the peer because a new producer or consumer conflicts with one of its own. Any later
+/// frame proves that it is alive.
 ///
-/// `Expectation:` clients that restart in a hurry find their old connection half open and their name taken.
+/// `Expectation:` a client that restarts quickly finds its name still in use by its old, half-open
+/// connection.
 pub(crate) fn check_liveness(
     session: &mut Session,
     ctx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! PRODUCER: somebody wants to publish. Answer: PRODUCER_SUCCESS (twice for one that has to wait), or ERROR.
+//! PRODUCER. Response: PRODUCER_SUCCESS (twice if the producer is queued for exclusive access), or
+//! ERROR.
 
 use super::schema::{self, SchemaCheck};
 use super::{check_length, non_empty, pairs, parse_topic, size_of_pairs};
@@ -15,7 +16,7 @@ use hulse_model::name::NAME_BYTES_MAX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, ProducerAccessMode};
 
-/// Bytes of a producer's own key-value pairs. Pulsar has no such limit; something must bound them.
+/// Bounds the memory used by a producer's metadata. Pulsar has no such limit.
 const METADATA_BYTES_MAX: usize = 64 * 1024;
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandProducer) {
@@ -61,7 +62,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     session.send_to_topic(ctx, &topic, TopicCommand::AddProducer(add));
 }
 
-/// The rules that do not need the topic. Returns its name.
+/// Runs the checks that need no topic state and returns the topic name.
 fn validate(session: &Session, command: &CommandProducer) -> Result<TopicName, BrokerError> {
     let topic = parse_topic(command.topic())?;
     session.authorize(Action::OpenProducer, Resource::Topic(&topic))?;
@@ -107,7 +108,7 @@ fn validate(session: &Session, command: &CommandProducer) -> Result<TopicName, B
     Ok(topic)
 }
 
-/// Whether an id that is in use may be named in PRODUCER once more.
+/// Checks a PRODUCER whose id is already in use.
 fn check_id_reuse(id: u64, producer: &Producer, topic: &TopicName) -> Result<(), BrokerError> {
     let reject = |code, state: &str| {
         let text = format!(
@@ -121,7 +122,7 @@ fn check_id_reuse(id: u64, producer: &Producer, topic: &TopicName) -> Result<(),
         HandleState::Ready if producer.topic != *topic => {
             reject(ErrorCode::NotAllowedError, "already open")
         }
-        // Letters of two topics could not be told apart.
+        // Events from the two topics would be indistinguishable.
         HandleState::Closing(_) if producer.topic != *topic => {
             reject(ErrorCode::ServiceNotReady, "still closing")
         }
@@ -142,7 +143,8 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         user_provided_name: command.user_provided_producer_name(),
         epoch: command.epoch(),
         access_mode,
-        // `Expectation:` Go sends 0 back in Shared mode, where no epoch means anything.
+        // `Expectation:` the Go client sends epoch 0 in Shared mode, where the epoch is
+        // meaningless.
         topic_epoch: command
             .topic_epoch
             .filter(|_| access_mode != AccessMode::Shared),
@@ -156,7 +158,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
     }
 }
 
-/// How a topic lets a producer in.
+/// The fields of a `ProducerReady` event.
 pub(crate) struct ProducerAdded {
     pub name: String,
     pub last_sequence_id: i64,
@@ -173,7 +175,7 @@ pub(crate) fn on_added(
     let pending = if added.ready {
         session.take_pending(op_id)
     } else {
-        // It may wait for ever, and nothing that the client says meanwhile has to wait with it.
+        // A queued producer can wait forever, so it must not count toward backpressure.
         let first = session.pending.mark_queued(op_id);
         session
             .backpressure

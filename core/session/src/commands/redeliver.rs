@@ -1,4 +1,4 @@
-//! REDELIVER_UNACKNOWLEDGED_MESSAGES: send these, or all, once more. No answer.
+//! REDELIVER_UNACKNOWLEDGED_MESSAGES: redelivers the listed messages, or all. No response.
 
 use crate::authorization::{Action, Resource};
 use crate::session::{Context, Session};

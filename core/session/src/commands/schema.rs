@@ -1,7 +1,8 @@
-//! GET_SCHEMA and GET_OR_CREATE_SCHEMA, and the schemas that PRODUCER and SUBSCRIBE bring. Errors are in the answers.
+//! GET_SCHEMA, GET_OR_CREATE_SCHEMA, and the schemas in PRODUCER and SUBSCRIBE. The schema
+//! responses also carry errors.
 //!
-//! Who brings a schema waits here: first the topic is opened (or made, or refused), then the registry says which version
-//! the schema is, and only then does the topic hear of the producer or consumer.
+//! A request with a schema takes three steps: open or create the topic, get the version from the
+//! registry, and only then add the producer or consumer.
 
 use super::{pairs, parse_topic};
 use crate::authorization::{Action, Resource};
@@ -21,10 +22,10 @@ use hulse_pulsar_wire::proto::{
     CommandGetSchemaResponse, KeyValue, Schema, schema,
 };
 
-/// What waits until it is known which version a schema is.
+/// A request waiting for its schema version.
 #[derive(Debug)]
 pub(crate) enum SchemaCheck {
-    /// With its schema; `None`: it must not have one if the topic has.
+    /// A producer without a schema (`None`) is rejected if the topic has one.
     Producer(TopicName, Box<AddProducer>, Option<SchemaData>),
     Consumer(TopicName, Box<AddConsumer>, SchemaData),
     /// GET_OR_CREATE_SCHEMA.
@@ -47,13 +48,13 @@ impl SchemaCheck {
         }
     }
 
-    /// How much of memory it takes, about.
+    /// Approximate memory use.
     pub fn bytes(&self) -> u64 {
         self.schema().map_or(0, SchemaData::bytes)
     }
 }
 
-/// The schema of a PRODUCER or SUBSCRIBE; the protocol's type None says that there is none.
+/// Converts a command's schema. The protocol's type `None` means no schema.
 pub(crate) fn from_wire(schema: Option<Schema>) -> Option<SchemaData> {
     let schema = schema?;
     let kind = schema.r#type.unwrap_or_default();
@@ -64,7 +65,7 @@ pub(crate) fn from_wire(schema: Option<Schema>) -> Option<SchemaData> {
     })
 }
 
-/// Keeps it, and asks its topic to be there.
+/// Parks the request and opens its topic.
 pub(crate) fn begin_check(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -89,7 +90,7 @@ pub(crate) fn begin_check(
     );
 }
 
-/// The topic is there, or not.
+/// Queries the registry once the topic is open.
 pub(crate) fn on_prepared(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -126,7 +127,6 @@ pub(crate) fn on_prepared(
     }
 }
 
-/// The registry answered.
 pub(crate) fn on_registry_response(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -181,7 +181,7 @@ fn incompatible(text: &str) -> BrokerError {
     BrokerError::new(ErrorCode::IncompatibleSchema, text)
 }
 
-/// A version as the wire has it; nothing where there is none.
+/// Encodes a version for the wire; empty for `None`.
 pub(crate) fn version_bytes(version: Option<i64>) -> Bytes {
     version.map_or(Bytes::new(), |version| {
         Bytes::copy_from_slice(&version.to_be_bytes())
@@ -236,7 +236,6 @@ fn version_of(bytes: &Bytes) -> Result<i64, BrokerError> {
         })
 }
 
-/// To GET_SCHEMA.
 fn respond_to_get(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -255,7 +254,7 @@ fn respond_to_get(
         request_id: Some(request_id),
         ..Default::default()
     };
-    // `Expectation:` Java takes TopicNotFound for "no schema" and reads bytes.
+    // `Expectation:` the Java client interprets TopicNotFound as "no schema" and reads raw bytes.
     let found = result.and_then(|found| {
         found.ok_or_else(|| {
             let text = format!("Topic not found or no-schema {topic}");
@@ -320,7 +319,6 @@ pub(crate) fn handle_get_or_create(
     begin_check(session, ctx, op_id, SchemaCheck::Create(topic, schema));
 }
 
-/// To GET_OR_CREATE_SCHEMA.
 fn respond_to_get_or_create(
     session: &mut Session,
     ctx: &mut Context<'_>,

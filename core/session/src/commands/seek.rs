@@ -1,4 +1,4 @@
-//! SEEK: a subscription shall go elsewhere. Answer: CLOSE_CONSUMER to whom it disconnects, then SUCCESS; or ERROR.
+//! SEEK. Response: CLOSE_CONSUMER to each disconnected consumer and then SUCCESS, or ERROR.
 
 use super::authorized_consumer;
 use super::subscribe::ack_set;
@@ -9,7 +9,7 @@ use hulse_events::{BrokerError, ErrorCode, SeekTarget, TopicCommand};
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::CommandSeek;
 
-/// A SEEK that says both goes by the message id, as in Pulsar.
+/// The message id takes precedence over the publish time, as in Pulsar.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandSeek) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
     let by_id = command.message_id.as_ref().map(|id| {
@@ -34,7 +34,6 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
     session.send_to_topic(ctx, &topic, topic_command);
 }
 
-/// The subscription is where it was to be.
 pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
     if let Some(PendingRequest::Seek { request_id }) = session.take_pending(op_id) {
         session.send_success(ctx, request_id);

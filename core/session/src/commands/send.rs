@@ -1,4 +1,4 @@
-//! SEND: an entry to publish. Answer: SEND_RECEIPT or SEND_ERROR, in the order of a producer's SENDs.
+//! SEND. Response: SEND_RECEIPT or SEND_ERROR, in each producer's SEND order.
 
 use super::close_producer;
 use crate::authorization::{Action, Resource};
@@ -14,19 +14,20 @@ use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSend, CommandSendError, CommandSendReceipt, MessageIdData};
 
-/// What the command of a MESSAGE takes at most, but for the ack set of a batch. Frames of either direction have the same
-/// limit, and this command is longer than SEND: without a reserve there would be entries that can be sent and never
-/// delivered.
+/// Space reserved for the MESSAGE command, excluding the ack set. The frame limit is the same in
+/// both directions and MESSAGE is longer than SEND, so without this some entries could be published
+/// but never delivered.
 ///
-/// `Expectation:` the limit is the frame's, not `max_message_size`. C++ (so Python and Node) cuts chunks such that the
-/// checksum and the metadata's length exceed the latter by a few bytes; Java holds only the payload against it. Pulsar
-/// checks entries against nothing but the frame, too, unless a topic has a smaller limit of its own.
+/// `Expectation:` entries are checked against the frame limit, not `max_message_size`. Chunks from
+/// the C++ client (and so Python and Node) exceed the latter by the checksum and metadata length,
+/// and Java applies it only to the payload. Pulsar also checks only the frame limit, unless the
+/// topic has a smaller one.
 const MESSAGE_HEADER_BYTES_MAX: u32 = 1024;
 
-/// What 64 messages of a batch that is delivered in part take in the ack set of MESSAGE: a word, and what says how long it is.
+/// Maximum encoded size of one ack set word (64 messages) in MESSAGE.
 const ACK_WORD_BYTES_MAX: usize = 11;
 
-/// What a message in a batch takes at least: the length of its metadata, and that metadata's one required field.
+/// Minimum size of a batched message: the metadata length and the one required metadata field.
 const BATCHED_MESSAGE_BYTES_MIN: u32 = 6;
 
 pub(crate) fn handle(
@@ -39,7 +40,7 @@ pub(crate) fn handle(
     match session.producers.get(id).map(|producer| producer.state) {
         Some(HandleState::Ready) => {}
         Some(HandleState::Closing(_)) => return session.counters.sends_dropped += 1,
-        // On its way before the client knew; it may be on its way back already.
+        // Sent before the client saw CLOSE_PRODUCER. The producer may already be reconnecting.
         None | Some(HandleState::Pending(_))
             if session.producers.is_recently_closed(id, ctx.now.instant) =>
         {
@@ -69,19 +70,19 @@ fn validate(session: &Session, command: &CommandSend) -> Result<(), BrokerError>
     session.authorize(Action::Send, Resource::Topic(&producer.topic))?;
     if command.txnid_least_bits.is_some() || command.txnid_most_bits.is_some() {
         return Err(not_allowed(
-            "Transactions are not served by this broker yet",
+            "Transactions are not supported by this broker yet",
         ));
     }
     if command.message_id.is_some() {
         return Err(not_allowed(format!(
-            "{} is no shadow topic: SEND must not carry a message id",
+            "{} is not a shadow topic: SEND must not carry a message id",
             producer.topic
         )));
     }
     Ok(())
 }
 
-/// The entry as it is stored: with its checksum, verified or added, and metadata that every consumer can read.
+/// Validates the entry's size and metadata, and verifies or adds its checksum.
 fn publish(
     session: &Session,
     command: &CommandSend,
@@ -115,14 +116,14 @@ fn publish(
     let metadata = peek(headers.metadata).map_err(|error| unreadable(&error))?;
     if metadata.txnid_least_bits.is_some() || metadata.txnid_most_bits.is_some() {
         return Err(not_allowed(
-            "Transactions are not served by this broker yet",
+            "Transactions are not supported by this broker yet",
         ));
     }
     let messages = metadata.message_count();
     if messages > max / BATCHED_MESSAGE_BYTES_MIN {
         let limit = max / BATCHED_MESSAGE_BYTES_MIN;
         return Err(not_allowed(format!(
-            "Batch says it has {messages} messages, more than the {limit} that fit"
+            "Batch declares {messages} messages, more than the {limit} that fit"
         )));
     }
     let words = (messages > 1).then(|| messages.div_ceil(64) as usize);
@@ -172,8 +173,8 @@ fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
     session.send_to_topic(ctx, &topic, TopicCommand::Publish(publish));
 }
 
-/// The receipt of a message that is dropped because too many of non-persistent topics are under way already; it names
-/// no place (-1:-1), as Pulsar's does, which is how a client can tell.
+/// Returns a receipt if the message must be dropped because too many non-persistent publishes are
+/// pending. As in Pulsar, message id -1:-1 signals the drop.
 fn non_persistent_drop_receipt(session: &Session, publish: &Publish) -> Option<Cmd> {
     let id = publish.producer_id;
     let producer = session.producers.get(id)?;
@@ -195,7 +196,8 @@ fn reject(
     respond_in_order(session, ctx, id, error_response(id, sequence_id, error));
 }
 
-/// Java closes the connection over an answer that overtook another, so one that is given here waits for those before.
+/// Queues a locally produced response after those of earlier SENDs. The Java client closes the
+/// connection on an out-of-order response.
 fn respond_in_order(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId, response: Cmd) {
     let Some(producer) = session.producers.get_mut(id) else {
         return;
@@ -213,7 +215,7 @@ fn respond_in_order(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId
     session.backpressure.publishes.increase(1);
 }
 
-/// A topic answered the oldest SEND it had of a producer; the refusals behind it are due.
+/// Sends the response for a producer's oldest SEND, then the local responses queued after it.
 pub(crate) fn on_completed(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -238,8 +240,8 @@ pub(crate) fn on_completed(
     }
 }
 
-/// A topic will neither store nor refuse a SEND, because its producer is gone from there. Nor is the client told of
-/// refusals any more: they would overtake, and it sends all of it again when it hears that the producer is closed.
+/// The topic dropped a SEND because its producer was removed. Queued local responses are discarded
+/// because they would be out of order; the client resends everything after CLOSE_PRODUCER.
 pub(crate) fn on_dropped(session: &mut Session, id: ProducerId) {
     if session.producers.has_orphans(id) {
         return on_orphan_completed(session, id);
@@ -256,7 +258,8 @@ pub(crate) fn on_dropped(session: &mut Session, id: ProducerId) {
     session.backpressure.publishes.decrease(discarded as u64);
 }
 
-/// Takes the oldest SEND off a producer's list, if its topic had it. No refusal is ever the oldest.
+/// Removes the producer's oldest in-flight SEND. A local response is never at the front of the
+/// queue.
 fn take_oldest(session: &mut Session, id: ProducerId) -> Option<&mut Producer> {
     let producer = session.producers.get_mut(id)?;
     let Some(&PendingSend::InFlight { bytes }) = producer.sends.front() else {
@@ -306,7 +309,7 @@ pub(crate) fn error_response(producer_id: ProducerId, sequence_id: u64, error: B
     })
 }
 
-/// An entry's place as the wire has it; partition -1 where there is none.
+/// Converts a position to a wire message id. The partition is -1 for a non-partitioned topic.
 pub(crate) fn message_id(position: Position, partition: Option<u32>) -> MessageIdData {
     let (ledger, entry) = position.to_wire();
     MessageIdData {

@@ -1,4 +1,4 @@
-//! SUBSCRIBE: somebody wants to consume. Answer: SUCCESS, or ERROR.
+//! SUBSCRIBE. Response: SUCCESS or ERROR.
 
 use super::schema::{self, SchemaCheck};
 use super::{check_length, pairs, parse_topic, size_of_pairs};
@@ -58,7 +58,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     session.send_to_topic(ctx, &topic, TopicCommand::AddConsumer(add));
 }
 
-/// The rules that do not need the topic. Returns its name.
+/// Runs the checks that need no topic state and returns the topic name.
 fn validate(session: &Session, command: &CommandSubscribe) -> Result<TopicName, BrokerError> {
     let topic = parse_topic(command.topic())?;
     session.authorize(
@@ -67,7 +67,7 @@ fn validate(session: &Session, command: &CommandSubscribe) -> Result<TopicName, 
     )?;
     for pair in &command.subscription_properties {
         if pair.key() == DEAD_LETTER_TOPIC {
-            // The broker publishes there in this client's place.
+            // The broker publishes to the dead-letter topic on this client's behalf.
             let target = parse_topic(pair.value())?;
             session.authorize(Action::OpenProducer, Resource::Topic(&target))?;
         }
@@ -107,7 +107,8 @@ fn validate(session: &Session, command: &CommandSubscribe) -> Result<TopicName, 
     Ok(topic)
 }
 
-/// As Pulsar counts it for `maxConsumerMetadataSize`: in Java's characters, and nothing for the pairs themselves.
+/// The size as Pulsar computes it for `maxConsumerMetadataSize`: UTF-16 units, without per-pair
+/// overhead.
 fn text_length(pairs: &[KeyValue]) -> usize {
     let utf16_len = |text: &str| text.encode_utf16().count();
     pairs
@@ -116,17 +117,17 @@ fn text_length(pairs: &[KeyValue]) -> usize {
         .sum()
 }
 
-/// What the topic will keep of what the consumer says of itself.
+/// The memory that the topic needs for the consumer's metadata, properties and hash ranges.
 fn metadata_bytes(command: &CommandSubscribe) -> usize {
     let pairs = size_of_pairs(&command.metadata) + size_of_pairs(&command.subscription_properties);
     let ranges = command.key_shared_meta.as_ref();
     pairs + ranges.map_or(0, |meta| size_of_val(meta.hash_ranges.as_slice()))
 }
 
-/// Topic and subscription are parts of one metadata path; what cannot be there is refused before the store does.
+/// Rejects names that cannot be part of a metadata path together with the topic name.
 fn check_subscription_name(topic: &TopicName, name: &str) -> Result<(), BrokerError> {
     if name.is_empty() {
-        // Pulsar's code for a name that is none.
+        // Pulsar uses this code for an invalid name.
         let text = "The subscription's name is empty";
         return Err(BrokerError::new(ErrorCode::ProducerBusy, text));
     }
@@ -142,7 +143,7 @@ fn check_subscription_name(topic: &TopicName, name: &str) -> Result<(), BrokerEr
     )
 }
 
-/// Whether an id that is in use may be named in SUBSCRIBE once more.
+/// Checks a SUBSCRIBE whose consumer id is already in use.
 fn check_id_reuse(
     id: u64,
     consumer: &Consumer,
@@ -162,13 +163,14 @@ fn check_id_reuse(
         HandleState::Ready if !same || consumer.subscription != subscription => {
             reject(ErrorCode::NotAllowedError, "already open")
         }
-        // Deliveries of two topics could not be told apart.
+        // Deliveries from the two topics would be indistinguishable.
         HandleState::Closing(_) if !same => reject(ErrorCode::ServiceNotReady, "still closing"),
         HandleState::Ready | HandleState::Closing(_) => Ok(()),
     }
 }
 
-/// The filter that a consumer names. One in the properties of its subscription is only looked at: the topic keeps it.
+/// Parses the filter in the consumer's metadata. One in the subscription properties is only
+/// validated; the topic stores it.
 fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, BrokerError> {
     let read = |pairs: &[KeyValue]| {
         let mut named = pairs
@@ -217,12 +219,12 @@ fn add_consumer(
         durable: command.durable(),
         initial_position,
         start: command.start_message_id.as_ref().map(start),
-        // From 2^63 on negative for the Java broker, which takes that for none.
+        // Pulsar reads values from 2^63 as negative and ignores them.
         start_rollback_seconds: command
             .start_message_rollback_duration_sec
             .filter(|seconds| *seconds > 0 && i64::try_from(*seconds).is_ok()),
         force_topic_creation: command.force_topic_creation(),
-        // -1 says "none".
+        // -1 means no epoch.
         epoch: command
             .consumer_epoch
             .filter(|epoch| has_epochs && *epoch != u64::MAX),
@@ -238,7 +240,7 @@ fn add_consumer(
     }
 }
 
-/// Who says nothing leaves it to the broker, in order. Ranges that mean nothing are not kept.
+/// Defaults to AUTO_SPLIT with ordered delivery. Discards hash ranges that the mode does not use.
 fn key_shared_policy(kind: SubscriptionType, meta: Option<KeySharedMeta>) -> KeySharedPolicy {
     let meta = meta.unwrap_or_default();
     let is_sticky = meta.key_shared_mode() == KeySharedMode::Sticky;
@@ -262,7 +264,7 @@ fn start(id: &MessageIdData) -> (Position, Option<AckSet>) {
     )
 }
 
-/// The messages of a batch that an id leaves out; `None`: it speaks of the whole entry.
+/// The id's ack set, or `None` if the id refers to the whole entry.
 pub(crate) fn ack_set(id: &MessageIdData) -> Option<AckSet> {
     (!id.ack_set.is_empty()).then(|| AckSet::from_wire(&id.ack_set))
 }

@@ -1,5 +1,6 @@
-//! TOPIC_MIGRATED: a producer or consumer finds its topic in another cluster. No answer: the client notes where, and goes
-//! there when it is sent away, by the CLOSE or the ERROR that follows. One that does not know the command hears only that.
+//! TOPIC_MIGRATED: gives a producer or consumer its topic's new cluster. No response. The client
+//! reconnects there after the CLOSE or ERROR that follows. Clients that do not support the command
+//! get only the latter.
 
 use crate::handles::HandleState;
 use crate::pending::PendingRequest;
@@ -29,7 +30,7 @@ pub(crate) fn on_migrated(
     }
 }
 
-/// Whom the client knows by which number; `None`: he left meanwhile.
+/// The client's resource type and id, or `None` if it has closed.
 fn resource(session: &Session, client: MigratedClient) -> Option<(ResourceType, u64)> {
     match client {
         MigratedClient::Producer(id) => {

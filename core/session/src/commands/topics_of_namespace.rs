@@ -1,5 +1,5 @@
-//! GET_TOPICS_OF_NAMESPACE: which topics are there? Answer: GET_TOPICS_OF_NAMESPACE_RESPONSE, or ERROR. Clients with a
-//! pattern subscription ask it again and again; whoever knows the list already is told only that nothing changed.
+//! GET_TOPICS_OF_NAMESPACE. Response: GET_TOPICS_OF_NAMESPACE_RESPONSE or ERROR. Pattern
+//! subscriptions poll it, so the list is omitted if the client's hash is current.
 
 use super::watch_topic_list;
 use crate::authorization::{Action, Resource};
@@ -28,7 +28,8 @@ pub(crate) fn handle(
             return session.reject(ctx, response);
         }
     };
-    // A longer pattern is left to the client, which is told so by `filtered`; so is one that the directory cannot read.
+    // The client applies a pattern that is too long or cannot be parsed here; `filtered` tells it
+    // so.
     let (evaluates, max) = (
         session.settings.pattern_evaluation_enabled,
         session.settings.topics_pattern_length_max,
@@ -53,7 +54,6 @@ pub(crate) fn handle(
         .push(crate::interface::SessionEffect::ListTopics(request));
 }
 
-/// The directory answered.
 pub(crate) fn on_listed(
     session: &mut Session,
     ctx: &mut Context<'_>,

@@ -1,4 +1,5 @@
-//! UNSUBSCRIBE: a subscription shall end. Answer: SUCCESS when it is deleted for good, or ERROR; no CLOSE_CONSUMER.
+//! UNSUBSCRIBE. Response: SUCCESS once the deletion is durable, or ERROR. No CLOSE_CONSUMER is
+//! sent.
 
 use super::authorized_consumer;
 use crate::authorization::Action;
@@ -27,7 +28,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Com
     session.send_to_topic(ctx, &topic, topic_command);
 }
 
-/// The subscription is gone, and its consumer with it.
+/// The subscription was deleted; removes its consumer.
 pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) {
     let Some(PendingRequest::Unsubscribe {
         request_id,
@@ -37,7 +38,7 @@ pub(crate) fn on_done(session: &mut Session, ctx: &mut Context<'_>, op_id: u64) 
     else {
         return;
     };
-    // One that is leaving already is waited for by its CLOSE_CONSUMER.
+    // A closing consumer is removed when its CLOSE_CONSUMER completes.
     if session
         .consumers
         .ready(consumer_id)

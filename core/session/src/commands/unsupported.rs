@@ -1,4 +1,5 @@
-//! Commands that are understood and not served yet: each is told so in the type its client waits for.
+//! Commands that are recognized but not supported yet. Each is rejected with the response type that
+//! its client expects.
 
 use crate::authorization::{Action, Resource};
 use crate::error_responses;
@@ -21,7 +22,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd
         Err(error) => error,
         Ok(()) => {
             let text = format!(
-                "{} is not served by this broker yet",
+                "{} is not supported by this broker yet",
                 name_of(command.command_type())
             );
             BrokerError::new(ErrorCode::NotAllowedError, text)
@@ -31,16 +32,16 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd
     session.reject(ctx, response);
 }
 
-/// An answer to a challenge that nobody gave, as Pulsar takes it.
+/// Rejects an AUTH_RESPONSE without a preceding challenge, as Pulsar does.
 fn reject_auth_response(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd) {
-    let text = "Failed to authenticate: AUTH_RESPONSE answers no challenge";
+    let text = "Failed to authenticate: AUTH_RESPONSE without a challenge";
     let error = BrokerError::new(ErrorCode::AuthenticationError, text);
     let response = error_responses::for_command(command, error);
     session.reject(ctx, response);
     session.close(ctx, CloseReason::UnexpectedAuthResponse);
 }
 
-/// What a client wants with a command; `None` for commands of brokers.
+/// The action to authorize, or `None` for commands that only brokers send.
 fn action(command: &Cmd) -> Option<Action> {
     Some(match command {
         Cmd::NewTxn(_)

@@ -1,5 +1,6 @@
-//! WATCH_TOPIC_LIST and its end (PIP-179): tell me whenever the list changes. Answers: WATCH_TOPIC_LIST_SUCCESS or ERROR,
-//! then WATCH_TOPIC_UPDATE for each change. A second one of the same watcher begins the watch anew: so clients catch up.
+//! WATCH_TOPIC_LIST and WATCH_TOPIC_LIST_CLOSE (PIP-179). Response: WATCH_TOPIC_LIST_SUCCESS or
+//! ERROR, then WATCH_TOPIC_UPDATE for each change. Reusing a watcher id restarts the watch, which
+//! is how clients reconcile.
 
 use super::non_empty;
 use super::topics_of_namespace::parse_namespace;
@@ -17,7 +18,7 @@ use hulse_pulsar_wire::proto::{
 };
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
-/// A watch that waits for its list.
+/// A watch waiting for its initial list.
 pub(crate) struct PendingWatch {
     pub op_id: OpId,
     pub request_id: RequestId,
@@ -25,7 +26,7 @@ pub(crate) struct PendingWatch {
     pub known_hash: Option<String>,
 }
 
-/// What became of a list.
+/// A change to a topic list.
 pub(crate) struct Update {
     pub created: Vec<String>,
     pub deleted: Vec<String>,
@@ -81,7 +82,7 @@ fn validate(
     let is_new = !session.watches.contains_key(&command.watcher_id());
     if is_new && session.watches.len() >= settings.watches_max {
         let text = format!(
-            "This connection watches {} lists of topics already, which is the most it may",
+            "This connection has reached its limit of {} topic list watchers",
             settings.watches_max
         );
         return Err(BrokerError::new(ErrorCode::TooManyRequests, text));
@@ -89,7 +90,7 @@ fn validate(
     Ok(namespace)
 }
 
-/// Closing one that is not there is no mistake.
+/// Closing an unknown watcher succeeds.
 pub(crate) fn handle_close(
     session: &mut Session,
     ctx: &mut Context<'_>,
@@ -111,7 +112,7 @@ pub(crate) fn on_listed(
     let topics = match result {
         Ok(topics) => topics,
         Err(error) => {
-            // A watch that has begun anew since waits for its own list.
+            // Keep the watch if a later request has restarted it.
             if session.watches.get(&watch.watcher_id) == Some(&watch.op_id) {
                 session.watches.remove(&watch.watcher_id);
             }
@@ -129,8 +130,8 @@ pub(crate) fn on_listed(
     session.send(ctx, Cmd::WatchTopicListSuccess(success));
 }
 
-/// A client that does not read what it asked for gets no more of it: it compares the whole list now and then (Java's
-/// reconciliation, or its polling), and the hash shows it that it missed something.
+/// Drops updates while the connection is under backpressure. The client detects the gap from the
+/// hash when it next reconciles or polls.
 pub(crate) fn on_changed(
     session: &mut Session,
     ctx: &mut Context<'_>,

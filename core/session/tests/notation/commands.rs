@@ -6,7 +6,7 @@ use hulse_pulsar_wire::proto::BaseCommand;
 use hulse_transcript::Node;
 use hulse_transcript::node::Parts;
 
-/// A line in its parts.
+/// Splits a line into its parts.
 pub fn parts(line: &str) -> Parts<'_> {
     hulse_transcript::node::parse(line).unwrap_or_else(|error| panic!("{error} in {line:?}"))
 }
@@ -30,8 +30,8 @@ fn sequence_id(fields: &[(String, Node)]) -> u64 {
     }
 }
 
-/// A command in the same form, fields in the order of their numbers.
+/// Formats a command, with fields in field-number order.
 pub fn print(command: &BaseCommand) -> String {
-    command.validate().expect("the broker sends whole commands");
+    command.validate().expect("the broker sends valid commands");
     hulse_transcript::print_command(command)
 }

@@ -1,5 +1,5 @@
-//! Entries: `"payload"`, and what is special about them: `no-checksum`, `bad-checksum`, `batch=3`, `txn`,
-//! `broker-metadata`; or `hex 0e01...`, or `zeros 100` for a payload of that size.
+//! Entry notation: `"payload"`, `zeros 100` (a payload of that size) or `hex 0e01...`. Optional
+//! flags: `no-checksum`, `bad-checksum`, `batch=3`, `txn`, `broker-metadata`.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};

@@ -1,23 +1,24 @@
-//! The notation of conversations: one line for everything that is said, by whom, to whom.
+//! The notation of session transcripts: one line per input or output.
 //!
 //! ```text
-//! # a remark
-//! with message_permits_enabled=false         settings of the session; before anything else
-//! client "Pulsar-Java-v4.0.0" 21             CONNECT and its answer, which are not shown
+//! # a comment
+//! with message_permits_enabled=false         session settings; must come first
+//! client "Pulsar-Java-v4.0.0" 21             the handshake, which is not shown
 //! C: PING                                    the client sends a command
 //! C: SEND producer_id=1 sequence_id=0 + "hello"       ... with an entry (see `entries`)
-//! C! 00000009                                the client sends these bytes
-//! T> ProducerReady request_id=1 ...          a topic writes to the session
-//! at 30s                                     time passes
-//! written                                    the connection takes all frames handed over so far
+//! C! 00000009                                the client sends raw bytes
+//! T> ProducerReady request_id=1 ...          a topic sends an event
+//! at 30s                                     time advances
+//! written                                    all queued frames are written
 //! peer gone | shutdown
 //!
 //! B: PONG                                    the broker sends a command
-//! T< persistent://public/default/t FindTopic request_id=1     the session writes to a topic
-//! D< public/default persistent=true request_id=1              the session asks the directory for topics
-//! => pause reading | resume reading | close: why
+//! T< persistent://public/default/t FindTopic request_id=1     a command to a topic
+//! D< public/default persistent=true request_id=1              a topic list request
+//! => pause reading | resume reading | close: reason
 //! ```
-//! Lines of the second kind are what is expected.
+//!
+//! The first group is input, the second expected output.
 
 pub mod commands;
 pub mod entries;
@@ -33,7 +34,7 @@ use hulse_session::{ServiceAddress, SessionSettings, WrittenFrames};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Says no to everything but what it lists.
+/// Rejects all actions except the listed ones.
 pub struct AllowOnly(&'static [Action]);
 
 impl AllowOnly {
@@ -76,7 +77,7 @@ impl AuthorizationProvider for AllowOnly {
     }
 }
 
-/// A session with its counterparts, driven line by line.
+/// Drives a session from transcript lines.
 pub struct TranscriptRunner {
     settings: SessionSettings,
     authorization: Arc<dyn AuthorizationProvider>,
@@ -100,7 +101,7 @@ impl TranscriptRunner {
         }
     }
 
-    /// Plays a line of the first kind; what the session says to it.
+    /// Runs an input line and returns the session's output lines.
     pub fn play(&mut self, line: &str) -> Vec<String> {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let input = match word {
@@ -131,7 +132,7 @@ impl TranscriptRunner {
             "written" => SessionInput::FramesWritten(std::mem::take(&mut self.unwritten)),
             "peer" => SessionInput::Disconnected,
             "shutdown" => SessionInput::Shutdown,
-            _ => panic!("not a line of a conversation: {line}"),
+            _ => panic!("invalid transcript line: {line}"),
         };
         self.handle(input)
     }
@@ -145,8 +146,9 @@ impl TranscriptRunner {
         {
             match name {
                 "gate" => {
-                    self.authorization =
-                        Arc::new(AllowOnly::from_name(value).expect("a gate of that name"))
+                    self.authorization = Arc::new(
+                        AllowOnly::from_name(value).expect("a known authorization provider"),
+                    )
                 }
                 "message_permits_enabled" => {
                     self.settings.message_permits_enabled = value == "true"
@@ -199,7 +201,7 @@ impl TranscriptRunner {
                 "listener_of_port" => {
                     self.settings.listeners.port_listener = Some(value.to_owned());
                 }
-                other => panic!("no setting {other}"),
+                other => panic!("unknown setting {other}"),
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Letters by the names of their own fields; `None` is not written.
+//! Notation for session events and topic commands. Uses their serde names and omits `None`.
 
 use super::commands::parts;
 use super::entries;
@@ -7,7 +7,8 @@ use hulse_transcript::Node;
 use hulse_transcript::node::Parts;
 use serde_json::{Map, Value, json};
 
-/// A letter to a session. `Deliver` holds one delivery: `Deliver consumer_id=1 position=3:0 permits=1 + "entry"`.
+/// Parses a session event. `Deliver` has one delivery: `Deliver consumer_id=1 position=3:0
+/// permits=1 + "entry"`.
 pub fn parse(line: &str) -> SessionEvent {
     let Parts {
         name,
@@ -23,7 +24,7 @@ pub fn parse(line: &str) -> SessionEvent {
         let consumer_id = fields
             .remove("consumer_id")
             .and_then(|id| id.as_u64())
-            .expect("whom");
+            .expect("a consumer id");
         fields.insert("entry".to_owned(), json!([]));
         let delivery: Delivery = serde_json::from_value(Value::Object(fields)).expect("a delivery");
         let deliveries = vec![Delivery {
@@ -61,9 +62,9 @@ fn number(text: &str) -> i64 {
     text.parse().expect("a number")
 }
 
-/// A letter to a topic.
+/// Formats a topic command.
 pub fn print(command: &TopicCommand) -> String {
-    match serde_json::to_value(command).expect("a letter") {
+    match serde_json::to_value(command).expect("a serializable command") {
         Value::String(name) => name,
         Value::Object(one) => {
             let (name, fields) = one.into_iter().next().expect("a name");
@@ -79,7 +80,7 @@ pub fn print(command: &TopicCommand) -> String {
             }
             format!("{name} {}{entry}", print_fields(&fields))
         }
-        other => panic!("{other} is no letter"),
+        other => panic!("{other} is not a command"),
     }
 }
 

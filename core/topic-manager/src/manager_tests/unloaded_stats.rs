@@ -1,14 +1,14 @@
-//! What is told of a topic while it sleeps, when it wakes, and when it is gone.
+//! Topic statistics across unloading, reloading and deletion.
 
 use super::*;
 use bytes::Bytes;
 use hulse_events::{Publish, SavedCursor};
 use hulse_model::Position;
 
-/// Whether it is awake, messages in, and the names and backlogs of its subscriptions.
+/// Whether the topic is loaded, messages in, and each subscription's name and backlog.
 type Summary = (bool, u64, Vec<(String, u64)>);
 
-/// A desk and what its one topic, `a`, has on disk.
+/// A topic manager and the stored state of its only topic, `a`.
 struct Fixture {
     manager: TopicManager,
     entries: i64,
@@ -16,7 +16,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    /// Somebody publishes three messages for a subscription and goes; then nobody comes for two minutes.
+    /// Publishes three messages for one subscription, disconnects and waits two minutes.
     fn with_unloaded_topic() -> Fixture {
         let mut fixture = Fixture {
             manager: manager(),
@@ -43,11 +43,11 @@ impl Fixture {
         }
         fixture.handle(2, command("a", TopicCommand::SessionClosed));
         fixture.handle(120_000, ManagerInput::Timeout);
-        assert!(fixture.manager.is_idle(), "it sleeps");
+        assert!(fixture.manager.is_idle(), "the topic is unloaded");
         fixture
     }
 
-    /// The desk is told something, and its log does what it is asked for.
+    /// Handles an input and replies to all resulting log requests.
     fn handle(&mut self, at: u64, input: ManagerInput) {
         let mut inputs = vec![input];
         while !inputs.is_empty() {
@@ -96,7 +96,7 @@ impl Fixture {
                 });
                 saved(op_id, name)
             }
-            // Nobody acknowledges anything here: the first record says it all.
+            // Nothing is acknowledged in these tests, so the first record stays current.
             LogRequest::SaveCursor { op_id, name, .. } => saved(op_id, name),
             LogRequest::Close => LogReply::Closed { due: None },
             LogRequest::Delete => LogReply::Deleted { result: Ok(()) },
@@ -104,7 +104,7 @@ impl Fixture {
         })
     }
 
-    /// What is told of `a`, if anything is.
+    /// The reported statistics of `a`, if any.
     fn summary(&self) -> Option<Summary> {
         let entry = self.manager.stats(Now::default(), None).next()?;
         assert_eq!(entry.topic, name("a"));
@@ -133,7 +133,7 @@ fn backlog_and_counters_survive_unload_and_reload() {
         request_id: 1,
         may_create: false,
     };
-    // Not yet open, then open, then asleep once more.
+    // Opening, then open, then unloaded again.
     handle_all(
         &mut fixture.manager,
         130_000,
@@ -184,7 +184,7 @@ fn storage_size_is_retained_without_other_stats() {
     };
     fixture.handle(0, command("a", prepare));
     fixture.handle(120_000, ManagerInput::Timeout);
-    assert!(fixture.manager.is_idle(), "it sleeps");
+    assert!(fixture.manager.is_idle(), "the topic is unloaded");
     let entry = fixture.manager.stats(Now::default(), None).next();
     assert_eq!(entry.map(|one| one.stats.bytes_stored), Some(15));
 }
@@ -200,7 +200,7 @@ fn deleting_unloaded_topic_removes_its_stats() {
     assert_eq!((fixture.summary(), fixture.manager.is_idle()), (None, true));
 }
 
-/// A hundred thousand of them may sleep.
+/// There can be 100,000 unloaded topics.
 #[test]
 fn unloaded_stats_are_small() {
     let fixture = Fixture::with_unloaded_topic();
@@ -222,6 +222,10 @@ fn stats_resume_after_any_name() {
     };
     assert_eq!(after(None), ["a", "b", "c"]);
     assert_eq!(after(Some("a")), ["b", "c"]);
-    assert_eq!(after(Some("aa")), ["b", "c"], "it has gone meanwhile");
+    assert_eq!(
+        after(Some("aa")),
+        ["b", "c"],
+        "the last topic no longer exists"
+    );
     assert!(after(Some("c")).is_empty());
 }

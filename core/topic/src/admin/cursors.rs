@@ -1,4 +1,4 @@
-//! Tasks that make a cursor, or move it.
+//! Admin operations that create or move a cursor.
 
 use super::{REPLICATED_PROPERTY, persistence_error};
 use crate::Topic;
@@ -16,17 +16,18 @@ use hulse_events::{
 };
 use hulse_model::Position;
 
-/// A search for a time, and what it is for.
+/// A search by publish time for an admin operation.
 #[derive(Debug)]
 pub(crate) struct AdminTimeSearch {
     pub(super) caller: Caller,
     search: TimeSearch,
-    /// Whose entries are acknowledged up to there; `None`: just the place is wanted.
+    /// The subscription to acknowledge up to the result. If `None`, the position is returned
+    /// instead.
     expire_subscription: Option<String>,
 }
 
 impl Topic {
-    /// A cursor for a new subscription, or what is wrong with what is asked for.
+    /// Validates the request and builds the cursor for a new subscription.
     pub(crate) fn checked_cursor(
         &self,
         subscription: &str,
@@ -51,14 +52,14 @@ impl Topic {
             SeekTarget::Id(position, remaining) => {
                 cursor.seek(&self.entry_ranges, *position, remaining.as_ref())?;
             }
-            // Nobody makes a subscription so; it would have to be searched for.
+            // No caller creates a subscription by time, which would require a search.
             SeekTarget::Time(_) => {}
         }
         for (key, value) in properties {
             cursor.set_string_property(&key, Some(value));
         }
         cursor.set_property(REPLICATED_PROPERTY, is_replicated.then_some(1));
-        // As it is read from disk, so that its first record says all there is to say.
+        // Round-trip through the stored format, so that the first record leaves no unsaved changes.
         Ok(Cursor::restore(&cursor.snapshot_bytes(), &[]).unwrap_or(cursor))
     }
 
@@ -83,7 +84,7 @@ impl Topic {
             );
             return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
         }
-        // It is on disk when it is open to others.
+        // Respond when the subscription becomes ready, which means that it is persisted.
         let request = AdmissionRequest::Admin {
             request_id: caller.request_id,
             op: Box::new(AdminOp::Open),
@@ -107,7 +108,7 @@ impl Topic {
             Expiry::OlderThanSeconds(_) if found.cursor.backlog(&self.entry_ranges) == 0 => {
                 caller.respond(Ok(AdminResult::NotDone), ctx);
             }
-            // For Pulsar that is no age at all.
+            // Pulsar treats 0 as no expiry.
             Expiry::OlderThanSeconds(0) => caller.respond(Ok(AdminResult::Done), ctx),
             Expiry::OlderThanSeconds(seconds) => {
                 let age_ms = seconds.saturating_mul(1000);
@@ -130,7 +131,7 @@ impl Topic {
         }
     }
 
-    /// Looks for the first entry of a time.
+    /// Searches for the first entry published at or after a time.
     pub(super) fn start_time_search(
         &mut self,
         caller: Caller,
@@ -175,7 +176,6 @@ impl Topic {
         }
     }
 
-    /// Entries that a search for a time asked for were read.
     pub(crate) fn on_time_search_read(
         &mut self,
         mut op: AdminTimeSearch,
@@ -197,7 +197,7 @@ impl Topic {
         }
     }
 
-    /// Changes a subscription; who asks is answered when that is on disk.
+    /// Applies `change` to a subscription and responds once it is persisted.
     pub(super) fn update_subscription(
         &mut self,
         caller: Caller,
@@ -208,7 +208,7 @@ impl Topic {
         let max = self.settings.ack_waiters_max;
         self.with_subscription(name, ctx, |subscription, view, ctx| {
             if subscription.is_halted() {
-                let text = "The subscription is just being moved or deleted; try again";
+                let text = "The subscription is being reset or deleted; try again";
                 return caller.reject(ErrorCode::ServiceNotReady, text, ctx);
             }
             match change(subscription, view) {
@@ -226,7 +226,7 @@ impl Topic {
 }
 
 impl Subscription {
-    /// Acknowledges everything up to and including an entry, whoever holds it.
+    /// Acknowledges all entries up to and including `up_to`, including those pending at consumers.
     pub(crate) fn ack_to(&mut self, up_to: Position, view: &TopicView<'_>) -> Result<(), AckError> {
         if up_to <= self.cursor.mark_delete() {
             return Ok(());

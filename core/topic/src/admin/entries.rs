@@ -1,4 +1,4 @@
-//! Tasks that look at single entries.
+//! Admin operations that read single entries.
 
 use super::persistence_error;
 use crate::Topic;
@@ -57,7 +57,8 @@ impl Topic {
         ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 
-    /// Expectation: who looks into a subscription that is not there makes it (Pulsar's `findOrCreateSubscription`).
+    /// Expectation: peeking at a missing subscription creates it (Pulsar's
+    /// `findOrCreateSubscription`).
     fn create_subscription_and_peek(
         &mut self,
         caller: Caller,
@@ -88,7 +89,7 @@ impl Topic {
         self.enqueue_admission(caller.client_key.0, request, waits_for, ctx);
     }
 
-    /// The entry that a task asked for was read, or is not there any more.
+    /// Responds with the entry, or with `None` if it no longer exists.
     pub(crate) fn on_admin_entry_read(
         caller: Caller,
         result: Result<Vec<StoredEntry>, LogError>,
@@ -103,7 +104,8 @@ impl Topic {
 }
 
 impl Subscription {
-    /// The nth entry (from 1) that is not acknowledged, or the last one there is; for `None` the last of the topic.
+    /// The nth unacknowledged entry (from 1), or the last one if there are fewer. For `None`, the
+    /// topic's last entry.
     pub(super) fn nth_unacked(&self, n: Option<u64>, view: &TopicView<'_>) -> Option<Position> {
         let Some(n) = n else {
             return view.entry_ranges.last();

@@ -1,4 +1,4 @@
-//! The task of trimming at once; a topic trims by itself whenever it may.
+//! The admin operation that trims immediately. Topics also trim automatically.
 
 use super::persistence_error;
 use crate::Topic;
@@ -7,7 +7,8 @@ use hulse_events::{AdminResult, LogError, LogRequest};
 use hulse_model::Position;
 
 impl Topic {
-    /// What no durable subscription needs may go; without any, everything, dead letters only if that is meant.
+    /// Trims entries that no durable subscription needs. Retained dead letters are trimmed only
+    /// with `ignore_retention`.
     pub(super) fn admin_trim(
         &mut self,
         caller: Caller,
@@ -30,7 +31,6 @@ impl Topic {
         });
     }
 
-    /// What may go has gone.
     pub(crate) fn on_trim_complete(
         &mut self,
         op_id: u64,

@@ -1,12 +1,12 @@
-//! Deduplication (PIP-6): what a producer sends again is stored once.
+//! Message deduplication (PIP-6): a message that a producer resends is stored once.
 //!
-//! For each producer's name the topic knows the highest sequence id. They are kept in a cursor of their own, by Pulsar's
-//! name for it; a snapshot says up to which entry it counts, and the entries after it are read when the log is opened.
-//! Until that is done nobody comes to publish.
+//! The topic tracks the highest sequence id per producer name and snapshots these in the
+//! `pulsar.dedup` cursor. Entries after the snapshot's position are replayed when the log is
+//! opened. No producer is admitted until the replay completes.
 //!
-//! A repetition gets its receipt when everything that was taken before it is answered: either what it repeats is on disk
-//! by then, or all producers have been told to start anew. So there is no state in which nobody knows, which Pulsar answers
-//! with an error.
+//! A duplicate gets its receipt only after all earlier publishes have completed. By then either the
+//! original is on disk or all producers have been disconnected. Pulsar's "unknown" status, which it
+//! reports as an error, therefore cannot occur.
 
 mod recovery;
 mod sequences;
@@ -27,44 +27,42 @@ use std::time::Duration;
 /// The cursor that keeps the sequence ids.
 pub(crate) const CURSOR_NAME: &str = "pulsar.dedup";
 
-/// What failed is tried again after so long, if nobody comes before.
+/// Retry delay after a failure. A connecting producer triggers an earlier retry.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
-/// What a topic knows of its producers' sequence ids.
+/// The deduplication state of a topic.
 #[derive(Debug, Default)]
 pub(crate) struct Deduplication {
     state: State,
     sequences: Sequences,
-    /// Boxed: most topics do without, and look at nothing but `state`.
+    /// Boxed because most topics have deduplication disabled and only read `state`.
     snapshots: Box<Snapshots>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum State {
-    /// Nobody wants it.
     #[default]
     Disabled,
-    /// The first snapshot is on its way to the disk.
+    /// The first snapshot is being written.
     Initializing,
-    /// Entries after this one are not counted yet.
+    /// Entries after this position have not been replayed yet.
     Replaying(Position),
-    /// Nothing is stored twice.
     Enabled,
-    /// The sequence ids could not be stored, or entries after this one not be read. Whoever comes to publish lets it be tried
-    /// again.
+    /// The first snapshot could not be stored, or entries after this position could not be read.
+    /// The next connecting producer triggers a retry.
     Failed(Option<Position>),
 }
 
-/// What a publish is.
+/// The result of the duplicate check.
 pub(crate) enum DuplicateStatus {
-    /// It is stored, and then counts for this name, if for any.
+    /// Store the entry, then record its sequence id under this producer name, if any.
     New(Option<Arc<str>>),
-    /// It was taken before.
+    /// The sequence id has already been accepted.
     Duplicate,
 }
 
 impl Deduplication {
-    /// As Pulsar's statistics call its state.
+    /// The `deduplicationStatus` value in Pulsar's topic stats.
     pub fn status(&self) -> &'static str {
         match self.state {
             State::Disabled => "Disabled",
@@ -74,17 +72,18 @@ impl Deduplication {
         }
     }
 
-    /// Whether nobody may come to publish yet.
+    /// Whether producers must wait before they are admitted.
     pub fn is_recovering(&self) -> bool {
         matches!(self.state, State::Initializing | State::Replaying(_))
     }
 
-    /// The highest sequence id on disk of a producer by that name, as it is told to it; -1: none.
+    /// The highest persisted sequence id for a producer name, as reported to the producer; -1 if
+    /// there is none.
     pub fn last_sequence_id(&self, name: &str) -> i64 {
         self.sequences.highest_persisted(name).unwrap_or(-1)
     }
 
-    /// Judges a publish that is about to be stored.
+    /// Checks a publish that is about to be stored.
     pub fn check_duplicate(&mut self, name: &str, publish: &Publish) -> DuplicateStatus {
         if self.state == State::Disabled {
             return DuplicateStatus::New(None);
@@ -92,7 +91,8 @@ impl Deduplication {
         let first = publish.sequence_id as i64;
         match kind_of(&publish.entry) {
             EntryKind::Complete => {}
-            // The last one has come before, and so have all others: a second half of them would never become a message.
+            // The last chunk was accepted, and so were all others. Storing some of them again would
+            // leave an incomplete message.
             EntryKind::NonFinalChunk if self.sequences.has_pushed(name, first) => {
                 return DuplicateStatus::Duplicate;
             }
@@ -105,35 +105,34 @@ impl Deduplication {
         }
     }
 
-    /// A producer came.
     pub fn on_producer_added(&mut self, name: &str) {
         self.sequences.set_disconnected_at(name, None);
     }
 
-    /// A producer left.
     pub fn on_producer_removed(&mut self, name: &str, now: Instant) {
         self.sequences.set_disconnected_at(name, Some(now));
     }
 
-    /// Nothing is under way after a failure: what was not stored may come again.
+    /// Call once no appends are in flight after a failure, so that unpersisted messages can be
+    /// resent.
     pub fn reset_to_persisted(&mut self) {
         self.sequences.reset_to_persisted();
     }
 }
 
-/// The id that a publish comes to. Signed, as in Java, where clients count from -1.
+/// The highest sequence id of a publish. Signed as in Java, where clients count from -1.
 pub(crate) fn highest(first: u64, highest: Option<u64>) -> i64 {
     let first = first as i64;
     highest.map_or(first, |highest| first.max(highest as i64))
 }
 
-/// What an entry is to its sequence id.
+/// How an entry affects its producer's sequence id.
 enum EntryKind {
-    /// It has come to it: a message, a batch, the last chunk.
+    /// A message, a batch or a last chunk: advances the sequence id.
     Complete,
     /// An earlier chunk. All chunks of a message have one sequence id.
     NonFinalChunk,
-    /// It has none.
+    /// Has no sequence id.
     Marker,
 }
 
@@ -154,7 +153,7 @@ impl Topic {
         self.settings.deduplication.is_enabled && !self.is_non_persistent()
     }
 
-    /// The log was opened, with or without the cursor.
+    /// Initializes deduplication after the log is opened, from the saved cursor if there is one.
     pub(crate) fn restore_deduplication(
         &mut self,
         saved: Option<&SavedCursor>,
@@ -169,14 +168,15 @@ impl Topic {
         }
     }
 
-    /// The settings say something else, or the last attempt failed.
+    /// Applies changed settings, or retries after a failure.
     pub(crate) fn check_deduplication(&mut self, ctx: &mut Context<'_>) {
         if !self.is_open() {
             return;
         }
         match (self.is_deduplication_enabled(), self.deduplication.state) {
             (true, State::Disabled | State::Failed(None)) => {
-                // It may be there: nobody has heard how its deletion went, or a failed attempt to make it.
+                // The cursor may exist: the outcome of an earlier deletion or failed creation is
+                // unknown.
                 self.delete_deduplication_cursor(ctx);
                 self.enable_deduplication(ctx);
             }
@@ -184,7 +184,7 @@ impl Topic {
             (false, State::Disabled) | (true, _) => {}
             (false, _) => {
                 self.disable_deduplication(ctx);
-                // What was kept to be counted may go.
+                // Entries retained for replay can now be trimmed.
                 self.update_trim_position(ctx);
                 let waits = [WaitsFor::Deduplication, WaitsFor::PreviousProducer];
                 self.retry_admissions(|pending| waits.contains(&pending.waits_for), ctx);
@@ -192,13 +192,14 @@ impl Topic {
         }
     }
 
-    /// Whether a publish by this name is on its way to the disk, so that nobody can say how far the producer has got.
+    /// Whether a publish under this name is in flight, which leaves its last sequence id
+    /// undetermined.
     pub(crate) fn has_pending_publish(&self, name: &str) -> bool {
         !self.producers.pending_appends.is_empty()
             && self.deduplication.sequences.has_unpersisted(name)
     }
 
-    /// Counts from here on: what is stored already is not looked at, as in Pulsar.
+    /// Starts tracking at the end of the log. Existing entries are ignored, as in Pulsar.
     fn enable_deduplication(&mut self, ctx: &mut Context<'_>) {
         let op_id = ctx.next_op_id();
         let up_to = self.entry_ranges.end();
@@ -222,17 +223,17 @@ impl Topic {
         ctx.send_log_request(LogRequest::DeleteCursor { op_id, name });
     }
 
-    /// Whoever waits may publish.
+    /// Enables deduplication and admits the waiting producers.
     fn on_deduplication_ready(&mut self, ctx: &mut Context<'_>) {
         self.deduplication.state = State::Enabled;
-        // So that entries which were read now may go, whether anybody publishes or not.
+        // Allows the replayed entries to be trimmed even if nothing more is published.
         self.save_sequences(ctx);
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Deduplication, ctx);
     }
 
-    /// Nobody publishes to a topic that would not notice a repetition.
+    /// Rejects the waiting producers, because duplicates would go undetected.
     fn on_deduplication_failed(&mut self, reason: &str, ctx: &mut Context<'_>) {
-        // What was read counts, and reading goes on after it.
+        // Keep the progress so that a retry resumes there.
         self.deduplication.state = State::Failed(match self.deduplication.state {
             State::Replaying(read_to) => Some(read_to),
             _ => None,
@@ -243,7 +244,8 @@ impl Topic {
         let waits = self
             .admission_queue
             .take(|pending| pending.waits_for == WaitsFor::Deduplication);
-        // A topic that is being closed reads no further: that is nobody's trouble, and whoever waits may come again.
+        // Reads are expected to fail while the topic closes. Do not report that, and let clients
+        // retry.
         let (code, should_report) = match self.is_open() {
             true => (ErrorCode::PersistenceError, true),
             false => (ErrorCode::ServiceNotReady, false),

@@ -1,4 +1,4 @@
-//! Reads the entries that the last snapshot does not count.
+//! Recovers sequence ids by replaying the entries after the last snapshot.
 
 use super::sequences::Sequences;
 use super::{Deduplication, EntryKind, State, highest, kind_of};
@@ -13,13 +13,14 @@ const READ_ENTRIES_MAX: u32 = 1000;
 const READ_BYTES_MAX: usize = 5 * 1024 * 1024;
 
 impl Topic {
-    /// A snapshot that cannot be read counts nothing: then every entry is read.
+    /// Restores the snapshot and starts the replay. If the snapshot is unreadable, all entries are
+    /// replayed.
     pub(super) fn recover_deduplication(&mut self, saved: &SavedCursor, ctx: &mut Context<'_>) {
         let now = ctx.now.instant;
         let found = Sequences::decode(&saved.snapshot, now);
         let (up_to, sequences) = found.unwrap_or_else(|error| {
             ctx.report(format!(
-                "{}: deduplication: {error}; all entries are read instead",
+                "{}: deduplication: {error}; replaying all entries instead",
                 self.name
             ));
             (self.entry_ranges.start(), Sequences::default())
@@ -51,7 +52,7 @@ impl Topic {
         });
     }
 
-    /// Some of them. A damaged one is as if it had not been sent.
+    /// Handles one batch of replayed entries. A damaged entry is treated as never sent.
     pub(crate) fn on_sequences_read(
         &mut self,
         result: Result<Vec<StoredEntry>, LogError>,

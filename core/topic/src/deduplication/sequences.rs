@@ -1,8 +1,8 @@
-//! The highest sequence id that each producer's name has got to, and the form in which that is kept.
+//! The highest sequence id per producer name, and its snapshot format.
 //!
 //! ```text
 //! 1 byte   version, 1
-//! 16 bytes position (ledger, entry): entries up to here are counted in
+//! 16 bytes position (ledger, entry): the last entry that the snapshot covers
 //! each producer: 4 bytes length of its name, the name, 8 bytes highest sequence id
 //! ```
 //! Numbers are big-endian. Sequence ids are signed, as in Pulsar: clients count from -1.
@@ -14,25 +14,26 @@ use std::time::Duration;
 
 const VERSION: u8 = 1;
 
-/// What is known of one name.
+/// The sequence ids of one producer name.
 #[derive(Clone, Copy, Debug)]
 struct Sequence {
-    /// Of the publishes that were handed to the log. At least `stored`.
+    /// Highest id passed to the log. At least `persisted`.
     pushed: i64,
-    /// Of those that are on disk; `None`: none is.
+    /// Highest id on disk, if any.
     persisted: Option<i64>,
-    /// Since when nobody of that name is here.
+    /// `None` while a producer with this name is connected.
     disconnected_at: Option<Instant>,
 }
 
-/// All names.
+/// Sequence ids by producer name.
 #[derive(Debug, Default)]
 pub(crate) struct Sequences {
     by_name: BTreeMap<Arc<str>, Sequence>,
 }
 
 impl Sequences {
-    /// A publish with these ids. The name, if it is the first of its kind; `None`: it came before.
+    /// Accepts a publish with these ids and returns the shared name, or `None` if it is a
+    /// duplicate.
     pub fn try_push(&mut self, name: &str, first: i64, highest: i64) -> Option<Arc<str>> {
         let Some(sequence) = self.by_name.get_mut(name) else {
             let name: Arc<str> = name.into();
@@ -52,13 +53,13 @@ impl Sequences {
         Some(Arc::clone(known))
     }
 
-    /// Whether this id came before.
+    /// Whether this id has already been accepted.
     pub fn has_pushed(&self, name: &str, id: i64) -> bool {
         let known = self.by_name.get(name);
         known.is_some_and(|sequence| id <= sequence.pushed)
     }
 
-    /// A publish is on disk.
+    /// Records that a publish is on disk.
     pub fn record_persisted(&mut self, name: &Arc<str>, highest: i64, now: Instant) {
         let sequence = self
             .by_name
@@ -76,7 +77,7 @@ impl Sequences {
         );
     }
 
-    /// What was taken and not stored never will be: the same may come again.
+    /// Rolls back ids that were pushed but not persisted, so that they can be resent.
     pub fn reset_to_persisted(&mut self) {
         self.by_name.retain(|_, sequence| {
             sequence.pushed = sequence.persisted.unwrap_or(sequence.pushed);
@@ -84,25 +85,25 @@ impl Sequences {
         });
     }
 
-    /// Whether anything of that name was taken and is not on disk.
+    /// Whether this name has ids that were pushed but not yet persisted.
     pub fn has_unpersisted(&self, name: &str) -> bool {
         let known = self.by_name.get(name);
         known.is_some_and(|sequence| sequence.persisted != Some(sequence.pushed))
     }
 
-    /// The highest that is on disk.
     pub fn highest_persisted(&self, name: &str) -> Option<i64> {
         self.by_name.get(name)?.persisted
     }
 
-    /// A producer of that name is here, or has left.
+    /// Records a disconnect time, or `None` when the producer connects.
     pub fn set_disconnected_at(&mut self, name: &str, disconnected_at: Option<Instant>) {
         if let Some(sequence) = self.by_name.get_mut(name) {
             sequence.disconnected_at = disconnected_at;
         }
     }
 
-    /// Forgets who left before `patience`, then who left longest ago, until no more than `most` are left.
+    /// Removes producers that have been inactive for `timeout`, then the longest inactive until at
+    /// most `max` remain.
     pub fn purge_inactive(&mut self, now: Instant, timeout: Duration, max: usize) {
         let is_due = |at: &Instant| at.after(timeout) <= now;
         self.by_name.retain(|_, sequence| {
@@ -124,13 +125,13 @@ impl Sequences {
         }
     }
 
-    /// Everything that is on disk, counted up to a position.
+    /// Encodes the persisted ids as a snapshot that covers entries up to `up_to`.
     pub fn encode(&self, up_to: Position) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&up_to.ledger.to_be_bytes());
         bytes.extend_from_slice(&up_to.entry.to_be_bytes());
         for (name, sequence) in &self.by_name {
-            // A name longer than a frame cannot have come.
+            // A name cannot be longer than a frame.
             let length = u32::try_from(name.len()).unwrap_or(u32::MAX);
             if let Some(stored) = sequence.persisted {
                 bytes.extend_from_slice(&length.to_be_bytes());
@@ -141,16 +142,16 @@ impl Sequences {
         bytes
     }
 
-    /// Reads it back; nobody of those names is here.
+    /// Decodes a snapshot. All producers start as disconnected.
     ///
     /// # Errors
-    /// The bytes are nothing of this version, in words.
+    /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: &[u8], now: Instant) -> Result<(Position, Sequences), String> {
-        let truncated = || "the list of sequence ids is cut short".to_owned();
+        let truncated = || "the sequence id snapshot is truncated".to_owned();
         let (version, mut rest) = bytes.split_first().ok_or_else(truncated)?;
         if *version != VERSION {
             return Err(format!(
-                "the list of sequence ids has version {version}, this program knows {VERSION}"
+                "the sequence id snapshot has version {version}, but only version {VERSION} is supported"
             ));
         }
         let ledger = take(&mut rest)
@@ -169,7 +170,7 @@ impl Sequences {
                 .ok_or_else(truncated)?;
             rest = others;
             let name = std::str::from_utf8(name)
-                .map_err(|error| format!("the name of a producer is no text: {error}"))?;
+                .map_err(|error| format!("a producer name is not valid UTF-8: {error}"))?;
             let stored = take(&mut rest)
                 .map(i64::from_be_bytes)
                 .ok_or_else(truncated)?;

@@ -1,4 +1,4 @@
-//! When the sequence ids are written down.
+//! Scheduling of deduplication snapshots.
 
 use super::sequences::Sequences;
 use super::{CURSOR_NAME, RETRY_AFTER, State};
@@ -10,16 +10,16 @@ use hulse_events::{LogError, LogRequest};
 use hulse_model::{Instant, Position};
 use std::sync::Arc;
 
-/// One is on its way at a time.
+/// Snapshot progress. At most one write is in flight.
 #[derive(Debug)]
 pub(super) struct Snapshots {
-    /// Entries stored after the last one that was written, and the newest of them.
+    /// Entries stored since the last snapshot. `last` is the newest of them.
     entries_since_snapshot: u64,
     last: Position,
     in_flight: Option<(u64, Position)>,
-    /// Entries after this one are needed when the log is opened next.
+    /// Position of the persisted snapshot. Later entries are needed for the next recovery.
     durable: Position,
-    /// When the next one is written, however few entries came.
+    /// Deadline for the next snapshot, regardless of the entry count.
     due: Option<Instant>,
 }
 
@@ -36,24 +36,24 @@ impl Default for Snapshots {
 }
 
 impl Snapshots {
-    /// The first one is made.
+    /// Creates the first snapshot.
     pub fn begin(&mut self, op_id: u64, up_to: Position, sequences: &Sequences) -> Bytes {
         self.last = up_to;
         self.write(op_id, sequences)
     }
 
-    /// One was found.
+    /// Records the position of a snapshot found on disk.
     pub fn on_restored(&mut self, up_to: Position) {
         (self.last, self.durable) = (up_to, up_to);
     }
 
-    /// An entry is stored, or was found.
+    /// Counts a stored or replayed entry.
     pub fn record_entry(&mut self, position: Position) {
         self.entries_since_snapshot += 1;
         self.last = position;
     }
 
-    /// What failed is tried again then, whether more entries come or not.
+    /// Retries at `at` even if no more entries arrive.
     pub fn schedule_retry(&mut self, at: Instant) {
         self.entries_since_snapshot = self.entries_since_snapshot.max(1);
         self.due = Some(at);
@@ -68,7 +68,7 @@ impl Snapshots {
 }
 
 impl Topic {
-    /// An entry is on disk; `name`: whose sequence id it has, if it counts.
+    /// Records a persisted entry. `name` holds its producer name and sequence id, if tracked.
     pub(crate) fn record_sequence_id(
         &mut self,
         name: Option<(Arc<str>, i64)>,
@@ -94,7 +94,7 @@ impl Topic {
         }
     }
 
-    /// When a snapshot is written for its age.
+    /// When the next time-based snapshot is due.
     pub(crate) fn sequence_snapshot_deadline(&self) -> Option<Instant> {
         if self.deduplication.state == State::Disabled {
             return None;
@@ -117,7 +117,7 @@ impl Topic {
         }
     }
 
-    /// Writes down what is not yet, unless that is under way.
+    /// Writes a snapshot if there are new entries and no write is in flight.
     pub(crate) fn save_sequences(&mut self, ctx: &mut Context<'_>) {
         let dedup = &mut self.deduplication;
         let is_on = dedup.state == State::Enabled;
@@ -142,7 +142,8 @@ impl Topic {
         });
     }
 
-    /// One is on disk, or not. After a failure the next one counts more, and a start reads more.
+    /// Handles the result of a snapshot write. A failed later snapshot is retried and only
+    /// lengthens recovery.
     pub(crate) fn on_sequences_saved(
         &mut self,
         op_id: u64,
@@ -172,19 +173,20 @@ impl Topic {
                     .snapshots
                     .schedule_retry(ctx.now.instant.after(RETRY_AFTER));
                 ctx.report(format!(
-                    "{}: deduplication: sequence ids were not stored: {error}; it is tried again",
+                    "{}: deduplication: failed to store sequence ids: {error}; retrying",
                     self.name
                 ));
             }
         }
     }
 
-    /// Whether nothing of it is on its way.
+    /// Whether no snapshot write is in flight.
     pub(crate) fn is_sequence_snapshot_idle(&self) -> bool {
         self.deduplication.snapshots.in_flight.is_none()
     }
 
-    /// Entries after this one are needed to know the sequence ids; `None`: none are.
+    /// Entries after this position are needed to recover the sequence ids. `None` if deduplication
+    /// is disabled.
     pub(crate) fn sequence_snapshot_position(&self) -> Option<Position> {
         let dedup = &self.deduplication;
         (dedup.state != State::Disabled).then_some(dedup.snapshots.durable)

@@ -1,4 +1,4 @@
-//! One bucket: what of it is in memory.
+//! The in-memory metadata of a bucket.
 
 use super::encoding::{BLOCK_ENTRIES, BlockBounds};
 use super::entry::DelayedEntry;
@@ -15,23 +15,23 @@ pub(super) struct Bucket {
     pub positions: PositionSet,
 }
 
-/// Entries on their way there.
+/// A bucket that is being written.
 #[derive(Debug)]
 pub(super) struct PendingBucket {
-    /// In the order of their times.
+    /// Sorted by delivery time.
     pub entries: Vec<DelayedEntry>,
-    /// The same, as it is written.
+    /// The encoded entries.
     pub blocks: Vec<Bytes>,
-    /// What stays in memory when it is on disk.
+    /// The metadata that stays in memory after the write.
     pub bucket: Bucket,
-    /// Under which it is being written.
+    /// The write in flight.
     pub op_id: Option<u64>,
-    /// It could not be written, and is tried again then.
+    /// When to retry a failed write.
     pub retry_at: Option<Instant>,
 }
 
 impl Bucket {
-    /// Its first entry after this one.
+    /// The bucket's first entry after `after`.
     pub fn next(
         &self,
         id: BucketId,
@@ -55,8 +55,8 @@ impl Bucket {
         }
     }
 
-    /// How many of its entries come after this one. Where the block that it lies in is not in memory, it is as if their times
-    /// were spread evenly over that.
+    /// Counts the entries after `after`. If its block is not cached, assumes that delivery times
+    /// are spread evenly over the block.
     pub fn count_after(
         &self,
         after: DelayedEntry,
@@ -88,7 +88,6 @@ impl Bucket {
     }
 }
 
-/// The first one after this one.
 pub(super) fn first_after(
     sorted: &[DelayedEntry],
     after: Option<DelayedEntry>,

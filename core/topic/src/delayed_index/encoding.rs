@@ -1,14 +1,16 @@
-//! How a bucket is written down.
+//! The storage format of a bucket.
 //!
-//! Its entries lie in blocks, in the order of their times; the last block is the directory:
+//! Entries are stored in blocks, sorted by delivery time. The last block is the directory:
 //!
 //! ```text
 //! block      entries
-//! directory  u8 version (1) | number blocks | entries: the first and the last one of each block | positions
-//! entries    each: number due_ms | signed ledger | signed entry | signed bytes, each less that of the entry before
-//! positions  of all entries, as the cursor room writes a set
+//! directory  u8 version (1) | varint block count | entries (first and last per block) | positions
+//! entries    each: varint due_ms | signed ledger | signed entry | signed bytes
+//! positions  of all entries, encoded as a PositionSet
 //! ```
-//! Numbers are those of [`hulse_model::id`], signed ones with the sign in the lowest bit. An entry takes about seven bytes.
+//!
+//! Each entry field is a delta from the previous entry. Signed values are varints with the sign in
+//! the lowest bit. An entry takes about seven bytes.
 
 use super::bucket::Bucket;
 use super::entry::DelayedEntry;
@@ -18,8 +20,8 @@ use hulse_model::varint;
 
 const VERSION: u8 = 1;
 
-/// Entries of a block. One block of each bucket is in memory while entries of it are due: 24 bytes each.
-/// Tests have small ones.
+/// Entries per block (fewer in tests). One block per bucket is cached while its entries become due,
+/// at 24 bytes per entry.
 pub(super) const BLOCK_ENTRIES: usize = if cfg!(test) { 4 } else { 1024 };
 
 /// The first and the last entry of a block.
@@ -29,7 +31,7 @@ pub(crate) struct BlockBounds {
     pub last: DelayedEntry,
 }
 
-/// Makes the blocks of a bucket.
+/// Encodes the blocks of a bucket.
 #[derive(Debug, Default)]
 pub(super) struct BucketEncoder {
     blocks: Vec<Bytes>,
@@ -38,7 +40,7 @@ pub(super) struct BucketEncoder {
 }
 
 impl BucketEncoder {
-    /// One more entry; none comes before those that came before.
+    /// Appends an entry. Entries must be pushed in sorted order.
     pub fn push(&mut self, delayed: DelayedEntry) {
         self.open.push(delayed);
         if self.open.len() == BLOCK_ENTRIES {
@@ -59,7 +61,8 @@ impl BucketEncoder {
         }
     }
 
-    /// All blocks, the directory last, and the bucket as it is remembered. `positions`: of all entries.
+    /// Returns all blocks, with the directory last, and the bucket's metadata. `positions` covers
+    /// all entries.
     pub fn finish(mut self, positions: PositionSet) -> (Vec<Bytes>, Bucket) {
         self.end_block();
         let bounds = self
@@ -81,7 +84,7 @@ impl BucketEncoder {
     }
 }
 
-/// The entries of a block; `None`: it is none.
+/// Returns `None` if the block is malformed.
 pub(crate) fn decode_block(mut block: Bytes) -> Option<Vec<DelayedEntry>> {
     let mut entries = Vec::with_capacity(BLOCK_ENTRIES);
     while block.has_remaining() {
@@ -91,7 +94,8 @@ pub(crate) fn decode_block(mut block: Bytes) -> Option<Vec<DelayedEntry>> {
     Some(entries)
 }
 
-/// The edges of each block and the positions of all entries; `None`: it is no directory, or a newer one.
+/// Decodes the block bounds and entry positions. Returns `None` if the directory is malformed or
+/// has a newer version.
 pub(super) fn decode_directory(mut directory: Bytes) -> Option<(Vec<BlockBounds>, PositionSet)> {
     if directory.try_get_u8().ok()? != VERSION {
         return None;

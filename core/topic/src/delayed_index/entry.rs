@@ -1,11 +1,11 @@
-//! An entry that has to wait for its time.
+//! The index record of a delayed entry.
 
 use hulse_model::Position;
 
-/// What is kept of it. In the order of delivery: chunks of a message have the same time and stay in order.
+/// Ordered by delivery time, then position, so the chunks of a message stay in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct DelayedEntry {
-    /// Not to be delivered before, milliseconds since 1970.
+    /// Earliest delivery time, in Unix milliseconds.
     pub due_ms: u64,
     pub ledger: i64,
     pub entry: u32,
@@ -13,7 +13,8 @@ pub(crate) struct DelayedEntry {
 }
 
 impl DelayedEntry {
-    /// `None` for an entry number that no ledger gets to: `managedLedgerMaxEntriesPerLedger` is an int.
+    /// Returns `None` for an entry id that no ledger can reach: `managedLedgerMaxEntriesPerLedger`
+    /// is an int.
     pub fn new(due_ms: u64, position: Position, bytes: u64) -> Option<DelayedEntry> {
         Some(DelayedEntry {
             due_ms,
@@ -23,7 +24,7 @@ impl DelayedEntry {
         })
     }
 
-    /// No entry that is due at this time comes after it.
+    /// A value that sorts after every entry due at `due_ms`.
     pub fn upper_bound(due_ms: u64) -> DelayedEntry {
         DelayedEntry {
             due_ms,

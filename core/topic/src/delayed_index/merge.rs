@@ -1,7 +1,8 @@
-//! Putting small buckets together, so that their number stays small.
+//! Merges small buckets to bound their number.
 //!
-//! Their blocks are read one by one and merged in the order of times; what everybody has acknowledged is left out. The old
-//! buckets go when the new one is on disk. A crash in between leaves both, and entries that are there twice come once.
+//! Blocks are read one at a time and merged by delivery time, omitting entries that all
+//! subscriptions have acknowledged. The old buckets are deleted once the new one is on disk. A
+//! crash in between leaves both; duplicated entries are still delivered once.
 
 use super::bucket::Bucket;
 use super::encoding::{self, BucketEncoder};
@@ -16,21 +17,22 @@ use hulse_events::{LogError, LogRequest};
 use hulse_model::Position;
 use std::collections::{BTreeMap, VecDeque};
 
-/// So many are put together at once.
+/// Maximum number of buckets in one merge.
 const SOURCES_MAX: usize = 16;
 
-/// No bucket becomes larger: a million entries, of which the packed form is in memory while they are put together.
+/// Maximum size of a merged bucket: about a million entries, which are held encoded in memory
+/// during the merge.
 const BLOCKS_MAX: usize = 1000;
 
-/// A bucket that is being made of others.
+/// A merge in progress.
 #[derive(Debug)]
 pub(super) struct Merge {
     sources: BTreeMap<BucketId, Source>,
     packer: BucketEncoder,
     positions: PositionSet,
-    /// Left out: everybody has acknowledged them.
+    /// Entries omitted because all subscriptions have acknowledged them.
     acked: PositionSet,
-    /// The block being read (and of which bucket), or the bucket being written.
+    /// The block read or bucket write in flight.
     op_id: u64,
     reading_bucket: BucketId,
     written: Option<Bucket>,
@@ -44,7 +46,7 @@ struct Source {
 }
 
 impl Merge {
-    /// Goes on as far as the entries in memory reach. Answers the block that is needed next; none: that was all.
+    /// Merges the buffered entries. Returns the next block to read, or `None` when finished.
     fn advance(&mut self, is_acked: impl Fn(Position) -> bool) -> Option<(BucketId, u32)> {
         loop {
             let mut first: Option<(DelayedEntry, BucketId)> = None;
@@ -78,7 +80,7 @@ impl Merge {
 }
 
 impl DelayedIndex {
-    /// The smallest buckets, as many as one may be made of.
+    /// The smallest buckets that fit into one merge.
     fn small_buckets(&self) -> BTreeMap<BucketId, Source> {
         let all = self.buckets.iter();
         let mut all: Vec<_> = all.map(|(id, bucket)| (bucket.blocks.len(), *id)).collect();
@@ -101,7 +103,7 @@ impl DelayedIndex {
 }
 
 impl Topic {
-    /// Begins to put buckets together, if there are too many.
+    /// Starts a merge if there are too many buckets.
     pub(super) fn maybe_merge_buckets(&mut self, ctx: &mut Context<'_>) {
         let max = self.settings.delayed_buckets_max.max(1);
         let Some(delayed_index) = &mut self.delayed_index else {
@@ -159,8 +161,8 @@ impl Topic {
         }
     }
 
-    /// A block was read that is to be put together with others. After a failure the buckets stay as they are, until the next
-    /// one is written. A damaged one is given up, or it would be in the way each time.
+    /// Handles a block read for the merge. A failure abandons the merge until the next bucket is
+    /// written. A damaged bucket is discarded, or it would fail every merge.
     pub(super) fn on_merge_block_read(
         &mut self,
         op_id: u64,
@@ -181,7 +183,7 @@ impl Topic {
         let Some(entries) = result.ok().and_then(encoding::decode_block) else {
             let bucket = merge.reading_bucket;
             delayed_index.merge = None;
-            // It may be gone for other reasons.
+            // The bucket may already have been deleted.
             if is_damaged && delayed_index.has_bucket(bucket) {
                 self.discard_bucket(bucket, ctx);
             }
@@ -193,8 +195,8 @@ impl Topic {
         self.continue_merge(ctx);
     }
 
-    /// The new bucket is on disk, or not. It takes the place of the others, unless one of them is gone meanwhile or somebody
-    /// went back to what was left out.
+    /// Replaces the source buckets with the merged one, unless a source was deleted meanwhile or a
+    /// subscription now needs an omitted entry.
     pub(super) fn on_merged_bucket_written(
         &mut self,
         op_id: u64,

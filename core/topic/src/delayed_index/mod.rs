@@ -1,16 +1,19 @@
-//! The index of delayed messages: which entries wait for which time, in buckets on disk, for all subscriptions of a topic.
+//! The delayed message index: delivery times of entries, stored in buckets and shared by all
+//! subscriptions of a topic.
 //!
-//! When an entry is due is a fact about the entry: one index serves every subscription, also one that comes later, and
-//! nothing in it changes when something is delivered or acknowledged. Each subscription only remembers how far in the
-//! order of times it has come ([`crate::dispatch::index_cursor`]), and its reader passes over what the index holds.
+//! The delivery time is a property of the entry, so one index serves every subscription, including
+//! later ones, and deliveries and acks do not modify it. Each subscription only tracks its progress
+//! in time order (`IndexCursor`), and its reader skips indexed entries.
 //!
-//! A message comes into the index when it is published, so nobody reads it before its time. In memory are as many as a
-//! bucket takes (`delayedDeliveryMinIndexCountPerBucket`). What a crash takes from there is read again, and then waits in
-//! the subscription that read it; when it has enough for a bucket, the index takes them over. A bucket that is lost costs
-//! no message either: its entries are read again. Where there are many buckets, small ones are put together ([`merge`]).
+//! A message is indexed when it is published, so it is not read before it is due. Up to one bucket
+//! (`delayedDeliveryMinIndexCountPerBucket`) is held in memory. After a crash those entries are
+//! re-read and tracked by the subscription that read them, until it has enough for the index to
+//! take them over. A lost bucket loses no messages either: its entries are re-read. Small buckets
+//! are merged when there are too many ([`merge`]).
 //!
-//! `Invariant:` an entry comes into the index only if its time is later than any up to which a subscription has asked.
-//! So none that has it from its reader delivered it before, and none has passed its place in the order of times.
+//! `Invariant:` an entry is indexed only if it is due later than any time up to which a
+//! subscription has polled. So no subscription has already delivered it from its reader or passed
+//! it in time order.
 
 mod bucket;
 pub(crate) mod encoding;
@@ -29,18 +32,18 @@ use merge::Merge;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// What a topic knows of delays. Most topics have none.
+/// The index of one topic. Most topics have none.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedIndex {
-    /// Entries that came last.
+    /// The most recently added entries.
     mutable: MutableBucket,
-    /// Entries that are becoming a bucket.
+    /// The bucket being written.
     pending_bucket: Option<PendingBucket>,
     buckets: BTreeMap<BucketId, Bucket>,
     merge: Option<Merge>,
     /// Positions of all entries.
     positions: PositionSet,
-    /// Another number when the buckets are others.
+    /// Incremented whenever the set of buckets changes.
     generation: u64,
 }
 
@@ -48,11 +51,11 @@ pub(crate) struct DelayedIndex {
 struct MutableBucket {
     entries: BTreeSet<DelayedEntry>,
     positions: PositionSet,
-    /// When there are as many, those are forgotten that everybody has acknowledged.
+    /// At this size, entries acknowledged by all subscriptions are pruned.
     prune_threshold: usize,
 }
 
-/// What comes next in the order of times.
+/// The next item in delivery time order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NextDelayed {
     End,
@@ -61,22 +64,22 @@ pub(crate) enum NextDelayed {
     NeedsBlock(BucketId, u32),
 }
 
-/// When an entry is due, milliseconds since 1970.
+/// The delivery time of an entry, in Unix milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DueTime {
     At(u64),
-    /// The time itself is in a block that is not in memory.
+    /// A lower bound: the exact time is in a block that is not cached.
     NotBefore(u64),
 }
 
-/// Blocks that a subscription has in memory: of each bucket the one that it is in the middle of.
+/// A subscription's cached blocks: the current block of each bucket.
 pub(crate) type BlockCache = BTreeMap<BucketId, (u32, Vec<DelayedEntry>)>;
 
-/// The name of the bucket that is not written yet; ledgers have none below 0.
+/// The id of the bucket that is not written yet. Ledger ids are never negative.
 const PENDING_BUCKET_ID: BucketId = -1;
 
 impl DelayedIndex {
-    /// What was found on disk, and the buckets that cannot be understood.
+    /// Builds the index from saved buckets. Also returns those that cannot be decoded.
     fn restore(saved: Vec<SavedBucket>) -> (DelayedIndex, Vec<BucketId>) {
         let (mut delayed_index, mut undecodable) = (DelayedIndex::default(), Vec::new());
         for SavedBucket { bucket, last, .. } in saved {
@@ -92,7 +95,7 @@ impl DelayedIndex {
         (delayed_index, undecodable)
     }
 
-    /// Another number when the buckets are others.
+    /// Changes whenever the set of buckets changes.
     pub fn generation(&self) -> u64 {
         self.generation
     }
@@ -102,18 +105,17 @@ impl DelayedIndex {
         &self.positions
     }
 
-    /// The names of all buckets, the one that is not written yet included.
+    /// The ids of all buckets, including the pending one.
     pub fn buckets(&self) -> impl Iterator<Item = BucketId> + '_ {
         let pending_bucket = self.pending_bucket.as_ref().map(|_| PENDING_BUCKET_ID);
         self.buckets.keys().copied().chain(pending_bucket)
     }
 
-    /// Whether this bucket is still there.
     pub fn has_bucket(&self, bucket: BucketId) -> bool {
         self.buckets.contains_key(&bucket)
     }
 
-    /// The last entry of all.
+    /// The entry that is due last.
     pub fn last(&self) -> Option<DelayedEntry> {
         let pending_bucket = self
             .pending_bucket
@@ -134,14 +136,14 @@ impl DelayedIndex {
         buckets.chain(mutable).max()
     }
 
-    /// The first entry after this one of those that came last.
+    /// The first entry after `after` in the mutable bucket.
     pub fn next_in_mutable(&self, after: Option<DelayedEntry>) -> Option<DelayedEntry> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut later = self.mutable.entries.range((from, Bound::Unbounded));
         later.next().copied()
     }
 
-    /// The first entry after this one in a bucket. `blocks`: what the asker has in memory.
+    /// The first entry after `after` in a bucket, using the caller's cached `blocks`.
     pub fn next_in_bucket(
         &self,
         bucket: BucketId,
@@ -158,10 +160,10 @@ impl DelayedIndex {
         found.map_or(NextDelayed::End, |found| found.next(bucket, after, blocks))
     }
 
-    /// Entries after this one that are not acknowledged. `blocks`: what the asker has in memory.
+    /// Counts the unacknowledged entries after `after`, using the caller's cached `blocks`.
     ///
-    /// Of what is in a bucket with some before and some after, the order of times is known and what is acknowledged is, but not
-    /// both together: there it is as if the first ones were acknowledged first.
+    /// For a bucket that spans `after`, time order and ack state cannot be correlated. The count
+    /// assumes that the earliest entries were acknowledged first.
     pub fn count_after(&self, after: DelayedEntry, cursor: &Cursor, blocks: &BlockCache) -> u64 {
         let left = |positions: &PositionSet| {
             positions.difference_count(cursor.mark_delete(), cursor.individually_acked())
@@ -189,7 +191,7 @@ impl DelayedIndex {
         all + later.min(left(&self.mutable.positions))
     }
 
-    /// When an entry is due that comes after this one.
+    /// The delivery time of the entry at `position`, which must sort after `after`.
     pub fn due(
         &self,
         position: Position,
@@ -214,7 +216,7 @@ impl DelayedIndex {
         }
     }
 
-    /// Memory that it takes, about.
+    /// Approximate memory usage.
     pub fn bytes(&self) -> u64 {
         let pending_bucket = self
             .pending_bucket
@@ -239,7 +241,7 @@ impl DelayedIndex {
         self.positions.insert(run);
     }
 
-    /// The buckets are others than before.
+    /// Advances the generation and rebuilds the position set.
     fn on_buckets_changed(&mut self) {
         self.generation += 1;
         let mut positions = self.mutable.positions.clone();

@@ -1,5 +1,6 @@
-//! Delayed messages from before the topic was loaded that are in no bucket: their log knows which ledgers have some, and until
-//! when. Consumers find them when they read; whoever asks for lag has them looked for.
+//! Delayed messages stored before the topic was loaded that are in no bucket. The log records which
+//! ledgers contain any, and their latest delivery time. Consumers find them while reading; a lag
+//! request scans for them.
 
 use crate::Topic;
 use crate::context::Context;
@@ -11,7 +12,7 @@ use hulse_pulsar_wire::peek::peek;
 use std::cmp::Ordering;
 use std::ops::Range;
 
-/// Ledgers that were not looked through yet.
+/// Ledgers that have not been fully scanned.
 #[derive(Debug, Default)]
 pub(crate) struct UnindexedLedgers {
     ledgers: Vec<Ledger>,
@@ -20,9 +21,9 @@ pub(crate) struct UnindexedLedgers {
 #[derive(Debug)]
 struct Ledger {
     id: i64,
-    /// Nothing in it waits for longer, milliseconds since 1970.
+    /// The latest delivery time in the ledger, in Unix milliseconds.
     until_ms: u64,
-    /// What was looked through last, in one piece.
+    /// The most recently scanned contiguous range.
     scanned: Range<i64>,
 }
 
@@ -38,7 +39,7 @@ impl UnindexedLedgers {
         }
     }
 
-    /// Entries after a position among which some may wait for a later time than this.
+    /// Unscanned ranges after `after` that may contain entries due later than `due_until`.
     pub fn runs(&self, after: Position, entry_ranges: &EntryRanges, due_until: u64) -> Vec<Run> {
         let mut runs = Vec::new();
         for info in self.ledgers.iter().filter(|info| info.until_ms > due_until) {
@@ -62,7 +63,6 @@ impl UnindexedLedgers {
         runs
     }
 
-    /// These were looked through.
     fn mark_scanned(&mut self, run: Run, entry_ranges: &EntryRanges) {
         self.ledgers
             .retain(|info| entry_ranges.last_of(info.id).is_some());
@@ -79,7 +79,7 @@ impl UnindexedLedgers {
 }
 
 impl Topic {
-    /// Entries were read for somebody who wants to know how many wait for their time.
+    /// Indexes the delayed entries found by a recount.
     pub(crate) fn index_scanned_entries(
         &mut self,
         run: Run,
@@ -90,7 +90,7 @@ impl Topic {
             .subscriptions
             .values()
             .all(|subscription| subscription.is_single_active());
-        // They are looked for again when there is room, or somebody who would wait for them.
+        // They are scanned again once the index has capacity and a subscription honors delays.
         if all_single_active || !self.is_open() || self.is_mutable_bucket_full() {
             return;
         }
@@ -100,7 +100,8 @@ impl Topic {
             .filter(|(due_ms, _)| *due_ms > self.polled_until)
             .collect();
         if !later.is_empty() {
-            // Nobody may read on between these two: what he then set aside would be noted a second time.
+            // No subscription may read between these two steps, or an entry would be both tracked
+            // and indexed.
             self.index_tracked_entries(ctx);
             for (due_ms, entry) in later {
                 let known = self
@@ -111,7 +112,7 @@ impl Topic {
                     self.index_delayed_entry(due_ms, entry.position, entry.body.len() as u64);
                 }
             }
-            // Whoever is here wants to be woken for them.
+            // Subscriptions with consumers need timers for the new entries.
             self.drive_subscriptions(ctx);
         }
         if !self.is_mutable_bucket_full() {

@@ -1,4 +1,5 @@
-//! Keeping the index: what comes into it, what becomes a bucket, and letting go of what nobody needs.
+//! Maintains the delayed message index: adds entries, writes buckets and deletes those no longer
+//! needed.
 
 use super::bucket::PendingBucket;
 use super::encoding::BucketEncoder;
@@ -14,14 +15,14 @@ use hulse_events::{LogError, LogRequest};
 use hulse_model::{Instant, Position};
 use std::time::Duration;
 
-/// A bucket that could not be written is tried again after so long.
+/// Retry delay after a failed bucket write.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// Fewer entries are not looked through for those that everybody has acknowledged.
+/// A smaller mutable bucket is not scanned for acknowledged entries.
 const PRUNE_THRESHOLD_MIN: usize = if cfg!(test) { 5 } else { 1000 };
 
 impl Topic {
-    /// The log is open, and these are on disk.
+    /// Restores the index from saved buckets after the log is opened.
     pub(crate) fn restore_delayed_index(&mut self, saved: Vec<SavedBucket>, ctx: &mut Context<'_>) {
         self.delayed_index = None;
         if saved.is_empty() {
@@ -31,7 +32,7 @@ impl Topic {
         self.delayed_index = Some(Box::new(delayed_index));
         if !undecodable.is_empty() {
             ctx.report(format!(
-                "{}: {} buckets of delayed messages cannot be understood; the messages are read again",
+                "{}: cannot decode {} delayed message buckets; their messages will be re-read from the log",
                 self.name,
                 undecodable.len()
             ));
@@ -41,8 +42,9 @@ impl Topic {
         }
     }
 
-    /// Up to which time subscriptions may ask now, or were given what they asked for: the clock may have been ahead. Where
-    /// nobody consumes, that counts no more: they begin anew.
+    /// Updates the time up to which subscriptions may poll or have already delivered; the latter is
+    /// later if the clock was ahead. Past deliveries stop counting once there are no consumers,
+    /// because delivery then restarts.
     pub(crate) fn update_delivery_cutoff(&mut self, ctx: &mut Context<'_>) {
         if self.consumers.is_empty() {
             ctx.shared.delivered_until = 0;
@@ -51,7 +53,8 @@ impl Topic {
         self.polled_until = self.delivery_cutoff.max(ctx.shared.delivered_until);
     }
 
-    /// An entry is stored that names a time. Where nobody would wait for it, nothing is noted.
+    /// Indexes a stored entry that has a delivery time, unless no subscription would honor the
+    /// delay.
     pub(crate) fn index_delayed_entry(&mut self, due_ms: u64, position: Position, bytes: u64) {
         let waits = |subscription: &Subscription| !subscription.is_single_active();
         if due_ms > self.polled_until
@@ -66,20 +69,21 @@ impl Topic {
         }
     }
 
-    /// As long as no bucket can be written, the index takes no more than so many.
+    /// Bounds the index's memory while no bucket can be written.
     pub(super) fn is_mutable_bucket_full(&self) -> bool {
         let known = self.delayed_index.as_ref();
         let in_memory = known.map_or(0, |delayed_index| delayed_index.mutable.entries.len());
         in_memory >= self.settings.delayed_max
     }
 
-    /// Takes over what subscriptions have set aside, if that is much, and makes a bucket where there is enough for one.
+    /// Takes over entries from subscriptions that track many, and writes a bucket once there are
+    /// enough.
     pub(crate) fn maintain_delayed_index(&mut self, ctx: &mut Context<'_>) {
         if !self.is_open() {
             return;
         }
-        // Messages were given out before their time: delays were off, or the clock was ahead. The index takes none that are due
-        // before those, and so somebody has set aside as many as it may.
+        // Messages were delivered early because delays were disabled or the clock was ahead. The
+        // index accepts no entries due before those, so a subscription's tracker has filled up.
         let was_ahead = self.polled_until > self.delivery_cutoff;
         let is_full = |subscription: &Subscription| subscription.delayed.is_full(&self.settings);
         if was_ahead
@@ -89,15 +93,15 @@ impl Topic {
                 .any(|subscription| is_full(subscription))
         {
             ctx.report(format!(
-                "{}: consumers are disconnected, so that messages for a later time can be set aside on disk again",
+                "{}: disconnecting consumers so that delayed messages can be indexed on disk again",
                 self.name
             ));
             self.restart_delivery(ctx);
         }
-        // Where there is no room, they stay where they are, and nobody reads on.
+        // If the index is full, the entries stay in the trackers and reading stays paused.
         if ctx.shared.should_index_delayed && !self.is_mutable_bucket_full() {
             self.index_tracked_entries(ctx);
-            // Who had set aside as many as it may reads on.
+            // Subscriptions whose tracker was full resume reading.
             self.drive_subscriptions(ctx);
         }
         let Some(delayed_index) = &mut self.delayed_index else {
@@ -129,7 +133,7 @@ impl Topic {
         }
     }
 
-    /// What subscriptions have set aside comes into the index, where it is known once.
+    /// Moves entries from the subscriptions' trackers into the shared index.
     pub(super) fn index_tracked_entries(&mut self, ctx: &mut Context<'_>) {
         ctx.shared.should_index_delayed = false;
         self.update_delivery_cutoff(ctx);
@@ -156,7 +160,7 @@ impl Topic {
         ctx.send_log_request(LogRequest::WriteBucket { op_id, blocks });
     }
 
-    /// A bucket is on disk, or not.
+    /// Handles the result of a bucket write.
     pub(crate) fn on_bucket_written(
         &mut self,
         op_id: u64,
@@ -177,11 +181,11 @@ impl Topic {
                 delayed_index.on_buckets_changed();
                 self.maybe_merge_buckets(ctx);
             }
-            // It closes; what is not on disk is read again.
+            // The topic is closing. Unwritten entries will be re-read from the log.
             Err(_) if !is_open => {}
             Err(error) => {
                 ctx.report(format!(
-                    "{}: what is known of delayed messages cannot be written: {error}; trying again",
+                    "{}: failed to write a delayed message bucket: {error}; retrying",
                     self.name
                 ));
                 pending_bucket.op_id = None;
@@ -191,20 +195,21 @@ impl Topic {
         }
     }
 
-    /// When a bucket is written that could not be written before.
+    /// When to retry a failed bucket write.
     pub(crate) fn bucket_retry_deadline(&self) -> Option<Instant> {
         let delayed_index = self.delayed_index.as_ref().filter(|_| self.is_open())?;
         delayed_index.pending_bucket.as_ref()?.retry_at
     }
 
-    /// Lets go of buckets of which everybody has acknowledged everything.
+    /// Deletes buckets whose entries are acknowledged by all subscriptions.
     pub(crate) fn delete_acked_buckets(&mut self, ctx: &mut Context<'_>) {
         let Some(delayed_index) = &mut self.delayed_index else {
             return;
         };
         let mut removed: Vec<BucketId> = Vec::new();
         for (id, bucket) in &delayed_index.buckets {
-            // Mostly the last one to be due is the last one to be acknowledged, and nothing else has to be looked at.
+            // The entry due last is usually acknowledged last, so checking it first avoids most
+            // scans.
             let last = bucket.blocks.last().map(|block| block.last.position());
             let mut all = self.subscriptions.values();
             let is_last_acked =
@@ -221,7 +226,7 @@ impl Topic {
         }
     }
 
-    /// A block of a bucket was read for a subscription, or not.
+    /// Handles the result of a block read for a subscription or a merge.
     pub(crate) fn on_block_read(
         &mut self,
         op_id: u64,
@@ -246,10 +251,12 @@ impl Topic {
         }
     }
 
-    /// A block cannot be read. The bucket is given up, and everybody begins anew: its entries are read from the log.
+    /// Discards a bucket with an unreadable block and restarts delivery, so that its entries are
+    /// read from the log.
     pub(super) fn discard_bucket(&mut self, bucket: BucketId, ctx: &mut Context<'_>) {
         ctx.report(format!(
-            "{}: a bucket of delayed messages is damaged or cannot be read; consumers are disconnected, and the messages are read again",
+            "{}: a delayed message bucket is damaged or cannot be read; disconnecting consumers \
+             and re-reading its messages",
             self.name
         ));
         if let Some(delayed_index) = &mut self.delayed_index {
@@ -262,7 +269,8 @@ impl Topic {
         self.restart_delivery(ctx);
     }
 
-    /// Consumers come back, and get what waits for its time from the index and the log as if it were the first time.
+    /// Disconnects all consumers. When they reconnect, delayed delivery starts over from the index
+    /// and the log.
     fn restart_delivery(&mut self, ctx: &mut Context<'_>) {
         self.disconnect_consumers(ctx);
         let until = ctx.now.instant.after(self.settings.idle_timeout);
@@ -274,7 +282,7 @@ impl Topic {
 }
 
 impl DelayedIndex {
-    /// Forgets what everybody has acknowledged of what is in memory.
+    /// Removes entries acknowledged by all subscriptions from the mutable bucket.
     fn prune(&mut self, is_acked: impl Fn(Position) -> bool) {
         let mutable = std::mem::take(&mut self.mutable);
         self.on_buckets_changed();

@@ -1,15 +1,15 @@
-//! Which ways delivery takes at this moment, for tests that have to know what they met. Worked out from the state that delivery
-//! works with, as `why` is: nothing is counted while messages flow.
+//! Reports which dispatch paths are in use, so that tests can verify their coverage. Like `why`, it
+//! is derived from dispatch state and adds nothing to the hot path.
 
 use crate::Topic;
 use crate::subscription::{Subscription, TopicView};
 use std::collections::BTreeSet;
 
-/// A way, and whether it is taken.
+/// The name of a path, and whether it is in use.
 pub(in crate::dispatch) type PathStatus = (&'static str, bool);
 
 impl Topic {
-    /// The ways that any of its subscriptions is on.
+    /// The dispatch paths that any subscription is currently using.
     #[must_use]
     pub fn active_paths(&self) -> BTreeSet<&'static str> {
         let view = self.view();
@@ -25,23 +25,20 @@ impl Subscription {
     fn active_paths(&self, view: &TopicView<'_>) -> Vec<PathStatus> {
         let reading = self.reader.in_flight.as_ref();
         let mut active_paths = vec![
-            (
-                "an answer that nobody wants",
-                reading.is_some_and(|reading| reading.stale),
-            ),
+            ("stale read", reading.is_some_and(|reading| reading.stale)),
             (
                 "chunks parked for their consumer",
                 self.chunks.parked_count() > 0,
             ),
             ("delayed in memory", !self.delayed.is_empty()),
             (
-                "delayed ones due ahead of the reader",
+                "delayed entries due ahead of the reader",
                 self.delayed.is_ahead_of_reader(),
             ),
             ("replayed", !self.replay.is_empty()),
             ("stopped for unacked messages", self.unacked_limit_reached),
             (
-                "stopped by what waits aside",
+                "stopped by the deferred entry limit",
                 self.has_too_many_deferred(view.settings),
             ),
         ];
@@ -54,12 +51,12 @@ impl Subscription {
             active_paths.extend([
                 ("read ahead of a busy key", keys.waiting.len() > 0),
                 (
-                    "read ahead as far as may be",
+                    "look-ahead limit reached",
                     self.look_ahead_remaining(view.settings) == 0,
                 ),
-                ("packed far behind a busy key", packed > 0),
-                ("come late among the packed", late > 0),
-                ("slots that drain", held.any(|(_, held)| held.is_draining)),
+                ("entries packed for a busy key", packed > 0),
+                ("late entries among packed entries", late > 0),
+                ("draining hashes", held.any(|(_, held)| held.is_draining)),
             ]);
         }
         active_paths.extend(

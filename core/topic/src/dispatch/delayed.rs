@@ -1,9 +1,11 @@
-//! Delayed delivery (PIP-26): a message may name the time before which a Shared or Key_Shared subscription does not deliver it.
+//! Delayed delivery (PIP-26): Shared and Key_Shared subscriptions do not deliver a message before
+//! its delivery time.
 //!
-//! An entry that is read too early is dropped from memory again; only its time, place and size are kept. When its time
-//! has come it is replayed. Where many wait the topic's index ([`crate::delayed_index`]) takes them over; then a subscription
-//! remembers how far in the order of times it has come, and takes from there what is due. After a restart, or when nobody
-//! was connected for a while, that begins anew, and entries that are in no index are read again from the mark on.
+//! An entry read too early is dropped from memory, keeping only its time, position and size, and is
+//! replayed when due. When many are waiting, the topic's `DelayedIndex` takes them over, and the
+//! subscription tracks its progress through the index in time order. After a restart or a period
+//! without consumers this starts over, and unindexed entries are re-read from the mark-delete
+//! position.
 
 use super::index_cursor::IndexCursor;
 use super::permits::PermitCost;
@@ -23,20 +25,20 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// After so long the wall clock is looked at again, whatever is due when: it may have been set, or the machine have slept.
+/// Maximum timer length. The wall clock may have been adjusted, or the machine suspended.
 const CLOCK_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What waits for its time.
+/// The delayed entries of one subscription.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedTracker {
     waiting: BinaryHeap<Reverse<DelayedEntry>>,
-    /// At most so many of them were acknowledged since.
+    /// Upper bound on the acknowledged entries in `waiting`.
     acked: usize,
-    /// The topic's index takes over what waits when there are as many.
+    /// At this size the topic's index takes over the entries.
     index_threshold: usize,
-    /// How far it has come in the topic's index, if it has begun.
+    /// Progress through the topic's index, once started.
     index_cursor: Option<Box<IndexCursor>>,
-    /// When the first of them is due, as far as known.
+    /// When the earliest known entry is due.
     pub deadline: Option<Instant>,
 }
 
@@ -45,7 +47,7 @@ impl DelayedTracker {
         self.waiting.is_empty()
     }
 
-    /// Whether anything waits, in memory or in the index.
+    /// Whether any entry is waiting, in memory or in the index.
     pub fn has_any(&self, view: &TopicView<'_>) -> bool {
         let index_cursor = self.index_cursor.as_ref();
         let indexed = view.delayed_index.is_some_and(|index| match index_cursor {
@@ -55,12 +57,12 @@ impl DelayedTracker {
         indexed || !self.is_empty()
     }
 
-    /// Whether nothing new is read until one of them is due.
+    /// Whether reading is paused until an entry becomes due.
     pub fn is_full(&self, settings: &TopicSettings) -> bool {
         self.waiting.len() >= settings.delayed_max
     }
 
-    /// Entries that wait in memory for a later time than this.
+    /// Counts the unacknowledged in-memory entries due after `until_ms`.
     fn count_after(&self, until_ms: u64, cursor: &Cursor) -> u64 {
         let first = self.waiting.peek();
         if self.acked == 0 && first.is_none_or(|Reverse(first)| first.due_ms > until_ms) {
@@ -73,7 +75,7 @@ impl DelayedTracker {
         later.count() as u64
     }
 
-    /// When one that waits is due. Looks at all of them that are in memory.
+    /// The delivery time of a waiting entry. Scans all entries in memory.
     pub fn due(&self, position: Position, index: Option<&DelayedIndex>) -> Option<DueTime> {
         let mut all = self.waiting.iter();
         let tracked =
@@ -84,7 +86,7 @@ impl DelayedTracker {
             .or_else(indexed)
     }
 
-    /// Memory that they take.
+    /// Memory usage.
     pub fn bytes(&self) -> u64 {
         let blocks = self
             .index_cursor
@@ -93,26 +95,26 @@ impl DelayedTracker {
         (self.waiting.capacity() * size_of::<DelayedEntry>() + blocks) as u64
     }
 
-    /// Whether some are due that the reader of a Key_Shared subscription has not come to.
+    /// Whether any due entries are after the read position of a Key_Shared subscription.
     pub fn is_ahead_of_reader(&self) -> bool {
         self.index_cursor
             .as_ref()
             .is_some_and(|index_cursor| index_cursor.is_ahead())
     }
 
-    /// Whether a block of the index is on its way.
+    /// Whether an index block is being read.
     pub fn is_reading(&self) -> bool {
         self.index_cursor
             .as_ref()
             .is_some_and(|index_cursor| index_cursor.is_reading())
     }
 
-    /// When a block of the index is read again that could not be.
+    /// When to retry a failed block read.
     pub fn read_retry_at(&self) -> Option<Instant> {
         self.index_cursor.as_ref()?.retry_at
     }
 
-    /// A moment that was asked for has come, or an earlier one.
+    /// Clears expired deadlines. May be called early.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.deadline.take_if(|at| *at <= now);
         if let Some(index_cursor) = &mut self.index_cursor {
@@ -120,7 +122,7 @@ impl DelayedTracker {
         }
     }
 
-    /// A block of the index was read, or not. Answers its bucket if that is damaged.
+    /// Handles the result of a block read. Returns the bucket if it is unreadable.
     pub fn on_block_read(
         &mut self,
         op_id: u64,
@@ -132,7 +134,7 @@ impl DelayedTracker {
             .on_block_read(op_id, result, now)
     }
 
-    /// Gives up what is due after this time: the topic's index has it now.
+    /// Removes the entries due after `until_ms`, for transfer to the topic's index.
     pub fn take_after(&mut self, until_ms: u64) -> Vec<DelayedEntry> {
         let all = std::mem::take(&mut self.waiting).into_vec();
         let (later, sooner): (Vec<_>, Vec<_>) = all
@@ -143,7 +145,7 @@ impl DelayedTracker {
         later.into_iter().map(|Reverse(delayed)| delayed).collect()
     }
 
-    /// The first one that waits, in memory or in the index; none while a block has to be read first.
+    /// The earliest waiting entry in memory or in the index, or the block that must be read first.
     fn first(&mut self, index: Option<&DelayedIndex>) -> NextDelayed {
         let tracked = self.waiting.peek().map(|Reverse(delayed)| *delayed);
         let next = match index {
@@ -169,8 +171,8 @@ impl DelayedTracker {
         *self = DelayedTracker::default();
     }
 
-    /// An entry was acknowledged that no consumer held: it may have been one of these. They are looked through only when
-    /// that may free half of the memory, so that an ack costs the same however many wait.
+    /// Records an ack of an entry that no consumer held and that may be waiting here. Scans only
+    /// when half of the memory could be freed, which keeps acks amortized constant time.
     pub fn on_untracked_ack(&mut self, cursor: &Cursor) {
         self.acked += 1;
         if self.acked > self.waiting.len() / 2 {
@@ -178,21 +180,21 @@ impl DelayedTracker {
         }
     }
 
-    /// Everything up to here is acknowledged: nobody asks any more which of it was taken from the index.
+    /// Stops tracking which entries up to `mark_delete` were taken from the index.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         if let Some(index_cursor) = &mut self.index_cursor {
             index_cursor.on_mark_delete(mark_delete);
         }
     }
 
-    /// Entries from the index that are remembered as taken.
+    /// Number of index entries tracked as taken.
     pub fn taken_count(&self) -> u64 {
         self.index_cursor
             .as_ref()
             .map_or(0, |index_cursor| index_cursor.taken_count())
     }
 
-    /// Many were acknowledged at once.
+    /// Removes all acknowledged entries.
     pub fn remove_acked(&mut self, cursor: &Cursor) {
         self.waiting
             .retain(|Reverse(delayed)| !cursor.is_acked(delayed.position()));
@@ -200,23 +202,25 @@ impl DelayedTracker {
         self.acked = 0;
     }
 
-    /// Answers whether so many wait now that the topic's index should take them over.
+    /// Returns whether enough entries are waiting for the topic's index to take them over.
     pub fn add(&mut self, delayed: DelayedEntry, settings: &TopicSettings) -> bool {
         self.waiting.push(Reverse(delayed));
         self.waiting.len() >= self.index_threshold.max(settings.delayed_bucket_entries)
     }
 
-    /// The next one from the index that was due before the reader of a Key_Shared subscription had come this far.
+    /// The next index entry that became due before the Key_Shared reader reached it, if the reader
+    /// now has.
     fn pop_reached_by_reader(&mut self, read_to: Position) -> Option<(Position, u32)> {
         self.index_cursor.as_mut()?.pop_reached_by_reader(read_to)
     }
 
-    /// It waits no more for its time; where it `is_ahead` of the reader, for that. False: too many do already.
+    /// Takes a due entry. If it `is_ahead` of the reader, it now waits for the reader. Returns
+    /// false if too many already do.
     fn take(&mut self, first: DelayedEntry, is_ahead: bool, index: Option<&DelayedIndex>) -> bool {
         if self.waiting.peek() == Some(&Reverse(first)) {
             self.waiting.pop();
             if self.waiting.is_empty() {
-                // With the memory that they had.
+                // Release the allocation.
                 self.waiting = BinaryHeap::new();
                 self.acked = 0;
             }
@@ -234,7 +238,8 @@ impl DelayedTracker {
 }
 
 impl TopicSettings {
-    /// Up to which time messages may be delivered now: a tick ahead, which spares short delays the way aside.
+    /// Messages due up to this time may be delivered now. Unless strict, it is one tick ahead, so
+    /// that short delays need no tracking.
     pub(crate) fn delivery_cutoff(&self, now: WallTime) -> u64 {
         let tick = u64::try_from(self.delayed_delivery.tick.as_millis()).unwrap_or(u64::MAX);
         match (
@@ -249,7 +254,8 @@ impl TopicSettings {
 }
 
 impl Topic {
-    /// What the producer of an entry is told that would have to wait too long. As in Pulsar, by the producer's own clock.
+    /// The error for an entry that exceeds the maximum delay, measured by the producer's clock as
+    /// in Pulsar.
     pub(crate) fn max_delay_error(&self, entry: &[u8]) -> Option<BrokerError> {
         let DelayedDelivery {
             is_active,
@@ -273,7 +279,7 @@ impl Topic {
 }
 
 impl Subscription {
-    /// What is to be kept of an entry that has to wait for the time it names.
+    /// Returns the record to track if the entry is not due yet.
     pub(crate) fn as_delayed(
         &self,
         entry: &StoredEntry,
@@ -287,7 +293,7 @@ impl Subscription {
             .then(|| DelayedEntry::new(due_ms, entry.position, entry.body.len() as u64))?
     }
 
-    /// What is due by now is replayed, as much of it as one read may bring; false if there is nothing.
+    /// Queues due entries for replay, up to one read's worth. Returns false if there are none.
     pub(crate) fn replay_due(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) -> bool {
         if !self.is_individual_ack_mode() {
             return false;
@@ -295,7 +301,7 @@ impl Subscription {
         let until_ms = view.settings.delivery_cutoff(ctx.now.wall);
         let max = view.settings.read_entries_max.max(1) as usize;
         let before = self.replay.len();
-        // What was read and not offered yet comes before.
+        // Buffered entries that have not been dispatched go first.
         let first = self.reader.buffer.front();
         let offered_to = first.map_or(self.reader.read_to, |first| first.position.before());
         while let Some((position, bytes)) = self.delayed.pop_reached_by_reader(offered_to) {
@@ -341,7 +347,7 @@ impl Subscription {
         }
     }
 
-    /// Passes over what the index holds: it comes in the order of times, not from the reader.
+    /// Advances the reader past indexed entries, which are delivered in time order instead.
     pub(crate) fn skip_indexed_entries(&mut self, view: &TopicView<'_>) {
         let Some(index) = view.delayed_index.filter(|_| self.is_individual_ack_mode()) else {
             return;
@@ -367,10 +373,11 @@ impl Subscription {
         }
     }
 
-    /// Entries that wait for a later time than this, milliseconds since 1970. One whose time has come is not among them,
-    /// though nobody may have asked for it since.
+    /// Counts the entries due after `until_ms` (Unix milliseconds). Entries already due are
+    /// excluded even if not yet polled.
     pub(crate) fn delayed_count(&self, index: Option<&DelayedIndex>, until_ms: u64) -> u64 {
-        // Nobody came yet since the topic was loaded: most who delay messages share them.
+        // If no consumer has connected since the topic was loaded, assume a shared type, as is
+        // usual with delays.
         let index = index.filter(|_| !self.is_single_active());
         let indexed = index.map_or(0, |index| match &self.delayed.index_cursor {
             Some(index_cursor) => index_cursor.count_after(until_ms, index, &self.cursor),
@@ -379,8 +386,8 @@ impl Subscription {
         self.delayed.count_after(until_ms, &self.cursor) + indexed
     }
 
-    /// Notes when the next one is due, and lets go of what is acknowledged. What is due already waits for a consumer, not for
-    /// a moment.
+    /// Sets the timer for the next entry and drops acknowledged state. Entries already due wait for
+    /// a consumer and need no timer.
     pub(crate) fn update_delay_timer(&mut self, view: &TopicView<'_>, ctx: &Context<'_>) {
         self.delayed.on_mark_delete(self.cursor.mark_delete());
         let now = ctx.now;

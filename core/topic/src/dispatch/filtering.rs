@@ -1,8 +1,8 @@
-//! Entry filters: messages that a subscription does not want are acknowledged in its place, and cost nobody a permit.
+//! Entry filters: the broker acknowledges rejected messages itself, and they cost no permits.
 //!
-//! Up to three have a say, and a message has to please all of them: that of the topic (a policy or the broker's settings),
-//! the subscription's own (kept among its properties), and what its consumers ask for as long as they are here. A message
-//! that cannot be judged is delivered, and counted.
+//! A message must pass up to three filters: the topic's (from a policy or broker settings), the
+//! subscription's (stored in its properties) and that of the connected consumers. A message that
+//! cannot be evaluated is delivered and counted.
 
 use super::Source;
 use crate::Topic;
@@ -16,67 +16,67 @@ use hulse_model::{AckSet, Instant, Position};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Rejected entries that are remembered for those who ask why they did not come.
+/// Number of rejected entries recorded for `why`.
 const REJECTED_HISTORY_MAX: usize = 1000;
 
-/// Of larger batches it is not remembered which messages were rejected.
+/// Rejections are not recorded for larger batches.
 const REJECTED_BATCH_SIZE_MAX: u64 = 4096;
 
-/// After so much work at one moment a subscription lets others go first; a unit is about a nanosecond.
+/// Work allowed at one instant before a subscription yields. A unit is about a nanosecond.
 const WORK_BUDGET: usize = 1 << 18;
 
-/// What a subscription filters by, and what came of it.
+/// The filters of a subscription and their results.
 #[derive(Debug, Default)]
 pub(crate) struct Filtering {
-    /// Kept with the subscription.
+    /// Stored in the subscription properties.
     subscription_filter: Option<Filter>,
-    /// Of its consumers.
+    /// Shared by the connected consumers.
     pub consumer_filter: Option<Filter>,
-    /// The entry at hand was judged already, and waits for somebody to take it.
+    /// The head entry, if it has been evaluated and is waiting for a consumer.
     evaluated: Option<Position>,
-    /// The newest last.
+    /// Oldest first.
     rejected: VecDeque<Rejected>,
     pub totals: FilterTotals,
-    /// Work done at this moment.
+    /// Work done at the given instant.
     work: (Instant, usize),
-    /// Others go first until then.
+    /// Filtering yields to other work until then.
     pub yield_until: Option<Instant>,
 }
 
-/// Messages of an entry that were not wanted.
+/// The rejected messages of one entry.
 #[derive(Debug)]
 struct Rejected {
     position: Position,
-    /// What was to be delivered of it before that; `None`: all.
+    /// Deliverable messages before filtering; `None` means all.
     before: Option<AckSet>,
-    /// What was after it.
+    /// Deliverable messages after filtering.
     remaining: AckSet,
 }
 
-/// Messages since the broker started.
+/// Message counts since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilterTotals {
-    /// Those that were judged.
+    /// Messages evaluated.
     pub evaluated: u64,
-    /// Those that nobody wanted.
+    /// Messages rejected.
     pub rejected: u64,
-    /// Those that could not be judged, and count as wanted.
+    /// Messages that could not be evaluated and were accepted.
     pub failed: u64,
 }
 
-/// What becomes of the entry at hand.
+/// The result of filtering the head entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FilterOutcome {
-    /// Something of it is wanted.
+    /// At least one message passed.
     Accepted,
-    /// Nothing is: it is acknowledged.
+    /// No message passed, and the entry was acknowledged.
     Rejected,
-    /// It is looked at later.
+    /// The work budget is spent; evaluate later.
     Deferred,
 }
 
 impl Subscription {
-    /// Whether anybody filters.
+    /// Whether any filter applies.
     fn is_filtered(&self, view: &TopicView<'_>) -> bool {
         let own = self.filtering.as_deref();
         let own = own
@@ -84,8 +84,8 @@ impl Subscription {
         own || view.settings.entry_filter.is_some()
     }
 
-    /// The property that holds the subscription's own filter may have changed. One that cannot be read, which somebody else
-    /// wrote, lets everything through.
+    /// Reloads the filter from the subscription properties. An invalid filter, written by other
+    /// software, accepts everything.
     pub(crate) fn load_filter(&mut self) -> Result<(), String> {
         let text = filter_text(&self.cursor);
         let known = self
@@ -106,7 +106,7 @@ impl Subscription {
         result
     }
 
-    /// The first consumer after none says what all of them want.
+    /// The first consumer sets the filter for all consumers.
     pub(crate) fn set_consumer_filter(&mut self, filter: Option<Filter>) {
         if filter.is_some() || self.filtering.is_some() {
             let filtering = self.filtering.get_or_insert_default();
@@ -115,15 +115,15 @@ impl Subscription {
         }
     }
 
-    /// Other settings hold: the entry at hand is judged by them.
+    /// Forces re-evaluation of the head entry after a settings change.
     pub(crate) fn invalidate_filter_result(&mut self) {
         if let Some(filtering) = &mut self.filtering {
             filtering.evaluated = None;
         }
     }
 
-    /// Judges the entry at the head of a queue. What is not wanted of a batch is acknowledged message by message, so that
-    /// its price is made of the rest.
+    /// Filters the entry at the head of a queue. Rejected messages of a batch are acknowledged
+    /// individually, so that only the rest cost permits.
     pub(super) fn filter_head(
         &mut self,
         source: Source,
@@ -190,7 +190,7 @@ impl Subscription {
             return FilterOutcome::Accepted;
         };
         if view.settings.throttle_filtered_entries {
-            // If something of it is left, its bytes count when that is delivered.
+            // If any message remains, the bytes are counted on delivery.
             let bytes = if left.is_empty() { entry.body.len() } else { 0 };
             let (messages, bytes) = (u64::from(choice.rejected), bytes as u64);
             self.throttle.consume(messages, bytes, ctx.now.instant);
@@ -206,7 +206,7 @@ impl Subscription {
             .cursor
             .ack(view.entry_ranges, entry.position, Some(&left), None);
         if let Err(error) = acked {
-            // A batch larger than any ack set: it comes whole.
+            // The batch is too large for an ack set and is delivered whole.
             ctx.report(format!(
                 "{}: subscription '{}': {error}",
                 view.topic, self.name
@@ -215,7 +215,7 @@ impl Subscription {
         FilterOutcome::Accepted
     }
 
-    /// For those who ask why it did not come.
+    /// Records a rejection for `why`.
     fn record_rejected(&mut self, position: Position, before: Option<AckSet>, left: &AckSet) {
         let before_length = before.as_ref().map_or(0, AckSet::length);
         if before_length.max(left.length()) > REJECTED_BATCH_SIZE_MAX {
@@ -232,7 +232,7 @@ impl Subscription {
         });
     }
 
-    /// What is wanted of an entry that is kept nowhere; `None`: nothing.
+    /// Filters an entry of a non-persistent topic. Returns `None` if all messages are rejected.
     pub(crate) fn filter_non_persistent(
         &mut self,
         entry: &Bytes,
@@ -244,7 +244,7 @@ impl Subscription {
         }
         let filtering = self.filtering.get_or_insert_default();
         if filtering.is_budget_spent(ctx.now.instant) {
-            // It cannot wait, so it goes unjudged.
+            // The entry cannot be deferred, so it is delivered unfiltered.
             filtering.totals.failed += 1;
             return Some(None);
         }
@@ -254,19 +254,19 @@ impl Subscription {
             .then_some(left)
     }
 
-    /// Whether others go first before it is seen what is wanted.
+    /// Whether filtering has yielded to other work.
     pub(crate) fn is_filter_deferred(&self) -> bool {
         let filtering = self.filtering.as_ref();
         filtering.is_some_and(|filtering| filtering.yield_until.is_some())
     }
 
-    /// Whether the last that was left of this entry was not wanted, as far as is remembered.
+    /// Whether the history shows that all remaining messages of this entry were rejected.
     pub(crate) fn has_rejected(&self, position: Position) -> bool {
         self.rejected(position)
             .any(|record| record.remaining.is_empty())
     }
 
-    /// Whether this message of a batch was not wanted, as far as is remembered.
+    /// Whether the history shows that this message of a batch was rejected.
     pub(crate) fn has_rejected_batch_index(&self, position: Position, index: u32) -> bool {
         self.rejected(position).any(|record| {
             let before = record.before.as_ref();
@@ -282,7 +282,7 @@ impl Subscription {
 }
 
 impl Topic {
-    /// As [`Subscription::load_filter`]; says what is wrong to whoever runs the broker.
+    /// Like [`Subscription::load_filter`], but reports errors to the operator.
     pub(crate) fn load_subscription_filter(
         &self,
         subscription: &mut Subscription,
@@ -290,7 +290,8 @@ impl Topic {
     ) {
         if let Err(error) = subscription.load_filter() {
             ctx.report(format!(
-                "{}: subscription '{}' gets all messages: its property {PROPERTY} is no filter: {error}",
+                "{}: subscription '{}' receives all messages because its property {PROPERTY} is \
+                 not a valid filter: {error}",
                 self.name, subscription.name
             ));
         }
@@ -298,22 +299,26 @@ impl Topic {
 }
 
 impl Subscription {
-    /// A subscription keeps its own filter. Whoever names another one is told so, rather than given something else.
+    /// An existing subscription keeps its filter. A consumer that requests a different one gets an
+    /// error rather than unexpected messages.
     pub(crate) fn subscription_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
         let mut named = add.properties.iter();
         let (_, wanted) = named.find(|(name, text)| name == PROPERTY && !text.is_empty())?;
         let stored = filter_text(&self.cursor);
         (stored != Some(wanted)).then(|| {
             format!(
-                "Subscription '{}' is there and has {}; change its property {PROPERTY} over HTTP, or name the filter in \
-                 the properties of the consumer",
+                "Subscription '{}' already exists and has {}; change its property {PROPERTY} \
+                 through the REST API, or set the filter in the consumer properties",
                 self.name,
-                stored.map_or("no filter".to_owned(), |stored| format!("the filter {stored}"))
+                stored.map_or("no filter".to_owned(), |stored| format!(
+                    "the filter {stored}"
+                ))
             )
         })
     }
 
-    /// All consumers of a subscription want the same messages, or it would depend on chance who sees which.
+    /// All consumers of a subscription must use the same filter, or the result would depend on
+    /// which one gets an entry.
     pub(crate) fn consumer_filter_conflict(&self, add: &AddConsumer) -> Option<String> {
         let filtering = self.filtering.as_ref();
         let existing = filtering.and_then(|filtering| filtering.consumer_filter.as_ref());
@@ -324,7 +329,7 @@ impl Subscription {
                 })
             };
             format!(
-                "Subscription '{}' has consumers with {}; this one comes with {}",
+                "Subscription '{}' has consumers with {}; this consumer has {}",
                 self.name,
                 text(existing),
                 text(add.filter.as_ref())
@@ -345,24 +350,24 @@ impl Filtering {
         self.work.0 == now && self.work.1 >= WORK_BUDGET
     }
 
-    /// Everything comes again, also what nobody wanted.
+    /// Clears the history after a seek, which also restores rejected entries.
     pub(crate) fn clear_rejected(&mut self) {
         self.rejected.clear();
     }
 
-    /// Entries come again that were judged.
+    /// Entries will be read again and must be re-evaluated.
     pub(crate) fn rewind(&mut self) {
         self.evaluated = None;
     }
 
-    /// The others had their turn.
+    /// Resumes after yielding.
     pub(crate) fn handle_timeout(&mut self) {
         self.yield_until = None;
         self.work.1 = 0;
     }
 }
 
-/// The subscription's own filter as it is kept.
+/// The filter expression stored in the subscription properties.
 pub(crate) fn filter_text(cursor: &Cursor) -> Option<&str> {
     let text = cursor.string_properties().get(PROPERTY)?;
     Some(text.as_str()).filter(|text| !text.is_empty())

@@ -1,4 +1,5 @@
-//! How far a subscription has come in the index of delayed messages: in the order of their times, not of the log.
+//! A subscription's progress through the delayed message index, in delivery time order rather than
+//! log order.
 
 use crate::delayed_index::entry::DelayedEntry;
 use crate::delayed_index::{BlockCache, DelayedIndex, DueTime, NextDelayed, encoding};
@@ -11,47 +12,49 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::time::Duration;
 
-/// A block that could not be read is asked for again after so long.
+/// Retry delay after a failed block read.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// After so many failures in a row its bucket is given up: what it holds is in the log too.
+/// After this many consecutive failures the bucket is discarded. Its entries are still in the log.
 const READ_ATTEMPTS_MAX: u32 = 10;
 
-/// So many may be due before the reader of a Key_Shared subscription has come to them; then time waits for it.
+/// Maximum number of due entries ahead of a Key_Shared reader. Beyond it, the cursor waits for the
+/// reader.
 const AHEAD_MAX: usize = 10_000;
 
-/// The next entry of each bucket, the first one on top.
+/// A min-heap of the next entry of each bucket.
 type Heads = BinaryHeap<Reverse<(DelayedEntry, BucketId)>>;
 
-/// The place of one subscription.
+/// The position of one subscription in the index.
 #[derive(Debug, Default)]
 pub(crate) struct IndexCursor {
-    /// Everything was taken up to and including this one.
+    /// The last entry taken.
     after: Option<DelayedEntry>,
     taken: PositionSet,
-    /// The next entry of each bucket, as long as the index is in this state.
+    /// The next entry of each bucket, valid for the given index generation.
     heads: Option<(u64, Heads)>,
-    /// Taken, with the size of each, and further on in the log than the reader of a Key_Shared subscription: what is
-    /// before them may have the same key, and comes first.
+    /// Taken entries, with their sizes, that are after the Key_Shared read position. Earlier
+    /// entries may have the same key and must go first.
     ahead: BTreeMap<Position, u32>,
     /// Blocks that are in use.
     blocks: BlockCache,
-    /// The one that is being read, and with which ticket.
+    /// The block read in flight: operation id, bucket and block.
     reading: Option<(u64, BucketId, u32)>,
-    /// How often in a row that failed.
+    /// Consecutive read failures.
     failures: u32,
-    /// No block is read before this moment: the last one could not be.
+    /// When to retry after a failed read.
     pub retry_at: Option<Instant>,
 }
 
 impl IndexCursor {
-    /// Entries that it has not come to, that are due later than this and are not acknowledged.
+    /// Counts the unacknowledged, untaken entries that are due after `until_ms`.
     pub fn count_after(&self, until_ms: u64, index: &DelayedIndex, cursor: &Cursor) -> u64 {
         let (mark_delete, acked) = (cursor.mark_delete(), cursor.individually_acked());
         let all = index.positions().difference_count(mark_delete, acked);
         let left = all.saturating_sub(self.taken.difference_count(mark_delete, acked));
         let until = DelayedEntry::upper_bound(until_ms);
-        // Who asks for what is due has come to all of it. Where nobody does, it is counted, which may not be exact.
+        // An actively polling subscription has taken everything due. Otherwise the count may be an
+        // estimate.
         if !self.may_have_next_until(until, index) {
             return left;
         }
@@ -59,7 +62,7 @@ impl IndexCursor {
         left.min(index.count_after(after, cursor, &self.blocks))
     }
 
-    /// Whether an entry may come after it and not after this one.
+    /// Whether an untaken entry may sort at or before `until`.
     fn may_have_next_until(&self, until: DelayedEntry, index: &DelayedIndex) -> bool {
         let of_buckets = index.buckets().any(|bucket| {
             match index.next_in_bucket(bucket, self.after, &self.blocks) {
@@ -72,24 +75,24 @@ impl IndexCursor {
         of_buckets || mutable.is_some_and(|next| next <= until)
     }
 
-    /// Whether anything comes after it.
+    /// Whether the index has entries after the cursor.
     pub fn has_next(&self, index: &DelayedIndex) -> bool {
         index.last() > self.after
     }
 
-    /// When an entry is due that it has not come to.
+    /// The delivery time of an entry that has not been taken.
     pub fn due(&self, position: Position, index: &DelayedIndex) -> Option<DueTime> {
         let waits = index.positions().contains(position) && !self.taken.contains(position);
         waits.then(|| index.due(position, self.after, &self.blocks))?
     }
 
-    /// Memory that its blocks take.
+    /// Memory used by the cached blocks.
     pub fn bytes(&self) -> usize {
         let blocks = self.blocks.values().map(|(_, entries)| entries.capacity());
         blocks.sum::<usize>() * size_of::<DelayedEntry>()
     }
 
-    /// Whether a block is on its way.
+    /// Whether a block read is in flight or awaiting a retry.
     pub fn is_reading(&self) -> bool {
         self.reading.is_some() || self.retry_at.is_some()
     }
@@ -119,17 +122,18 @@ impl IndexCursor {
         first.map_or(NextDelayed::End, NextDelayed::Entry)
     }
 
-    /// Nobody asks for what is before the mark: a place that is kept for months must not remember all of it.
+    /// Drops taken positions up to `mark_delete`, so that a long-lived cursor does not grow without
+    /// bound.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         self.taken.remove_to(mark_delete);
     }
 
-    /// Entries that it remembers to have taken.
+    /// Number of entries tracked as taken.
     pub fn taken_count(&self) -> u64 {
         self.taken.count()
     }
 
-    /// The next entry is taken.
+    /// Advances past `next`.
     pub fn take(&mut self, next: DelayedEntry, index: &DelayedIndex) {
         self.after = Some(next);
         let Position { ledger, entry } = next.position();
@@ -141,7 +145,7 @@ impl IndexCursor {
         let Some((_, heads)) = &mut self.heads else {
             return;
         };
-        // Two buckets may hold the same entry, when it was not clear whether the first one had been written.
+        // Two buckets may contain the same entry if a write with an unknown outcome was retried.
         while let Some(Reverse((delayed, bucket))) = heads.peek().copied()
             && delayed <= next
         {
@@ -157,33 +161,34 @@ impl IndexCursor {
         }
     }
 
-    /// The entry just taken is not to overtake what the reader has not come to. False: too many wait for it.
+    /// Whether another entry may wait for the reader.
     pub fn may_wait_for_reader(&self) -> bool {
         self.ahead.len() < AHEAD_MAX
     }
 
-    /// It waits until the reader has come to it.
+    /// Holds a taken entry until the reader reaches it, so that it does not overtake unread
+    /// entries.
     pub fn wait_for_reader(&mut self, delayed: DelayedEntry) {
         self.ahead.insert(delayed.position(), delayed.bytes);
     }
 
-    /// Whether any does.
+    /// Whether any entry is waiting for the reader.
     pub fn is_ahead(&self) -> bool {
         !self.ahead.is_empty()
     }
 
-    /// The next one that waited for the reader to come this far.
+    /// Removes the next held entry at or before `read_to`.
     pub fn pop_reached_by_reader(&mut self, read_to: Position) -> Option<(Position, u32)> {
         let first = self.ahead.first_entry()?;
         (*first.key() <= read_to).then(|| first.remove_entry())
     }
 
-    /// A block is asked for.
     pub fn begin_read(&mut self, op_id: u64, bucket: BucketId, block: u32) {
         self.reading = Some((op_id, bucket, block));
     }
 
-    /// It was read, or not. Answers the bucket if it cannot be read: it is damaged, or the disk has failed too often.
+    /// Handles the result of a block read. Returns the bucket if it is damaged or has failed too
+    /// often.
     pub fn on_block_read(
         &mut self,
         op_id: u64,

@@ -1,7 +1,9 @@
-//! Delivery: takes entries for whoever has permits, from the replay set first, then from the log.
+//! Dispatch: delivers entries to consumers with permits, first from the replay queue, then from the
+//! log.
 //!
-//! Whatever may free a delivery (a grant, a written batch, a stored entry, an ack, a leaving consumer) ends in
-//! [`Subscription::dispatch`], so that no deliverable entry waits while somebody could take it.
+//! Every event that can unblock a delivery (FLOW, a completed socket write, a stored entry, an ack,
+//! a disconnect) ends in [`Subscription::dispatch`], so no deliverable entry waits while a consumer
+//! is available.
 
 pub(crate) mod chunks;
 mod coverage;
@@ -27,7 +29,7 @@ use permits::{Disposition, PermitCost, compute_cost};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Deliveries of one turn, gathered so that each consumer gets one letter.
+/// Collects the deliveries of one dispatch pass into one event per consumer.
 #[derive(Default)]
 pub(crate) struct Outbox {
     deliveries: BTreeMap<ClientKey, Vec<Delivery>>,
@@ -47,17 +49,17 @@ impl Outbox {
     }
 }
 
-/// Where the entry at hand goes.
+/// The routing decision for the head entry.
 enum Route {
-    /// To the consumer with this index.
+    /// Deliver to the consumer with this index.
     Consumer(usize),
-    /// It waits by itself, and those after it do not wait for it.
+    /// Defer the entry and continue with later ones.
     Defer,
-    /// It stays where it is until somebody can take it.
+    /// Leave the entry at the head until a consumer can receive it.
     Blocked,
 }
 
-/// Where the entry at hand waits.
+/// The queue that an entry comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     Replayed,
@@ -111,7 +113,7 @@ impl Subscription {
         false
     }
 
-    /// Whether a rate has to be kept to before anything more is delivered.
+    /// Updates `throttled_until` and returns whether a dispatch rate limit blocks delivery.
     fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
         let now = ctx.now.instant;
         let own = self.throttle.blocked_until(now);
@@ -133,7 +135,7 @@ impl Subscription {
         }
     }
 
-    /// Offers the entry at the head of a queue; false if nobody can take it now.
+    /// Processes the entry at the head of a queue. Returns false if it must stay there for now.
     fn dispatch_head(
         &mut self,
         source: Source,
@@ -235,7 +237,7 @@ impl Subscription {
             let chosen = self.select_consumer(bytes, settings);
             return chosen.map_or(Route::Blocked, Route::Consumer);
         };
-        // The last chunk is mostly smaller than the others, and would find room before them.
+        // The last chunk is usually smaller and could otherwise overtake the others.
         let has_earlier = self.key_shared.is_some() && self.replay.has_before(position)
             || self.has_waiting_before(position, cost.hash);
         let has_capacity = |consumer: &Consumer| {
@@ -252,12 +254,13 @@ impl Subscription {
         }
     }
 
-    /// The index of the consumer that has to get this chunk, where no order of keys sees to that.
+    /// Index of the consumer that must receive this chunk, where key ordering does not already
+    /// ensure it.
     fn owner_of_chunk(&self, cost: &PermitCost) -> Option<usize> {
         self.index_of(self.chunks.owner(cost.chunk.as_ref()?)?)
     }
 
-    /// Whether an earlier entry waits for the consumer of its key: perhaps a chunk of the same message.
+    /// Whether an earlier entry with this hash is waiting. It may be a chunk of the same message.
     fn has_waiting_before(&self, position: Position, hash: u16) -> bool {
         let keys = self.key_shared.as_ref();
         let first = keys.and_then(|keys| keys.waiting.first_of(hash));
@@ -299,7 +302,7 @@ impl Subscription {
                     .client_key;
                 self.index_of(client_key)
             }
-            // By key: see `whither_by_key`.
+            // See `route_by_key`.
             Some(SubscriptionType::KeyShared) | None => None,
         }
     }

@@ -1,4 +1,5 @@
-//! What delivering an entry costs: settled once, here, and then used for everything (PIP-491).
+//! The permit cost of delivering an entry. It is computed once and used for all accounting
+//! (PIP-491).
 
 use super::chunks::Chunk;
 use super::key_shared::selector::KeyHasher;
@@ -8,36 +9,36 @@ use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use hulse_pulsar_wire::sticky_key::NONE_KEY;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// What an entry turned out to be when its turn came.
+/// What dispatch does with an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Disposition {
-    /// To be delivered at this price.
+    /// Deliver at this cost.
     Deliver(PermitCost),
-    /// No message but a marker for servers: acknowledged by us, at no permit.
+    /// A server-side marker. The broker acknowledges it, and it costs no permits.
     Marker,
-    /// Every message of it is acknowledged already, bit by bit.
+    /// All messages were already acknowledged by batch index.
     FullyAcked,
 }
 
-/// P of one entry, and what it was made of.
+/// The permit cost of one entry, and the metadata that dispatch needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PermitCost {
-    /// P: messages still to be delivered, at least 1.
+    /// Messages still to be delivered, at least 1.
     pub permits: u32,
-    /// Messages of the entry.
+    /// Number of messages in the entry.
     pub batch_size: u32,
-    /// Which of them are still to be delivered; `None`: all.
+    /// The messages still to be delivered; `None` means all.
     pub ack_set: Option<AckSet>,
-    /// If it is part of a chunked message.
+    /// Set if the entry is part of a chunked message.
     pub chunk: Option<Chunk>,
-    /// Not to be delivered before, milliseconds since 1970.
+    /// Earliest delivery time, in Unix milliseconds.
     pub due_ms: Option<u64>,
-    /// Where its key belongs; 0: nobody asked.
+    /// Sticky key hash; 0 if not computed.
     pub hash: u16,
 }
 
-/// Settles an entry's price. An entry whose metadata cannot be read costs 1: the client decides what to do with it.
-/// `slots`: how keys become slots, where that matters.
+/// Computes an entry's cost, and its key hash if `hasher` is given. An entry with unreadable
+/// metadata costs 1 and is left for the client to handle.
 pub(crate) fn compute_cost(
     entry: &[u8],
     remaining: Option<AckSet>,
@@ -58,7 +59,7 @@ pub(crate) fn compute_cost(
         return Disposition::Marker;
     }
     let batch_size = metadata.message_count();
-    // Who acknowledged a part need not have known how many there are.
+    // The sender of a partial ack may not have known the batch size.
     let remaining = remaining.map(|mut remaining| {
         remaining.truncate(batch_size);
         remaining
@@ -81,7 +82,7 @@ pub(crate) fn compute_cost(
     }
 }
 
-/// Always the same for the same text.
+/// A deterministic hash.
 fn hash_of(text: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
     text.hash(&mut hasher);

@@ -1,4 +1,5 @@
-//! Reading a subscription's entries from the log: one read under way at a time, at most one batch kept.
+//! Reads a subscription's entries from the log, with at most one read in flight and one batch
+//! buffered.
 
 use crate::TopicSettings;
 use crate::context::Context;
@@ -11,41 +12,41 @@ use std::time::Duration;
 
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
-/// Damaged entries that are remembered as reported, so that each is reported once.
+/// Maximum number of damaged entries tracked, so that each is reported once.
 const REPORTED_MAX: usize = 1000;
 
-/// How far a subscription has read.
+/// The read state of a subscription.
 #[derive(Debug)]
 pub(crate) struct Reader {
-    /// Entries up to here were read since the last rewind; each is delivered, acknowledged, held or to be replayed.
+    /// Entries up to here were read since the last rewind. Each is delivered, acknowledged,
+    /// buffered or awaiting replay.
     pub read_to: Position,
-    /// Read, in order, and waiting for somebody with permits. At most one read's worth.
+    /// Entries waiting for permits, in order. At most one read's worth.
     pub buffer: SmallQueue<StoredEntry>,
-    /// The read under way.
     pub in_flight: Option<PendingRead>,
-    /// No read before this moment: the last one failed.
+    /// When to retry after a failed read.
     pub retry_at: Option<Instant>,
     failures: u32,
     reported: BTreeSet<Position>,
-    /// Times that damaged entries were met.
+    /// Number of times that a damaged entry was encountered.
     pub damaged_seen: u64,
 }
 
-/// A read that was asked for.
+/// A read in flight.
 #[derive(Debug)]
 pub(crate) struct PendingRead {
     pub op_id: u64,
     pub read_type: ReadType,
-    /// Nobody wants the answer any more; the next read waits for it, so that rewinding in a row costs one read.
+    /// The result will be discarded. The next read waits for it, so that repeated rewinds cost one
+    /// read.
     pub stale: bool,
 }
 
-/// Why it was asked for.
 #[derive(Debug)]
 pub(crate) enum ReadType {
-    /// What comes next, up to here.
+    /// New entries, up to `until`.
     New { until: Position },
-    /// These again. `slots`: where each waits for its consumer, if by key.
+    /// Entries to replay. `hashes` has the hash of each if they are waiting by key.
     Replay {
         positions: Vec<Position>,
         hashes: Vec<u16>,
@@ -89,7 +90,7 @@ impl Reader {
 }
 
 impl Subscription {
-    /// Asks for what comes next, if there is anything and no read is under way.
+    /// Reads new entries, if there are any and no read is in flight.
     pub(crate) fn read_new(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
             return;
@@ -101,7 +102,7 @@ impl Subscription {
         let entries_max = u32::try_from(permits)
             .unwrap_or(u32::MAX)
             .clamp(1, view.settings.read_entries_max.max(1));
-        // One in any case: whoever asks may read ahead.
+        // At least one: the caller has checked that reading ahead is allowed.
         let ahead = u32::try_from(self.look_ahead_remaining(view.settings)).unwrap_or(u32::MAX);
         let entries_max = entries_max.min(ahead).max(1);
         let bytes_max = usize::try_from(credit)
@@ -117,7 +118,7 @@ impl Subscription {
         });
     }
 
-    /// The first entry that was not read yet and is wanted, and the last that may be read.
+    /// The first unread, unacknowledged entry, and the last readable one.
     pub(crate) fn next_to_read(&self, view: &TopicView<'_>) -> Option<(Position, Position)> {
         let until = view.entry_ranges.last()?.min(view.max_read_position);
         let from = self
@@ -126,7 +127,7 @@ impl Subscription {
         (from <= until).then_some((from, until))
     }
 
-    /// Asks again for what is to be replayed, as much as could be taken now.
+    /// Reads entries to replay, as many as consumers can receive now.
     pub(crate) fn read_replay(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
             return;
@@ -140,7 +141,7 @@ impl Subscription {
         self.read_positions(positions, Vec::new(), ctx);
     }
 
-    /// Asks again for entries that waited for their consumers, sorted by position.
+    /// Re-reads entries that were waiting by key. `chosen` must be sorted by position.
     pub(crate) fn read_waiting(&mut self, chosen: Vec<(Position, u16)>, ctx: &mut Context<'_>) {
         let (positions, hashes) = chosen.into_iter().unzip();
         self.read_positions(positions, hashes, ctx);
@@ -171,7 +172,8 @@ impl Subscription {
         op_id
     }
 
-    /// Permits and bytes that consumers could take now; not all of them, where some can take as much as one read brings.
+    /// The permits and bytes that consumers can receive now. Stops summing once a full read is
+    /// covered.
     fn capacity(&self, settings: &TopicSettings) -> (u64, u64) {
         let (permits_max, bytes_max) = (settings.read_entries_max, settings.read_bytes_max);
         let mut sum = (0u64, 0u64);
@@ -189,7 +191,7 @@ impl Subscription {
         sum
     }
 
-    /// A read was answered.
+    /// Handles the result of a read.
     pub fn on_read_complete(
         &mut self,
         op_id: u64,
@@ -217,7 +219,7 @@ impl Subscription {
             Err(error) => {
                 if self.reader.failures == 0 {
                     ctx.report(format!(
-                        "{}: subscription '{}' cannot read: {error}; trying again",
+                        "{}: subscription '{}': read failed: {error}; trying again",
                         view.topic, self.name
                     ));
                 }
@@ -246,7 +248,8 @@ impl Subscription {
                 self.reader.buffer.extend(wanted);
             }
             ReadType::Replay { positions, hashes } => {
-                // What did not come back is damaged or trimmed: no longer to be replayed, but not acknowledged either.
+                // Missing entries are damaged or trimmed. They leave the replay queue but stay
+                // unacknowledged.
                 for position in &positions {
                     self.replay.remove_unread(*position);
                 }
@@ -263,7 +266,8 @@ impl Subscription {
         }
     }
 
-    /// Damaged entries stay unacknowledged: they are passed over until a consumer subscribes again, and counted.
+    /// Reports damaged entries. They stay unacknowledged and are skipped until a consumer
+    /// subscribes again.
     fn report_damaged(
         &mut self,
         damaged: &[Position],
@@ -273,17 +277,17 @@ impl Subscription {
         for position in damaged {
             if self.reader.reported.len() < REPORTED_MAX && self.reader.reported.insert(*position) {
                 ctx.report(format!(
-                    "{}: entry {position} is damaged and cannot be delivered to subscription '{}'; it stays \
-                     unacknowledged and is tried again when a consumer subscribes. To give up such entries for good, \
-                     set autoSkipNonRecoverableData=true",
+                    "{}: entry {position} is damaged and cannot be delivered to subscription \
+                     '{}'; it stays unacknowledged and is tried again when a consumer subscribes. \
+                     To skip such entries permanently, set autoSkipNonRecoverableData=true",
                     view.topic, self.name
                 ));
             }
         }
     }
 
-    /// `autoSkipNonRecoverableData`: damaged entries hold nobody up. Only what storage calls damaged or gone comes here;
-    /// a read that failed for another reason is tried again.
+    /// `autoSkipNonRecoverableData`: acknowledges entries that storage reports as damaged or
+    /// missing. Other read failures are retried.
     fn skip_damaged(
         &mut self,
         mut damaged: Vec<Position>,
@@ -299,8 +303,8 @@ impl Subscription {
             }
             if let (Some(first), Some(last)) = (run.first(), run.last()) {
                 ctx.report(format!(
-                    "{}: entries {first} to {last} are damaged and lost to subscription '{}': they were acknowledged \
-                     in its place (autoSkipNonRecoverableData=true)",
+                    "{}: entries {first} to {last} are damaged and lost to subscription '{}': \
+                     the broker acknowledged them (autoSkipNonRecoverableData=true)",
                     view.topic, self.name
                 ));
             }

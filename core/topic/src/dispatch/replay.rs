@@ -1,4 +1,5 @@
-//! What a Shared subscription delivers again (and where nobody knows the key, a Key_Shared one), and how often each entry was asked for again.
+//! The replay queue and redelivery counts. Key_Shared subscriptions use the queue only for entries
+//! whose hash is unknown.
 
 use crate::subscription::Subscription;
 use hulse_collections::SmallQueue;
@@ -6,14 +7,14 @@ use hulse_events::StoredEntry;
 use hulse_model::{Instant, Position};
 use std::collections::BTreeMap;
 
-/// Positions to be delivered again. Bounded by what was delivered and not acknowledged.
+/// Positions to redeliver. Bounded by the unacknowledged deliveries.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayQueue {
     /// Not read again yet, with the size of each entry.
     waiting: BTreeMap<Position, u32>,
-    /// Read again and waiting for somebody with permits. At most one read's worth.
+    /// Re-read entries waiting for permits. At most one read's worth.
     pub buffer: SmallQueue<StoredEntry>,
-    /// How often each was asked for again; kept in memory until it is acknowledged.
+    /// Redelivery counts, kept in memory until the entry is acknowledged.
     counts: BTreeMap<Position, u32>,
 }
 
@@ -22,17 +23,16 @@ impl ReplayQueue {
         self.waiting.is_empty() && self.buffer.is_empty()
     }
 
-    /// Whether some have to be read again first.
+    /// Whether any entry still has to be re-read.
     pub fn has_unread(&self) -> bool {
         !self.waiting.is_empty()
     }
 
-    /// The first one that has to be read again.
     pub fn first_unread(&self) -> Option<Position> {
         self.waiting.first_key_value().map(|(first, _)| *first)
     }
 
-    /// Whether this one has to be read again first.
+    /// Whether this entry still has to be re-read.
     pub fn is_unread(&self, position: Position) -> bool {
         self.waiting.contains_key(&position)
     }
@@ -41,13 +41,13 @@ impl ReplayQueue {
         self.waiting.len() + self.buffer.len()
     }
 
-    /// Whether one before this will be delivered again.
+    /// Whether an entry before `position` is queued.
     pub fn has_before(&self, position: Position) -> bool {
         let mut unread = self.waiting.range(..position);
         unread.next().is_some() || self.buffer.iter().any(|entry| entry.position < position)
     }
 
-    /// Entries that were asked for again and are not acknowledged.
+    /// Number of unacknowledged entries with a redelivery count.
     pub fn counts(&self) -> usize {
         self.counts.len()
     }
@@ -56,7 +56,7 @@ impl ReplayQueue {
         self.waiting.insert(position, bytes);
     }
 
-    /// An explicit request for redelivery counts; a consumer's leaving does not.
+    /// An explicit redelivery request counts; a consumer disconnect does not.
     pub fn increment_redelivery_count(&mut self, position: Position) {
         let count = self.counts.entry(position).or_default();
         *count = count.saturating_add(1);
@@ -66,7 +66,7 @@ impl ReplayQueue {
         self.counts.get(&position).copied().unwrap_or(0)
     }
 
-    /// The first positions, at least one if there is any, then at most so many and so many bytes.
+    /// The first unread positions within both limits, but at least one if there is any.
     pub fn first(&self, entries_max: usize, bytes_max: u64) -> Vec<Position> {
         let mut bytes_left = bytes_max;
         let mut first = Vec::new();
@@ -81,30 +81,29 @@ impl ReplayQueue {
         first
     }
 
-    /// It was read again.
+    /// Removes a position that has been re-read.
     pub fn remove_unread(&mut self, position: Position) {
         self.waiting.remove(&position);
     }
 
-    /// It was acknowledged.
     pub fn on_acked(&mut self, position: Position) {
         self.waiting.remove(&position);
         self.counts.remove(&position);
     }
 
-    /// Everything up to here was acknowledged.
+    /// Removes positions and counts up to `mark_delete`.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         remove_up_to(&mut self.waiting, mark_delete);
         remove_up_to(&mut self.counts, mark_delete);
     }
 
-    /// Nothing is to be delivered again; the counts stay, since the same entries will come in order.
+    /// Empties the queue but keeps the counts, because the same entries will be read again in
+    /// order.
     pub fn clear_positions(&mut self) {
         self.waiting.clear();
         self.buffer.clear();
     }
 
-    /// How often entries were asked for no longer matters.
     pub fn clear_counts(&mut self) {
         self.counts.clear();
     }
@@ -116,7 +115,7 @@ impl ReplayQueue {
     }
 }
 
-/// Costs as much as goes, not as what stays.
+/// The cost is proportional to the number of entries removed.
 fn remove_up_to(entries: &mut BTreeMap<Position, u32>, mark_delete: Position) {
     while let Some(first) = entries.first_entry()
         && *first.key() <= mark_delete
@@ -126,7 +125,8 @@ fn remove_up_to(entries: &mut BTreeMap<Position, u32>, mark_delete: Position) {
 }
 
 impl Subscription {
-    /// A Shared or Key_Shared consumer asked for entries again: those it holds, or the named ones of those.
+    /// Redelivers the given pending acks of a Shared or Key_Shared consumer, or all of them if
+    /// `positions` is empty.
     pub(crate) fn redeliver_pending(
         &mut self,
         at: usize,

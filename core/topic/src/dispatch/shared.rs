@@ -1,10 +1,11 @@
-//! Shared: whose turn it is. Better priority levels first; within a level in turns of some entries.
+//! Consumer selection for Shared subscriptions: by priority level, then round-robin in batches of
+//! entries.
 
 use crate::TopicSettings;
 use crate::context::ClientKey;
 use crate::subscription::Subscription;
 
-/// Whose turn it is, and how many entries of it were used.
+/// The current consumer, and how many entries of its batch it has received.
 #[derive(Debug, Default)]
 pub(crate) struct RoundRobin {
     last: Option<ClientKey>,
@@ -12,17 +13,19 @@ pub(crate) struct RoundRobin {
 }
 
 impl RoundRobin {
-    /// A consumer's turn ends with the read that it was served from, as Pulsar's does: messages that come one
-    /// at a time go round, too.
+    /// A consumer's batch ends with the read that served it, as in Pulsar, so that messages
+    /// arriving one at a time also rotate.
     pub(crate) fn end_batch(&mut self) {
         self.used = u32::MAX;
     }
 }
 
 impl Subscription {
-    /// The index of the consumer that gets an entry of this size. Consumers are sorted by priority level, stably.
+    /// Index of the consumer that gets an entry of this size. Consumers are stably sorted by
+    /// priority level.
     ///
-    /// Pulsar's order: no consumer gets anything while one of a better level (a smaller number) could take it.
+    /// As in Pulsar, a consumer gets nothing while one with a higher priority (a smaller number) is
+    /// available.
     pub(crate) fn next_round_robin(
         &mut self,
         bytes: usize,
@@ -38,7 +41,7 @@ impl Subscription {
                 .get(at)
                 .map(|consumer| consumer.priority_level)
         };
-        // Where all are of one level whoever comes next is near, however many there are.
+        // With a single priority level, skip the scan from the start: the next consumer is nearby.
         let first = match level(0) == level(count.checked_sub(1)?) {
             true => None,
             false => Some((0..count).find(has_capacity)?),

@@ -1,4 +1,5 @@
-//! Exclusive and Failover: which consumer is the active one, and when it may begin.
+//! Selects the active consumer of an Exclusive or Failover subscription and applies the failover
+//! delay.
 
 use crate::consumer::Consumer;
 use crate::context::{ClientKey, Context};
@@ -8,26 +9,27 @@ use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, TopicName};
 use std::time::Duration;
 
-/// Points that each candidate has on the ring that chooses among Failover consumers of a topic without partitions.
+/// Hash ring points per Failover consumer on a non-partitioned topic.
 const RING_POINTS: u32 = 100;
 
 /// The active consumer.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveConsumer {
     pub client_key: Option<ClientKey>,
-    /// It gets nothing before this moment: acks of the one before may still be on their way.
+    /// Delivery waits until then, because acks from the previous consumer may still be in flight.
     pub starts_at: Option<Instant>,
-    /// Who does not know by then whether it is the active one is told.
+    /// When to notify consumers that have not been sent their active state yet.
     pub notify_at: Option<Instant>,
 }
 
-/// Expectation: Go clients up to 0.19 forget what comes before they have made the consumer, which they do between the answer to SUBSCRIBE
-/// and the first FLOW. So that is waited for, though not for long: who takes one message at a time may ask for the first one only when
-/// it is active. Pulsar waits as long in any case.
+/// Expectation: Go clients up to 0.19 drop commands that arrive before they have registered the
+/// consumer, which happens between the SUBSCRIBE response and the first FLOW. So the notification
+/// waits for FLOW, but only this long: a zero-queue consumer may not send FLOW until it is active.
+/// Pulsar always waits this long.
 const NOTIFY_DELAY_MAX: Duration = Duration::from_secs(1);
 
 impl Subscription {
-    /// The consumer that may get entries now.
+    /// The active consumer, unless the failover delay is still running.
     pub(crate) fn active_consumer(&self) -> Option<&Consumer> {
         match self.active.starts_at {
             Some(_) => None,
@@ -38,7 +40,8 @@ impl Subscription {
         }
     }
 
-    /// Somebody came or left: chooses again. `newcomer` is told at once if nothing changed.
+    /// Reselects after a consumer was added or removed. If nothing changes, only `added` is
+    /// notified.
     pub(crate) fn choose_active(
         &mut self,
         added: Option<ClientKey>,
@@ -58,8 +61,8 @@ impl Subscription {
         let waits =
             before.is_some() && chosen.is_some() && self.kind == Some(SubscriptionType::Failover);
         if waits && !delay.is_zero() {
-            // However often that changes meanwhile, somebody begins then: nobody has been given anything since the first
-            // change. So does Pulsar.
+            // As in Pulsar, further changes do not extend the delay: nothing has been delivered
+            // since the first one.
             let starts_at = ctx.now.instant.after(delay);
             self.active.starts_at.get_or_insert(starts_at);
         } else {
@@ -68,8 +71,8 @@ impl Subscription {
         }
     }
 
-    /// The new active consumer has waited long enough. It begins after the mark, as since the change nothing was read
-    /// for it; what was acknowledged meanwhile is skipped.
+    /// Ends the failover delay. Nothing was read during it, so delivery starts after the
+    /// mark-delete position and skips entries acknowledged meanwhile.
     pub(crate) fn activate_if_due(&mut self, ctx: &mut Context<'_>) {
         if self
             .active
@@ -81,7 +84,7 @@ impl Subscription {
         }
     }
 
-    /// It asks for messages: now it hears what is said to it.
+    /// A consumer that sends FLOW is ready to receive its active state.
     pub(crate) fn notify_on_first_flow(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         if self
             .consumer(client_key)
@@ -91,7 +94,7 @@ impl Subscription {
         }
     }
 
-    /// Some have not asked for messages for a while.
+    /// Notifies consumers that have not sent FLOW in time.
     pub(crate) fn notify_active_state_if_due(&mut self, ctx: &mut Context<'_>) {
         if self
             .active
@@ -121,8 +124,8 @@ impl Subscription {
         }
     }
 
-    /// Who is alone (Exclusive, readers) is told nothing: there is nobody to change with. Who was chosen hears of it when it
-    /// may begin, as the one before does: two that believe to be the active one would both act on it.
+    /// Sends ACTIVE_CONSUMER_CHANGE (Failover only). The new and the previous active consumer are
+    /// both notified when the delay ends, so that they never both act as the active one.
     fn send_active_state(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         let is_active = Some(client_key) == self.active.client_key;
         let is_early = is_active && self.active.starts_at.is_some();
@@ -132,7 +135,7 @@ impl Subscription {
         let Some(consumer) = self.consumer(client_key) else {
             return;
         };
-        // As long as nothing was granted it is dry since it came.
+        // Before the first FLOW, `out_of_permits_since` is the connect time.
         let at = consumer.out_of_permits_since.after(NOTIFY_DELAY_MAX);
         consumer.active_state_sent |= consumer.totals.granted > 0 || at <= ctx.now.instant;
         if consumer.active_state_sent {
@@ -147,7 +150,8 @@ impl Subscription {
         }
     }
 
-    /// Who should be active. Consumers are sorted by priority level, then name; only the best level counts.
+    /// The consumer that should be active. Consumers are sorted by priority level, then name; only
+    /// the highest priority is eligible.
     fn candidate(&self, topic: &TopicName) -> Option<ClientKey> {
         let best = self.consumers.first()?.priority_level;
         let count = self
@@ -156,7 +160,7 @@ impl Subscription {
         let candidates = self.consumers.get(..count)?;
         let chosen = match topic.partition() {
             Some(partition) => candidates.get(partition as usize % count),
-            // Where two points fall together the later candidate has it.
+            // The later candidate wins a collision.
             None => {
                 let reversed = candidates.iter().rev();
                 reversed.min_by_key(|consumer| consumer.ring_distance)
@@ -166,8 +170,8 @@ impl Subscription {
     }
 }
 
-/// As in Pulsar the consumer is active whose point on the hash ring is the first at or after the topic's: how far that is
-/// for one of this name.
+/// The distance on the hash ring from the topic to the next point of this consumer name. As in
+/// Pulsar, the nearest consumer is active.
 pub(crate) fn ring_distance(name: &str, topic: &TopicName) -> u32 {
     let target = murmur3_32(topic.as_str().as_bytes());
     let points = (0..RING_POINTS).map(|point| murmur3_32(format!("{name}{point}").as_bytes()));

@@ -1,4 +1,4 @@
-//! Limits of what a Shared consumer, its subscription, and all consumers of the broker may hold unacknowledged.
+//! Limits on unacknowledged messages per consumer, per subscription and per broker.
 
 use crate::consumer::Consumer;
 use crate::subscription::Subscription;
@@ -6,7 +6,7 @@ use crate::{Topic, TopicEffect, TopicSettings};
 use hulse_model::Now;
 
 impl Subscription {
-    /// After a delivery: stops who reached a limit.
+    /// After a delivery, blocks the consumer or subscription if it has reached its limit.
     pub(crate) fn maybe_block(&mut self, at: usize, settings: &TopicSettings) {
         let Some(consumer) = self.consumers.get_mut(at) else {
             return;
@@ -27,7 +27,8 @@ impl Subscription {
             || share.is_some_and(|share| self.unacked > share)
     }
 
-    /// After something was given up: lets go on who is at half of the limit, with the permits granted meanwhile.
+    /// After a release, unblocks the consumer or subscription if it is down to half of its limit.
+    /// Deferred permits then apply.
     pub(crate) fn maybe_unblock(&mut self, at: usize, settings: &TopicSettings) {
         if let Some(consumer) = self.consumers.get_mut(at)
             && consumer.blocked
@@ -48,13 +49,13 @@ impl Subscription {
         }
     }
 
-    /// All consumers of the broker together hold too many (then it may hold only so many), or no more.
+    /// Sets the limit that applies while the broker-wide limit is exceeded, or lifts it.
     pub(crate) fn set_unacked_share(&mut self, share: Option<u64>, settings: &TopicSettings) {
         self.unacked_share = share;
         self.unacked_limit_reached = self.exceeds_unacked_limit(settings);
     }
 
-    /// The limits are others now: whoever is below them goes on at once, not when something is acknowledged.
+    /// Applies changed limits. Consumers below them resume immediately instead of at the next ack.
     pub(crate) fn apply_unacked_limits(&mut self, settings: &TopicSettings) {
         let max = settings.unacked_per_consumer_max;
         let is_free = |consumer: &&mut Consumer| max == 0 || consumer.unacked < max;
@@ -65,18 +66,19 @@ impl Subscription {
 }
 
 impl Topic {
-    /// Messages that consumers hold of it, where they are counted (Shared and Key_Shared).
+    /// Number of delivered, unacknowledged messages (Shared and Key_Shared only).
     #[must_use]
     pub fn unacked(&self) -> u64 {
         let all = self.subscriptions.values();
         all.map(|subscription| subscription.unacked).sum()
     }
 
-    /// All consumers of the broker together hold too many messages from now on, and a subscription only gets more while it
-    /// holds no more than this; `None`: they no longer do.
+    /// While the broker-wide limit is exceeded, blocks subscriptions with more than `share`
+    /// unacknowledged messages. `None` lifts the limit.
     pub fn limit_unacked(&mut self, now: Now, share: Option<u64>, effects: &mut Vec<TopicEffect>) {
         self.unacked_share = share;
-        // Nobody consumes before it is open, and one that nobody has come to yet would go back to sleep.
+        // A topic that is not open has no consumers, and a newly created one would report itself
+        // unloaded.
         if self.is_open() {
             self.with_context(now, effects, |topic, ctx| {
                 for subscription in topic.subscriptions.values_mut() {

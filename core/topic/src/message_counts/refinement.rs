@@ -1,14 +1,15 @@
-//! Entries that were read again because only a guess could be told of them.
+//! Replaces estimated message counts with the results of a recount.
 
 use super::{BATCH_SIZES_MAX, BatchSizes, MessageCounts, SPAN_BATCH_SIZES_MAX, SPANS_MAX, Span};
 use hulse_cursor::Run;
 use hulse_model::Position;
 
-/// Spans that are not kept if they would have to stand alone: others need the room.
+/// From this many spans on, recount results that need a new span are dropped to leave capacity for
+/// new entries.
 const RECOUNTED_SPANS_MAX: usize = SPANS_MAX / 4;
 
 impl MessageCounts {
-    /// Everything in these entries of which only a guess is known, in order; see [`MessageCounts::first_estimated_run`].
+    /// All estimated ranges in `run`, in order. See [`MessageCounts::first_estimated_run`].
     pub fn estimated_runs(&self, run: Run) -> impl Iterator<Item = Run> + '_ {
         let mut first = run.first;
         std::iter::from_fn(move || {
@@ -18,8 +19,8 @@ impl MessageCounts {
         })
     }
 
-    /// The first of these entries of which only a guess is known. Where their sum is known together with that of others, all
-    /// of those, unless there is no room to remember them one by one.
+    /// The first estimated range in `run`. A partly covered `SumOnly` span is returned whole, or
+    /// skipped if there is no capacity for its batch sizes.
     pub fn first_estimated_run(&self, run: Run) -> Option<Run> {
         let Run { ledger, last, .. } = run;
         let mut first = run.first;
@@ -40,8 +41,8 @@ impl MessageCounts {
         (first <= last).then_some(Run { first, ..run })
     }
 
-    /// Entries from a position on have so many messages each. They are the first of some that [`MessageCounts::first_estimated_run`] said;
-    /// what became known meanwhile stays as it is.
+    /// Records the batch sizes of entries starting at `from`, a prefix of a range from
+    /// [`MessageCounts::first_estimated_run`]. Counts that became exact meanwhile are kept.
     pub fn record_batch_sizes(&mut self, from: Position, batch_sizes: Vec<u32>) {
         let Some(mut recounted) = Span::from_batch_sizes(from, batch_sizes) else {
             return;
@@ -106,7 +107,7 @@ impl Span {
         })
     }
 
-    /// These were its first entries, and are told apart from now on.
+    /// Removes the leading entries, which now form the span `first`.
     fn remove_prefix(&mut self, first: &Span) {
         self.since_ms = self.estimated_store_time_ms(first.last + 1);
         self.first = first.last + 1;
@@ -117,7 +118,7 @@ impl Span {
         }
     }
 
-    /// Whether the next one may become part of it, and nothing is forgotten.
+    /// Whether `next` can be appended without losing information.
     fn can_append(&self, next: &Span) -> bool {
         let is_next = self.is_followed_by(Position::new(next.ledger, next.first));
         let is_known = self.batch_sizes != BatchSizes::SumOnly;

@@ -1,4 +1,4 @@
-//! Who may publish.
+//! Producer admission.
 
 use super::Producer;
 use super::exclusive::AccessDecision;
@@ -9,7 +9,7 @@ use crate::context::{ClientKey, Context};
 use hulse_events::{AccessMode, AddProducer, ErrorCode, InitialPosition, SessionEvent};
 use hulse_model::{SessionId, WallTime};
 
-/// What becomes of a newcomer.
+/// The admission decision for a producer.
 enum Admission {
     Admit { name: String },
     GrantExclusive { name: String },
@@ -19,7 +19,7 @@ enum Admission {
 }
 
 impl Topic {
-    /// PRODUCER came.
+    /// Handles PRODUCER.
     pub(crate) fn add_producer(
         &mut self,
         session: SessionId,
@@ -56,7 +56,8 @@ impl Topic {
         self.admit_producer(session, add, None, ctx);
     }
 
-    /// `alive`: a session known to be alive, whose names are not up for grabs.
+    /// `live_session` has just passed a liveness probe, so a conflict with one of its producers is
+    /// final.
     pub(crate) fn admit_producer(
         &mut self,
         session: SessionId,
@@ -153,7 +154,7 @@ impl Topic {
             return Admission::Wait(WaitsFor::Deduplication);
         }
         let max = self.settings.producers_max;
-        // Who wants the topic for itself fences the others out, or waits until they are gone.
+        // The limit does not apply to exclusive producers, which fence or outwait the others.
         let is_shared = add.access_mode == AccessMode::Shared;
         if is_shared && max > 0 && self.producers.len() >= max {
             return Admission::Reject(
@@ -213,13 +214,13 @@ impl Topic {
         }
     }
 
-    /// The name it asked for, or a new one.
+    /// The requested name, or a generated one.
     fn producer_name_for(&self, add: &AddProducer) -> String {
         let requested = add.name.clone().filter(|name| !name.is_empty());
         requested.unwrap_or_else(|| self.generated_name())
     }
 
-    /// It is told so, and keeps its turn.
+    /// Queues the producer for exclusive access and notifies it that it is not ready yet.
     fn wait_for_exclusive(
         &mut self,
         session: SessionId,
@@ -247,7 +248,7 @@ impl Topic {
         }
     }
 
-    /// A user may have chosen a name like ours; then the next one is taken.
+    /// Generates a name, skipping any that a user has already chosen.
     fn generated_name(&self) -> String {
         loop {
             let name = self.names.next_name();
@@ -257,8 +258,8 @@ impl Topic {
         }
     }
 
-    /// The same producer again: a client that did not hear the first answer, or one that reconnects on the same
-    /// connection, which counts its epoch up.
+    /// Handles PRODUCER for an existing producer: the client missed the first response, or is
+    /// reconnecting on the same connection with a higher epoch.
     fn handle_repeated_producer(
         &mut self,
         client_key: ClientKey,
@@ -302,7 +303,7 @@ impl Topic {
     }
 }
 
-/// What cannot be served whatever the topic's state.
+/// Rejects requests that are invalid regardless of the topic's state.
 fn validate_request(add: &AddProducer) -> Result<(), (ErrorCode, &'static str)> {
     if let Some(name) = add.initial_subscription.as_deref()
         && crate::consumers::is_reserved(name)

@@ -1,4 +1,4 @@
-//! Publishing: entries go to the log in the order they came, and are answered in that order.
+//! The publish path. Entries are appended to the log and confirmed in arrival order.
 
 use crate::Topic;
 use crate::admission_queue::{PendingAdmission, WaitsFor};
@@ -8,37 +8,35 @@ use hulse_events::{BrokerError, LogError, LogRequest, MigratedClient, Publish, S
 use hulse_model::{Domain, Instant, Position, ProducerId, RequestId, SessionId};
 use std::sync::Arc;
 
-/// An append the log has not answered.
+/// An append in flight.
 #[derive(Debug)]
 pub(crate) struct PendingAppend {
     pub op_id: u64,
-    /// When it was asked for.
+    /// When the append was issued.
     pub since: Instant,
-    /// Whose; `None` when nobody is left to be told.
+    /// The producer; `None` if it has disconnected.
     pub client_key: Option<ClientKey>,
     pub sequence_id: u64,
     pub highest_sequence_id: Option<u64>,
     pub messages: u32,
     pub bytes: u64,
-    /// Not to be delivered before, milliseconds since 1970.
+    /// Earliest delivery time, in Unix milliseconds.
     pub deliver_at_ms: Option<u64>,
-    /// The log never got it: its producer is answered when everything before is.
+    /// Set if the entry was not sent to the log. Its response waits for all earlier appends.
     pub skipped: Option<SkipReason>,
-    /// By this name its sequence id counts when it is stored.
+    /// The producer name under which deduplication records the sequence id.
     pub dedup_name: Option<Arc<str>>,
 }
 
-/// Why the log was not asked to store something.
+/// Why an entry was not sent to the log.
 #[derive(Debug)]
 pub(crate) enum SkipReason {
-    /// It is refused.
     Rejected(Box<BrokerError>),
-    /// It was stored before.
     Duplicate,
 }
 
 impl Topic {
-    /// SEND came.
+    /// Handles SEND.
     pub(crate) fn handle_publish(
         &mut self,
         session: SessionId,
@@ -60,7 +58,7 @@ impl Topic {
         }
     }
 
-    /// A publish whose turn it is.
+    /// Processes a publish that has passed the rate limiter.
     pub(crate) fn process_publish(
         &mut self,
         client_key: ClientKey,
@@ -105,7 +103,7 @@ impl Topic {
         });
     }
 
-    /// Whether the log is to store it, and for whom its sequence id counts.
+    /// Returns the reason to skip the append, if any, and the producer name for deduplication.
     fn evaluate_publish(
         &mut self,
         client_key: ClientKey,
@@ -123,7 +121,7 @@ impl Topic {
         }
     }
 
-    /// An entry is on disk.
+    /// Handles a persisted entry: sends the receipt and dispatches.
     pub(crate) fn on_append_complete(
         &mut self,
         op_id: u64,
@@ -176,7 +174,7 @@ impl Topic {
         self.drive_subscriptions(ctx);
     }
 
-    /// Publishes that the log never got have their turn when nothing is before them.
+    /// Responds to skipped publishes that have reached the front of the queue.
     fn respond_to_skipped(&mut self, ctx: &mut Context<'_>) {
         let is_skipped = |first: &mut PendingAppend| first.skipped.is_some();
         while let Some(mut first) = self.producers.pending_appends.pop_front_if(is_skipped) {
@@ -189,7 +187,7 @@ impl Topic {
         }
     }
 
-    /// It is there already; where, nobody remembers.
+    /// Sends the receipt for a duplicate. The original's position is unknown.
     fn confirm_duplicate(&mut self, append: &PendingAppend, ctx: &mut Context<'_>) {
         let Some((session, producer_id)) = append.client_key else {
             return;
@@ -207,7 +205,7 @@ impl Topic {
         self.finish_close_if_drained((session, producer_id), ctx);
     }
 
-    /// One publish comes to nothing. Its producer is told so, and that is all: nobody has to start anew.
+    /// Fails one publish without disconnecting any producer.
     pub(crate) fn reject_publish(
         &mut self,
         append: &PendingAppend,
@@ -232,8 +230,8 @@ impl Topic {
         self.finish_close_if_drained((session, producer_id), ctx);
     }
 
-    /// An entry is not on disk. It may be there all the same, or come back after a restart, so its producer must not
-    /// go on as if nothing had happened: everybody starts anew.
+    /// Handles a failed append. The entry may still be on disk or reappear after a restart, so all
+    /// producers are disconnected and must resend.
     pub(crate) fn on_append_failed(&mut self, op_id: u64, error: &LogError, ctx: &mut Context<'_>) {
         let Some(append) = self.pop_pending_append(op_id) else {
             return;
@@ -245,12 +243,13 @@ impl Topic {
                 producer.pending -= 1;
             }
         }
-        // Expectation: a client that hears of a refused message forgets its producer (Go) or closes the connection (C++). One
-        // whose producer is closed comes back, and is told then that the topic has ended.
+        // Expectation: on a send error, the Go client drops its producer and the C++ client closes
+        // the connection. A closed producer reconnects instead, and then learns that the topic is
+        // terminated.
         let is_terminated = matches!(error, LogError::Terminated(_));
         if !self.producers.fenced && !is_terminated {
             ctx.report(format!(
-                "{}: an entry was not stored: {error}; all producers start anew",
+                "{}: failed to store an entry: {error}; disconnecting all producers",
                 self.name
             ));
             self.producers.fenced = true;
@@ -261,16 +260,16 @@ impl Topic {
         self.maybe_unfence(ctx);
     }
 
-    /// The append that the log has answered. Its answers come in order.
+    /// Removes the append that a log reply belongs to. Replies arrive in order.
     fn pop_pending_append(&mut self, op_id: u64) -> Option<PendingAppend> {
         if op_id <= self.last_stale_op_id {
             return None;
         }
         let append = self.producers.pending_appends.pop_front();
-        // Invariant: the log answers appends in order, each once.
+        // Invariant: the log replies to each append once, in order.
         assert!(
             append.as_ref().is_some_and(|append| append.op_id == op_id),
-            "{}: the log answered append {op_id} out of order",
+            "{}: the log replied to append {op_id} out of order",
             self.name
         );
         if let Some(append) = &append {
@@ -279,7 +278,7 @@ impl Topic {
         append
     }
 
-    /// Everything pending is dropped, every producer told to look the topic up again.
+    /// Drops all pending publishes and closes all producers, which then look the topic up again.
     pub(crate) fn disconnect_producers(&mut self, ctx: &mut Context<'_>) {
         self.disconnect_producers_with(
             |producer_id| SessionEvent::CloseProducer { producer_id },
@@ -287,7 +286,7 @@ impl Topic {
         );
     }
 
-    /// Everything pending is dropped, every producer told so.
+    /// Drops all pending publishes and sends `close_event` to each producer.
     pub(crate) fn disconnect_producers_with(
         &mut self,
         close_event: fn(ProducerId) -> SessionEvent,
@@ -325,7 +324,7 @@ impl Topic {
         self.clear_exclusive_owner();
     }
 
-    /// Every producer is told to look the topic up again, once what the log has of it is answered.
+    /// Closes each producer once its pending appends complete.
     pub(crate) fn disconnect_producers_gracefully(&mut self, ctx: &mut Context<'_>) {
         self.drop_throttled(ctx);
         let client_keys: Vec<ClientKey> = self
@@ -351,7 +350,8 @@ impl Topic {
         }
     }
 
-    /// An entry is on disk whose sequence id counts: whoever waited for the last one of this name may come.
+    /// After a deduplicated append, admits producers that were waiting for the last append under
+    /// this name.
     fn admit_successor(&mut self, name: &str, ctx: &mut Context<'_>) {
         let waits = |pending: &PendingAdmission| {
             pending.waits_for == WaitsFor::PreviousProducer && pending.producer_name() == Some(name)
@@ -362,7 +362,7 @@ impl Topic {
         self.admit_candidate(ctx);
     }
 
-    /// CLOSE_PRODUCER came.
+    /// Handles CLOSE_PRODUCER.
     pub(crate) fn close_producer(
         &mut self,
         session: SessionId,
@@ -377,7 +377,8 @@ impl Topic {
                 producer.close_request = Some(request_id)
             }
             Some(producer) if producer.pending > 0 => {
-                // Asked twice: the second is answered at once, the first when it is true.
+                // A repeated request is confirmed immediately, the first once the publishes
+                // complete.
                 ctx.send_event(
                     session,
                     SessionEvent::ProducerClosed {
@@ -399,7 +400,8 @@ impl Topic {
         }
     }
 
-    /// A producer that leaves or was dismissed, or one of a topic that shuts down, goes when its last publish is answered.
+    /// Removes a producer that is being closed by the client, the broker or a shutdown, once it has
+    /// no pending publishes.
     pub(crate) fn finish_close_if_drained(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         let shutting_down = self.is_shutting_down();
         let Some(producer) = self
@@ -433,7 +435,7 @@ impl Topic {
         self.remove_producer(client_key, ctx);
     }
 
-    /// A producer is gone; who wanted its name may have it.
+    /// Removes a producer and retries admissions that were waiting for its name.
     pub(crate) fn remove_producer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
         if let Some(producer) = self.producers.remove(client_key) {
             self.deduplication

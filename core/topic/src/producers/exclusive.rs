@@ -1,8 +1,8 @@
-//! Exclusive access: who has it, who waits for it, and the epoch that tells holders apart.
+//! Exclusive producer access and the topic epoch.
 //!
-//! Each time somebody gets exclusive access without having held it before, the topic's epoch grows, and it is on disk
-//! before the producer is told. A holder that comes back says the epoch it held: a lower one than the topic's means
-//! that somebody else had the topic in between.
+//! The epoch increases whenever a new producer gains exclusive access, and is persisted before the
+//! producer is notified. A reconnecting owner presents its epoch; a value lower than the topic's
+//! means that another producer has had the topic since.
 
 use super::Producer;
 use crate::Topic;
@@ -11,42 +11,42 @@ use crate::context::{ClientKey, Context};
 use hulse_events::{AccessMode, AddProducer, ErrorCode, LogError, LogRequest};
 use hulse_model::SessionId;
 
-/// The property of the topic's log that holds the epoch, by Pulsar's name for it.
+/// The log property that stores the epoch. The name is Pulsar's.
 pub(crate) const EPOCH_PROPERTY: &str = "pulsar.topic.epoch";
 
-/// What is known of exclusive access.
+/// The exclusive access state of a topic.
 #[derive(Debug, Default)]
 pub(crate) struct ExclusiveAccess {
-    /// The epoch of the last holder, if there ever was one.
+    /// The epoch of the latest owner, if there ever was one.
     pub epoch: Option<u64>,
     state: State,
 }
 
 #[derive(Debug, Default)]
 enum State {
-    /// Nobody has it.
     #[default]
     Free,
-    /// It was promised; the epoch is on its way to the disk. The candidate is gone if it left meanwhile.
+    /// Reserved for a candidate while the epoch is written. `candidate` is `None` if it has
+    /// disconnected.
     Granting {
         op_id: u64,
         epoch: u64,
         name: String,
         candidate: Option<(SessionId, Box<AddProducer>)>,
-        /// It is there; only the end of failed appends is still waited for.
+        /// The epoch is persisted, and admission only waits for earlier appends or disk space.
         stored: bool,
     },
-    /// This producer has it.
+    /// Held by this producer.
     Held { client_key: ClientKey, name: String },
 }
 
 impl ExclusiveAccess {
-    /// Nothing is known: the log was closed.
+    /// Clears the state when the log is closed.
     pub fn reset(&mut self) {
         *self = ExclusiveAccess::default();
     }
 
-    /// The name of who has it, or will in a moment.
+    /// The name of the owner or candidate.
     pub fn owner(&self) -> Option<&str> {
         match &self.state {
             State::Free => None,
@@ -54,7 +54,7 @@ impl ExclusiveAccess {
         }
     }
 
-    /// Who has it.
+    /// The key of the owner.
     pub fn client_key(&self) -> Option<ClientKey> {
         match &self.state {
             State::Held { client_key, .. } => Some(*client_key),
@@ -62,7 +62,7 @@ impl ExclusiveAccess {
         }
     }
 
-    /// The connection of who has it, or was promised it.
+    /// The session of the owner or candidate.
     fn session(&self) -> Option<SessionId> {
         match &self.state {
             State::Held { client_key, .. } => Some(client_key.0),
@@ -86,7 +86,7 @@ impl ExclusiveAccess {
         (*session, add.producer_id) == client_key
     }
 
-    /// Takes out who was promised it, if they match; the promise stays until the log has answered.
+    /// Removes the candidate if it matches. The reservation lasts until the log replies.
     pub fn take_candidate(
         &mut self,
         matches: impl Fn(ClientKey) -> bool,
@@ -105,9 +105,9 @@ impl ExclusiveAccess {
         })
     }
 
-    /// What one is told who says that it had the topic, if somebody else had it since then.
+    /// The error for a returning owner if another producer has had exclusive access since.
     fn stale_epoch_error(&self, add: &AddProducer) -> Option<String> {
-        // Who was promised it counts, though the new epoch is not stored yet.
+        // A candidate counts even though its epoch is not persisted yet.
         let pending_epoch = match &self.state {
             State::Granting {
                 epoch,
@@ -122,31 +122,31 @@ impl ExclusiveAccess {
         })
     }
 
-    /// The epoch as it is stored.
+    /// Restores the epoch from the log properties.
     pub fn restore(&mut self, properties: &[(String, String)]) -> Result<(), String> {
         let stored = properties.iter().find(|(key, _)| key == EPOCH_PROPERTY);
         self.epoch = match stored {
             None => None,
             Some((key, value)) => Some(value.parse().map_err(|error| {
-                format!("the property {key} is '{value}', which is no epoch: {error}")
+                format!("property {key} is '{value}', which is not a valid epoch: {error}")
             })?),
         };
         Ok(())
     }
 }
 
-/// Whether a producer may come in beside those that are there.
+/// The result of checking a producer's access mode against the existing producers.
 pub(crate) enum AccessDecision {
-    /// Like everybody.
+    /// Admit as a shared producer.
     Shared,
-    /// It gets the topic for itself.
+    /// Grant exclusive access.
     Grant,
     Reject(ErrorCode, String),
     Wait(WaitsFor),
 }
 
 impl Topic {
-    /// `alive`: a session known to be alive.
+    /// `live_session` has just passed a liveness probe.
     pub(crate) fn evaluate_access(
         &self,
         session: SessionId,
@@ -166,7 +166,7 @@ impl Topic {
             };
         }
         if let Some(text) = exclusive.stale_epoch_error(add) {
-            // Told before it can throw out who has the topic now.
+            // Reject it before it can fence the current owner.
             return AccessDecision::Reject(ErrorCode::ProducerFenced, text);
         }
         match add.access_mode {
@@ -175,7 +175,8 @@ impl Topic {
                 AccessDecision::Wait(WaitsFor::Exclusive)
             }
             AccessMode::Exclusive if is_claimed => {
-                // The holder itself, back before its old connection was found to be dead: that one is asked.
+                // The owner may have reconnected before its old connection was detected as dead, so
+                // probe that connection.
                 let same = exclusive.session().filter(|owner| {
                     add.name.as_deref() == exclusive.owner()
                         && *owner != session
@@ -194,7 +195,7 @@ impl Topic {
         }
     }
 
-    /// Throws out everybody else, where that is what the newcomer wants, and writes the epoch down.
+    /// Fences the other producers if the access mode requires it, and persists the epoch.
     pub(crate) fn grant_exclusive(
         &mut self,
         session: SessionId,
@@ -206,7 +207,7 @@ impl Topic {
             self.fence_producers(ctx);
         }
         let before = match self.producers.exclusive.state {
-            // It was never told to anybody, but may be on disk.
+            // No client has seen this epoch, but it may be on disk.
             State::Granting { epoch, .. } => Some(epoch),
             _ => self.producers.exclusive.epoch,
         };
@@ -245,7 +246,7 @@ impl Topic {
         self.disconnect_producers(ctx);
     }
 
-    /// The epoch is on disk, or not.
+    /// Handles the result of the epoch write.
     pub(crate) fn on_epoch_stored(
         &mut self,
         reply_op_id: u64,
@@ -263,7 +264,7 @@ impl Topic {
         else {
             return;
         };
-        // An older answer is of a promise that somebody was fenced out of.
+        // An older reply belongs to a candidate that was fenced.
         if *op_id != reply_op_id {
             return;
         }
@@ -291,7 +292,7 @@ impl Topic {
         }
     }
 
-    /// Who was promised exclusive access gets it, when the epoch is stored and nobody's append is in the way.
+    /// Admits the candidate once the epoch is persisted and no append blocks it.
     pub(crate) fn admit_candidate(&mut self, ctx: &mut Context<'_>) {
         let exclusive = &self.producers.exclusive;
         let State::Granting {
@@ -329,14 +330,15 @@ impl Topic {
             .insert(Producer::new(client_key, name, *add, ctx.now.wall));
     }
 
-    /// A producer is gone: if it had exclusive access, nobody has it now.
+    /// Frees exclusive access if this producer held it.
     pub(crate) fn release_exclusive(&mut self, client_key: ClientKey) {
         if self.producers.exclusive.client_key() == Some(client_key) {
             self.producers.exclusive.state = State::Free;
         }
     }
 
-    /// Who waits longest gets exclusive access, if nobody else publishes. While the disk is nearly full they go on waiting.
+    /// Grants exclusive access to the longest waiting producer, if no producer is connected and the
+    /// disk is not nearly full.
     pub(crate) fn promote_next(&mut self, ctx: &mut Context<'_>) {
         let producers = &self.producers;
         let is_taken = producers.exclusive.owner().is_some() || !producers.is_empty();
@@ -348,16 +350,15 @@ impl Topic {
                 return;
             };
             let Some(text) = self.producers.exclusive.stale_epoch_error(add) else {
-                // Its name was settled when it began to wait.
+                // The name was assigned when it was queued.
                 let name = add.name.clone().unwrap_or_default();
                 return self.grant_exclusive(pending.session, add.clone(), name, ctx);
             };
-            // Somebody who waited before it had the topic meanwhile.
+            // A producer earlier in the queue has advanced the epoch.
             pending.reject(ErrorCode::ProducerFenced, &text, ctx);
         }
     }
 
-    /// Nobody is promised anything any more.
     pub(crate) fn reject_candidate(
         &mut self,
         code: ErrorCode,
@@ -369,7 +370,7 @@ impl Topic {
         }
     }
 
-    /// Whoever was promised exclusive access and matches has left.
+    /// Removes the candidate if it matches.
     pub(crate) fn drop_candidate(
         &mut self,
         matches: impl Fn(ClientKey) -> bool,
@@ -380,7 +381,7 @@ impl Topic {
         dropped
     }
 
-    /// Nobody has exclusive access any more, as every producer was thrown out.
+    /// Frees exclusive access after all producers were disconnected.
     pub(crate) fn clear_exclusive_owner(&mut self) {
         if self.producers.exclusive.client_key().is_some() {
             self.producers.exclusive.state = State::Free;

@@ -24,16 +24,16 @@ pub(crate) struct Producer {
     /// Counts the client's (re)connects.
     pub epoch: u64,
     pub access_mode: AccessMode,
-    /// Publishes not answered yet.
+    /// Number of publishes without a response.
     pub pending: u64,
-    /// CLOSE_PRODUCER came, and waits for them.
+    /// A CLOSE_PRODUCER that waits for the pending publishes.
     pub close_request: Option<RequestId>,
-    /// It was told to go, and does when they are answered.
+    /// The broker will close the producer once its pending publishes complete.
     pub is_disconnecting: bool,
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
-    /// Dropped on its connection (non-persistent topics).
+    /// Messages dropped by the connection (non-persistent topics).
     pub messages_dropped: u64,
     pub encrypted: bool,
     pub metadata: Vec<(String, String)>,
@@ -71,25 +71,24 @@ impl Producer {
     }
 }
 
-/// All producers, by seat and by name, and what they have on its way to the log.
+/// All producers, indexed by key and by name, and their pending publishes.
 #[derive(Debug)]
 pub(crate) struct Producers {
-    /// Boxed: a tree makes room for eleven at once.
+    /// Boxed because a `BTreeMap` node allocates space for eleven values.
     by_key: SmallMap<ClientKey, Box<Producer>>,
     by_name: SmallMap<String, ClientKey>,
-    /// Appends the log has not answered, in order. Bounded by what each session may have pending.
+    /// Appends in flight, in order. Bounded by each session's limit on pending publishes.
     pub pending_appends: SmallQueue<PendingAppend>,
-    /// Bytes of `appending`.
+    /// Total size of `pending_appends`.
     pub pending_bytes: u64,
-    /// An append failed: nobody publishes until the log has answered everything.
+    /// An append failed. No producer is admitted until all pending appends complete.
     pub fenced: bool,
-    /// The disk has no room to spare: nobody comes to publish.
+    /// The disk is nearly full, so producers are rejected.
     pub disk_is_full: bool,
-    /// Who has the topic for itself.
     pub exclusive: ExclusiveAccess,
-    /// What all of them together may publish.
+    /// The topic's publish rate limiter.
     pub throttle: RateLimiter,
-    /// What came faster, in order. Bounded like `appending`.
+    /// Publishes waiting for the rate limiter, in order. Bounded like `pending_appends`.
     pub throttled: VecDeque<ThrottledPublish>,
 }
 
@@ -116,7 +115,6 @@ impl Producers {
         self.by_key.get_mut(&client_key).map(Box::as_mut)
     }
 
-    /// Who has this name.
     pub fn key_by_name(&self, name: &str) -> Option<ClientKey> {
         self.by_name.get(name).copied()
     }
@@ -143,14 +141,14 @@ impl Producers {
     fn insert(&mut self, producer: Producer) {
         let client_key = producer.client_key;
         let taken = self.by_name.insert(producer.name.clone(), client_key);
-        // Invariant: a name has one holder; admission asked before.
+        // Invariant: producer names are unique, as checked at admission.
         assert!(
             taken.is_none(),
-            "producer name '{}' was given twice",
+            "producer name '{}' was assigned twice",
             producer.name
         );
         let before = self.by_key.insert(client_key, Box::new(producer));
-        // Invariant: a seat has one producer; admission asked before.
+        // Invariant: producer keys are unique, as checked at admission.
         assert!(
             before.is_none(),
             "producer {client_key:?} was admitted twice"
@@ -172,17 +170,17 @@ impl Producers {
         Some(*producer)
     }
 
-    /// Nobody is here and nothing on its way.
+    /// Frees the empty queues of an idle topic.
     pub fn release_memory(&mut self) {
         self.pending_appends = SmallQueue::default();
         self.throttled = VecDeque::new();
     }
 
     pub fn check(&self) {
-        // Invariant: both maps speak of the same producers.
+        // Invariant: both maps contain the same producers.
         assert!(
             self.by_name.len() == self.by_key.len(),
-            "producers by name and by seat differ"
+            "producers by name and by key differ"
         );
         for (name, client_key) in self.by_name.iter() {
             assert!(
@@ -193,10 +191,10 @@ impl Producers {
             );
         }
         let bytes: u64 = self.pending_appends.iter().map(|append| append.bytes).sum();
-        // Invariant: pending bytes are those of what is pending.
+        // Invariant: `pending_bytes` is the sum over `pending_appends`.
         assert!(
             bytes == self.pending_bytes,
-            "{} pending bytes counted, {bytes} there",
+            "pending bytes: counted {}, actual {bytes}",
             self.pending_bytes
         );
         for producer in self.by_key.values() {
@@ -209,39 +207,39 @@ impl Producers {
             let throttled = self.throttled.iter();
             let throttled = throttled.filter(|throttled| Some(throttled.client_key) == client_key);
             let pending = (pending + throttled.count()) as u64;
-            // Invariant: each publish is answered once.
+            // Invariant: each publish gets exactly one response.
             assert!(
                 pending == producer.pending,
                 "producer '{}': pending {}",
                 producer.name,
                 producer.pending
             );
-            // Invariant: whoever leaves waits for something.
+            // Invariant: a closing producer remains only while it has pending publishes.
             assert!(
                 (producer.close_request.is_none() && !producer.is_disconnecting) || pending > 0,
-                "producer '{}' leaves and does not go",
+                "producer '{}' is closing with nothing pending",
                 producer.name
             );
         }
-        // Invariant: what is held back is somebody's.
+        // Invariant: every throttled publish belongs to a connected producer.
         assert!(
             self.throttled
                 .iter()
                 .all(|throttled| self.by_key.contains_key(&throttled.client_key)),
-            "a publish is held back whose producer is gone"
+            "a throttled publish has no producer"
         );
         if let Some(client_key) = self.exclusive.client_key() {
-            // Invariant: who has exclusive access is there, and nobody else.
+            // Invariant: the exclusive producer is the only connected producer.
             assert!(
                 self.by_key.len() == 1 && self.by_key.contains_key(&client_key),
-                "{client_key:?} has exclusive access, and {} producers are there",
+                "{client_key:?} has exclusive access, but {} producers are connected",
                 self.by_key.len()
             );
         }
-        // Invariant: a fenced topic has no producers, and something to wait for.
+        // Invariant: a fenced topic has pending appends and no producers.
         assert!(
             !self.fenced || (self.by_key.is_empty() && !self.pending_appends.is_empty()),
-            "fenced for nothing"
+            "the topic is fenced with producers or without pending appends"
         );
     }
 }

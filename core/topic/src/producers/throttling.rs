@@ -1,12 +1,12 @@
-//! Publishes that come faster than a topic's rate wait here. What waits counts as under way at its connection, which in
-//! the end is read no further; other topics of that connection go on until then.
+//! Queues publishes that exceed the topic's publish rate. They count as pending on their
+//! connection, which eventually stops being read; until then its other topics are unaffected.
 
 use crate::Topic;
 use crate::context::{ClientKey, Context};
 use hulse_events::{Publish, SessionEvent};
 use hulse_model::Instant;
 
-/// A publish that waits for the rate.
+/// A publish waiting for the rate limiter.
 #[derive(Debug)]
 pub(crate) struct ThrottledPublish {
     pub client_key: ClientKey,
@@ -14,7 +14,7 @@ pub(crate) struct ThrottledPublish {
 }
 
 impl Topic {
-    /// Whether a publish has to wait, for the rate or behind others that do.
+    /// Whether a publish must wait, for the rate limiter or for earlier throttled publishes.
     pub(crate) fn is_publish_throttled(&self, now: Instant) -> bool {
         !self.producers.throttled.is_empty() || self.producers.throttle.blocked_until(now).is_some()
     }
@@ -30,13 +30,13 @@ impl Topic {
         });
     }
 
-    /// When the next of them may go on.
+    /// When the next throttled publish may proceed.
     pub(crate) fn publish_throttle_deadline(&self, now: Instant) -> Option<Instant> {
         self.producers.throttled.front()?;
         Some(self.producers.throttle.blocked_until(now).unwrap_or(now))
     }
 
-    /// As many as the rate allows now.
+    /// Processes as many throttled publishes as the rate allows.
     pub(crate) fn release_throttled(&mut self, ctx: &mut Context<'_>) {
         while self
             .producers
@@ -56,7 +56,7 @@ impl Topic {
         }
     }
 
-    /// None of them will be stored: their producers have to go.
+    /// Drops all throttled publishes. Their producers must be disconnected.
     pub(crate) fn drop_throttled(&mut self, ctx: &mut Context<'_>) {
         for ThrottledPublish { client_key, .. } in std::mem::take(&mut self.producers.throttled) {
             let (session, producer_id) = client_key;

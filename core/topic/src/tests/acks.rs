@@ -1,4 +1,4 @@
-//! Acks, their receipts, and what survives.
+//! Acknowledgements, ack receipts and their durability.
 
 use super::fixture::{Fixture, at, bits, code, entry, subscribe};
 use hulse_events::AckKind::{Cumulative, Individual};
@@ -35,7 +35,7 @@ fn ack_receipt_waits_for_save_and_later_acks_share_next_save() {
             fixture.pending_requests()[..],
             [LogRequest::SaveCursor { .. }]
         ),
-        "at once, since somebody waits"
+        "saved immediately because a receipt is pending"
     );
     fixture.ack_with(1, 1, Some(2), Individual, at(1), None);
     fixture.ack_with(1, 1, Some(3), Individual, at(2), None);
@@ -78,7 +78,10 @@ fn ack_after_half_the_save_delay_triggers_save() {
     fixture.ack(1, 1, &[at(1)]);
     assert_eq!((fixture.log.saves, fixture.next_deadline), (1, None));
     fixture.ack(1, 1, &[at(2)]);
-    assert_eq!(fixture.log.saves, 1, "the next has as long as the first");
+    assert_eq!(
+        fixture.log.saves, 1,
+        "the next ack gets the full save delay"
+    );
     fixture.advance(500);
     assert_eq!(fixture.log.saves, 2);
 }
@@ -232,7 +235,7 @@ fn waiting_acks_are_bounded() {
     assert_eq!(
         fixture.topic.stats().subscriptions[0].mark_delete,
         at(2),
-        "the ack counts all the same"
+        "the ack is applied anyway"
     );
 }
 
@@ -246,10 +249,16 @@ fn log_is_trimmed_to_slowest_subscription() {
     fixture.ack_with(1, 1, Some(1), Individual, at(0), None);
     fixture.ack_with(1, 1, Some(2), Individual, at(1), None);
     let trims = [Position::LATEST, at(-1)];
-    assert_eq!(fixture.log.trims, trims, "everything, before they came");
+    assert_eq!(
+        fixture.log.trims, trims,
+        "everything is trimmable before the first subscription"
+    );
     fixture.log.trims.clear();
     fixture.ack_with(1, 2, Some(3), Individual, at(2), None);
-    assert!(fixture.log.trims.is_empty(), "the mark did not move");
+    assert!(
+        fixture.log.trims.is_empty(),
+        "the mark-delete position did not move"
+    );
     fixture.ack_with(1, 2, Some(4), Individual, at(0), None);
     assert_eq!(fixture.log.trims, [at(0)]);
     fixture.ack(1, 1, &[at(2)]);

@@ -1,4 +1,4 @@
-//! Tasks: what is done to subscriptions and the topic by somebody who is neither producer nor consumer.
+//! Admin operations on topics and subscriptions.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Shared};
@@ -7,7 +7,6 @@ use hulse_events::{
 };
 use hulse_model::Position;
 
-/// Who gives the tasks.
 const ADMIN_SESSION: u64 = 8;
 
 fn submit(fixture: &mut Fixture, op: AdminOp) {
@@ -16,7 +15,7 @@ fn submit(fixture: &mut Fixture, op: AdminOp) {
     fixture.send(ADMIN_SESSION, TopicCommand::Admin { request_id, op });
 }
 
-/// What came of the one task that was given.
+/// The result of the only submitted operation.
 fn outcome(fixture: &mut Fixture) -> Result<AdminResult, ErrorCode> {
     fixture.complete_all();
     let mut events = fixture.take_events_for(ADMIN_SESSION);
@@ -168,7 +167,7 @@ fn skip_removes_pending_acks() {
     fixture.flow(1, 1, 100);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3]);
     assert_done(&mut fixture, skip(Some(4)));
-    // Freed, it gets what was kept from it.
+    // The consumer is unblocked and receives the remaining entries.
     assert_eq!(fixture.take_entry_ids(1), [4, 5]);
     fixture.redeliver(1, 1, &[], None);
     fixture.complete_all();
@@ -211,7 +210,7 @@ fn expire_acks_old_messages() {
         },
     );
     assert_eq!(peek_nth(&mut fixture, 1), Some(3));
-    // No age at all, and a place that is not there yet.
+    // An age of zero, then a position after the last entry.
     assert_done(&mut fixture, expire(0));
     let until = Expiry::To(Position::new(999, 0));
     let subscription = "sub".to_owned();
@@ -388,7 +387,7 @@ fn unload_notifies_clients_saves_cursors_and_closes_log() {
         fixture.take_events_for(2),
         [SessionEvent::UnloadedConsumer { consumer_id: 1 }]
     );
-    // Who comes back at once waits for the end, and is let in after it.
+    // A client that reconnects immediately is admitted after the unload.
     fixture.producer(1, 2, None);
     assert_eq!(fixture.take_events_for(1), []);
     assert_eq!(outcome(&mut fixture), Ok(AdminResult::Done));
@@ -430,7 +429,7 @@ fn unload_sends_receipts_before_closing_producers() {
     assert_eq!(outcome(&mut fixture), Ok(AdminResult::Done));
 }
 
-/// He was let into the topic that was about to close, which then forgot him without a word: his messages went nowhere.
+/// A client admitted just before the close would be dropped silently, along with its messages.
 #[test]
 fn clients_arriving_during_pending_unload_are_admitted_afterwards() {
     let mut fixture = Fixture::new();
@@ -517,7 +516,8 @@ fn oversized_and_reserved_properties_are_rejected() {
     for rejected in [
         change(&[("b", Some(&half))]),
         change(&[("pulsar.topic.epoch", Some("no number"))]),
-        // The log's own marks: the first deletes the topic, the second the data of others.
+        // Reserved by the log: setting the first would delete the topic, the second could delete
+        // other topics' data.
         change(&[("hulse.deleting", Some(""))]),
         change(&[("a", Some("1")), ("hulse.buckets", None)]),
     ] {

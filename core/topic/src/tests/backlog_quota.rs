@@ -1,4 +1,4 @@
-//! Backlog quotas: who may publish while too much waits, who is sent away, what is given up.
+//! Backlog quotas: rejecting and closing producers, and backlog eviction.
 
 use super::fixture::{Fixture, add_producer, at, code, sized_entry, subscribe};
 use hulse_events::{
@@ -7,7 +7,7 @@ use hulse_events::{
 };
 use hulse_model::Position;
 
-/// What an entry of these tests weighs; about ten of them are a quota of 1000 bytes.
+/// Ten of these fill the 1000-byte quota.
 fn entry_of_100_bytes() -> bytes::Bytes {
     let headers = sized_entry(0, 1, 0).len();
     sized_entry(0, 1, 100 - headers)
@@ -31,7 +31,7 @@ fn by_age(policy: BacklogQuotaPolicy) -> Fixture {
     })
 }
 
-/// A subscription that wants everything, without permits; then so many entries.
+/// Subscribes without permits and publishes `entries` entries.
 fn fill(fixture: &mut Fixture, entries: u64) {
     fixture.consumer(1, 1, SubscriptionType::Shared);
     fixture.producer(2, 1, Some("first"));
@@ -71,11 +71,15 @@ fn quota_check_closes_connected_producers() {
     let mut fixture = by_size(BacklogQuotaPolicy::ProducerRequestHold);
     fill(&mut fixture, 10);
     fixture.advance(59_000);
-    assert_eq!(fixture.take_events(), [], "it is looked at once a minute");
+    assert_eq!(
+        fixture.take_events(),
+        [],
+        "the quota is checked once a minute"
+    );
     fixture.advance(1000);
     assert_eq!(fixture.take_events(), [PRODUCER_CLOSED]);
     assert!(
-        fixture.reports[0].contains("1000 bytes wait"),
+        fixture.reports[0].contains("the backlog is 1000 bytes"),
         "{:?}",
         fixture.reports
     );
@@ -92,7 +96,7 @@ fn quota_also_rejects_waiting_producers() {
     assert_eq!(
         code(&fixture.take_events_for(3)[0]),
         rejected,
-        "who comes now"
+        "a new producer is rejected"
     );
     let mut fixture = by_size(BacklogQuotaPolicy::ProducerRequestHold);
     fill(&mut fixture, 9);
@@ -100,7 +104,7 @@ fn quota_also_rejects_waiting_producers() {
     assert_eq!(
         code(&fixture.take_events_for(3)[0]),
         None,
-        "who came before waits"
+        "an earlier producer waits"
     );
     fixture.publish_entry(2, 1, 0, entry_of_100_bytes());
     fixture.take_events();
@@ -141,7 +145,7 @@ fn eviction_reduces_backlog_to_90_percent() {
     assert_eq!(
         code(&fixture.take_events_for(3)[0]),
         None,
-        "producers are welcome"
+        "producers are accepted"
     );
     fixture.advance(60_000);
     let stats = fixture.topic.stats();
@@ -260,8 +264,8 @@ fn full_disk_trims_unneeded_entries_immediately() {
     fixture.consumer(1, 1, SubscriptionType::Exclusive);
     fixture.log.trims.clear();
     fixture.set_disk_full(true);
-    assert_eq!(fixture.log.trims, [], "somebody needs them");
-    // What is acknowledged from now on goes at once too, although its ledger is open.
+    assert_eq!(fixture.log.trims, [], "a subscription needs the entries");
+    // Entries acknowledged from now on are also trimmed immediately, although their ledger is open.
     fixture.ack_with(1, 1, Some(1), AckKind::Cumulative, at(2), None);
     assert_eq!(fixture.log.trims, [at(2), at(2)]);
 }
@@ -282,7 +286,7 @@ fn old_publish_time_on_last_entry_evicts_nothing() {
     assert_eq!(fixture.topic.stats().backlog.evictions_by_age, 1);
 }
 
-/// The oldest message is another one whenever its age has been looked up.
+/// The oldest message changes during every lookup of its age.
 #[test]
 fn quota_check_completes_while_mark_delete_keeps_moving() {
     let mut fixture = by_age(BacklogQuotaPolicy::ProducerRequestHold);

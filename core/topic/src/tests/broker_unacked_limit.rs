@@ -1,4 +1,5 @@
-//! While all consumers of the broker together hold too many messages, those who hold the most of them get no more.
+//! The broker-wide unacked message limit, which blocks the subscriptions with the most unacked
+//! messages.
 
 use super::fixture::*;
 use hulse_events::SubscriptionType::Shared;
@@ -10,7 +11,7 @@ fn named(subscription: &str) -> hulse_events::AddConsumer {
     }
 }
 
-/// Subscription `much` holds twenty messages, `little` two; there are more.
+/// Subscription `much` has twenty unacked messages and `little` has two. Both have more backlog.
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.publish_many(60);
@@ -37,7 +38,7 @@ fn subscription_over_its_share_is_blocked() {
         .unwrap();
     assert_eq!(why.reason, "too-many-unacked-by-all");
     assert_eq!(fixture.topic.find_stalled(), None);
-    // Half of its share and one more.
+    // Dispatch resumes below half of the share.
     let first: Vec<_> = (0..12).map(at).collect();
     fixture.ack(1, 1, &first);
     assert_eq!(fixture.take_deliveries(1).len(), 0);
@@ -67,7 +68,7 @@ fn lifting_the_limit_resumes_dispatch() {
     assert_eq!(fixture.take_deliveries(1).len(), 5);
 }
 
-/// It goes on when it is below half of both.
+/// Dispatch resumes below half of both limits.
 #[test]
 fn why_reports_the_smaller_limit() {
     for (share, reason) in [(1000, "too-many-unacked"), (16, "too-many-unacked-by-all")] {

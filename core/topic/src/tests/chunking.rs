@@ -1,4 +1,5 @@
-//! Large messages whose consumer takes no more: how many of their chunks may wait, and what becomes of them in the end.
+//! Chunked messages whose consumer runs out of permits: the limit on waiting chunks, and their
+//! cleanup.
 
 use super::fixture::{Fixture, at, chunk_entry};
 use crate::TopicSettings;
@@ -8,8 +9,8 @@ use std::time::Duration;
 
 const NOTHING: [i64; 0] = [];
 
-/// Consumer 1 took the first chunk and wants nothing more; consumer 2 has permits; the other chunks come, then an
-/// ordinary message.
+/// Consumer 1 has the first chunk and no permits; consumer 2 has permits. Publishes the other
+/// chunks and an ordinary message.
 fn with_stuck_consumer(chunks: i32, change: impl FnOnce(&mut TopicSettings)) -> Fixture {
     let mut fixture = Fixture::with(change);
     fixture.publish_many(0);
@@ -48,7 +49,7 @@ fn waiting_chunk_limit_is_reported_and_clears() {
     assert_eq!(reason, "too-many-wait", "{text}");
     assert!(text.contains("other chunks"), "{text}");
     assert_eq!(fixture.topic.find_stalled(), None);
-    // One who leaves leaves all chunks to the others, from the first on.
+    // When the consumer closes, all chunks go to the other one, starting with the first.
     fixture.close_consumer(1, 1);
     assert_eq!(fixture.take_entry_ids(2), Vec::from_iter(0..21));
 }
@@ -66,19 +67,20 @@ fn chunks_read_for_closed_consumer_do_not_overtake_first_chunk() {
     assert_eq!(fixture.take_entry_ids(2), [0, 1, 2]);
 }
 
-/// Nobody was sent these yet, so only their places tell that they belong together.
+/// These chunks were never delivered, so only their positions show that they belong together.
 #[test]
 fn a_chunk_that_is_being_read_does_not_overtake_one_that_has_to_be_read_again() {
     let mut fixture = with_stuck_consumer(5, |settings| settings.read_entries_max = 1);
     assert_eq!(fixture.take_entry_ids(2), [5]);
     fixture.auto_complete_log = false;
-    // For one permit each of them is fetched, as nothing has come yet.
+    // Each flow starts another chunk read, because no read has completed yet.
     fixture.flow(1, 1, 1);
     fixture.flow(2, 1, 1);
     fixture.flow(2, 1, 1);
     fixture.complete(0);
     assert_eq!(fixture.take_entry_ids(1), [1]);
-    // The second finds no permit left; the third is on its way when there is one again.
+    // The second read completes without a permit left; the third is in flight when a new permit
+    // arrives.
     fixture.complete(0);
     fixture.flow(1, 1, 1);
     while !fixture.pending_requests().is_empty() {
@@ -105,7 +107,7 @@ fn expired_waiting_chunks_leave_no_state() {
         let stats = &fixture.topic.stats().subscriptions[0];
         let left = (stats.backlog_entries, stats.unacked_messages);
         assert_eq!((left, stats.replay_entries), ((0, 0), 0), "{kind:?}");
-        // Its last chunk comes too late, and is as any other message.
+        // The last chunk arrives after the others expired and is treated as an ordinary message.
         fixture.publish_entry(900, 1, 0, chunk_entry("m", 3, 4));
         fixture.publish(900, 1, 1);
         fixture.flow(1, 1, 10);

@@ -1,12 +1,12 @@
-//! The wall clock is set, a day forwards or backwards. Durations do not notice; times that messages name are compared
-//! with the clock as it is now.
+//! The wall clock jumps by a day in either direction. Durations are unaffected; message timestamps
+//! are compared with the current wall clock.
 
 use super::fixture::{Fixture, at, code, delayed_entry};
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy, Rate, SessionEvent, SubscriptionType};
 
 const DAY: u64 = 24 * 60 * 60 * 1000;
 
-/// Before each test the clock shows this.
+/// The initial wall clock time.
 const TODAY: u64 = 10 * DAY;
 
 fn fixture(change: impl FnOnce(&mut crate::TopicSettings)) -> Fixture {
@@ -54,7 +54,7 @@ fn delayed_delivery_follows_wall_clock() {
     fixture.wall_ms = TODAY - DAY;
     fixture.advance(3_600_000);
     assert!(fixture.take_entry_ids(1).is_empty(), "it is yesterday");
-    // Somebody sets it right; that is noticed within a minute.
+    // A clock correction is noticed within a minute.
     fixture.wall_ms = TODAY;
     fixture.advance(60_000);
     assert_eq!(fixture.take_entry_ids(1), [0]);
@@ -87,7 +87,7 @@ fn backlog_age_follows_wall_clock() {
         assert_eq!(
             code(&fixture.take_events_for(3)[0]),
             None,
-            "producers are welcome"
+            "producers are accepted"
         );
     }
 }

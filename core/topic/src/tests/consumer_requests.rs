@@ -1,4 +1,4 @@
-//! What consumers ask: to end their subscription, for the last message, how they fare.
+//! Consumer requests: unsubscribe, last message id and consumer stats.
 
 use super::fixture::{Fixture, at, code, entry, marker, subscribe, text};
 use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
@@ -32,7 +32,7 @@ fn unsubscribe_completes_after_cursor_is_deleted() {
         "nothing is read meanwhile"
     );
     assert_eq!(fixture.take_events(), [], "nothing is delivered meanwhile");
-    // Who comes meanwhile waits, and gets a new subscription.
+    // A consumer that arrives meanwhile waits and gets a new subscription.
     fixture.consumer(2, 1, Shared);
     assert_eq!(fixture.take_events(), []);
     fixture.complete(0);
@@ -283,7 +283,7 @@ fn last_message_id_skips_markers_and_unreadable_entries_in_few_reads() {
         fixture.take_events()[..],
         [(1, SessionEvent::LastMessageId { position, .. })] if position == Position::new(2, 1)
     ));
-    // What is known is not read again.
+    // Entries that were already scanned are not read again.
     fixture.publish_entry(900, 1, 300, marker());
     fixture.complete_all();
     fixture.take_events();

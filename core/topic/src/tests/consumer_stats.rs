@@ -1,4 +1,4 @@
-//! What people see of consumers: when they last did something, and how large their entries are.
+//! Consumer stats: last activity timestamps and messages per entry.
 
 use super::fixture::{Fixture, at, bits, entry};
 use crate::{ConsumerStats, SubscriptionStats};
@@ -12,7 +12,7 @@ fn first_stats(fixture: &Fixture) -> (SubscriptionStats, ConsumerStats) {
     (found, consumer)
 }
 
-/// When it last asked for more, was given something, and acknowledged something.
+/// The times of the last flow, delivery and ack.
 fn times(fixture: &Fixture) -> [u64; 3] {
     let (_, consumer) = first_stats(fixture);
     [

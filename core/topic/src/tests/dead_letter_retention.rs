@@ -1,4 +1,4 @@
-//! Dead letters that nobody has subscribed to yet.
+//! Retention of dead letters on a topic that has no subscription yet.
 
 use super::fixture::{Fixture, add_producer, at, entry, subscribe};
 use crate::TopicSettings;
@@ -19,7 +19,7 @@ fn with_dead_letters(name: &str, change: impl FnOnce(&mut TopicSettings)) -> Fix
     fixture
 }
 
-/// The last place that the log was told nobody needs.
+/// The last trim position sent to the log.
 fn trimmed(fixture: &Fixture) -> Option<Position> {
     fixture.log.trims.last().copied()
 }
@@ -27,7 +27,7 @@ fn trimmed(fixture: &Fixture) -> Option<Position> {
 #[test]
 fn dead_letters_are_retained_for_first_subscription() {
     let partition = "persistent://public/default/t-sub-DLQ-partition-1";
-    // "Latest" is what clients say where nobody says anything.
+    // `Latest` is the client default.
     for (name, position) in [(NAME, Earliest), (NAME, Latest), (partition, Latest)] {
         let mut fixture = with_dead_letters(name, |_| {});
         assert!(trimmed(&fixture) < Some(at(0)));
@@ -54,7 +54,7 @@ fn dead_letters_are_retained_for_first_subscription() {
     assert_eq!(trimmed(&off), Some(Position::LATEST), "as any other topic");
 }
 
-/// Who sets a subscription's dead-letter topic may give it any name.
+/// A subscription's dead-letter topic can have any name.
 #[test]
 fn broker_dead_letters_are_retained_under_any_topic_name() {
     let mut fixture = Fixture::named("persistent://public/default/failures", |_| {});
@@ -150,7 +150,7 @@ fn dead_letters_expire_without_subscription() {
         fixture
             .reports
             .iter()
-            .any(|text| text.contains("nobody has subscribed"))
+            .any(|text| text.contains("has no subscription"))
     );
 }
 
@@ -202,7 +202,7 @@ fn forced_trim_deletes_dead_letters() {
     }
 }
 
-/// The flood that fills a disk is under way when the disk is found full.
+/// The publishes that fill a disk are still in flight when it is detected as full.
 #[test]
 fn full_disk_trim_waits_for_pending_appends() {
     let mut fixture = Fixture::new();
@@ -238,7 +238,7 @@ fn full_disk_trim_waits_for_pending_appends() {
     );
 }
 
-/// It would be kept for hours, and producers would have to stop for it.
+/// Otherwise the entries would be retained for hours and block producers.
 #[test]
 fn topic_without_subscription_is_trimmed_before_disk_is_full() {
     for is_subscribed in [false, true] {

@@ -1,10 +1,10 @@
-//! A topic closes while messages are on their way to its dead-letter topic.
+//! Closing a topic while messages to its dead-letter topic are in flight.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SubscriptionType::Shared;
 use hulse_events::{AddConsumer, AdminOp, SessionEvent, TopicCommand};
 
-/// Two messages are given up, and the courier has both.
+/// Two messages have been handed to the dead-letter producer.
 pub(super) fn with_two_in_flight() -> Fixture {
     let mut fixture = Fixture::new();
     let policy = ("hulse.dead-letter.max-deliveries", "1");
@@ -28,7 +28,7 @@ fn unload(fixture: &mut Fixture) {
     fixture.send(8, TopicCommand::Admin { request_id, op });
 }
 
-/// It was delivered again, and came to the dead-letter topic twice.
+/// Otherwise the message would be redelivered and dead-lettered twice.
 #[test]
 fn dead_letter_confirmed_during_close_is_acked() {
     for close in [unload, Fixture::shut_down] {
@@ -38,7 +38,7 @@ fn dead_letter_confirmed_during_close_is_acked() {
         fixture.complete_dead_letter(Ok(()));
         assert_eq!(fixture.unload_count, 0);
         fixture.reject_dead_letter_as_busy();
-        assert_eq!(fixture.unload_count, 1, "nothing is under way any more");
+        assert_eq!(fixture.unload_count, 1, "nothing is in flight any more");
         assert!(fixture.reports.is_empty(), "{:?}", fixture.reports);
         fixture.crash();
         fixture.subscribe(2, subscribe(1, Shared));
@@ -56,7 +56,7 @@ fn close_times_out_waiting_for_dead_letter_receipt() {
     assert_eq!(fixture.unload_count, 0);
     fixture.advance(1);
     assert_eq!(fixture.unload_count, 1);
-    assert!(fixture.reports[0].contains("on their way to a dead-letter topic"));
+    assert!(fixture.reports[0].contains("in flight to a dead-letter topic"));
     let events = fixture.take_events_for(8);
     assert!(
         matches!(events[..], [SessionEvent::AdminDone { .. }]),

@@ -1,4 +1,4 @@
-//! What a producer sends again is stored once.
+//! Message deduplication.
 
 use super::fixture::{Fixture, add_producer, at, chunk_entry, entry, text};
 use crate::TopicSettings;
@@ -17,7 +17,7 @@ fn with_deduplication(change: impl FnOnce(&mut TopicSettings)) -> Fixture {
     })
 }
 
-/// The last sequence id that a new producer by the name `p` is told of.
+/// Connects producer `p` and returns the last sequence id it receives.
 fn last_sequence_id(fixture: &mut Fixture, session: u64) -> i64 {
     fixture.take_events_for(session);
     fixture.producer(session, 1, Some("p"));
@@ -31,7 +31,7 @@ fn last_sequence_id(fixture: &mut Fixture, session: u64) -> i64 {
     }
 }
 
-/// Where each publish is said to lie, by sequence id.
+/// The `(sequence id, entry id)` of each send receipt.
 fn receipts(fixture: &mut Fixture, session: u64) -> Vec<(u64, i64)> {
     let of = |event| match event {
         SessionEvent::Stored {
@@ -79,7 +79,7 @@ fn duplicate_gets_receipt_and_is_not_stored() {
         [(5, 0), (6, 1), (5, -1), (6, -1), (7, 2)]
     );
     assert_eq!(fixture.log.entries.len(), 3);
-    // Another producer counts for itself.
+    // Sequence ids are tracked per producer.
     fixture.producer(2, 1, Some("q"));
     fixture.publish(2, 1, 5);
     assert_eq!(receipts(&mut fixture, 2), [(5, 3)]);
@@ -95,7 +95,7 @@ fn without_deduplication_everything_is_stored() {
     assert!(fixture.log.cursors.is_empty());
 }
 
-/// Clients give up a producer at a receipt that is out of turn.
+/// Clients abandon a producer on an out-of-order receipt.
 #[test]
 fn duplicate_of_pending_publish_is_confirmed_after_it() {
     let mut fixture = with_deduplication(|_| {});
@@ -138,7 +138,7 @@ fn batch_covers_its_highest_sequence_id() {
 fn sequence_id_is_recorded_at_last_chunk() {
     let mut fixture = with_deduplication(|_| {});
     last_sequence_id(&mut fixture, 1);
-    // The connection broke before the last one, and after it.
+    // The connection fails once before the last chunk and once after it.
     for chunks in [2, 3, 3] {
         for chunk in 0..chunks {
             publish(&mut fixture, (4, None), chunk_entry("u", chunk, 3));
@@ -163,7 +163,7 @@ fn sequence_ids_survive_crash() {
         assert_eq!(last_sequence_id(&mut fixture, 1), 7, "{snapshot_entries}");
         fixture.publish(1, 1, 7);
         fixture.publish(1, 1, 8);
-        // The log goes on in a new ledger.
+        // The log continues in a new ledger.
         assert_eq!(receipts(&mut fixture, 1), [(7, -1), (8, 0)]);
     }
 }
@@ -210,7 +210,7 @@ fn snapshot_is_written_on_interval_and_on_unload() {
     assert_eq!((fixture.log.saves, fixture.unload_count), (saves + 2, 1));
 }
 
-/// The log keeps for a while what could go only because nobody has subscribed yet.
+/// The log briefly retains entries that are trimmable only because there is no subscription yet.
 #[test]
 fn trim_reports_when_topic_has_no_subscription() {
     let mut fixture = with_deduplication(|_| {});
@@ -223,7 +223,7 @@ fn trim_reports_when_topic_has_no_subscription() {
     assert!(!fixture.log.trims_without_subscription);
 }
 
-/// They are needed when the log is opened next.
+/// Recovery needs these entries when the log is next opened.
 #[test]
 fn entries_after_last_snapshot_are_not_trimmed() {
     let mut fixture = with_deduplication(|settings| settings.deduplication.snapshot_entries = 4);
@@ -245,7 +245,7 @@ fn can_be_toggled_with_connected_producers() {
     last_sequence_id(&mut fixture, 1);
     fixture.publish(1, 1, 0);
     set_deduplication(&mut fixture, true);
-    // What is stored already is not looked at.
+    // Entries stored before deduplication was enabled are ignored.
     (0..2).for_each(|_| fixture.publish(1, 1, 0));
     assert_eq!(receipts(&mut fixture, 1), [(0, 0), (0, 1), (0, -1)]);
     assert!(fixture.log.cursors.contains_key("pulsar.dedup"));
@@ -255,7 +255,7 @@ fn can_be_toggled_with_connected_producers() {
     assert!(fixture.log.cursors.is_empty());
 }
 
-/// Until they are counted for good, entries are kept that everybody has acknowledged.
+/// Fully acknowledged entries are retained until a snapshot covers them.
 #[test]
 fn disabling_releases_retained_entries() {
     let mut fixture = with_deduplication(|_| {});
@@ -293,7 +293,7 @@ fn corrupt_snapshot_is_rebuilt_from_entries() {
     saved.snapshot = saved.snapshot.slice(0..20);
     assert_eq!(last_sequence_id(&mut fixture, 1), 4);
     assert!(
-        fixture.reports[0].contains("cut short"),
+        fixture.reports[0].contains("truncated"),
         "{:?}",
         fixture.reports
     );
@@ -343,16 +343,16 @@ fn reconnected_producer_is_not_evicted() {
     fixture.send(1, TopicCommand::SessionClosed);
     assert_eq!(last_sequence_id(&mut fixture, 1), 7);
     fixture.advance(20_000);
-    // Somebody else's entries are counted, and the absent are forgotten then.
+    // Another producer's entries trigger a snapshot, which evicts inactive producers.
     fixture.producer(2, 1, Some("q"));
     fixture.publish(2, 1, 0);
     fixture.publish(2, 1, 1);
     fixture.take_events_for(1);
     fixture.publish(1, 1, 7);
-    assert_eq!(receipts(&mut fixture, 1), [(7, -1)], "a repetition");
+    assert_eq!(receipts(&mut fixture, 1), [(7, -1)], "a duplicate");
 }
 
-/// A disk that fails once must not make the topic forget what it has not read yet.
+/// A transient read error must not make recovery skip entries.
 #[test]
 fn after_a_failed_read_the_rest_is_read_and_not_skipped() {
     let mut fixture = with_deduplication(|_| {});
@@ -417,7 +417,7 @@ fn complete_all_but_appends(fixture: &mut Fixture) {
     }
 }
 
-/// Its client gives up waiting, and asks again: a refusal would be the end of it.
+/// The client times out and retries. A rejection would fail the producer permanently.
 #[test]
 fn reconnecting_exclusive_producer_waits_for_its_pending_publishes() {
     let add_exclusive = |fixture: &mut Fixture, session| {
@@ -444,7 +444,7 @@ fn reconnecting_exclusive_producer_waits_for_its_pending_publishes() {
     fixture.take_events();
     add_exclusive(&mut fixture, 2);
     assert_eq!(fixture.take_events_for(2), [], "it waits");
-    // Another connection of the same client, which has lost this one.
+    // The same client reconnects after losing its connection.
     add_exclusive(&mut fixture, 3);
     let probes = fixture.take_events_for(2);
     assert!(matches!(probes[..], [SessionEvent::CheckLiveness { .. }]));
@@ -465,7 +465,8 @@ fn reconnecting_exclusive_producer_waits_for_its_pending_publishes() {
     assert!(events.iter().any(is_ready), "{events:?}");
 }
 
-/// Clients count on from the id that they are told: told too low a one, a new message would pass for the one under way.
+/// Clients continue from the reported id. If it were too low, a new message would be dropped as a
+/// duplicate of the pending one.
 #[test]
 fn reconnecting_producer_gets_last_sequence_id_after_pending_publishes() {
     for access_mode in [AccessMode::Shared, AccessMode::ExclusiveWithFencing] {
@@ -485,7 +486,7 @@ fn reconnecting_producer_gets_last_sequence_id_after_pending_publishes() {
             assert_eq!(
                 fixture.take_events_for(2),
                 [],
-                "{access_mode:?}: nobody knows yet"
+                "{access_mode:?}: the outcome is not known yet"
             );
             fixture.complete_all();
             let events = fixture.take_events_for(2);
@@ -500,7 +501,7 @@ fn reconnecting_producer_gets_last_sequence_id_after_pending_publishes() {
     }
 }
 
-/// Whoever waited for something else when the sequence ids could not be read has it tried again, too.
+/// A producer that was waiting for another reason when recovery failed also triggers a retry.
 #[test]
 fn failed_recovery_does_not_let_duplicates_through() {
     let mut fixture = with_deduplication(|settings| {
@@ -520,7 +521,7 @@ fn failed_recovery_does_not_let_duplicates_through() {
     assert_eq!(stored, 8, "{:?}", fixture.take_events_for(1));
 }
 
-/// On a full disk nobody may publish, and only what is trimmed makes room.
+/// A full disk blocks publishing, and only trimming frees space.
 #[test]
 fn recovered_entries_are_trimmed_without_new_publishes() {
     let trims_with = |failures: u32| {
@@ -553,7 +554,7 @@ fn can_be_reenabled_after_cursor_deletion_failed() {
     assert_eq!(last_sequence_id(&mut fixture, 2), -1);
 }
 
-/// The producer is here already, so nobody comes who would have it tried again.
+/// The producer is already connected, so no new connection triggers the retry.
 #[test]
 fn failed_enabling_is_retried_with_connected_producers() {
     let mut fixture = Fixture::new();
@@ -587,7 +588,7 @@ fn unload_during_recovery_logs_no_error() {
         "{:?}",
         fixture.pending_requests()
     );
-    // The log is closed before it comes to that.
+    // The log closes before the read completes.
     fixture.log.reads_to_fail = 1;
     fixture.complete_all();
     assert!(fixture.reports.is_empty(), "{:?}", fixture.reports);

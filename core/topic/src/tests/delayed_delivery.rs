@@ -1,4 +1,4 @@
-//! Delayed delivery: messages that name the time before which they are not to come.
+//! Delayed message delivery.
 
 use super::fixture::{
     Fixture, at, chunk_entry, delayed_entry, entry, keyed_entry, subscribe, with_deliver_at,
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const NOTHING: [i64; 0] = [];
 
-/// A Shared consumer with ten permits, and entries of which those with a time are to wait for it.
+/// A Shared consumer with ten permits, and one entry per element of `due`, delayed if it is `Some`.
 fn fixture_with(due: &[Option<u64>], change: impl FnOnce(&mut TopicSettings)) -> Fixture {
     let mut fixture = Fixture::with(change);
     fixture.consumer(1, 1, Shared);
@@ -115,7 +115,7 @@ fn due_messages_are_delivered_in_time_order_as_permits_allow() {
         fixture.advance(if expected == 1 { 3000 } else { 1000 });
         assert_eq!(fixture.take_entry_ids(1), [expected]);
     }
-    // Nobody has permits when they are due: no moment is waited for then.
+    // No timer is needed if no consumer has permits when the messages become due.
     let mut fixture = Fixture::with(strictly);
     fixture.consumer(1, 1, Shared);
     publish(&mut fixture, &[None, Some(3000), Some(3000)]);
@@ -130,7 +130,7 @@ fn due_messages_are_delivered_in_time_order_as_permits_allow() {
 
 #[test]
 fn beyond_the_limit_nothing_new_is_read_until_something_is_due() {
-    // As many again are in the topic's index.
+    // The topic's index holds the same number again.
     let due = [Some(3000), Some(4000), Some(5000), Some(6000), None];
     let mut fixture = fixture_with(&due, |settings| {
         strictly(settings);
@@ -190,7 +190,7 @@ fn subscription_being_deleted_sets_no_delivery_timer() {
     let mut fixture = fixture_with(&[Some(3000)], |_| {});
     fixture.auto_complete_log = false;
     fixture.unsubscribe(1, false);
-    // Asserts that the topic does not ask for the same moment again and again.
+    // `advance` asserts that the topic does not spin on one deadline.
     fixture.advance(10_000);
     assert_eq!(fixture.take_entry_ids(1), NOTHING);
 }
@@ -217,11 +217,7 @@ fn delays_survive_restart_and_reconnect() {
     fixture.ack(1, 1, &[at(0)]);
     fixture.advance(1000);
     fixture.close_consumer(1, 1);
-    assert_eq!(
-        waiting(&fixture),
-        1,
-        "its time has not come, whoever is there"
-    );
+    assert_eq!(waiting(&fixture), 1, "still delayed without consumers");
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 10);
     assert_eq!((fixture.take_entry_ids(1), waiting(&fixture)), (vec![], 1));
@@ -279,13 +275,13 @@ fn excessive_delay_is_rejected_in_publish_order() {
     fixture.producer(900, 1, None);
     fixture.take_events();
     fixture.auto_complete_log = false;
-    // Published at 1, says the producer.
+    // The entries have publish time 1.
     fixture.publish_entry(900, 1, 0, delayed_entry(0, 5001));
     fixture.publish_entry(900, 1, 1, delayed_entry(1, 5002));
     assert_eq!(
         fixture.take_events_for(900),
         [],
-        "an answer must not overtake"
+        "responses must stay in order"
     );
     assert_eq!(fixture.pending_requests().len(), 1);
     fixture.complete(0);
@@ -301,10 +297,10 @@ fn excessive_delay_is_rejected_in_publish_order() {
     assert_eq!(
         fixture.take_events_for(900).len(),
         1,
-        "nothing is before it"
+        "no earlier publish is pending"
     );
 
-    // When what is before it fails, all are dropped, and sent again.
+    // If an earlier publish fails, all are dropped and the client resends them.
     fixture.publish_entry(900, 1, 3, entry(3, 1));
     fixture.publish_entry(900, 1, 4, delayed_entry(4, 5002));
     fixture.log.appends_to_fail = 1;
@@ -315,7 +311,7 @@ fn excessive_delay_is_rejected_in_publish_order() {
     assert_eq!(fixture.topic.stats().pending_bytes, 0);
 }
 
-/// What is due of a key whose consumer takes nothing is read no further than anything else.
+/// The look-ahead limit also applies to due messages whose key owner has no permits.
 #[test]
 fn due_messages_respect_look_ahead_limit() {
     let mut fixture = Fixture::with(|settings| {
@@ -348,7 +344,7 @@ fn due_messages_respect_look_ahead_limit() {
     assert_eq!(fixture.take_entry_ids(owner), Vec::from_iter(1..=100));
 }
 
-/// Too many are unacknowledged, so that only what comes again is delivered: what is due has not come again.
+/// At the unacked limit only redeliveries are dispatched, and a due message is not a redelivery.
 #[test]
 fn a_due_message_does_not_overtake_one_of_its_key_that_was_read_and_not_delivered() {
     let mut fixture = Fixture::with(|settings| settings.unacked_per_subscription_max = 2);

@@ -1,4 +1,5 @@
-//! The index of delayed messages: in buckets of a few entries, against a model that knows every message's time.
+//! The delayed message index with small buckets, checked against a model of every message's
+//! delivery time.
 
 use super::fixture::{Fixture, at, delayed_entry, entry, subscribe};
 use crate::TopicSettings;
@@ -23,7 +24,7 @@ fn fixture() -> Fixture {
     fixture
 }
 
-/// What a subscription is known to have.
+/// The expected state of one subscription.
 #[derive(Default)]
 struct SubscriptionModel {
     acked: BTreeSet<Position>,
@@ -152,11 +153,12 @@ impl Model {
         self.check();
     }
 
-    /// What is due is delivered once, nothing else is, and the rest is counted.
+    /// Checks that exactly the due messages were delivered, once each, and that the rest count as
+    /// delayed.
     fn check(&mut self) {
         for subscription in 0..2 {
             let session = subscription as u64 + 1;
-            // The clock may have been set: it is looked at.
+            // Make the topic read the wall clock, which may have jumped.
             self.fixture.flow(session, 1, 1);
             let until = self.fixture.now().wall.0 + TICK;
             let known = &mut self.known[subscription];
@@ -208,7 +210,7 @@ proptest! {
     }
 }
 
-/// A Shared consumer, and entries due in these milliseconds from now.
+/// A Shared consumer and entries with the given delays in milliseconds.
 fn with_delayed_entries(due: impl Iterator<Item = u64>) -> Fixture {
     let mut fixture = fixture();
     fixture.consumer(1, 1, Shared);
@@ -323,7 +325,8 @@ fn corrupt_bucket_does_not_block_merging() {
     assert_eq!(fixture.take_deliveries(1).len(), 300);
 }
 
-/// A reader is sent away with the others. If it does not come back, its subscription goes.
+/// A reader is disconnected along with the other consumers. Its subscription is removed unless it
+/// reconnects.
 #[test]
 fn corrupt_bucket_does_not_leak_reader_subscription() {
     let mut fixture = with_delayed_entries((0..20).map(|index| 10_000 + index * 10_000));
@@ -338,12 +341,12 @@ fn corrupt_bucket_does_not_leak_reader_subscription() {
     fixture.advance(10_000);
     fixture.consumer(1, 1, Shared);
     let subscriptions = |fixture: &Fixture| fixture.topic.stats().subscriptions.len();
-    assert_eq!(subscriptions(&fixture), 2, "it may come back");
+    assert_eq!(subscriptions(&fixture), 2, "the reader may reconnect");
     fixture.advance(200_000);
     assert_eq!(subscriptions(&fixture), 1);
 }
 
-/// Its disk answers, but never with this block.
+/// Storage responds, but reads of this block keep failing.
 #[test]
 fn unreadable_bucket_loses_no_message() {
     let mut fixture = with_delayed_entries((0..20).map(|index| 10_000 + index * 10_000));
@@ -355,7 +358,7 @@ fn unreadable_bucket_loses_no_message() {
             .iter()
             .any(|text| text.contains("cannot be read"))
     );
-    // What was delivered before comes again: nobody acknowledged it.
+    // Earlier deliveries were not acknowledged and are redelivered.
     fixture.take_deliveries(1);
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 1000);
@@ -404,7 +407,8 @@ fn merging_drops_acked_entries() {
     assert_eq!(got, expected);
 }
 
-/// The index takes ten at a time, and a subscription reads nothing new when it has set aside twenty.
+/// Buckets hold ten entries, and a subscription stops reading when it tracks twenty delayed
+/// entries.
 fn fixture_with_small_limits() -> Fixture {
     let mut fixture = Fixture::with(|settings| {
         settings.delayed_bucket_entries = 10;
@@ -416,7 +420,7 @@ fn fixture_with_small_limits() -> Fixture {
     fixture
 }
 
-/// Delays were off for a while, and a message was given out that is due then; a second one waits.
+/// One message due at `due_ms` was delivered while delays were disabled; a second one is delayed.
 fn with_early_delivery(due_ms: u64) -> Fixture {
     let mut fixture = fixture_with_small_limits();
     for is_active in [false, true] {
@@ -439,7 +443,7 @@ fn indexing_resumes_after_delays_are_reenabled() {
     assert_eq!(fixture.take_entry_ids(1), [32]);
 }
 
-/// As above, but what comes later is due before what was given out early: the index takes none of it.
+/// The later messages are due before the one delivered early, so the index accepts none of them.
 #[test]
 fn early_delivery_does_not_stall_subscription() {
     let mut fixture = with_early_delivery(10_000_000);
@@ -470,7 +474,7 @@ fn failing_bucket_writes_bound_memory_and_recover() {
     assert_eq!(fixture.topic.find_stalled(), None);
 }
 
-/// After a start the index is filled by who reads, and by who wants to know the lag.
+/// After a restart both dispatch reads and lag requests fill the index.
 #[test]
 fn lag_request_during_failing_bucket_writes_does_not_stall() {
     let mut fixture = fixture_with_small_limits();

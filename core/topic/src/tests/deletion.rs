@@ -1,11 +1,10 @@
-//! A topic is deleted: only when nobody uses it, or by force; and then with everything.
+//! Topic deletion. It requires an unused topic or force, and removes all of the topic's data.
 
 use super::fixture::{Fixture, at, code, subscribe};
 use hulse_events::{
     ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
 };
 
-/// Who deletes.
 const ADMIN_SESSION: u64 = 9;
 
 fn delete(fixture: &mut Fixture, force: bool) {
@@ -169,7 +168,7 @@ fn failed_deletion_is_reported_and_topic_stays_usable() {
     assert_eq!(code(&lost[0]), Some(ErrorCode::PersistenceError));
 }
 
-/// A bad spot on the disk, for example. Whoever insists gives up what is there.
+/// For example after a bad sector. Forced deletion discards the data.
 #[test]
 fn unopenable_topic_can_be_force_deleted() {
     let mut fixture = Fixture::new();

@@ -1,4 +1,4 @@
-//! Permits, prices, credit, reads: what a consumer gets, and when.
+//! Dispatch: permits, permit costs, write backpressure and reads.
 
 use super::fixture::{Fixture, at, bits, entry, marker, sized_entry, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
@@ -255,7 +255,10 @@ fn failed_read_is_retried_with_backoff() {
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), NOTHING);
     fixture.advance(99);
-    assert_eq!(fixture.log.reads_to_fail, 1, "not before its time");
+    assert_eq!(
+        fixture.log.reads_to_fail, 1,
+        "no retry before the backoff ends"
+    );
     fixture.advance(1);
     assert_eq!(fixture.log.reads_to_fail, 0);
     fixture.advance(200);
@@ -322,7 +325,11 @@ fn redelivery_rewinds_to_mark_delete_with_new_epoch() {
             "a stale request changes nothing"
         );
         fixture.redeliver(1, 1, &[at(1)], None);
-        assert_eq!(fixture.take_entry_ids(1), [1, 3], "named or not");
+        assert_eq!(
+            fixture.take_entry_ids(1),
+            [1, 3],
+            "all unacked entries are redelivered"
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Entry filters: what a subscription does not want never comes, costs nothing, and holds nothing up.
+//! Entry filters: rejected messages are not delivered, cost no permits and do not block the
+//! subscription.
 
 use super::fixture::*;
 use crate::{FilterTotals, TopicSettings};
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 const EU: &str = "properties.region == 'eu'";
 
-/// A message of each region; several make a batch.
+/// An entry with one message per region; a batch if there are several.
 fn entry_for_regions(regions: &[&str]) -> Bytes {
     let region = |region: &&str| KeyValue {
         key: Some("region".to_owned()),
@@ -44,7 +45,7 @@ fn entry_for_regions(regions: &[&str]) -> Bytes {
     encode_entry(&metadata, &batch.finish())
 }
 
-/// A topic with such entries.
+/// A topic with one entry per list of regions.
 fn fixture(entries: &[&[&str]]) -> Fixture {
     let mut fixture = Fixture::new();
     publish(&mut fixture, entries);
@@ -63,7 +64,6 @@ fn filter(text: &str) -> Option<Filter> {
     Some(Filter::parse(text).unwrap())
 }
 
-/// A consumer that names the filter itself.
 fn with_consumer_filter(consumer_id: u64, kind: SubscriptionType, text: &str) -> AddConsumer {
     AddConsumer {
         filter: filter(text),
@@ -71,7 +71,6 @@ fn with_consumer_filter(consumer_id: u64, kind: SubscriptionType, text: &str) ->
     }
 }
 
-/// A consumer that wants a subscription with the filter.
 fn with_subscription_filter(consumer_id: u64, text: &str) -> AddConsumer {
     AddConsumer {
         properties: vec![(PROPERTY.to_owned(), text.to_owned())],
@@ -91,7 +90,7 @@ fn rejected_messages_are_acked_and_cost_no_permit() {
         fixture.flow(1, 1, 2);
         assert_eq!(fixture.take_entry_ids(1), [0, 3], "{kind:?}");
         fixture.ack(1, 1, &[at(0), at(3)]);
-        // The next one is looked for when somebody has permits.
+        // Filtering continues only when a consumer has permits.
         assert_eq!(backlog(&fixture), 2);
         fixture.flow(1, 1, 10);
         assert_eq!(fixture.take_entry_ids(1), [5]);
@@ -124,7 +123,8 @@ fn filtered_batch_costs_only_accepted_messages() {
     assert_eq!(seen, [(at(0), 2, Some(bits(&[0, 2]))), (at(2), 2, None)]);
     let stats = &fixture.topic.stats().subscriptions[0];
     assert_eq!((stats.unacked_messages, stats.consumers[0].permits), (4, 6));
-    // Acked one by one, as clients with batch index acknowledgement do: they know nothing of the others.
+    // Ack one message at a time, like a client with batch index acks that is unaware of the
+    // filtered messages.
     for left in [&[1, 2, 3][..], &[1, 3]] {
         fixture.ack_with(1, 1, None, AckKind::Individual, at(0), Some(bits(left)));
     }
@@ -156,7 +156,7 @@ fn a_subscription_keeps_its_own_filter() {
     assert_eq!(fixture.take_entry_ids(1), [0, 2]);
     fixture.advance(1000);
     fixture.crash();
-    // Whoever comes, whatever he says of it.
+    // The stored filter applies whether or not a consumer repeats it.
     fixture.subscribe(2, subscribe(1, SubscriptionType::Shared));
     fixture.flow(2, 1, 10);
     assert_eq!(fixture.take_entry_ids(2), [0, 2]);
@@ -165,7 +165,7 @@ fn a_subscription_keeps_its_own_filter() {
         fixture.take_events_for(3)[..],
         [SessionEvent::Subscribed { .. }]
     ));
-    // Another one is not put in its place, nor ignored.
+    // A different filter is rejected.
     fixture.subscribe(4, with_subscription_filter(1, "key == 'a'"));
     let rejected = &fixture.take_events_for(4)[0];
     assert_eq!(code(rejected), Some(ErrorCode::NotAllowedError));
@@ -202,7 +202,7 @@ fn consumers_must_use_the_same_filter() {
         assert_eq!(code(rejected), Some(ErrorCode::ConsumerBusy));
         assert!(text(rejected).contains(EU), "{}", text(rejected));
     }
-    // The first one after none decides anew.
+    // Once all consumers have left, the next one sets the filter.
     fixture.close_consumer(1, 1);
     fixture.close_consumer(2, 1);
     fixture.subscribe(4, subscribe(1, kind));
@@ -320,11 +320,12 @@ fn non_persistent_topics_filter_too() {
     assert_eq!(stats.messages_dropped, 0);
 }
 
-/// Batches under a random life: everything that is wanted comes, nothing else ever does, and in the end nothing is left.
+/// Random operations on batches. Exactly the matching messages must be delivered, and the backlog
+/// must end up empty.
 struct Scenario {
     fixture: Fixture,
     kind: SubscriptionType,
-    /// Which messages of each entry are wanted.
+    /// Which messages of each entry match the filter.
     entries: BTreeMap<Position, Vec<bool>>,
     received: BTreeSet<(Position, usize)>,
     held: Vec<Position>,
@@ -394,7 +395,10 @@ impl Scenario {
             };
             let sent: Vec<usize> = (0..wanted.len()).filter(is_sent).collect();
             assert_eq!(sent.len(), delivery.permits as usize);
-            assert!(sent.iter().all(|index| wanted[*index]), "nobody wants it");
+            assert!(
+                sent.iter().all(|index| wanted[*index]),
+                "a filtered message was delivered"
+            );
             self.received
                 .extend(sent.iter().map(|index| (position, *index)));
             self.held.push(position);
@@ -457,7 +461,7 @@ fn new_filter_applies_to_last_evaluated_entry() {
     assert_eq!(fixture.topic.stats().subscriptions[0].backlog_entries, 0);
 }
 
-/// Ten entries, each wanted in part, at a rate of one entry's bytes a second.
+/// Partly matching entries, with a rate limit of one entry's size per second.
 #[test]
 fn partly_filtered_batch_counts_once_against_byte_rate() {
     let bytes = entry_for_regions(&["eu", "us"]).len() as u64;

@@ -1,4 +1,4 @@
-//! Producers that want a topic for themselves.
+//! Exclusive producer access modes.
 
 use super::fixture::{Fixture, add_producer, code, text};
 use hulse_events::AccessMode::{self, Exclusive, ExclusiveWithFencing, Shared, WaitForExclusive};
@@ -6,7 +6,7 @@ use hulse_events::{ErrorCode, LogError, LogReply, LogRequest, SessionEvent, Topi
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
-/// Producer 1 of a session asks to come in.
+/// Requests producer 1 on a session.
 fn connect(fixture: &mut Fixture, session: u64, mode: AccessMode, epoch: Option<u64>) {
     connect_as(fixture, session, mode, epoch, &format!("p{session}"));
 }
@@ -36,7 +36,7 @@ fn close(fixture: &mut Fixture, session: u64) {
     );
 }
 
-/// What was said, in short: `1:ready 0`, `2:waits`, `3:ProducerBusy`.
+/// Takes the events in short form: `1:ready 0`, `2:waits`, `3:ProducerBusy`.
 fn event_summary(fixture: &mut Fixture) -> Vec<String> {
     let short = |(session, event): &(u64, SessionEvent)| {
         let kind = match event {
@@ -57,14 +57,14 @@ fn event_summary(fixture: &mut Fixture) -> Vec<String> {
             SessionEvent::CloseProducer { .. } => "closed".to_owned(),
             SessionEvent::Dropped { .. } => "dropped".to_owned(),
             SessionEvent::CheckLiveness { .. } => "there?".to_owned(),
-            event => format!("{:?}", code(event).expect("a refusal")),
+            event => format!("{:?}", code(event).expect("an error")),
         };
         format!("{session}:{kind}")
     };
     fixture.take_events().iter().map(short).collect()
 }
 
-/// The text of the one refusal that was said.
+/// The error message of the only pending event.
 fn error_message(fixture: &mut Fixture) -> String {
     let events = fixture.take_events();
     assert_eq!(events.len(), 1, "{events:?}");
@@ -184,7 +184,7 @@ fn waiting_producers_get_access_in_arrival_order() {
     for session in 3..6 {
         connect(&mut fixture, session, WaitForExclusive, None);
     }
-    // Nobody new comes in before them.
+    // New producers cannot overtake waiting ones.
     connect(&mut fixture, 6, Shared, None);
     connect(&mut fixture, 7, Exclusive, None);
     assert_eq!(
@@ -199,7 +199,7 @@ fn waiting_producers_get_access_in_arrival_order() {
     );
     close(&mut fixture, 1);
     assert_eq!(event_summary(&mut fixture), ["1:left"]);
-    // One that waits may leave, and may fall silent for good.
+    // A waiting producer may close, or lose its connection.
     close(&mut fixture, 4);
     assert_eq!(event_summary(&mut fixture), ["4:ServiceNotReady", "4:left"]);
     close(&mut fixture, 2);
@@ -208,7 +208,7 @@ fn waiting_producers_get_access_in_arrival_order() {
     assert_eq!(event_summary(&mut fixture), ["5:ready 1"]);
 }
 
-/// Its predecessor is sent away because there is no room: that lets nobody else in.
+/// The previous producer is closed because the disk is full, which must not admit the next one.
 #[test]
 fn waiting_producers_keep_waiting_while_disk_is_full() {
     let mut fixture = Fixture::new();
@@ -221,7 +221,7 @@ fn waiting_producers_keep_waiting_while_disk_is_full() {
     assert_eq!(event_summary(&mut fixture), ["2:ready 1"]);
 }
 
-/// It becomes full while the epoch is on its way to it.
+/// The disk fills up while the epoch is being written.
 #[test]
 fn pending_grant_completes_when_disk_has_space() {
     let mut fixture = Fixture::new();
@@ -274,7 +274,7 @@ fn fencing_removes_connected_and_waiting_producers() {
     );
     fixture.complete_all();
     assert_eq!(event_summary(&mut fixture), ["3:ready 1"]);
-    // The one thrown out comes back with what it held.
+    // The fenced producer reconnects with its old epoch.
     connect(&mut fixture, 1, Exclusive, Some(0));
     let now = "Topic epoch has already moved. Current epoch: 1, Producer epoch: 0";
     assert_eq!(error_message(&mut fixture), now);
@@ -297,7 +297,7 @@ fn fenced_producer_cannot_fence_others() {
     ));
 }
 
-/// The old one is back before the disk has the new epoch.
+/// The old producer reconnects before the new epoch is persisted.
 #[test]
 fn fenced_producer_cannot_fence_pending_grant() {
     let mut fixture = Fixture::new();
@@ -313,7 +313,7 @@ fn fenced_producer_cannot_fence_pending_grant() {
     );
 }
 
-/// Who takes a topic over is alone with it in the end.
+/// A producer that takes over ends up as the only one.
 #[test]
 fn producer_limit_does_not_prevent_takeover() {
     let mut fixture = Fixture::with(|settings| settings.producers_max = 1);
@@ -347,7 +347,7 @@ fn fencing_replaces_pending_grant() {
     fixture.complete(0);
     assert!(
         event_summary(&mut fixture).is_empty(),
-        "the answer to a promise that was taken back"
+        "this write belongs to a cancelled grant"
     );
     fixture.complete(0);
     assert_eq!(event_summary(&mut fixture), ["2:ready 1"]);
@@ -408,7 +408,7 @@ fn reconnect_probes_old_connection() {
     assert_eq!(event_summary(&mut fixture), ["2:ready 0"]);
     connect_as(&mut fixture, 3, Exclusive, Some(0), "p");
     let SessionEvent::CheckLiveness { token, .. } = fixture.take_events()[0].1 else {
-        panic!("the holder is asked");
+        panic!("expected a probe of the current producer");
     };
     fixture.send(2, TopicCommand::ConnectionAlive { token });
     assert_eq!(event_summary(&mut fixture), ["3:ProducerFenced"]);
@@ -480,7 +480,7 @@ fn grant_waits_for_failed_appends_to_complete() {
     fixture.publish(1, 1, 1);
     connect(&mut fixture, 2, ExclusiveWithFencing, None);
     fixture.complete(0);
-    // The property is answered before the second append.
+    // The property write completes before the second append.
     fixture.complete(1);
     assert_eq!(
         event_summary(&mut fixture),
@@ -542,8 +542,8 @@ fn config() -> Config {
 proptest! {
     #![proptest_config(config())]
 
-    /// Nobody is beside an exclusive one, and nobody waits for nobody: the topic asserts that after every input. Epochs
-    /// never go back.
+    /// After every input the topic asserts that an exclusive producer is alone and that no producer
+    /// waits for a free topic. Epochs never decrease.
     #[test]
     fn access_is_never_given_twice(steps in proptest::collection::vec(any::<(u8, u8, u8)>(), 1..80)) {
         let mut fixture = Fixture::new();
@@ -576,9 +576,9 @@ proptest! {
         epochs.extend(reported_epochs(&mut fixture));
         connect(&mut fixture, 9, Exclusive, None);
         let last = reported_epochs(&mut fixture);
-        prop_assert_eq!(last.len(), 1, "whatever was before, a free topic can be had");
+        prop_assert_eq!(last.len(), 1, "a free topic can always be acquired");
         epochs.extend(last);
-        prop_assert!(epochs.is_sorted(), "epochs go back: {:?}", epochs);
+        prop_assert!(epochs.is_sorted(), "epochs decreased: {:?}", epochs);
     }
 }
 

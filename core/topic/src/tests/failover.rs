@@ -1,4 +1,4 @@
-//! Failover: who is active, and when it may begin.
+//! Failover subscriptions: active consumer selection and the handover delay.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SessionEvent;
@@ -15,7 +15,7 @@ fn join(fixture: &mut Fixture, session: u64, name: &str, priority_level: i32) {
     fixture.flow(session, 1, 100);
 }
 
-/// Sessions that were told, with what.
+/// The `(session, is_active)` of each active consumer notification.
 fn active_changes(fixture: &mut Fixture) -> Vec<(u64, bool)> {
     let of = |(session, event)| match event {
         SessionEvent::ActiveConsumerChanged { is_active, .. } => Some((session, is_active)),
@@ -181,7 +181,6 @@ fn delivery_continues_while_consumers_keep_joining() {
     assert!(delivered > 0);
 }
 
-/// Joins without asking for messages.
 fn join_without_flow(fixture: &mut Fixture, session: u64, name: &str) {
     let mut add = subscribe(1, Failover);
     add.name = name.to_owned();
@@ -206,5 +205,5 @@ fn active_state_is_sent_on_first_flow_or_after_a_second() {
     fixture.flow(1, 1, 1);
     fixture.flow(2, 1, 1);
     fixture.advance(5000);
-    assert_eq!(active_changes(&mut fixture), [], "once is enough");
+    assert_eq!(active_changes(&mut fixture), [], "notified only once");
 }

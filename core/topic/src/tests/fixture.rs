@@ -1,4 +1,4 @@
-//! A topic, its log, and whoever talks to it; short words for the transcripts.
+//! The test fixture: a topic, its in-memory log, and helpers that act as clients.
 
 use super::log::MemoryLog;
 use crate::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
@@ -22,17 +22,17 @@ pub struct Fixture {
     pub events: Vec<(u64, SessionEvent)>,
     pub next_deadline: Option<Instant>,
     pub unload_count: u32,
-    /// What the courier has to carry.
+    /// Pending requests to the dead-letter producer.
     pub dead_letter_requests: Vec<DeadLetterRequest>,
-    /// How often it was asked to carry back what it has not sent.
+    /// How often the topic cancelled its unsent dead letters.
     pub dead_letter_cancels: u32,
     pub reports: Vec<String>,
-    /// The log answers at once.
+    /// Whether log requests complete immediately.
     pub auto_complete_log: bool,
-    /// Connections take at once what is delivered.
+    /// Whether connections write deliveries immediately.
     pub auto_complete_writes: bool,
     pub settings: Arc<TopicSettings>,
-    /// What the wall clock showed at first, milliseconds since 1970.
+    /// The initial wall clock time, in milliseconds since the Unix epoch.
     pub wall_ms: u64,
     inbox: VecDeque<TopicInput>,
     names: Arc<ProducerNameGenerator>,
@@ -74,7 +74,7 @@ impl Fixture {
         }
     }
 
-    /// The process dies and starts again on the same log.
+    /// Simulates a crash and restart on the same log.
     pub fn crash(&mut self) {
         self.log.crash();
         self.topic = Topic::new(self.name.clone(), self.settings.clone(), self.names.clone());
@@ -95,7 +95,7 @@ impl Fixture {
         self.run();
     }
 
-    /// Everything that follows without anybody's doing: letters on their way, prompt answers.
+    /// Processes queued inputs and automatic completions until idle.
     fn run(&mut self) {
         loop {
             if let Some(input) = self.inbox.pop_front() {
@@ -187,7 +187,7 @@ impl Fixture {
         self.run();
     }
 
-    /// The log answers one request.
+    /// Completes the pending log request at `index`.
     pub fn complete(&mut self, index: usize) {
         self.enqueue_reply(index);
         self.run();
@@ -199,14 +199,14 @@ impl Fixture {
         }
     }
 
-    /// The log answers everything, and what follows from that.
+    /// Completes all log requests, including those issued as a result.
     pub fn complete_all(&mut self) {
         while !self.log.requests.is_empty() {
             self.complete(0);
         }
     }
 
-    /// The courier answers what it was given first.
+    /// Completes the oldest dead-letter request.
     pub fn complete_dead_letter(&mut self, result: Result<(), &str>) -> DeadLetterRequest {
         let request = self.dead_letter_requests.remove(0);
         self.input(TopicInput::DeadLetterResponse(DeadLetterResponse {
@@ -216,7 +216,7 @@ impl Fixture {
         request
     }
 
-    /// The courier takes nothing more at the moment.
+    /// Fails the oldest dead-letter request because the producer is at capacity.
     pub fn reject_dead_letter_as_busy(&mut self) {
         let request = self.dead_letter_requests.remove(0);
         self.input(TopicInput::DeadLetterResponse(DeadLetterResponse {
@@ -229,7 +229,7 @@ impl Fixture {
         self.input(TopicInput::Log(reply));
     }
 
-    /// Lets time pass, with everything that falls due.
+    /// Advances time and fires all timers that become due.
     pub fn advance(&mut self, millis: u64) {
         let end = Instant(self.now.0 + millis * 1_000_000);
         let mut iterations = 0;
@@ -238,10 +238,7 @@ impl Fixture {
             self.next_deadline = None;
             self.input(TopicInput::Timeout);
             iterations += 1;
-            assert!(
-                iterations < 10_000,
-                "the topic wants to be woken all the time"
-            );
+            assert!(iterations < 10_000, "the topic's timer is spinning");
         }
         self.now = end;
     }
@@ -257,7 +254,7 @@ impl Fixture {
         std::mem::take(&mut self.events)
     }
 
-    /// What one session heard since last asked.
+    /// Takes the events sent to one session.
     pub fn take_events_for(&mut self, session: u64) -> Vec<SessionEvent> {
         let (own, others) = std::mem::take(&mut self.events)
             .into_iter()
@@ -304,7 +301,7 @@ impl Fixture {
         self.send(session, TopicCommand::Publish(publish));
     }
 
-    /// A producer that has published this many entries; what it heard is forgotten.
+    /// Connects a producer, publishes `count` entries and discards all events.
     pub fn publish_many(&mut self, count: u64) {
         self.producer(900, 1, None);
         for sequence_id in 0..count {
@@ -313,13 +310,14 @@ impl Fixture {
         self.events.clear();
     }
 
-    /// The same, where others listen: they hear of it.
+    /// Like `publish_many`, but keeps the events.
     pub fn publish_many_keeping_events(&mut self, count: u64) {
         self.producer(900, 1, None);
         (0..count).for_each(|sequence_id| self.publish(900, 1, sequence_id));
     }
 
-    /// An entry at each of these times, milliseconds since 1970. One of a time that is over comes from a producer whose clock is slow.
+    /// Publishes an entry at each time, in milliseconds since the Unix epoch. A time in the past
+    /// simulates a producer with a slow clock.
     pub fn publish_at(&mut self, times: &[u64]) {
         let wall_ms = self.wall_ms;
         for time in times {
@@ -330,7 +328,7 @@ impl Fixture {
         self.wall_ms = wall_ms;
     }
 
-    /// An entry that says that it was published then.
+    /// Publishes an entry with the given publish time, without changing the clock.
     pub fn publish_with_time(&mut self, time: u64) {
         self.producer(900, 1, None);
         let metadata = MessageMetadata {
@@ -454,12 +452,12 @@ impl Fixture {
         );
     }
 
-    /// What one session was delivered since last asked; its other letters are forgotten.
+    /// Takes one session's deliveries and discards its other events.
     pub fn take_deliveries(&mut self, session: u64) -> Vec<Delivery> {
         deliveries(self.take_events_for(session))
     }
 
-    /// The entry numbers of what one session was delivered.
+    /// Like `take_deliveries`, but returns only the entry ids.
     pub fn take_entry_ids(&mut self, session: u64) -> Vec<i64> {
         self.take_deliveries(session)
             .iter()
@@ -476,7 +474,7 @@ pub fn deliveries(events: Vec<SessionEvent>) -> Vec<Delivery> {
     events.into_iter().flat_map(of).collect()
 }
 
-/// The code of the refusal in a letter.
+/// The error code of an event, if any.
 pub fn code(event: &SessionEvent) -> Option<ErrorCode> {
     match event {
         SessionEvent::ProducerRejected { error, .. }
@@ -490,7 +488,7 @@ pub fn code(event: &SessionEvent) -> Option<ErrorCode> {
     }
 }
 
-/// The text of the refusal in a letter.
+/// The error message of an event, or the empty string.
 pub fn text(event: &SessionEvent) -> &str {
     match event {
         SessionEvent::ProducerRejected { error, .. }
@@ -508,7 +506,7 @@ pub fn at(entry: i64) -> Position {
     Position::new(1, entry)
 }
 
-/// The set with these messages still to be delivered.
+/// An ack set in which the given batch indexes are unacknowledged.
 pub fn bits(indexes: &[u32]) -> AckSet {
     let mut word = 0;
     for index in indexes {
@@ -526,7 +524,7 @@ fn metadata(sequence_id: u64) -> MessageMetadata {
     }
 }
 
-/// An entry of so many messages (a batch if more than one).
+/// An entry with `messages` messages (a batch if more than one).
 pub fn entry(sequence_id: u64, messages: i32) -> Bytes {
     sized_entry(sequence_id, messages, 3)
 }
@@ -552,7 +550,7 @@ pub fn keyed_entry(sequence_id: u64, messages: i32, key: &str) -> Bytes {
     encode_entry(&metadata, b"xyz")
 }
 
-/// An entry that is not to be delivered before a time.
+/// An entry with delivery time `due_ms`.
 pub fn delayed_entry(sequence_id: u64, due_ms: u64) -> Bytes {
     let metadata = MessageMetadata {
         deliver_at_time: Some(due_ms as i64),
@@ -561,7 +559,7 @@ pub fn delayed_entry(sequence_id: u64, due_ms: u64) -> Bytes {
     encode_entry(&metadata, b"later")
 }
 
-/// The entry with this time in its metadata.
+/// A copy of the entry with delivery time `due_ms`.
 pub fn with_deliver_at(body: &Bytes, due_ms: i64) -> Bytes {
     use hulse_pulsar_wire::Message;
     let headers = EntryHeaders::parse(body).unwrap();
@@ -587,7 +585,7 @@ pub fn sized_chunk_entry(uuid: &str, chunk_id: i32, chunks: i32, bytes: usize) -
     encode_entry(&metadata, &vec![b'c'; bytes])
 }
 
-/// An entry for servers only.
+/// A server-only marker entry.
 pub fn marker() -> Bytes {
     encode_entry(
         &MessageMetadata {

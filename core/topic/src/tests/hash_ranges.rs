@@ -1,4 +1,4 @@
-//! Who has which slots, and who may take part.
+//! Key_Shared hash range assignment and consumer admission.
 
 use super::fixture::{Fixture, code, keyed_entry, subscribe, text};
 use crate::dispatch::key_shared::selector::{ConsumerSelector, HashRange};
@@ -69,7 +69,7 @@ fn bulk_removal_matches_individual_removal() {
 
 #[test]
 fn colliding_ring_point_passes_to_second_consumer() {
-    // So many points that some fall together.
+    // Enough ring points to cause collisions.
     let (mut both, mut second) = (assignment(true, 3000), assignment(true, 3000));
     add(&mut both, 1, "a");
     add(&mut both, 2, "b");
@@ -85,7 +85,7 @@ fn same_name_consumers_get_distinct_stable_ranges() {
     add(&mut ring, 1, "a");
     add(&mut ring, 2, "a");
     let before = spans(&ring);
-    assert!(before.len() > 50, "both have slots: {before:?}");
+    assert!(before.len() > 50, "both have hash ranges: {before:?}");
     ring.remove(&[consumer_key(2)].into());
     add(&mut ring, 2, "a");
     assert_eq!(spans(&ring), before);
@@ -100,7 +100,7 @@ fn sticky(number: u64, ranges: &[(i32, i32)]) -> AddConsumer {
     add
 }
 
-/// The code and the text of the refusal that a session heard last.
+/// The code and message of the last error sent to a session.
 fn last_error(fixture: &mut Fixture, session: u64) -> (ErrorCode, String) {
     let events = fixture.take_events_for(session);
     let last = events.last().unwrap();
@@ -113,7 +113,7 @@ fn entries_with_unassigned_hashes_wait() {
     fixture.publish_many(0);
     fixture.subscribe(1, sticky(1, &[(0, 9), (20_000, 30_000)]));
     fixture.flow(1, 1, 100);
-    // "a" is in slot 27058, "hello" in 64071.
+    // Key "a" hashes to 27058, "hello" to 64071.
     for key in ["hello", "a", "hello"] {
         fixture.publish_entry(900, 1, 0, keyed_entry(0, 1, key));
     }
@@ -187,7 +187,7 @@ fn consumers_must_use_same_key_shared_policy() {
     assert!(
         text.starts_with("Subscription is of different type. Active subscription does not allow")
     );
-    // The next ones may do as they like.
+    // Once all consumers have left, the next one may use a different policy.
     fixture.close_consumer(1, 1);
     fixture.subscribe(2, sticky(2, &[(0, 1)]));
     let keys = fixture.topic.stats().subscriptions[0].key_shared.unwrap();
@@ -221,7 +221,7 @@ fn non_persistent_messages_go_to_key_owner_or_are_dropped() {
     }
     fixture.take_events();
     fixture.flow(1, 1, 1);
-    // "a" is in slot 27058, "hello" in 64071.
+    // Key "a" hashes to 27058, "hello" to 64071.
     for key in ["a", "a", "hello"] {
         fixture.publish_entry(900, 1, 0, keyed_entry(0, 1, key));
     }

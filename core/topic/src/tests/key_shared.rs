@@ -1,4 +1,4 @@
-//! Key_Shared: order, waiting, draining. Who has which keys is in `sharing_keys`.
+//! Key_Shared ordering, waiting entries and draining. See `hash_ranges` for key assignment.
 
 use super::fixture::{Fixture, at, keyed_entry, subscribe};
 use crate::TopicSettings;
@@ -9,7 +9,8 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 
 const NOTHING: [i64; 0] = [];
 
-/// Consumers are named c1 and c2. Whoever is alone has every key; of two each has one of these.
+/// With consumers c1 and c2 connected, each owns one of these keys. A single consumer owns all
+/// keys.
 const KEY_OF_C1: &str = "c";
 const KEY_OF_C2: &str = "b";
 
@@ -24,7 +25,7 @@ fn fixture() -> Fixture {
     fixture_with(|_| {})
 }
 
-/// Sessions are numbered as the names of their consumers.
+/// Consumer `cN` uses session N.
 fn join(fixture: &mut Fixture, number: u64, permits: u32) {
     let mut add = subscribe(1, KeyShared);
     add.name = format!("c{number}");
@@ -134,7 +135,8 @@ fn pending_replay_waits_for_earlier_returned_entries() {
     publish(&mut fixture, &[KEY_OF_C2, KEY_OF_C2]);
     assert_eq!(fixture.take_entry_ids(2), [0]);
     fixture.auto_complete_log = false;
-    // The second is read for its consumer, which goes: the first is the first again.
+    // The consumer closes while the second entry is being read, so the first entry must be
+    // redelivered first.
     fixture.flow(2, 1, 1);
     assert_eq!(fixture.pending_requests().len(), 1);
     fixture.close_consumer(2, 1);
@@ -227,7 +229,7 @@ fn out_of_order_delivery_does_not_drain() {
     assert_eq!(
         fixture.take_entry_ids(2),
         [2],
-        "though the first two are elsewhere"
+        "although another consumer holds the first two"
     );
     fixture.flow(2, 1, 100);
     publish(&mut fixture, &[KEY_OF_C2]);
@@ -318,7 +320,8 @@ fn key_does_not_move_while_any_chunked_message_is_incomplete() {
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
 }
 
-/// Who had its first chunk left, and the next one has to keep the key just as long.
+/// The consumer with the first chunk left. Its successor must also keep the key until the last
+/// chunk.
 #[test]
 fn redelivered_chunked_message_stays_with_new_consumer() {
     let mut fixture = fixture();
@@ -348,7 +351,7 @@ fn incomplete_chunked_message_does_not_block_delivery() {
     assert_eq!(fixture.take_entry_ids(2), [2]);
 }
 
-/// Its consumer has given up on the message, and is busy with others of the key all the time.
+/// The consumer discarded the incomplete message but always holds other messages with that key.
 #[test]
 fn busy_key_moves_after_incomplete_chunked_message_is_acked() {
     let mut fixture = fixture();
@@ -364,7 +367,8 @@ fn busy_key_moves_after_incomplete_chunked_message_is_acked() {
     assert_eq!(fixture.take_entry_ids(2), [2]);
 }
 
-/// It was whole, was given back, and only its first chunk had come again when a late acknowledgement ended it.
+/// The complete message was negatively acknowledged, and only its first chunk was redelivered
+/// before a late ack.
 #[test]
 fn busy_key_moves_after_partly_redelivered_chunked_message_is_acked() {
     let mut fixture = fixture();
@@ -384,7 +388,7 @@ fn busy_key_moves_after_partly_redelivered_chunked_message_is_acked() {
     assert_eq!(fixture.take_entry_ids(2), [4]);
 }
 
-/// A producer that came again without its sequence ids may have given both the same uuid.
+/// A producer that reconnects without its sequence ids may reuse a uuid.
 #[test]
 fn key_stays_for_redelivered_chunks_when_same_uuid_is_acked() {
     let mut fixture = fixture();
@@ -402,7 +406,7 @@ fn key_stays_for_redelivered_chunks_when_same_uuid_is_acked() {
     assert_eq!(fixture.take_entry_ids(1), [4, 5]);
 }
 
-/// Each consumer has half of the slots, and nobody cares for the order.
+/// Joins with out-of-order delivery allowed.
 fn join_out_of_order(fixture: &mut Fixture, number: u64, permits: u32) {
     let mut add = subscribe(1, KeyShared);
     add.name = format!("c{number}");
@@ -417,7 +421,7 @@ fn chunks_stay_together_with_out_of_order_delivery() {
     join_out_of_order(&mut fixture, 1, 1);
     fixture.publish_entry(900, 1, 0, chunk("m", 0));
     fixture.publish_entry(900, 1, 0, chunk("n", 0));
-    // Keys like theirs are the newcomer's from now on.
+    // Their key now belongs to the new consumer.
     join_out_of_order(&mut fixture, 2, 100);
     for (uuid, chunk_id) in [("m", 1), ("n", 1), ("m", 2), ("n", 2)] {
         fixture.publish_entry(900, 1, 0, chunk(uuid, chunk_id));
@@ -432,7 +436,7 @@ fn chunks_stay_together_with_out_of_order_delivery() {
     assert_eq!(fixture.topic.find_stalled(), None);
 }
 
-/// What is read ahead ends in the middle of a message, whose first chunks wait for the consumer of their key.
+/// The look-ahead limit is reached within a message whose first chunks wait for the key's owner.
 #[test]
 fn a_chunk_does_not_overtake_those_that_wait_for_its_key() {
     let mut fixture = fixture_with(|settings| settings.key_shared.look_ahead_per_consumer_max = 1);

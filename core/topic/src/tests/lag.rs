@@ -1,4 +1,4 @@
-//! Lag is what is true: random lives of a subscription, beside a list of what became of each message.
+//! Checks reported lag against a per-message model under random operations.
 
 use super::fixture::*;
 use crate::{Lag, TopicStats};
@@ -11,22 +11,22 @@ use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 use std::collections::BTreeMap;
 
-/// So many at once, of a Shared or Key_Shared subscription.
+/// Number of concurrent consumers on a Shared or Key_Shared subscription.
 const CONSUMERS: u64 = 2;
 
-/// What became of the messages of an entry.
+/// The expected state of an entry's messages.
 struct EntryModel {
     size: u32,
-    /// Not acknowledged.
+    /// The unacknowledged messages.
     left: AckSet,
     stored_ms: u64,
-    /// Not to be delivered before, if it names a time.
+    /// The delivery time, or 0 if not delayed.
     due_ms: u64,
-    /// The consumer that has it.
+    /// The consumer that the entry was delivered to.
     holder: Option<u64>,
 }
 
-/// What was there at an earlier moment.
+/// Earlier stats and totals, for computing rates.
 struct Sample {
     stats: TopicStats,
     messages_in: u64,
@@ -40,7 +40,7 @@ struct Scenario {
     published: u64,
     bucket_entries: u64,
     before: Sample,
-    /// What was stored before the process died is as old as its producers say.
+    /// After a crash, the age of older entries comes from their publish time.
     has_crashed: bool,
 }
 
@@ -49,7 +49,7 @@ impl Scenario {
         Scenario::with(kind, 1000)
     }
 
-    /// `bucket_entries`: of delayed messages so many are in memory.
+    /// `bucket_entries` is the number of delayed entries kept in memory.
     fn with(kind: SubscriptionType, bucket_entries: usize) -> Scenario {
         let mut fixture = Fixture::with(|settings| {
             settings.delayed_delivery_strict = true;
@@ -80,14 +80,13 @@ impl Scenario {
         )
     }
 
-    /// A batch of some key.
+    /// Publishes a keyed batch.
     fn publish(&mut self, messages: u32) {
         let key = (self.published % 7).to_string();
         let body = keyed_entry(self.published, messages as i32, &key);
         self.publish_entry(messages, 0, body);
     }
 
-    /// A message that is to wait.
     fn publish_delayed(&mut self, delay_ms: u64) {
         let due_ms = self.fixture.now().wall.0 + delay_ms;
         self.publish_entry(1, due_ms, delayed_entry(self.published, due_ms));
@@ -114,7 +113,7 @@ impl Scenario {
         self.fixture.send(900, TopicCommand::Publish(publish));
     }
 
-    /// One of those that a consumer has.
+    /// Picks a delivered, unacknowledged entry and its consumer.
     fn pick_in_flight(&self, n: u8) -> Option<(Position, u64)> {
         let out = self.model.iter().filter(|(_, one)| !one.left.is_empty());
         let out = out.filter_map(|(position, one)| Some((*position, one.holder?)));
@@ -164,7 +163,7 @@ impl Scenario {
         }
     }
 
-    /// A consumer leaves if it is there; then one comes.
+    /// Closes the session's consumer, if any, and subscribes again.
     fn reconnect(&mut self, session: u64) {
         let held = |one: &&mut EntryModel| one.holder == Some(session);
         let held = self.model.values_mut().filter(held);
@@ -173,7 +172,7 @@ impl Scenario {
         self.fixture.consumer(session, 1, self.kind);
     }
 
-    /// What was acknowledged is on disk when the process dies.
+    /// Crashes after all acks are persisted.
     fn crash(&mut self) {
         self.fixture.advance(1000);
         self.fixture.crash();
@@ -184,7 +183,7 @@ impl Scenario {
         }
     }
 
-    /// As `hulse lag` does before it looks.
+    /// Counts the messages, as `hulse lag` does before reading the stats.
     fn count(&mut self) {
         let request_id = 6;
         self.fixture.take_events_for(7);
@@ -218,7 +217,8 @@ impl Scenario {
         }
         let found = self.fixture.topic.stats_at(now).subscriptions[0].lag;
         expected.oldest = found.oldest;
-        // Of each bucket on disk the block that time is in the middle of may not be in memory. It has four entries.
+        // In each stored bucket, the block (four entries) that spans the current time may not be in
+        // memory.
         let tolerance = 4 * (self.published / self.bucket_entries);
         assert!(
             expected.delayed.abs_diff(found.delayed) <= tolerance,
@@ -245,7 +245,8 @@ impl Scenario {
 }
 
 impl Scenario {
-    /// What came and went since an earlier look; the rates are these by the second.
+    /// Compares the messages published and acknowledged since the last sample, from which rates are
+    /// derived.
     fn compare_rates(&mut self, resample: bool) {
         let all = self.model.values();
         let left = |one: &EntryModel| u64::from(one.left.count_within(one.size));
@@ -297,7 +298,7 @@ proptest! {
         before in proptest::collection::vec(any::<(u8, u8)>(), 1..200),
         after in proptest::collection::vec((any::<u8>(), any::<u8>()), 0..20),
     ) {
-        // A message is known to wait for its time once somebody has read it.
+        // A message is only known to be delayed once it has been read.
         let is_immediate = |step: &&(u8, u8)| !matches!(step.0 % 12, 9 | 10);
         let before: Vec<(u8, u8)> = before.iter().filter(is_immediate).copied().collect();
         for kind in [SubscriptionType::Exclusive, SubscriptionType::Shared, SubscriptionType::KeyShared] {
@@ -308,7 +309,7 @@ proptest! {
             scenario.crash();
             scenario.count();
             scenario.compare();
-            // Everything but new messages, which lie in another ledger.
+            // No publishes, because they would go to another ledger.
             for (action, n) in &after {
                 scenario.act(*action % 5 + 3, *n);
                 scenario.compare();
@@ -317,7 +318,7 @@ proptest! {
     }
 }
 
-/// So many come and so many go each second, until nothing is left: it takes as long as was said.
+/// Simulates constant publish and ack rates until the backlog is empty.
 #[test]
 fn drain_time_estimate_matches_simulation() {
     for (backlog, messages_in, messages_acked) in [
@@ -360,7 +361,7 @@ fn delayed_messages_are_counted_separately() {
     assert_eq!((lag.deliverable, lag.delayed, lag.in_flight), (0, 1, 1));
 }
 
-/// The times of what lies in no bucket are forgotten with the process, and nobody came since who could read them.
+/// Delivery times outside buckets are lost on restart, and no consumer has read the entries since.
 #[test]
 fn count_finds_delayed_messages_after_restart() {
     for is_crash in [false, true] {
@@ -385,9 +386,12 @@ fn count_finds_delayed_messages_after_restart() {
         assert_eq!((lag.deliverable, lag.delayed, lag.estimated), (13, 3, 0));
         let before = scenario.fixture.log.entries_read;
         scenario.count();
-        assert_eq!(scenario.fixture.log.entries_read, before, "once is enough");
+        assert_eq!(
+            scenario.fixture.log.entries_read, before,
+            "entries are read only once"
+        );
 
-        // Who comes now gets each of them once.
+        // A new consumer receives each message once.
         scenario.fixture.consumer(2, 1, SubscriptionType::Shared);
         scenario.fixture.flow(2, 1, 100);
         assert_eq!(scenario.fixture.take_deliveries(2).len(), 4);
@@ -398,7 +402,8 @@ fn count_finds_delayed_messages_after_restart() {
     }
 }
 
-/// An Exclusive subscription waits for no time, so nothing is noted for it; who shares comes later.
+/// An Exclusive subscription ignores delays, so none are recorded before the second subscription is
+/// created.
 #[test]
 fn delayed_messages_are_rescanned_for_new_subscription() {
     let mut scenario = Scenario::new(SubscriptionType::Exclusive);
@@ -448,14 +453,14 @@ fn entries_stored_before_load_use_ledger_totals() {
     let first: Vec<Position> = (0..3).map(at).collect();
     scenario.fixture.ack(1, 1, &first);
     let lag = scenario.fixture.topic.stats().subscriptions[0].lag;
-    // The seven others, at five each.
+    // The remaining seven entries are estimated at five messages each.
     assert_eq!((lag.deliverable, lag.estimated), (35, 35));
     scenario.count();
     let lag = scenario.fixture.topic.stats().subscriptions[0].lag;
     assert_eq!((lag.deliverable, lag.estimated), (44, 0));
 }
 
-/// The sum of a ledger is known then, but not how much of it a batch is.
+/// After a reload the ledger's message total is known, but not the size of each batch.
 #[test]
 fn partially_acked_batch_is_reported_as_estimated() {
     let mut scenario = Scenario::new(SubscriptionType::Exclusive);
@@ -479,7 +484,7 @@ fn partially_acked_batch_is_reported_as_estimated() {
     scenario.count();
     let lag = scenario.fixture.topic.stats().subscriptions[0].lag;
     assert_eq!((lag.messages(), lag.estimated), (5, 0));
-    // Each entry counts as one after a crash, and two are gone.
+    // After a crash each entry counts as one message, and two are acknowledged.
     scenario.fixture.ack(1, 1, &[at(0), at(1)]);
     scenario.crash();
     let lag = scenario.fixture.topic.stats().subscriptions[0].lag;
@@ -501,7 +506,7 @@ fn unsealed_ledger_is_counted_on_request_after_crash() {
     assert_eq!((lag.deliverable, lag.estimated), (40, 0));
 }
 
-/// Ledgers of fifty thousand entries, and a disk that is slow.
+/// Needed for ledgers of fifty thousand entries on a slow disk.
 #[test]
 fn counting_is_incremental_and_time_limited() {
     let mut scenario = Scenario::new(SubscriptionType::Shared);
@@ -517,7 +522,7 @@ fn counting_is_incremental_and_time_limited() {
     assert_eq!(scenario.fixture.take_events_for(7), []);
     scenario.fixture.advance(5000);
     scenario.fixture.complete(0);
-    // What was read until then is known; the rest is when somebody asks again.
+    // Partial results are kept; the next request counts the rest.
     assert_eq!(scenario.fixture.take_events_for(7).len(), 1);
     assert_eq!(scenario.fixture.log.requests.len(), 0);
     scenario.fixture.auto_complete_log = true;
@@ -526,7 +531,7 @@ fn counting_is_incremental_and_time_limited() {
     assert_eq!((lag.deliverable, lag.estimated), (4999, 0));
 }
 
-/// Entries between two that are guessed are read with them, and each asker waits for the same count.
+/// Reads span the gaps between estimated entries, and all callers share one count.
 #[test]
 fn concurrent_counts_over_many_holes_take_few_reads() {
     let mut scenario = Scenario::new(SubscriptionType::Shared);
@@ -547,6 +552,6 @@ fn concurrent_counts_over_many_holes_take_few_reads() {
     assert_eq!(scenario.fixture.take_events_for(7).len(), 3);
     assert_eq!(reads, 3, "a thousand entries at once");
     let lag = scenario.fixture.topic.stats().subscriptions[0].lag;
-    // Every third of the even ones has one message, the next three, the next two.
+    // The even entries cycle through one, three and two messages.
     assert_eq!((lag.deliverable, lag.estimated), (3000, 0));
 }

@@ -1,4 +1,5 @@
-//! The log is opened when somebody comes, and closed when nobody is left.
+//! Topic loading and unloading: the log opens for the first client and closes when the topic is
+//! idle.
 
 use super::fixture::{Fixture, at, code, subscribe};
 use hulse_events::{
@@ -92,8 +93,8 @@ fn a_consumer_that_does_not_force_creation_creates_nothing() {
     );
 }
 
-/// Each closing ends a ledger, and a list of them is written whole. So who publishes now and then has no more of them than one
-/// who stays.
+/// Each close seals a ledger and rewrites the whole ledger list, so an occasional producer should
+/// not create more ledgers than one that stays connected.
 #[test]
 fn retained_ledger_stays_open_while_few_topics_are_loaded() {
     const HOUR_MS: u64 = 3_600_000;
@@ -117,7 +118,7 @@ fn retained_ledger_stays_open_while_few_topics_are_loaded() {
     let idle = |change| idle_with(false, change);
     assert_eq!(idle(|_| {}), (0, 1));
     let acked = |fixture: &mut Fixture| fixture.ack(1, 1, &[at(0), at(1)]);
-    assert_eq!(idle(acked), (1, 1), "nothing is left of it");
+    assert_eq!(idle(acked), (1, 1), "the ledger is fully acknowledged");
     assert_eq!(idle_with(true, acked), (0, 1), "it is retained");
     assert_eq!(
         idle(|fixture| fixture.topic.set_loaded_topic_count(1001)),
@@ -268,7 +269,7 @@ fn lost_log_closes_all_clients() {
         "the ack has no receipt"
     );
     assert_eq!(fixture.unload_count, 1);
-    // A late answer is nobody's.
+    // A late reply is ignored.
     for request in late {
         if let LogRequest::Append { op_id, .. } = request {
             fixture.reply(LogReply::Stored {
@@ -291,7 +292,7 @@ fn lost_log_closes_all_clients() {
     assert_eq!(
         fixture.take_events(),
         [],
-        "nor does it harm a new subscription of that name"
+        "a late reply does not affect a new subscription with the same name"
     );
     fixture.auto_complete_log = true;
     fixture.producer(1, 2, None);
@@ -325,7 +326,7 @@ fn shutdown_closes_clients_sends_receipts_and_saves_cursors() {
         fixture.take_events_for(3),
         [SessionEvent::CloseConsumer { consumer_id: 1 }]
     );
-    assert_eq!(fixture.take_events_for(1), [], "its publish is under way");
+    assert_eq!(fixture.take_events_for(1), [], "its publish is pending");
     fixture.publish(1, 1, 1);
     assert_eq!(
         fixture.take_events_for(1),
@@ -382,7 +383,7 @@ fn corrupt_cursor_restarts_at_first_entry_and_is_snapshotted() {
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     assert!(
-        fixture.reports[0].contains("begins again at the first entry"),
+        fixture.reports[0].contains("restarting at the first entry"),
         "{:?}",
         fixture.reports
     );
@@ -465,7 +466,7 @@ fn late_reply_for_previous_topic_instance_is_ignored() {
     ));
 }
 
-/// A topic that was woken to let go of something, and could not open its log: once is not for ever.
+/// A topic that was loaded for trimming but could not open its log must try again later.
 #[test]
 fn maintenance_is_rescheduled_after_open_failure() {
     let mut fixture = Fixture::new();

@@ -1,4 +1,4 @@
-//! A topic's log in memory, which answers when told to and fails when told to.
+//! An in-memory topic log. The test controls when requests complete and whether they fail.
 
 use bytes::Bytes;
 use hulse_events::log::{BucketId, CursorRecord, SavedBucket, TopicExistence};
@@ -12,27 +12,25 @@ pub struct MemoryLog {
     pub existence: TopicExistence,
     pub is_open: bool,
     pub entries: BTreeMap<Position, Bytes>,
-    /// Messages of each ledger; not of those that were open when the machine died.
+    /// Message count per ledger. Missing for ledgers that were open during a crash.
     pub messages: BTreeMap<i64, u64>,
-    /// And the latest time that any of them names.
+    /// The latest delivery time per ledger.
     pub delayed: BTreeMap<i64, u64>,
     pub sealed: Vec<(i64, u64)>,
     pub cursors: BTreeMap<String, SavedCursor>,
     pub properties: BTreeMap<String, String>,
     pub buckets: BTreeMap<BucketId, Vec<Bytes>>,
-    /// Blocks read.
     pub blocks_read: u64,
-    /// Entries read.
     pub entries_read: u64,
     pub buckets_to_fail: u32,
     pub damaged: BTreeSet<Position>,
     pub trims: Vec<Position>,
-    /// The last one was asked for because nobody has subscribed.
+    /// Whether the last trim was requested because the topic has no subscription.
     pub trims_without_subscription: bool,
     pub terminated: Option<Position>,
     pub saves: u64,
     pub entries_per_ledger: i64,
-    /// The next answers of these kinds are failures.
+    /// Number of upcoming requests of each kind that fail.
     pub appends_to_fail: u32,
     pub saves_to_fail: u32,
     pub reads_to_fail: u32,
@@ -82,7 +80,7 @@ impl MemoryLog {
         }
     }
 
-    /// The machine died: what was not answered may or may not have happened; here it did not.
+    /// Simulates a crash. Pending requests have no effect here, although in a real log they might.
     pub fn crash(&mut self) {
         self.requests.clear();
         if std::mem::take(&mut self.is_open) {
@@ -91,7 +89,7 @@ impl MemoryLog {
         }
     }
 
-    /// Answers one request, by its index among those that wait.
+    /// Completes the pending request at `index`.
     pub fn complete(&mut self, index: usize) -> Option<LogReply> {
         let request = self.requests.remove(index)?;
         Some(match request {
@@ -126,7 +124,7 @@ impl MemoryLog {
                 name,
                 snapshot,
             } => {
-                // As the real log: whoever comes second is told that it is there.
+                // As in the real log, creating an existing cursor fails.
                 let fails =
                     take_failure(&mut self.saves_to_fail) || self.cursors.contains_key(&name);
                 if !fails {
@@ -161,7 +159,7 @@ impl MemoryLog {
                 }
             }
             LogRequest::SetProperties { op_id, changes } => {
-                // As the real one does with its own.
+                // As in the real log, reserved properties cannot be set.
                 let own = ["hulse.deleting", "hulse.buckets", "hulse.dropped"];
                 let is_own = changes.iter().any(|(key, _)| own.contains(&key.as_str()));
                 let fails = take_failure(&mut self.saves_to_fail) || is_own;
@@ -224,7 +222,7 @@ impl MemoryLog {
                 LogReply::Terminated { result }
             }
             LogRequest::DeleteUnopened => {
-                assert!(!self.is_open, "razed while open");
+                assert!(!self.is_open, "DeleteUnopened on an open log");
                 self.existence.exists = false;
                 LogReply::Deleted { result: Ok(()) }
             }

@@ -1,5 +1,5 @@
-//! What a crowd of consumers costs. Nothing measures time here: where each of them is a reason to look at all the others,
-//! these tests take minutes.
+//! Scalability with many consumers. Time is not measured, but quadratic behaviour makes these tests
+//! take minutes.
 
 use super::fixture::{Fixture, at, bits, chunk_entry, subscribe};
 use crate::TopicInput;
@@ -7,7 +7,7 @@ use hulse_events::SubscriptionType::{self, Failover, Shared};
 use hulse_events::{AckId, AckKind, SessionEvent, TopicCommand};
 use hulse_model::SessionId;
 
-/// Session 2 says this, and nobody checks the whole topic afterwards, as `World::tell` does.
+/// Sends a command from session 2, skipping the invariant check that `Fixture::send` runs.
 fn send_unchecked(fixture: &mut Fixture, command: TopicCommand) {
     let session = SessionId(2);
     let input = TopicInput::Command { session, command };
@@ -15,7 +15,7 @@ fn send_unchecked(fixture: &mut Fixture, command: TopicCommand) {
     fixture.topic.handle(now, input, &mut Vec::new());
 }
 
-/// So many consumers of session 2 join the subscription.
+/// Subscribes `count` consumers on session 2.
 fn join(fixture: &mut Fixture, count: u64, kind: SubscriptionType) {
     for consumer_id in 0..count {
         let add = Box::new(subscribe(consumer_id, kind));
@@ -91,7 +91,7 @@ fn acking_another_consumers_entry_does_not_scan_all_consumers() {
     fixture.consumer(1, 1, Shared);
     fixture.flow(1, 1, 2);
     join(&mut fixture, 10_000, Shared);
-    // Nothing is acknowledged by the first; the second was never there.
+    // The first id acknowledges nothing; the second does not exist.
     let ids = [(at(1), Some(bits(&[0]))), (at(7), None)];
     let ids = ids.map(|(position, remaining)| AckId {
         position,

@@ -1,4 +1,4 @@
-//! Messages that nobody has acknowledged in time.
+//! Message expiry by TTL.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Shared};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 const MINUTE_MS: u64 = 60_000;
 
-/// Three messages of the first minute, two of the tenth; they live for eight minutes.
+/// Three messages at minute 0 and two at minute 10, with a TTL of eight minutes.
 fn with_five_messages() -> Fixture {
     let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));
     fixture.consumer(1, 1, Shared);
@@ -32,7 +32,7 @@ fn expired_messages_are_acknowledged() {
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [3, 4]);
     fixture.advance(10 * MINUTE_MS);
-    assert_eq!(backlog(&fixture), 0, "also what a consumer holds");
+    assert_eq!(backlog(&fixture), 0, "delivered messages expire too");
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn closing_topic_sets_no_expiry_timer() {
     );
 }
 
-/// Acknowledged entries stay as long as their ledger does, and clocks of producers are wrong.
+/// Acknowledged entries remain as long as their ledger, and producer clocks can be wrong.
 #[test]
 fn old_publish_time_on_last_entry_does_not_expire_earlier_ones() {
     let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));
@@ -123,7 +123,7 @@ fn recently_stored_entry_survives_old_publish_time() {
     assert_eq!(backlog(&fixture), 0, "it does not stay for ever");
 }
 
-/// It would live as long as its producer's clock is ahead, and everything behind it.
+/// Otherwise the entry and all later ones would outlive the TTL by the producer's clock skew.
 #[test]
 fn future_publish_time_does_not_prevent_expiry() {
     let year_ms = 365 * 24 * 60 * MINUTE_MS;
@@ -148,7 +148,7 @@ fn future_publish_time_does_not_prevent_expiry() {
     }
 }
 
-/// A machine without a battery begins in 1970, until it has asked somebody.
+/// A machine without a clock battery starts in 1970 until it synchronizes.
 #[test]
 fn publish_time_is_used_if_broker_clock_was_slow() {
     let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));
@@ -161,7 +161,7 @@ fn publish_time_is_used_if_broker_clock_was_slow() {
     assert_eq!(backlog(&fixture), 0);
 }
 
-/// Since the start nobody knows when an entry was stored.
+/// After a restart the times at which entries were stored are unknown.
 #[test]
 fn expiry_is_evaluated_per_subscription() {
     let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));
@@ -202,13 +202,16 @@ fn expiry_completes_when_mark_delete_moves_during_search() {
     fixture.advance(9 * MINUTE_MS);
     fixture.auto_complete_log = false;
     fixture.advance(2 * MINUTE_MS);
-    assert!(!fixture.pending_requests().is_empty(), "it looks");
+    assert!(
+        !fixture.pending_requests().is_empty(),
+        "the search has started"
+    );
     fixture.ack(1, 1, &[at(0)]);
     fixture.complete_all();
     assert_eq!(backlog(&fixture), 2);
 }
 
-/// Nobody publishes any more, and everything was acknowledged.
+/// The topic is idle and fully acknowledged before the seek.
 #[test]
 fn ttl_applies_after_seeking_back() {
     let mut fixture = Fixture::with(|settings| settings.message_ttl = Duration::from_secs(480));

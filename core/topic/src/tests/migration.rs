@@ -1,4 +1,5 @@
-//! The topic is in another cluster: who hears so, and when. The whole story is in `conversations/broker/migrated.txt`.
+//! Cluster migration: which clients are redirected, and when. See
+//! `conversations/broker/migrated.txt` for the full scenario.
 
 use super::fixture::{Fixture, add_producer, at, subscribe};
 use crate::TopicSettings;
@@ -21,12 +22,12 @@ fn migrate(fixture: &mut Fixture, is_migrated: bool) {
     fixture.change_settings(Arc::new(settings));
 }
 
-/// What a session heard of going elsewhere.
+/// Takes a session's migration-related events in short form.
 fn event_summary(fixture: &mut Fixture, session: u64) -> Vec<String> {
     let events = fixture.take_events_for(session);
     let summary = events.into_iter().filter_map(|event| match event {
         SessionEvent::Migrated { client, .. } => Some(match client {
-            MigratedClient::Pending(_) => "newcomer migrates".to_owned(),
+            MigratedClient::Pending(_) => "pending client migrates".to_owned(),
             client => format!("{client:?} migrates"),
         }),
         SessionEvent::CloseProducer { .. } | SessionEvent::CloseConsumer { .. } => {
@@ -42,7 +43,7 @@ fn event_summary(fixture: &mut Fixture, session: u64) -> Vec<String> {
     summary.collect()
 }
 
-const REDIRECTED: [&str; 2] = ["newcomer migrates", "ServiceNotReady"];
+const REDIRECTED: [&str; 2] = ["pending client migrates", "ServiceNotReady"];
 
 #[test]
 fn waiting_producer_is_redirected() {

@@ -1,4 +1,4 @@
-//! Transcripts: what was said to a topic and what it said, rule by rule; then random schedules.
+//! Topic tests: scripted inputs and expected effects for each rule, plus randomized model tests.
 
 mod fixture;
 mod log;

@@ -1,4 +1,5 @@
-//! A naive model of a topic with one producer and a few consumers of one subscription, beside a real one.
+//! A simple model of a topic with one producer and one subscription with a few consumers, run
+//! alongside a real topic.
 
 mod checks;
 mod cursor_resets;
@@ -18,18 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 const CONSUMERS: u64 = 3;
 const BATCH_MAX: u8 = 4;
 const CHUNKS: i32 = 3;
-/// Entries that may wait by key before nothing new is read.
+/// Key_Shared look-ahead limit, in entries.
 const LOOK_AHEAD_MAX: usize = 15;
 
-/// What the model knows of one consumer.
+/// The expected state of one consumer.
 #[derive(Default)]
 struct ConsumerModel {
     granted: i64,
     emitted: i64,
-    /// Delivered and not acknowledged: what was delivered of each entry.
+    /// The delivered, unacknowledged messages of each entry.
     held: BTreeMap<Position, AckSet>,
     unwritten: u64,
-    /// What was delivered since the last reset (Exclusive and Failover).
+    /// Used for Exclusive and Failover only.
     delivered_since_reset: BTreeSet<Position>,
 }
 
@@ -40,20 +41,20 @@ pub struct Model {
     next_sequence_id: u64,
     /// Batch size of each entry that was confirmed to the producer.
     stored: BTreeMap<Position, u32>,
-    /// What nobody ever acknowledged of an entry, for entries somebody acknowledged anything of: the least that must
-    /// come. After a crash more may come.
+    /// For entries with any ack, the messages never acknowledged. At least these must be delivered;
+    /// after a crash more may be.
     unacked: BTreeMap<Position, AckSet>,
-    /// As `left`, but only what is confirmed to be on disk.
+    /// Like `unacked`, but counting only acks confirmed as persisted.
     confirmed: BTreeMap<Position, AckSet>,
-    /// Acks whose receipt is waited for.
+    /// Acks with a pending receipt.
     receipts: BTreeMap<u64, BTreeMap<Position, AckSet>>,
     next_request_id: u64,
     delivered: BTreeSet<Position>,
-    /// Who was told last that it is the active consumer, or is alone.
+    /// The consumer last notified as active, or the Exclusive consumer.
     active: Option<u64>,
-    /// A read may have failed and wait for its next attempt.
+    /// A failed read may be waiting for its retry.
     reads_may_fail: bool,
-    /// Where a seek under way goes.
+    /// The target of the pending seek.
     seeking: Option<Position>,
     sizes: BTreeMap<u64, u32>,
     chunks_sent: BTreeMap<u8, i32>,
@@ -65,7 +66,7 @@ impl Model {
         Model::with(kind, Retries::default())
     }
 
-    /// Messages that are given back rest, and are given up in the end.
+    /// Enables redelivery backoff and dead-lettering.
     pub fn with_retries(kind: SubscriptionType) -> Model {
         let retries = Retries {
             is_enabled: true,
@@ -106,7 +107,7 @@ impl Model {
         model
     }
 
-    /// A producer and a consumer are there, so that the subscription keeps everything.
+    /// Connects a producer and a consumer, so that the subscription retains all entries.
     fn connect(&mut self) {
         self.fixture.auto_complete_log = true;
         self.fixture.producer(900, 1, Some("p"));
@@ -140,7 +141,7 @@ impl Model {
         self.check();
     }
 
-    /// A message, a batch, a chunk, a marker, or a message for later.
+    /// Publishes a message, batch, chunk, marker or delayed message.
     fn publish(&mut self, pick: u8, variant: u8) {
         let sequence_id = self.next_sequence_id;
         self.next_sequence_id += 1;
@@ -169,7 +170,7 @@ impl Model {
         self.fixture.publish_entry(900, 1, sequence_id, body);
     }
 
-    /// The log answers something: appends in order, all else in any.
+    /// Completes one log request: appends in order, other requests in any order.
     fn complete_request(&mut self, pick: u8) {
         let mut appends = 0;
         let completable: Vec<usize> = (self.fixture.log.requests.iter().enumerate())
@@ -186,7 +187,7 @@ impl Model {
         }
     }
 
-    /// The log and the connections catch up, so that whatever still waits waits for nothing.
+    /// Completes all log requests and connection writes, so that no entry is waiting for I/O.
     fn run_until_idle(&mut self) {
         loop {
             self.process_events();
@@ -341,7 +342,7 @@ impl Model {
             let held = named
                 .iter()
                 .filter(|position| consumer.held.contains_key(position));
-            // Who gives back one chunk gives back all that he has of the message.
+            // Redelivering one chunk redelivers all chunks of that message that the consumer holds.
             let messages: BTreeSet<String> = held.filter_map(message).collect();
             let stays = |position: &Position| {
                 let is_chunk = message(position).is_some_and(|uuid| messages.contains(&uuid));
@@ -376,7 +377,7 @@ impl Model {
         self.consumers.clear();
         self.receipts.clear();
         self.active = None;
-        // What was stored and not confirmed is there as well.
+        // Entries that were stored but not confirmed also survive.
         let entries: Vec<(Position, u32)> = (self.fixture.log.entries.iter())
             .map(|(at, body)| (*at, size_of(body)))
             .collect();
@@ -400,16 +401,15 @@ impl Model {
         self.fixture.producer(900, 1, Some("p"));
     }
 
-    /// An entry is there.
     fn record_stored(&mut self, position: Position, size: u32) {
         self.stored.insert(position, size);
         if size == 0 {
-            // A marker: nobody has to see it.
+            // Markers are never delivered.
             self.unacked.insert(position, AckSet::default());
         }
     }
 
-    /// Whether each consumer holds what it has not acknowledged.
+    /// Whether the subscription tracks pending acks per consumer.
     fn is_individual(&self) -> bool {
         matches!(
             self.kind,
@@ -423,7 +423,7 @@ impl Model {
             .is_none_or(|left| !left.is_empty())
     }
 
-    /// What the topic said.
+    /// Applies the topic's events to the model.
     fn process_events(&mut self) {
         self.record_dead_letters();
         for (session, event) in self.fixture.take_events() {
@@ -452,7 +452,7 @@ impl Model {
                     let acked = self
                         .receipts
                         .remove(&request_id)
-                        .expect("a receipt that was asked for");
+                        .expect("a requested receipt");
                     for (position, remaining) in acked.iter().filter(|_| error.is_none()) {
                         intersect_ack_set(
                             &mut self.confirmed,
@@ -503,7 +503,7 @@ impl Model {
         let consumer = self
             .consumers
             .get_mut(&session)
-            .expect("a delivery to somebody who is there");
+            .expect("a delivery to a connected consumer");
         let size = size_of(&delivery.entry);
         assert!(size > 0, "a marker was delivered");
         self.stored.insert(position, size);
@@ -514,7 +514,7 @@ impl Model {
         assert_eq!(
             delivery.permits,
             set.count_within(size),
-            "the price is what is left"
+            "the permit cost equals the remaining messages"
         );
         assert!(delivery.permits > 0);
         if let Some(confirmed) = self.confirmed.get(&position) {
@@ -549,7 +549,7 @@ impl Model {
     }
 }
 
-/// Messages of an entry; none of a marker.
+/// The number of messages in an entry; 0 for a marker.
 fn size_of(body: &[u8]) -> u32 {
     let headers = EntryHeaders::parse(body).unwrap();
     let metadata = peek(headers.metadata).unwrap();
@@ -560,7 +560,7 @@ fn size_of(body: &[u8]) -> u32 {
     }
 }
 
-/// The time before which an entry is not to be delivered.
+/// The entry's delivery time, or 0 if not delayed.
 fn due_ms(body: &[u8]) -> u64 {
     let headers = EntryHeaders::parse(body).unwrap();
     let metadata = peek(headers.metadata).unwrap();
@@ -571,14 +571,14 @@ fn is_chunk(body: &[u8]) -> bool {
     uuid_of(body).is_some()
 }
 
-/// The message that a chunk is of.
+/// The uuid of a chunk's message.
 fn uuid_of(body: &[u8]) -> Option<String> {
     let headers = EntryHeaders::parse(body).unwrap();
     let metadata = peek(headers.metadata).unwrap();
     metadata.uuid.map(str::to_owned)
 }
 
-/// Keeps of a set only what remains; a set that is not there yet is the whole batch.
+/// Intersects the entry's set with `remaining`. A missing set starts as the whole batch.
 fn intersect_ack_set(
     sets: &mut BTreeMap<Position, AckSet>,
     position: Position,

@@ -1,4 +1,4 @@
-//! Topics that keep nothing.
+//! Non-persistent topics.
 
 use super::fixture::{Fixture, add_producer, code, subscribe, text};
 use hulse_events::{
@@ -16,7 +16,7 @@ fn fixture() -> Fixture {
     Fixture::named("non-persistent://public/default/t", |_| {})
 }
 
-/// How many entries each of these sessions was delivered since last asked.
+/// The number of entries delivered to each session since the last call.
 fn delivery_counts<const N: usize>(fixture: &mut Fixture, sessions: [u64; N]) -> [usize; N] {
     sessions.map(|session| {
         let deliveries = fixture.take_deliveries(session);
@@ -104,7 +104,7 @@ fn messages_beyond_permits_are_dropped() {
     for sequence_id in 1..7 {
         fixture.publish(9, 1, sequence_id);
     }
-    // Nothing from before they came, nothing beyond their permits, and nothing comes later.
+    // Messages published before subscribing or beyond the permits are never delivered.
     assert_eq!(delivery_counts(&mut fixture, [1, 2, 3]), [2, 2, 1]);
     fixture.flow(1, 1, 10);
     assert_eq!(delivery_counts(&mut fixture, [1, 2, 3]), [0, 0, 0]);
@@ -303,7 +303,7 @@ fn topic_exists_while_in_use() {
     assert_eq!(find(&mut fixture), Some(ErrorCode::TopicNotFound));
     fixture.producer(1, 1, Some("a"));
     assert!(fixture.topic.is_live_non_persistent());
-    // Persistent topics exist by what is stored of them.
+    // A persistent topic's existence depends on storage instead.
     let mut persistent = Fixture::new();
     persistent.producer(1, 1, Some("a"));
     assert!(!persistent.topic.is_live_non_persistent());
@@ -322,7 +322,7 @@ fn explicitly_created_topic_exists_until_idle_timeout() {
     assert!(!fixture.topic.is_live_non_persistent());
 }
 
-/// He came while somebody who may not make it was being told that it is not there.
+/// The create request arrives during the lookup for a client that may not create the topic.
 #[test]
 fn explicit_creation_is_not_rejected_with_pending_clients() {
     let mut fixture = Fixture::named("non-persistent://public/default/t", |settings| {

@@ -1,11 +1,10 @@
-//! What a batch costs on a topic that keeps nothing: its messages, settled once for the entry (PIP-491), with every way of sharing
-//! a subscription.
+//! Permits on non-persistent topics, for every subscription type: a batch costs its message count,
+//! computed once per entry (PIP-491).
 
 use super::fixture::{Fixture, keyed_entry, subscribe};
 use hulse_events::SubscriptionType::{self, Exclusive, Failover, KeyShared, Shared};
 use hulse_events::{Publish, TopicCommand};
 
-/// Messages of a batch.
 const BATCH_SIZE: u32 = 5;
 
 const NO_DELIVERIES: [(u64, u32); 0] = [];
@@ -16,7 +15,7 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// Two consumers where there may be two, the first of which gets everything if one does.
+    /// Two consumers (one for Exclusive). The first has the higher priority.
     fn new(kind: SubscriptionType) -> Scenario {
         let mut fixture = Fixture::named("non-persistent://public/default/t", |_| {});
         fixture.producer(9, 1, None);
@@ -30,7 +29,7 @@ impl Scenario {
         Scenario { fixture, published }
     }
 
-    /// Publishes a batch of a key; answers who got it, and the permits that it says it costs.
+    /// Publishes a keyed batch. Returns the session and permit cost of each delivery.
     fn publish(&mut self, key: &str) -> Vec<(u64, u32)> {
         let publish = Publish {
             producer_id: 1,
@@ -65,7 +64,7 @@ impl Scenario {
 fn a_batch_costs_its_messages_and_is_never_split() {
     for kind in [Exclusive, Failover, Shared, KeyShared] {
         let mut scenario = Scenario::new(kind);
-        // Whose key it is, where that matters.
+        // For Key_Shared, find a key that the first consumer owns.
         scenario.fixture.flow(1, 1, 1);
         let mut keys = (0..100).map(|key| key.to_string());
         let key = keys.find(|key| !scenario.publish(key).is_empty());
@@ -76,7 +75,7 @@ fn a_batch_costs_its_messages_and_is_never_split() {
         assert_eq!(
             scenario.publish(&key),
             NO_DELIVERIES,
-            "{kind:?}: the debt is paid"
+            "{kind:?}: permits are back at zero"
         );
         scenario.fixture.flow(1, 1, 7);
         assert_eq!(scenario.publish(&key), [(1, BATCH_SIZE)], "{kind:?}");

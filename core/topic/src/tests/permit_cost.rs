@@ -1,11 +1,11 @@
-//! What an entry costs.
+//! The permit cost of an entry.
 
 use super::fixture::{bits, chunk_entry, entry, keyed_entry, marker};
 use crate::dispatch::key_shared::selector::KeyHasher;
 use crate::dispatch::permits::{self, Disposition, PermitCost};
 use hulse_model::AckSet;
 
-/// Where keys do not matter.
+/// Computes the cost without a sticky key hash.
 fn compute_cost(entry: &[u8], left: Option<AckSet>) -> Disposition {
     permits::compute_cost(entry, left, None)
 }
@@ -32,7 +32,7 @@ fn entry_costs_its_unacked_messages() {
     assert_eq!(
         compute_cost(&entry(0, 10), Some(bits(&[1, 30]))),
         cost(1, 10, Some(bits(&[1]))),
-        "a set tells of no more than the batch has"
+        "the ack set is truncated to the batch size"
     );
     assert_eq!(
         compute_cost(&entry(0, 10), Some(bits(&[30]))),
@@ -76,7 +76,7 @@ fn sticky_key_hash_is_computed_with_cost() {
     let keyed = keyed_entry(0, 3, "key-1");
     assert_eq!(hash(&keyed, KeyHasher::ConsistentHash), 11858);
     assert_eq!(hash(&keyed, KeyHasher::Range), 5536);
-    // Without metadata everything has the same key; without a key nothing has.
+    // Entries without metadata share one key; entries without a key each get their own.
     assert_eq!(
         hash(b"", KeyHasher::ConsistentHash),
         hash(b"\x00", KeyHasher::ConsistentHash)

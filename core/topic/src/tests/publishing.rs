@@ -1,4 +1,4 @@
-//! Producers come, publish, and go.
+//! Producer creation, publishing and closing.
 
 use super::fixture::{Fixture, add_producer, at, code, entry, text};
 use hulse_events::{ErrorCode, LogRequest, SessionEvent, SubscriptionType, TopicCommand};
@@ -145,7 +145,7 @@ fn name_held_by_live_connection_is_rejected() {
     assert_eq!(
         fixture.take_events(),
         [],
-        "only the one who was asked can answer"
+        "only the probed session can respond"
     );
     fixture.send(1, TopicCommand::ConnectionAlive { token });
     let events = fixture.take_events();
@@ -165,10 +165,14 @@ fn name_held_by_dead_connection_is_reassigned() {
     assert_eq!(fixture.take_events(), [], "one probe is enough");
     fixture.send(1, TopicCommand::SessionClosed);
     let events = fixture.take_events();
-    assert_eq!(events[0], (2, ready(1, "a")), "who came first has it");
+    assert_eq!(
+        events[0],
+        (2, ready(1, "a")),
+        "the first waiting producer gets the name"
+    );
     assert!(
         matches!(events[1], (2, SessionEvent::CheckLiveness { .. })),
-        "and is asked for the next"
+        "and is probed on behalf of the next one"
     );
 }
 
@@ -218,7 +222,7 @@ fn producer_close_waits_for_pending_publishes() {
     assert_eq!(
         fixture.take_events(),
         [(1, DROPPED)],
-        "it said that it had finished"
+        "the producer is closing"
     );
     fixture.complete_all();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Random schedules of letters, delays, failures and crashes, held to the model of what must be true.
+//! Random schedules of commands, delays, failures and crashes, checked against the model.
 
 use super::model::Model;
 use hulse_events::SubscriptionType;

@@ -1,4 +1,4 @@
-//! Rates: what comes too fast waits, and nothing is lost or overtaken.
+//! Rate limits. Throttled messages wait and are never lost or reordered.
 
 use super::fixture::{Fixture, add_producer, at, code, entry, subscribe};
 use crate::TopicSettings;
@@ -6,7 +6,7 @@ use hulse_events::{ErrorCode, Policies, Rate, SessionEvent, SubscriptionType, To
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Messages a second.
+/// A rate in messages per second.
 fn rate(messages: u64) -> Rate {
     Rate {
         messages,
@@ -42,7 +42,7 @@ fn publishes_beyond_the_rate_wait_and_keep_their_order() {
         let mut fixture = Fixture::named(name, |settings| settings.publish_rate = rate(10));
         fixture.advance(5000);
         publish(&mut fixture, 25);
-        // A second's worth at once after a rest, and the one with which that is paid off.
+        // After an idle period the burst is one second's worth of messages plus one.
         assert_eq!(receipts(&mut fixture), (0..11).collect::<Vec<u64>>());
         fixture.advance(99);
         assert_eq!(receipts(&mut fixture), []);
@@ -123,7 +123,7 @@ fn change(fixture: &mut Fixture, policies: &Policies) {
     fixture.change_settings(Arc::new(settings));
 }
 
-/// A consumer of one subscription, which wants everything.
+/// Subscribes a Shared consumer with ample permits.
 fn consumer(fixture: &mut Fixture, session: u64, subscription: &str) {
     let mut add = subscribe(1, SubscriptionType::Shared);
     add.subscription = subscription.to_owned();
@@ -195,7 +195,7 @@ fn subscribe_rate_is_enforced() {
             period: Duration::from_secs(30),
         };
     });
-    // At the very start: that is when everybody comes.
+    // No warm-up time, because all clients connect right after startup.
     let mut codes = Vec::new();
     for _ in 0..4 {
         fixture.consumer(1, 1, SubscriptionType::Shared);
@@ -295,7 +295,11 @@ fn one_subscription_may_have_a_rate_of_its_own() {
             ..Policies::default()
         },
     );
-    assert_eq!(fixture.take_deliveries(2).len(), 29, "and at once");
+    assert_eq!(
+        fixture.take_deliveries(2).len(),
+        29,
+        "the new rate applies immediately"
+    );
 }
 
 #[test]
@@ -319,7 +323,7 @@ fn raising_unacked_limit_resumes_dispatch() {
     }
 }
 
-/// They wait for the same moment, and one of them always has the first name.
+/// Both wait for the same deadline, so serving them in name order would starve one.
 #[test]
 fn subscriptions_share_topic_rate_fairly() {
     let mut fixture = Fixture::with(|settings| settings.dispatch_rate = rate(10));

@@ -1,4 +1,4 @@
-//! Readers: subscriptions in memory only.
+//! Readers (non-durable subscriptions).
 
 use super::fixture::{Fixture, at, code, subscribe, text};
 use hulse_events::SubscriptionType::{Exclusive, Shared};
@@ -16,7 +16,7 @@ fn reader(consumer_id: u64, start: Option<Position>) -> AddConsumer {
     }
 }
 
-/// Entries 1:0 to 1:2, 2:0 to 2:2, 3:0 and 3:1; what a reader that starts there gets.
+/// The positions a reader receives from a topic with entries 1:0 to 1:2, 2:0 to 2:2, 3:0 and 3:1.
 fn read_from(start: Option<Position>, initial: InitialPosition) -> Vec<Position> {
     let mut fixture = Fixture::new();
     fixture.log.entries_per_ledger = 3;
@@ -61,7 +61,11 @@ fn reader_starts_at_requested_position() {
     // Expectation: C++ has 48 bits for an entry, so its "latest" is not the largest number.
     assert_eq!(from(pos(i64::MAX, (1 << 48) - 1)), None);
     let all = read_from(Some(pos(9, 0)), InitialPosition::Earliest);
-    assert_eq!(all.len(), 8, "beyond the end counts the initial position");
+    assert_eq!(
+        all.len(),
+        8,
+        "a start after the end falls back to the initial position"
+    );
     assert_eq!(read_from(None, InitialPosition::Latest), []);
 }
 
@@ -97,7 +101,7 @@ fn reader_subscription_is_removed_with_last_consumer() {
     assert_eq!(fixture.topic.stats().subscriptions.len(), 1);
     fixture.close_consumer(1, 2);
     assert_eq!(fixture.topic.stats().subscriptions.len(), 0);
-    // It comes back where it says, not where it was.
+    // A reconnecting reader starts at its requested position, not its previous one.
     fixture.subscribe(1, reader(1, Some(at(0))));
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [0]);
@@ -160,7 +164,7 @@ fn reader_needs_no_auto_creation_and_does_not_block_trimming() {
     assert_eq!(
         got[0].position,
         Position::new(3, 0),
-        "what is trimmed is passed over"
+        "trimmed entries are skipped"
     );
 }
 
@@ -184,7 +188,7 @@ fn start_rollback_seeks_before_subscribe_completes() {
     fixture.subscribe(1, add);
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [3, 4]);
-    // A durable one, too, and again whenever a client says so.
+    // The rollback also applies to durable subscriptions, on every subscribe that requests it.
     let mut add = subscribe(1, Exclusive);
     add.start_rollback_seconds = Some(15);
     fixture.subscribe(2, add.clone());
@@ -245,7 +249,7 @@ fn new_earliest_subscription_moves_trim_position_back() {
     ));
 }
 
-/// Nothing is kept for a subscription in memory: its log may be trimmed under what its consumer holds.
+/// A non-durable subscription retains nothing, so entries that its consumer holds may be trimmed.
 #[test]
 fn trimmed_entries_leave_pending_acks() {
     let mut fixture = Fixture::new();
@@ -270,7 +274,8 @@ fn trimmed_entries_leave_pending_acks() {
     fixture.topic.check();
 }
 
-/// The last ledgers go at once where the disk is nearly full, and nobody can acknowledge what was in them.
+/// On a nearly full disk even the last ledgers are trimmed, and their entries can no longer be
+/// acknowledged.
 #[test]
 fn shared_reader_is_unblocked_when_all_entries_are_trimmed() {
     let mut fixture = Fixture::with(|settings| settings.unacked_per_consumer_max = 2);
@@ -292,7 +297,7 @@ fn shared_reader_is_unblocked_when_all_entries_are_trimmed() {
     assert_eq!(fixture.take_deliveries(1).len(), 1);
 }
 
-/// Who draws a rate from a counter takes a fall for a restart.
+/// Monitoring systems treat a decreasing counter as a restart.
 #[test]
 fn topic_counters_include_closed_readers() {
     let mut fixture = Fixture::new();

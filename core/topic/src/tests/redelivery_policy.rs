@@ -1,4 +1,4 @@
-//! A subscription's own policy for messages that are given back: they rest, and go to the dead-letter topic in the end.
+//! The per-subscription redelivery policy: backoff, then dead-lettering.
 
 use super::fixture::{
     Fixture, at, bits, chunk_entry, code, delayed_entry, entry, keyed_entry, subscribe, text,
@@ -26,7 +26,7 @@ fn with_policy(kind: SubscriptionType, pairs: &[(&str, &str)]) -> AddConsumer {
     }
 }
 
-/// A topic with some entries, and a consumer that has them all.
+/// A topic whose entries have all been delivered to one consumer.
 fn with_delivered(entries: u64, pairs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.subscribe(1, with_policy(Shared, pairs));
@@ -64,7 +64,11 @@ fn message_is_dead_lettered_then_acked_at_max_deliveries() {
     assert_eq!(request.entry.position, at(1));
     assert_eq!(request.entry.body, fixture.log.entries[&at(1)]);
     assert_eq!(why(&fixture, 1).0, "dead-letter");
-    assert_eq!(backlog(&fixture), 3, "not before it has arrived");
+    assert_eq!(
+        backlog(&fixture),
+        3,
+        "not acked before the dead letter is stored"
+    );
     fixture.complete_dead_letter(Ok(()));
     assert_eq!(why(&fixture, 1).0, "acknowledged");
     assert_eq!(backlog(&fixture), 2);
@@ -83,7 +87,7 @@ fn consumer_close_does_not_count_as_delivery() {
     assert!(fixture.dead_letter_requests.is_empty());
 }
 
-/// A message that ends whoever gets it would otherwise come for ever.
+/// Otherwise a message that crashes its consumer would be redelivered forever.
 #[test]
 fn lost_connection_counts_as_delivery_if_configured() {
     let lost = ("hulse.dead-letter.count-lost-connections", "true");
@@ -106,7 +110,7 @@ fn lost_connection_counts_as_delivery_if_configured() {
     }
 }
 
-/// Whoever starts the consumer again waits longer each time.
+/// A supervisor waits longer before each restart of the consumer.
 #[test]
 fn lost_connection_count_survives_idle_periods() {
     let lost = ("hulse.dead-letter.count-lost-connections", "true");
@@ -171,7 +175,7 @@ fn backoff_grows_and_does_not_block_other_messages() {
     assert_eq!(
         fixture.take_entry_ids(1),
         NOTHING,
-        "acknowledged while it rested"
+        "acknowledged during backoff"
     );
 }
 
@@ -207,9 +211,14 @@ fn failed_dead_lettering_is_retried() {
         text.contains("there: no") && text.contains("in 1 s"),
         "{text}"
     );
-    assert_eq!(fixture.reports.len(), 1, "said once: {:?}", fixture.reports);
+    assert_eq!(
+        fixture.reports.len(),
+        1,
+        "logged once: {:?}",
+        fixture.reports
+    );
     assert!(fixture.reports[0].contains("cannot be moved"));
-    // However many fail at once, that is one attempt: both are tried after a second.
+    // Simultaneous failures count as one attempt, so both are retried after a second.
     fixture.advance(999);
     assert!(fixture.dead_letter_requests.is_empty());
     fixture.advance(1);
@@ -223,7 +232,7 @@ fn failed_dead_lettering_is_retried() {
     assert_eq!(
         fixture.take_entry_ids(1),
         NOTHING,
-        "it was delivered often enough"
+        "the delivery limit is reached"
     );
     fixture.complete_dead_letter(Ok(()));
     fixture.complete_dead_letter(Ok(()));
@@ -291,7 +300,7 @@ fn failed_dead_letter_is_handled_after_consumer_change() {
         assert_eq!(fixture.take_entry_ids(2), expected, "{kind:?}");
         fixture.complete_dead_letter(Err("no"));
         fixture.advance(1000);
-        // Shared consumers have had it often enough.
+        // The delivery limit applies only to Shared and Key_Shared consumers.
         assert_eq!(
             fixture.dead_letter_requests.len(),
             usize::from(!is_alone),
@@ -318,7 +327,8 @@ fn dead_lettering_of_delayed_message_is_retried() {
         fixture.advance(10_000);
         assert_eq!(fixture.dead_letter_requests.len(), 1, "tried again");
     }
-    // Delivery begins anew while it is on its way, and its turn has not come again when that fails.
+    // Dispatch restarts while the dead letter is in flight, and the request fails before the entry
+    // is read again.
     fixture.close_consumer(1, 1);
     fixture.complete_dead_letter(Err("no"));
     fixture.subscribe(2, subscribe(1, Shared));
@@ -386,7 +396,7 @@ fn policy_on_unsupported_subscription_type_is_reported() {
         fixture.subscribe(session, with_policy(Failover, &[DELIVERIES]));
     }
     assert_eq!(fixture.reports.len(), 1, "once: {:?}", fixture.reports);
-    assert!(fixture.reports[0].contains("do nothing while its consumers are Failover"));
+    assert!(fixture.reports[0].contains("have no effect while the consumers are Failover"));
     set_properties(&mut fixture, &[]);
     assert_eq!(fixture.reports.len(), 1);
     set_properties(&mut fixture, &[BACKOFF]);
@@ -399,7 +409,7 @@ fn policy_on_unsupported_subscription_type_is_reported() {
     fixture.send(8, TopicCommand::Admin { request_id, op });
     let events = format!("{:?}", fixture.take_events_for(8));
     assert!(events.contains("policy-idle"), "{events}");
-    // The same policy acts as soon as others consume.
+    // The policy takes effect once Shared consumers connect.
     (1..3).for_each(|session| fixture.close_consumer(session, 1));
     fixture.consumer(3, 1, Shared);
     assert_eq!(fixture.reports.len(), 2);
@@ -450,7 +460,7 @@ fn publish_chunks(fixture: &mut Fixture, ids: std::ops::Range<i32>) {
     }
 }
 
-/// A consumer, and who publishes.
+/// A topic with a consumer and a producer.
 fn with_chunks(kind: SubscriptionType, pairs: &[(&str, &str)]) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.subscribe(1, with_policy(kind, pairs));
@@ -459,7 +469,7 @@ fn with_chunks(kind: SubscriptionType, pairs: &[(&str, &str)]) -> Fixture {
     fixture
 }
 
-/// Clients name the last chunk and mean the message.
+/// Clients identify a chunked message by its last chunk.
 #[test]
 fn all_chunks_are_redelivered() {
     for kind in [Shared, KeyShared] {
@@ -488,11 +498,7 @@ fn chunks_are_dead_lettered_and_acked_together() {
         assert_eq!(moved.collect::<Vec<_>>(), [0, 1, 2], "{kind:?}");
         for _ in 0..2 {
             fixture.complete_dead_letter(Ok(()));
-            assert_eq!(
-                backlog(&fixture),
-                3,
-                "one chunk alone would be worth nothing"
-            );
+            assert_eq!(backlog(&fixture), 3, "chunks are only acked together");
             assert_eq!(why(&fixture, 0).0, "dead-letter");
         }
         fixture.complete_dead_letter(Ok(()));
@@ -501,7 +507,8 @@ fn chunks_are_dead_lettered_and_acked_together() {
     }
 }
 
-/// What a client makes of these chunks: one that does not follow the one before ends the message.
+/// The number of messages a client can reassemble. An out-of-sequence chunk discards the current
+/// message.
 fn messages_in(chunks: &[Position], size: i64) -> usize {
     let (mut next, mut whole) = (0, 0);
     for chunk in chunks {
@@ -545,7 +552,7 @@ fn dead_lettered_chunks_reassemble_despite_rejections() {
             );
             assert!(
                 dead_lettered.len() <= 6,
-                "once more, not again and again: {dead_lettered:?}"
+                "resent at most once: {dead_lettered:?}"
             );
             while !fixture.dead_letter_requests.is_empty() {
                 fixture.complete_dead_letter(Ok(()));
@@ -555,7 +562,7 @@ fn dead_lettered_chunks_reassemble_despite_rejections() {
     }
 }
 
-/// A client that runs, gives back, and ends.
+/// A short-lived client that negatively acknowledges and exits.
 #[test]
 fn all_chunks_are_dead_lettered_after_consumer_closes() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
@@ -566,14 +573,14 @@ fn all_chunks_are_dead_lettered_after_consumer_closes() {
     assert_eq!(backlog(&fixture), 0);
 }
 
-/// A producer that comes again counts from 0 again, and its messages have the same names.
+/// A reconnected producer restarts its sequence ids at 0, so uuids repeat.
 #[test]
 fn messages_with_same_uuid_are_redelivered_separately() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
     publish_chunks(&mut fixture, 0..3);
     publish_chunks(&mut fixture, 0..2);
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4]);
-    // The second one is not whole.
+    // The second message is incomplete.
     fixture.redeliver(1, 1, &[at(4)], None);
     assert_eq!(fixture.take_entry_ids(1), [3, 4]);
     publish_chunks(&mut fixture, 2..3);
@@ -587,7 +594,8 @@ fn messages_with_same_uuid_are_redelivered_separately() {
     assert_eq!(backlog(&fixture), 3);
 }
 
-/// What was counted of its first chunks says nothing of the message: nobody has seen it whole.
+/// Redelivery counts of the first chunks do not apply, because no consumer has seen the whole
+/// message.
 #[test]
 fn partly_delivered_message_stays_whole_when_consumers_close() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
@@ -601,14 +609,14 @@ fn partly_delivered_message_stays_whole_when_consumers_close() {
     assert!(fixture.dead_letter_requests.is_empty());
 }
 
-/// Its first chunk is in the dead-letter topic, and there are no dead letters any more.
+/// The first chunk is already in the dead-letter topic when the policy is removed.
 #[test]
 fn partly_dead_lettered_message_stays_whole_when_policy_changes() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
     publish_chunks(&mut fixture, 0..3);
     fixture.take_events();
     fixture.redeliver(1, 1, &[at(2)], None);
-    // One is refused, so they go one after the other.
+    // After one rejection the chunks are sent one at a time.
     fixture.complete_dead_letter(Err("no"));
     (0..2).for_each(|_| drop(fixture.complete_dead_letter(Ok(()))));
     fixture.advance(1000);
@@ -621,7 +629,7 @@ fn partly_dead_lettered_message_stays_whole_when_policy_changes() {
     assert_eq!(fixture.topic.find_leak(), None);
 }
 
-/// The first two chunks were given back once more than the last one.
+/// The first two chunks were redelivered once more than the last one.
 #[test]
 fn chunks_share_one_backoff() {
     let mut fixture = with_chunks(Shared, &[BACKOFF]);
@@ -637,7 +645,7 @@ fn chunks_share_one_backoff() {
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2]);
 }
 
-/// Whoever gets the last one first drops it.
+/// A client that receives the last chunk first discards it.
 #[test]
 fn chunk_does_not_overtake_chunks_in_backoff() {
     let mut fixture = with_chunks(Shared, &[BACKOFF]);
@@ -675,10 +683,10 @@ fn acking_message_in_backoff_unblocks_its_key() {
     assert_eq!(
         fixture.take_entry_ids(1),
         NOTHING,
-        "the first one rests still"
+        "the first message is still in backoff"
     );
     fixture.ack(1, 1, &[at(0)]);
-    // There may be very many: they go on with the next turns.
+    // There may be many blocked entries, so they are released in later iterations.
     fixture.advance(0);
     assert_eq!(fixture.take_entry_ids(1), [2, 3]);
 
@@ -693,7 +701,7 @@ fn acking_message_in_backoff_unblocks_its_key() {
     assert_eq!(fixture.take_entry_ids(1), [2, 3]);
 }
 
-/// The last chunk is acknowledged on its way: nobody else says that the others need not wait for it.
+/// The last chunk is acknowledged while in flight. Only that ack can release the other chunks.
 #[test]
 fn dead_lettered_chunks_do_not_wait_for_acked_chunk() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
@@ -707,7 +715,7 @@ fn dead_lettered_chunks_do_not_wait_for_acked_chunk() {
     assert_eq!(fixture.topic.find_leak(), None);
 }
 
-/// One chunk of three has arrived, and the others need not any more: nothing may be kept of them.
+/// One of three chunks is dead-lettered when the whole message is acknowledged.
 #[test]
 fn ack_during_dead_lettering_leaves_no_state() {
     let half_moved = || {
@@ -736,7 +744,7 @@ fn ack_during_dead_lettering_leaves_no_state() {
     assert_eq!(fixture.topic.find_leak(), None);
 }
 
-/// Whoever wants everything again names a part of what comes.
+/// A redeliver-all request may cover only some chunks of a message.
 #[test]
 fn incompletely_delivered_message_is_not_dead_lettered() {
     let mut fixture = with_chunks(Shared, &[ONE_DELIVERY]);
@@ -758,7 +766,8 @@ fn messages_in_backoff_are_not_counted_as_deliverable() {
     assert_eq!((lag.deliverable, lag.in_backoff, lag.in_flight), (0, 2, 1));
 }
 
-/// A consumer whose refused messages rest for a minute. Nothing new is read while so many do.
+/// A Key_Shared consumer with a one-minute backoff. Reads pause when `backoff_entries_max` entries
+/// are in backoff.
 fn key_shared_with_backoff(backoff_entries_max: usize) -> Fixture {
     let mut fixture = Fixture::with(|settings| settings.deferred_max = backoff_entries_max);
     let backoff = ("hulse.redelivery.backoff-ms", "60000");
@@ -768,8 +777,8 @@ fn key_shared_with_backoff(backoff_entries_max: usize) -> Fixture {
     fixture
 }
 
-/// A message that rests for minutes, and a key that goes on being written to: what waits for it is packed, and is no reason to
-/// read nothing for the others.
+/// A key keeps receiving messages during a long backoff. Its blocked entries are stored compactly
+/// and do not pause reads for other keys.
 #[test]
 fn long_backoff_does_not_block_other_keys() {
     let mut fixture = key_shared_with_backoff(10);
@@ -784,7 +793,7 @@ fn long_backoff_does_not_block_other_keys() {
     assert_eq!(why(&fixture, 15).0, "resting");
     let lag = &fixture.topic.stats().subscriptions[0].lag;
     assert_eq!((lag.in_backoff, lag.deliverable), (16, 0));
-    // One of them is acknowledged by somebody who knew of it.
+    // One blocked entry is acknowledged by its id.
     fixture.ack(1, 1, &[at(7)]);
     assert_eq!(fixture.topic.find_stalled(), None);
     fixture.advance(60_000);
@@ -798,7 +807,7 @@ fn long_backoff_does_not_block_other_keys() {
     assert_eq!(fixture.topic.find_stalled(), None);
 }
 
-/// What was packed, went on and is held back again is packed again, before the others.
+/// Entries that are released and blocked again return to the front of the compact storage.
 #[test]
 fn repeatedly_nacked_key_does_not_block_other_keys() {
     let mut fixture = key_shared_with_backoff(12);
@@ -809,7 +818,8 @@ fn repeatedly_nacked_key_does_not_block_other_keys() {
         }
     }
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
-    // The others rest behind the second one now. They are let go a few at a time, and stopped by the first.
+    // The later entries are blocked by entry 2. They are released a few at a time and blocked again
+    // by entry 0.
     fixture.advance(59_000);
     fixture.redeliver(1, 1, &[at(0)], None);
     fixture.advance(1_000);

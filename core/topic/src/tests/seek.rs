@@ -22,7 +22,7 @@ fn done() -> SessionEvent {
     }
 }
 
-/// Without deliveries.
+/// Takes a session's events, excluding deliveries.
 fn control_events(fixture: &mut Fixture, session: u64) -> Vec<SessionEvent> {
     let mut events = fixture.take_events_for(session);
     events.retain(|event| !matches!(event, SessionEvent::Deliver { .. }));
@@ -204,7 +204,7 @@ fn failover_seek_closes_active_consumer_and_standby_resumes() {
     }
     fixture.ack_with(1, 1, Some(1), AckKind::Cumulative, at(3), None);
     fixture.take_events();
-    // Also if the one that stands by asks.
+    // This also holds when the standby consumer seeks.
     fixture.seek(2, id(at(2)));
     assert_eq!(control_events(&mut fixture, 1), [close()]);
     assert_eq!(control_events(&mut fixture, 2), [done()]);
@@ -264,7 +264,7 @@ fn concurrent_seek_is_rejected() {
     );
 }
 
-/// What is delivered after a seek to a time.
+/// The entry ids delivered after a seek to `time`.
 fn after_time(times: &[u64], time: u64) -> Vec<i64> {
     let mut fixture = Fixture::new();
     fixture.publish_at(times);
@@ -380,7 +380,8 @@ fn backward_seek_moves_trim_position_back() {
     );
 }
 
-/// Everything up to 1:1 is given up; the record under way moves no mark, as it is of an ack ahead of it.
+/// Entries up to 1:1 are trimmable. The pending save is for an individual ack and does not move the
+/// mark-delete position.
 fn seek_back_during_save(saves_to_fail: u32) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.log.entries_per_ledger = 2;
@@ -442,7 +443,8 @@ fn reader_seeks_in_memory_and_can_reconnect() {
     fixture.seek(1, id(at(2)));
     assert_eq!(fixture.take_events_for(1), [close(), done()]);
     assert_eq!(fixture.log.saves, 0);
-    // Its start is where it began once; the subscription is where it sought.
+    // The reader resends its original start position, but the subscription stays at the seek
+    // target.
     fixture.advance(59_000);
     fixture.subscribe(1, add);
     fixture.flow(1, 1, 10);
@@ -453,7 +455,7 @@ fn reader_seeks_in_memory_and_can_reconnect() {
     assert_eq!(
         fixture.topic.stats().subscriptions.len(),
         1,
-        "nobody came back"
+        "the reader did not reconnect"
     );
 }
 

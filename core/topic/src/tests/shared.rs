@@ -1,4 +1,4 @@
-//! Shared: turns, levels, replay, limits.
+//! Shared subscriptions: round-robin dispatch, priority levels, replay and limits.
 
 use super::fixture::{
     Fixture, at, bits, chunk_entry, entry, sized_chunk_entry, sized_entry, subscribe,
@@ -99,7 +99,11 @@ fn named_entries_are_replayed_and_counted_if_this_consumer_holds_them() {
     assert_eq!(counts(&mut fixture, 2), [(1, 2)]);
     fixture.ack(2, 1, &[at(1)]);
     fixture.redeliver(2, 1, &[at(1)], None);
-    assert_eq!(counts(&mut fixture, 2), [], "acknowledged is acknowledged");
+    assert_eq!(
+        counts(&mut fixture, 2),
+        [],
+        "acked entries are not redelivered"
+    );
 }
 
 #[test]
@@ -109,7 +113,7 @@ fn redeliver_all_replays_only_this_consumers_entries() {
     fixture.flow(2, 1, 2);
     fixture.take_events();
     fixture.redeliver(1, 1, &[], None);
-    assert_eq!(fixture.take_events(), [], "nobody has permits");
+    assert_eq!(fixture.take_events(), [], "no consumer has permits");
     fixture.flow(1, 1, 10);
     assert_eq!(counts(&mut fixture, 1), [(0, 1), (1, 1)]);
     assert_eq!(fixture.take_entry_ids(2), NOTHING);
@@ -230,7 +234,7 @@ fn partial_ack_reduces_unacked_count() {
         at(0),
         Some(bits(&[1, 2, 3])),
     );
-    assert_eq!(unacked(&fixture), 2, "an ack is never taken back");
+    assert_eq!(unacked(&fixture), 2, "an ack is never undone");
     fixture.redeliver(1, 1, &[], None);
     fixture.take_events();
     fixture.flow(2, 1, 10);
@@ -285,11 +289,11 @@ fn first_consumer_resumes_after_mark_delete() {
     assert_eq!(
         counts(&mut fixture, 3),
         [(1, 0), (3, 1)],
-        "what was counted stays counted"
+        "redelivery counts are kept"
     );
 }
 
-/// Two messages of three chunks each, the chunks of both mixed.
+/// Publishes two interleaved messages of three chunks each.
 fn publish_chunks(fixture: &mut Fixture) {
     for chunk_id in 0..3 {
         for uuid in ["m", "n"] {

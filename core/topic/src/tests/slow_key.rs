@@ -1,4 +1,4 @@
-//! One key whose messages take a hundred times as long as those of the others, in simulated time: nobody else notices.
+//! A key that takes 100 times longer to process must not affect other keys. Uses simulated time.
 
 use super::fixture::{Fixture, at, keyed_entry, subscribe};
 use hulse_events::SubscriptionType::KeyShared;
@@ -8,23 +8,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const CONSUMERS: u64 = 10;
 const KEYS: u64 = 200;
 const MESSAGES: usize = 2_500;
-/// One is published so often. All consumers together could do twice as much.
+/// The consumers together could handle twice this rate.
 const PUBLISH_INTERVAL_MS: u64 = 2;
 const WORK_MS: u64 = 10;
 const SLOW_KEY: u64 = 7;
-/// A consumer's receiver queue.
 const RECEIVER_QUEUE_SIZE: u32 = 20;
 
 /// How an application uses its consumer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Application {
-    /// One message after the other: what comes behind a slow one waits for it.
+    /// Processes one message at a time, so a slow message delays later ones.
     Sequential,
-    /// It takes what comes at once, and does each key by itself.
+    /// Receives immediately and processes each key independently.
     ParallelPerKey,
 }
 
-/// Messages that are done in turn; the first one is being done.
+/// Messages processed sequentially; the first is in progress.
 type Lane = VecDeque<usize>;
 
 struct Run {
@@ -32,11 +31,11 @@ struct Run {
     application: Application,
     slow_work_ms: u64,
     keys: Vec<u64>,
-    /// By consumer, and by key if each is done by itself.
+    /// Keyed by consumer and, for `ParallelPerKey`, by key.
     lanes: BTreeMap<(u64, u64), Lane>,
-    /// When the first message of a lane is done.
+    /// The completion time of each lane's first message.
     ends: BTreeSet<(u64, (u64, u64))>,
-    /// Who got each message, and how long it took from being published to being done.
+    /// Each message's consumer and its latency from publish to completion.
     done: Vec<Option<(u64, u64)>>,
 }
 
@@ -61,7 +60,7 @@ impl Run {
         }
     }
 
-    /// Publishes everything, and goes on until it is done.
+    /// Publishes all messages and runs until they are processed.
     fn play(mut self) -> Vec<(u64, u64)> {
         for message in 0..MESSAGES {
             let now_ms = message as u64 * PUBLISH_INTERVAL_MS;
@@ -91,7 +90,7 @@ impl Run {
             self.set_time(now_ms);
             let consumer = lane.0;
             let waiting = self.lanes.get_mut(&lane).expect("its lane");
-            let message = waiting.pop_front().expect("it was being done");
+            let message = waiting.pop_front().expect("a message in progress");
             self.done[message] = Some((consumer, now_ms - message as u64 * PUBLISH_INTERVAL_MS));
             if let Some(next) = waiting.front().copied() {
                 self.begin(lane, next, now_ms);
@@ -112,7 +111,7 @@ impl Run {
         }
     }
 
-    /// Consumers get what was sent to them.
+    /// Hands pending deliveries to the consumers.
     fn receive(&mut self, now_ms: u64) {
         loop {
             let mut is_quiet = true;
@@ -144,7 +143,7 @@ impl Run {
     }
 }
 
-/// Of each message, as by dice, and the same in each run.
+/// A deterministic pseudo-random key for each message.
 fn keys() -> Vec<u64> {
     let mut state = 1u64;
     let mut next_key = || {
@@ -162,7 +161,7 @@ fn p99(mut times: Vec<u64>) -> u64 {
     times[times.len() * 99 / 100]
 }
 
-/// Of the messages that `counts` says, with a slow key and without.
+/// The p99 latency of the messages selected by `counts`, with and without a slow key.
 fn compare(application: Application, counts: impl Fn(usize, u64) -> bool) -> (u64, u64) {
     let of = |slow_work_ms| {
         let done = Run::new(application, slow_work_ms).play();
@@ -181,7 +180,7 @@ fn assert_unchanged((with, without): (u64, u64)) {
     );
 }
 
-/// Its consumer falls behind for ever; the others have nothing to do with it.
+/// The slow key's consumer lags permanently; the others are unaffected.
 #[test]
 fn slow_key_affects_only_its_consumer() {
     let keys = keys();

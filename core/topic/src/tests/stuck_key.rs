@@ -1,16 +1,17 @@
-//! A key whose consumer takes nothing. Of what waits for it a few are at hand, many more are packed, and the other keys go on.
+//! A key whose consumer has no permits. Its first waiting entries are tracked individually, the
+//! rest are packed compactly, and other keys continue.
 
 use super::fixture::{Fixture, at, keyed_entry, subscribe, with_deliver_at};
 use hulse_events::SubscriptionType::KeyShared;
 
 const NOTHING: [i64; 0] = [];
 
-/// Consumers are named c1 and c2, and each of them has one of these.
+/// Consumers c1 and c2 each own one of these keys.
 const KEY_OF_C1: &str = "c";
 const KEY_OF_C2: &str = "b";
 
-/// The first consumer has so many permits, the other one enough. In tests eight entries are at hand, and two that are packed
-/// count as one.
+/// Consumer c1 has `permits` permits and c2 has plenty. In tests eight entries stay unpacked, and
+/// two packed entries count as one.
 fn fixture(permits: u32) -> Fixture {
     let mut fixture =
         Fixture::with(|settings| settings.key_shared.look_ahead_per_subscription_max = 20);
@@ -43,7 +44,7 @@ fn other_keys_continue_while_entries_are_packed() {
         (fixture.take_entry_ids(2), waiting(&fixture)),
         (vec![30], 30)
     );
-    // There is an end to it.
+    // The look-ahead limit still applies.
     publish(&mut fixture, KEY_OF_C1, 2);
     publish(&mut fixture, KEY_OF_C2, 1);
     assert_eq!((fixture.take_entry_ids(2), waiting(&fixture)), (vec![], 32));

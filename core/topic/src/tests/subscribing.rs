@@ -1,4 +1,4 @@
-//! Consumers come and go; subscriptions are made.
+//! Subscription creation, and adding and closing consumers.
 
 use super::fixture::{Fixture, at, code, subscribe, text};
 use hulse_events::SubscriptionType::{Exclusive, Failover, Shared};
@@ -36,7 +36,7 @@ fn new_subscription_is_persisted_before_response() {
             fixture.pending_requests()[..],
             [LogRequest::CreateCursor { .. }]
         ),
-        "asked once, though two came"
+        "one cursor is created for both consumers"
     );
     assert_eq!(fixture.take_events(), []);
     fixture.complete_all();

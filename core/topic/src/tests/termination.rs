@@ -1,4 +1,4 @@
-//! The end of a topic's growth, and trims that somebody waits for.
+//! Topic termination and explicit trim requests.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Shared};
@@ -26,7 +26,7 @@ fn assert_terminates(fixture: &mut Fixture, last: Position) {
     assert_eq!(outcome(fixture), Ok(AdminResult::Position(last)));
 }
 
-/// How often a session was told that nothing more will come.
+/// The number of end-of-topic notifications sent to a session.
 fn end_of_topic_count(fixture: &mut Fixture, session: u64) -> usize {
     let events = fixture.take_events_for(session);
     let is_end = |event: &&SessionEvent| matches!(event, SessionEvent::ReachedEndOfTopic { .. });
@@ -84,7 +84,7 @@ fn producer_publishing_during_termination_is_closed_then_rejected() {
         error_codes(&mut fixture, 902),
         [ErrorCode::TopicTerminatedError]
     );
-    // The log answers appends first, whether it takes them or not.
+    // The log completes appends first, whether they succeed or fail.
     fixture.complete(0);
     fixture.log.terminated = Some(at(1));
     fixture.complete(1);
@@ -128,8 +128,8 @@ fn end_of_topic_is_sent_when_backlog_is_empty() {
     fixture.ack(1, 1, &[at(1)]);
     assert_eq!(end_of_topic_count(&mut fixture, 1), 1);
     fixture.flow(1, 1, 10);
-    assert_eq!(end_of_topic_count(&mut fixture, 1), 0, "once is enough");
-    // Who comes later hears it when it asks for messages.
+    assert_eq!(end_of_topic_count(&mut fixture, 1), 0, "notified only once");
+    // A later consumer is notified on its first flow.
     let mut late = subscribe(1, Exclusive);
     late.subscription = "late".to_owned();
     late.initial_position = hulse_events::InitialPosition::Latest;

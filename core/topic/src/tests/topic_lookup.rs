@@ -1,4 +1,4 @@
-//! FindTopic: does it exist, how many partitions.
+//! Lookup of a topic's existence and partition count.
 
 use super::fixture::{Fixture, code, text};
 use hulse_events::log::TopicExistence;

@@ -1,4 +1,4 @@
-//! Why a producer waits: each reason, in the situation that it is meant for.
+//! The reasons that `hulse why` gives for a waiting producer.
 
 use super::fixture::{Fixture, add_producer, entry, sized_entry};
 use crate::TopicSettings;
@@ -8,7 +8,7 @@ use hulse_events::{
 };
 use std::time::Duration;
 
-/// As `hulse why TOPIC` hears it.
+/// The producer explanations that `hulse why TOPIC` receives.
 fn why(fixture: &mut Fixture) -> Vec<Explanation> {
     let all = explain(fixture, None).into_iter();
     all.filter(|why| why.about.starts_with("producer"))
@@ -54,7 +54,7 @@ fn rate_limited() -> Fixture {
     fixture
 }
 
-/// A producer with so many publishes that storage has not answered.
+/// A producer with `publishes` pending appends.
 fn storing(publishes: u64) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.consumer(3, 1, SubscriptionType::Shared);
@@ -88,7 +88,7 @@ fn set_hold_quota(settings: &mut TopicSettings, limits: [Option<u64>; 2]) {
     settings.backlog_check_interval = Duration::ZERO;
 }
 
-/// `limits`: bytes, and seconds. The entry was published at 1 ms, and now it is much later.
+/// `limits` is `[bytes, seconds]`. The entry was published at 1 ms, a minute ago.
 fn beyond_quota(limits: [Option<u64>; 2]) -> Fixture {
     with_old_entry(Fixture::with(|settings| set_hold_quota(settings, limits)))
 }
@@ -107,7 +107,7 @@ fn too_old() -> Fixture {
     fixture
 }
 
-/// There are too many bytes, too, but for those entries would be evicted.
+/// The size quota is exceeded too, but its policy is eviction.
 fn too_old_and_too_large() -> Fixture {
     let mut fixture = with_old_entry(Fixture::with(|settings| {
         set_hold_quota(settings, [Some(1_000), Some(10)]);
@@ -117,7 +117,7 @@ fn too_old_and_too_large() -> Fixture {
     fixture
 }
 
-/// Nobody has subscribed.
+/// The topic has no subscription.
 fn too_many_dead_letters() -> Fixture {
     let mut fixture = Fixture::named("persistent://public/default/t-sub-DLQ", |settings| {
         set_hold_quota(settings, [Some(1_000), None]);
@@ -188,10 +188,10 @@ fn each_reason_names_the_blocking_condition() {
             storing(3),
             all,
             "storing",
-            "3 publishes are on their way to the disk, the first one for 6 s",
+            "3 publishes are being written to disk, the oldest for 6 s",
         ),
-        (fenced(), all, "fenced", "until storage has answered"),
-        (full_disk(), all, "disk-full", "until there is room"),
+        (fenced(), all, "fenced", "until the pending writes complete"),
+        (full_disk(), all, "disk-full", "until space is available"),
         (
             beyond_quota([Some(1_000), None]),
             all,
@@ -209,10 +209,15 @@ fn each_reason_names_the_blocking_condition() {
             too_many_dead_letters(),
             all,
             "backlog-quota",
-            "until somebody has subscribed",
+            "until a subscription is created",
         ),
         (age_unknown(), late, "backlog-age", "being looked up"),
-        (name_taken(), late, "name-taken", "connection 1 is asked"),
+        (
+            name_taken(),
+            late,
+            "name-taken",
+            "connection 1 is being checked",
+        ),
         (not_open(), late, "opening", "being opened"),
         (sequences_unknown(), late, "deduplication", "sequence ids"),
         (exclusive(), late, "exclusive", "others publish"),
@@ -220,7 +225,7 @@ fn each_reason_names_the_blocking_condition() {
             creating_subscription(),
             late,
             "subscription-busy",
-            "'sub' is being made",
+            "'sub' is being created",
         ),
     ];
     for (mut fixture, about, reason, text) in cases {

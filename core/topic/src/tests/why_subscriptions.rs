@@ -1,4 +1,4 @@
-//! Each reason, in the situation that it is meant for.
+//! The reasons that `hulse why` gives for an undelivered message.
 
 use super::fixture::{
     Fixture, at, bits, chunk_entry, delayed_entry, entry, keyed_entry, sized_chunk_entry, subscribe,
@@ -16,7 +16,7 @@ fn why(fixture: &Fixture, position: Option<Position>) -> (String, String) {
     (found.reason, found.text)
 }
 
-/// The reason for one entry, which has to be this one; answers the sentence.
+/// Asserts the reason for an entry and returns the explanation text.
 fn assert_reason(fixture: &Fixture, position: i64, reason: &str) -> String {
     let (found, text) = why(fixture, Some(at(position)));
     assert_eq!(found, reason, "{text}");
@@ -66,12 +66,17 @@ fn explains_individual_batch_messages() {
     );
 }
 
-/// The first unacknowledged message has its consumer; people want to know why the others do not come.
+/// The first unacknowledged message was delivered, so the useful question is why the next ones are
+/// not.
 #[test]
 fn explains_first_undelivered_entry() {
     let next = |fixture: &Fixture| fixture.topic.why_next_undelivered("sub", fixture.now());
     let mut fixture = with_ten_entries(Shared);
-    assert_eq!(next(&fixture), None, "the first one says it: no permits");
+    assert_eq!(
+        next(&fixture),
+        None,
+        "the first entry already reports no permits"
+    );
     fixture.flow(1, 1, 3);
     let found = next(&fixture).unwrap();
     assert_eq!(
@@ -82,7 +87,7 @@ fn explains_first_undelivered_entry() {
     assert_eq!(next(&fixture), None, "everything was delivered");
 }
 
-/// What the first one waits for is its own affair; so is what lies in between.
+/// Reasons that apply only to a single entry do not explain why later entries wait.
 #[test]
 fn next_entry_skips_delayed_and_delivered_entries() {
     let next = |fixture: &Fixture| {
@@ -102,7 +107,7 @@ fn next_entry_skips_delayed_and_delivered_entries() {
     assert_reason(&fixture, 1, "delivered");
     assert_eq!(next(&fixture), no_permits(2));
 
-    // One that was given back is behind everything that was read.
+    // An entry awaiting redelivery is found although the read position has passed it.
     let mut fixture = Fixture::new();
     for session in 1..=2 {
         fixture.consumer(session, 1, Shared);
@@ -191,7 +196,7 @@ fn explains_slow_connection() {
         fixture.publish_entry(9, 1, sequence_id, large);
     }
     let text = assert_reason(&fixture, 3, "slow-connection");
-    assert!(text.contains("does not read"), "{text}");
+    assert!(text.contains("is not reading"), "{text}");
 }
 
 #[test]
@@ -234,7 +239,7 @@ fn explains_due_message_before_timer_fires() {
     assert_reason(&fixture, 0, "delayed");
 }
 
-/// It does not wait, whatever is delayed for others.
+/// An Exclusive subscription ignores delays that apply to other subscriptions.
 #[test]
 fn exclusive_subscription_is_not_stalled_by_delayed_messages() {
     let mut fixture = Fixture::new();
@@ -304,7 +309,7 @@ fn explains_pending_and_failed_reads() {
     assert_reason(&fixture, 0, "unreadable");
 }
 
-/// One entry cannot be had yet, and the log is delivered in order.
+/// An earlier entry is still being read, and delivery is in order.
 #[test]
 fn explains_entry_queued_after_others() {
     let mut fixture = with_ten_entries(Exclusive);
@@ -347,7 +352,7 @@ fn explains_trimmed_and_corrupt_entries() {
     }
 }
 
-/// A batch of three for each of so many keys.
+/// Publishes a batch of three messages for each of `keys` keys.
 fn publish_keys(fixture: &mut Fixture, keys: u64) {
     for key in 0..keys {
         let body = keyed_entry(key, 3, &key.to_string());
@@ -355,7 +360,7 @@ fn publish_keys(fixture: &mut Fixture, keys: u64) {
     }
 }
 
-/// The reasons of some entries, each once.
+/// The distinct reasons for a range of entries.
 fn reasons(fixture: &Fixture, entries: std::ops::Range<i64>) -> BTreeMap<String, String> {
     entries.map(|entry| why(fixture, Some(at(entry)))).collect()
 }
@@ -394,9 +399,9 @@ fn explains_unassigned_key() {
         publish_keys(&mut fixture, 20);
         let found = reasons(&fixture, 0..20);
         assert!(found.contains_key("nobodys-key"), "{kind:?}: {found:?}");
-        assert!(found["nobodys-key"].contains("no consumer wants"));
+        assert!(found["nobodys-key"].contains("no consumer's hash ranges"));
         if kind == Exclusive {
-            assert!(found["nobodys-key"].contains("has it, or did not ask"));
+            assert!(found["nobodys-key"].contains("has it, or its key is outside"));
         }
     }
 }
@@ -417,7 +422,7 @@ fn explains_failover_handover() {
     fixture.advance(400);
     let text = assert_reason(&fixture, 2, "handover");
     assert!(
-        text.contains("'a' became the active one and waits 600 ms"),
+        text.contains("'a' became active and waits 600 ms"),
         "{text}"
     );
     fixture.advance(600);

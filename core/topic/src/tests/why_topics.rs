@@ -1,4 +1,5 @@
-//! Why a topic, or a subscription of it, is not there yet: whoever asks is answered, whether or not it opens.
+//! `hulse why` on topics that are not loaded. The caller gets a response whether or not the topic
+//! opens.
 
 use super::fixture::{Fixture, at, subscribe};
 use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
@@ -21,7 +22,7 @@ fn explain_message(fixture: &mut Fixture, subscription: Option<&str>, message: O
     fixture.send(7, TopicCommand::Admin { request_id, op });
 }
 
-/// What who asked has heard; `None`: nothing yet.
+/// Returns `None` if there is no response yet.
 fn response(fixture: &mut Fixture) -> Option<Result<Vec<Explanation>, BrokerError>> {
     let mut events = fixture.take_events_for(7);
     assert!(events.len() < 2, "{events:?}");
@@ -34,15 +35,15 @@ fn response(fixture: &mut Fixture) -> Option<Result<Vec<Explanation>, BrokerErro
     }
 }
 
-/// The only reason, and its sentence.
+/// The only reason and its text.
 fn reason(fixture: &mut Fixture) -> (String, String) {
-    let mut all = response(fixture).expect("an answer").expect("a reason");
+    let mut all = response(fixture).expect("a response").expect("a reason");
     assert_eq!(all.len(), 1, "{all:?}");
     let Explanation { reason, text, .. } = all.remove(0);
     (reason, text)
 }
 
-/// Somebody has a subscription, and everybody is asleep.
+/// An unloaded topic with one subscription.
 fn unloaded() -> Fixture {
     let mut fixture = Fixture::new();
     fixture.consumer(1, 1, Shared);
@@ -59,7 +60,7 @@ fn unresponsive_storage_is_reported_after_a_second() {
     for subscription in [None, Some("sub")] {
         let mut fixture = unloaded();
         fixture.auto_complete_log = false;
-        // Somebody else waits for longer.
+        // A consumer has been waiting for longer.
         fixture.consumer(2, 1, Shared);
         fixture.advance(9_000);
         explain(&mut fixture, subscription);
@@ -68,9 +69,12 @@ fn unresponsive_storage_is_reported_after_a_second() {
         fixture.advance(1);
         let (reason, text) = reason(&mut fixture);
         assert_eq!(reason, "opening");
-        assert!(text.contains("storage has not answered for 10 s"), "{text}");
+        assert!(
+            text.contains("storage has not responded for 10 s"),
+            "{text}"
+        );
         fixture.complete_all();
-        assert_eq!(response(&mut fixture), None, "once is enough");
+        assert_eq!(response(&mut fixture), None, "only one response");
         assert!(fixture.topic.stats().is_open);
     }
 }
@@ -108,10 +112,7 @@ fn a_topic_that_closes_may_wait_for_a_dead_letter_topic() {
     fixture.advance(1_000);
     let (reason, text) = reason(&mut fixture);
     assert_eq!(reason, "closing");
-    assert!(
-        text.contains("2 of its messages are on their way"),
-        "{text}"
-    );
+    assert!(text.contains("2 of its messages are in flight"), "{text}");
 }
 
 #[test]
@@ -128,10 +129,10 @@ fn explains_open_failure() {
     assert_eq!(reason, "cannot-open");
     assert!(text.contains("it cannot be opened: "), "{text}");
     assert!(text.contains("the list of ledgers"), "{text}");
-    // Of what does not exist there is nothing to say.
+    // A missing topic gives an error rather than an explanation.
     let mut fixture = rejected(LogError::NoSuchTopic("t".to_owned()));
     let error = response(&mut fixture)
-        .expect("an answer")
+        .expect("a response")
         .expect_err("no topic");
     assert_eq!(error.code, ErrorCode::TopicNotFound);
 }

@@ -1,4 +1,4 @@
-//! Finds the reason for one entry. Asks the same questions as delivery does, in the same order.
+//! Explains why one entry is not delivered, using the same checks as dispatch in the same order.
 
 use super::reason::{Reason, Unavailability};
 use crate::consumer::Consumer;
@@ -34,13 +34,13 @@ impl Subscription {
             return Some(first.map_or(Reason::Acknowledged, |first| Reason::Trimmed { first }));
         }
         if !view.entry_ranges.contains(position) {
-            // Between the last of one ledger and the first of the next.
+            // The position is in the gap between two ledgers.
             return Some(Reason::NotStored { last });
         }
         let operation = if !self.is_ready() {
-            "made"
+            "created"
         } else if self.is_being_reset() {
-            "moved"
+            "reset"
         } else if self.deletion.is_some() {
             "deleted"
         } else {
@@ -73,7 +73,7 @@ impl Subscription {
         }
         let active = self.active_consumer()?;
         let to = active.name.clone();
-        // Of messages that were acknowledged one by one only what is left counts.
+        // Of a partly acknowledged batch, count only the remaining messages.
         let left = self.cursor.remaining(position).map_or(1, |left| {
             left.count_within(u32::try_from(left.length()).unwrap_or(u32::MAX))
         });
@@ -83,7 +83,7 @@ impl Subscription {
         })
     }
 
-    /// It was given back, and its turn has not come again.
+    /// The entry is in redelivery backoff or being dead-lettered.
     fn why_in_retry(&self, position: Position, view: &TopicView<'_>, now: Now) -> Option<Reason> {
         if self.is_being_dead_lettered(position) {
             let to = self.dead_letter_topic(view.topic);
@@ -130,7 +130,7 @@ impl Subscription {
         })
     }
 
-    /// Its time has come by the wall clock, and it is about to be noticed: clocks do not tick together.
+    /// The entry is due by the wall clock, but the monotonic timer has not fired yet.
     fn why_timer_pending(
         &self,
         position: Position,
@@ -145,7 +145,7 @@ impl Subscription {
         })
     }
 
-    /// It was read, and waits for somebody in particular.
+    /// The entry has been read and is waiting for a specific consumer.
     fn why_deferred(&self, position: Position, view: &TopicView<'_>, now: Now) -> Option<Reason> {
         if let Some(owner) = self.chunks.parked_owner(position) {
             let owner = self.consumers.get(self.index_of(owner)?)?;
@@ -180,7 +180,7 @@ impl Subscription {
             let entries = view.entry_ranges.count(first, position);
             return Some(Reason::Queued { first, entries });
         }
-        // It is next, and too large for what its connection may still be sent.
+        // The entry is next but exceeds the consumer's byte credit.
         let is_too_large = !consumer.has_capacity_for(bytes as usize);
         is_too_large.then(|| Reason::ConsumerUnavailable {
             basis,
@@ -218,7 +218,7 @@ impl Subscription {
         }
     }
 
-    /// It is next, or others are.
+    /// The entry is at the head of the queue or waiting for earlier entries.
     fn why_queued(&self, position: Position, view: &TopicView<'_>, now: Now) -> Option<Reason> {
         if !self.has_available_consumer() {
             return self.why_no_available_consumer(now);
@@ -270,7 +270,7 @@ impl Subscription {
         reads.then_some(Reason::Reading)
     }
 
-    /// The log is read in order, and others that nobody has acknowledged were not read yet.
+    /// The log is read in order, and earlier unacknowledged entries are still unread.
     fn why_others_first(&self, position: Position, view: &TopicView<'_>) -> Option<Reason> {
         let (first, _) = self.next_to_read(view)?;
         let entries = view.entry_ranges.count(first, position);
@@ -280,7 +280,7 @@ impl Subscription {
     fn why_reading_paused(&self, view: &TopicView<'_>) -> Option<Reason> {
         let settings = view.settings;
         let per_subscription = settings.unacked_per_subscription_max;
-        // It goes on below half of both, so the smaller one holds it.
+        // Dispatch resumes below half of both limits, so the smaller one is the cause.
         let broker_share = self
             .unacked_share
             .filter(|share| per_subscription == 0 || *share < per_subscription);
@@ -296,11 +296,11 @@ impl Subscription {
         }
         let (parked, retried) = (self.chunks.parked_count(), self.retried_entries());
         let (entries, what) = if self.has_too_many_deferred(settings) && parked > retried {
-            (parked, "for the consumer that has other chunks of theirs")
+            (parked, "for the consumer that has their other chunks")
         } else if self.has_too_many_deferred(settings) {
-            (retried, "after they were given back")
+            (retried, "for redelivery or dead-lettering")
         } else if self.delayed.is_full(settings) {
-            (settings.delayed_max, "for the time that they name")
+            (settings.delayed_max, "for their delivery time")
         } else if self.look_ahead_remaining(settings) == 0 {
             (self.replay_entries(), "for the consumers of their keys")
         } else {
@@ -311,7 +311,7 @@ impl Subscription {
 
     pub(super) fn why_no_available_consumer(&self, now: Now) -> Option<Reason> {
         if self.is_single_active() {
-            return self.why_unavailable(self.active_consumer()?, "it is the active one", now);
+            return self.why_unavailable(self.active_consumer()?, "it is the active consumer", now);
         }
         let all = self.consumers.iter();
         let all = all
@@ -334,7 +334,7 @@ impl Subscription {
         })
     }
 
-    /// A large entry waits until a connection has taken what is on its way.
+    /// A large entry waits until a connection has written its outstanding bytes.
     fn why_too_large(&self, bytes: usize) -> Option<Reason> {
         let candidates: Vec<&Consumer> = match self.kind {
             Some(SubscriptionType::Shared | SubscriptionType::KeyShared) => {
@@ -361,7 +361,7 @@ impl Subscription {
     }
 }
 
-/// Why a consumer gets nothing at all.
+/// Why a consumer cannot receive anything.
 pub(super) fn unavailability(consumer: &Consumer, now: Now) -> Option<Unavailability> {
     if consumer.is_available() {
         return None;

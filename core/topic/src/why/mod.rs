@@ -1,7 +1,7 @@
-//! Why: what keeps a message from being delivered, a subscription from going on, a producer from publishing.
+//! Diagnostics for `hulse why`: explains what blocks a message, a subscription or a producer.
 //!
-//! Nothing is noted for this while messages flow: the answer is worked out from the state that delivery itself works with,
-//! so it cannot be out of date. An answer `unknown` is a fault of ours, and tests that meet one fail.
+//! Nothing is recorded on the hot path. Explanations are derived from the live dispatch state, so
+//! they cannot be stale. The reason `unknown` indicates a bug, and tests fail on it.
 
 mod message;
 mod non_persistent;
@@ -16,11 +16,11 @@ use hulse_model::{Now, Position};
 use reason::Reason;
 use std::sync::Arc;
 
-/// Messages that are looked at for one that waits for something that the others do not.
+/// Maximum number of entries scanned for one whose reason is not specific to that entry.
 const SCAN_ENTRIES_MAX: usize = 1000;
 
 impl Topic {
-    /// For somebody who asks.
+    /// Handles the explain admin operation.
     pub(crate) fn explain(
         &self,
         caller: Caller,
@@ -54,7 +54,8 @@ impl Topic {
                 }
             }
         }
-        // Who asks about one subscription does not hear of producers, and this is why nothing new comes to it.
+        // A request for one subscription omits producers, but fencing explains why no new messages
+        // arrive.
         if let (Some(name), Some((reason, text))) = (subscription, self.why_fenced())
             && !explanations.is_empty()
         {
@@ -68,8 +69,9 @@ impl Topic {
         caller.respond(Ok(AdminResult::Explanations(explanations)), ctx);
     }
 
-    /// Why an entry is not delivered to a subscription now; without a position, of the first that it has not acknowledged:
-    /// that is also why its mark does not move. `None`: there is no such subscription.
+    /// Explains why an entry is not being delivered to a subscription. The default is the first
+    /// unacknowledged entry, which also holds back the mark-delete position. Returns `None` if the
+    /// subscription does not exist.
     #[must_use]
     pub fn why(
         &self,
@@ -101,7 +103,8 @@ impl Topic {
         })
     }
 
-    /// The same of one message of a batch, counted from 0: it may be done with while others of its entry are not.
+    /// Explains one message of a batch, by zero-based index. It may be acknowledged while others in
+    /// its entry are not.
     #[must_use]
     pub fn why_batch_index(
         &self,
@@ -122,7 +125,7 @@ impl Topic {
         let (reason, text) = match found.has_rejected_batch_index(position, index) {
             true => (Reason::Filtered, Reason::Filtered.to_string()),
             false if is_index_acked => {
-                let text = "it is acknowledged; others of its batch are not";
+                let text = "it is acknowledged; other messages in its batch are not";
                 (Reason::Acknowledged, text.to_owned())
             }
             false => (Reason::Acknowledged, Reason::Acknowledged.to_string()),
@@ -134,8 +137,8 @@ impl Topic {
         })
     }
 
-    /// Where the first unacknowledged entry has a reason of its own, as that somebody has it: why the first one that has none is
-    /// not delivered. `None`: there is no such entry, or the other reason says all.
+    /// If the first unacknowledged entry has an entry-specific reason, such as being delivered,
+    /// explains the first entry that has not. Returns `None` if there is no such later entry.
     #[must_use]
     pub fn why_next_undelivered(&self, subscription: &str, now: Now) -> Option<Explanation> {
         let found = self.subscriptions.get(subscription)?;
@@ -159,7 +162,7 @@ impl Topic {
         self.why(subscription, Some(next), now)
     }
 
-    /// The subscription has a policy for messages that are given back, and its consumers are of a type that has no use for it.
+    /// Reports a retry policy that has no effect for the subscription type.
     fn why_policy_inactive(&self, subscription: &str) -> Option<Explanation> {
         let text = self
             .subscriptions
@@ -173,7 +176,8 @@ impl Topic {
         })
     }
 
-    /// Every entry that no reason is known for. To be asked when nothing is under way; then it must find nothing.
+    /// Finds an unacknowledged entry with no known reason. Must return `None` for a quiescent
+    /// topic.
     #[must_use]
     pub fn find_unexplained(&self, now: Now) -> Option<(Arc<str>, Position)> {
         let view = self.view();

@@ -1,4 +1,4 @@
-//! Non-persistent topics: what becomes of a message that is published now.
+//! Explains what would happen to a message published now on a non-persistent topic.
 
 use super::message::unavailability;
 use super::reason::Reason;
@@ -7,11 +7,12 @@ use crate::subscription::Subscription;
 use hulse_events::Explanation;
 use hulse_model::{Now, Position};
 
-/// The last of the slots that keys are shared out by. The first is 1: no key has slot 0.
+/// The highest sticky key hash. The lowest is 1.
 const HASH_MAX: i32 = 65_535;
 
 impl Topic {
-    /// Whether a subscription would get a message that is published now. Of earlier ones nothing can be said.
+    /// Explains whether a subscription would receive a message published now. Nothing is known
+    /// about earlier messages.
     pub(super) fn why_non_persistent(
         &self,
         subscription: &str,
@@ -25,7 +26,7 @@ impl Topic {
         };
         let (reason, text) = match (position, drops) {
             (Some(_), _) => {
-                let text = "a non-persistent topic keeps nothing: its messages are delivered at once, or dropped";
+                let text = "a non-persistent topic stores nothing: messages are delivered immediately or dropped";
                 ("not-kept", text.to_owned())
             }
             (None, Some(reason)) => {
@@ -37,7 +38,8 @@ impl Topic {
             (None, None) => {
                 let dropped = found.map_or(0, |found| found.totals.messages_dropped);
                 let text = format!(
-                    "a message published now is delivered; {dropped} were dropped so far because nobody could take them"
+                    "a message published now is delivered; {dropped} were dropped so far because \
+                     no consumer was available"
                 );
                 ("caught-up", text)
             }
@@ -62,7 +64,7 @@ impl Subscription {
                 .then(|| self.why_no_available_consumer(now))
                 .flatten();
         };
-        // Each gets the messages of its keys, whatever the others could take.
+        // Each consumer gets the messages of its keys, regardless of the others' capacity.
         let mut all = self.consumers.iter();
         let unavailable = all.find_map(|consumer| {
             Some(Reason::ConsumerUnavailable {
@@ -71,7 +73,7 @@ impl Subscription {
                 unavailability: unavailability(consumer, now)?,
             })
         });
-        // Those who name their slots may leave some out.
+        // Sticky consumers may leave hashes unassigned.
         let widths = keys
             .owners()
             .map(|(first, last, _)| last.min(HASH_MAX) - first.max(1) + 1);

@@ -1,4 +1,4 @@
-//! Why a topic is not open. Whoever asks about it, or about a subscription of it, does not have to wait until it is.
+//! Explains why a topic is not open, so that `why` requests do not have to wait until it is.
 
 use super::reason::HumanDuration;
 use crate::Topic;
@@ -8,14 +8,15 @@ use hulse_events::{AdminResult, BrokerError, ErrorCode, Explanation, SessionEven
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// Mostly a topic opens within milliseconds, and then there is more to say. So long that is waited for.
+/// How long to wait for the topic to open. It usually takes milliseconds and allows a fuller
+/// explanation.
 const OPEN_WAIT: Duration = Duration::from_secs(1);
 
 impl Topic {
-    /// When somebody is to be answered who asked why.
+    /// When the first queued `why` request must get a response.
     pub(crate) fn explain_deadline(&self) -> Option<Instant> {
         if self.phase == Phase::Ready {
-            // Whoever waits now waits for something else, and there may be many.
+            // Queued requests are now waiting for something else, and there may be many to scan.
             return None;
         }
         let callers = self
@@ -25,7 +26,7 @@ impl Topic {
         callers.map(|(since, _)| since.after(OPEN_WAIT)).min()
     }
 
-    /// Answers those who have asked why and would wait too long for the topic to open.
+    /// Responds to `why` requests that have waited too long for the topic to open.
     pub(crate) fn explain_if_still_not_open(&mut self, ctx: &mut Context<'_>) {
         let now = ctx.now;
         if self.explain_deadline().is_none_or(|at| at > now.instant) {
@@ -54,12 +55,12 @@ impl Topic {
         let Phase::Opening { since, .. } = self.phase else {
             let waits = match ctx.shared.dead_letter_deadline(now) {
                 Some(_) => format!(
-                    "{} of its messages are on their way to a dead-letter topic",
+                    "{} of its messages are in flight to a dead-letter topic",
                     ctx.shared.dead_letters.len()
                 ),
-                None => "storage has not answered yet".to_owned(),
+                None => "storage has not responded yet".to_owned(),
             };
-            let text = format!("it is being closed, and opened again after that; {waits}");
+            let text = format!("it is being closed and will then be reopened; {waits}");
             return topic_explanation("closing", text);
         };
         let elapsed = HumanDuration(now.since(since));
@@ -67,14 +68,14 @@ impl Topic {
             Some(_) => "its namespace and its partitions",
             None => "its ledgers and cursors",
         };
-        let text =
-            format!("it is being opened; storage has not answered for {elapsed}, asked for {what}");
+        let text = format!(
+            "it is being opened; storage has not responded for {elapsed} to the request for {what}"
+        );
         topic_explanation("opening", text)
     }
 }
 
-/// To somebody who asked why, when the topic did not open: that is the reason. Only of a topic that does not exist nothing
-/// can be said.
+/// Turns a failure to open into the explanation. Only a missing topic remains an error.
 pub(crate) fn explain_open_error(error: BrokerError) -> Result<AdminResult, BrokerError> {
     match error.code {
         ErrorCode::TopicNotFound => Err(error),

@@ -1,4 +1,4 @@
-//! Why producers wait: to be let in, or for their receipts.
+//! Explains why producers are waiting for admission or for receipts.
 
 use super::reason::HumanDuration;
 use crate::Topic;
@@ -7,11 +7,11 @@ use crate::backlog_quota::QuotaStatus;
 use hulse_events::Explanation;
 use hulse_model::Now;
 
-/// For programs, and for people.
+/// A machine-readable code and a human-readable text.
 type CodeAndText = (&'static str, String);
 
 impl Topic {
-    /// Each producer that waits to be let in, then what holds up all of them.
+    /// Explains each producer waiting for admission, then the conditions that affect all producers.
     pub(crate) fn why_producers_wait(&self, now: Now) -> Vec<Explanation> {
         let explain = |name: &str, (reason, text): CodeAndText| Explanation {
             about: format!("producer '{name}'"),
@@ -40,7 +40,7 @@ impl Topic {
         queued.chain(topic_wide).collect()
     }
 
-    /// Whether somebody waits who wants to publish.
+    /// Whether any producer is waiting for admission.
     pub(crate) fn has_waiting_producers(&self) -> bool {
         let mut requests = self.admission_queue.iter().map(|pending| &pending.request);
         requests.any(|request| matches!(request, AdmissionRequest::Producer(_)))
@@ -52,17 +52,17 @@ impl Topic {
         let left = HumanDuration(until.since(now.instant));
         (throttled > 0).then(|| {
             let text = format!(
-                "{throttled} publishes wait: the publish rate is used up; it goes on in {left}"
+                "{throttled} publishes wait for the publish rate limit; publishing resumes in {left}"
             );
             ("rate-limited", text)
         })
     }
 
-    /// Storage has not answered. Most of the time that is a matter of milliseconds.
+    /// Appends are in flight, which usually lasts milliseconds.
     fn why_no_receipts(&self, now: Now) -> Option<CodeAndText> {
         let first = self.producers.pending_appends.front()?;
         let text = format!(
-            "{} publishes are on their way to the disk, the first one for {}",
+            "{} publishes are being written to disk, the oldest for {}",
             self.producers.pending_appends.len(),
             HumanDuration(now.instant.since(first.since))
         );
@@ -71,12 +71,12 @@ impl Topic {
 
     pub(super) fn why_fenced(&self) -> Option<CodeAndText> {
         let text =
-            "an entry could not be stored; nobody publishes until storage has answered the others";
+            "an entry could not be stored; publishing is blocked until the pending writes complete";
         let is_fenced = self.producers.fenced;
         is_fenced.then(|| ("fenced", text.to_owned()))
     }
 
-    /// Whoever wants to publish is refused, and clients come again and again.
+    /// The backlog quota rejects producers, and clients keep retrying.
     fn why_quota_exceeded(&self, now: Now) -> Option<CodeAndText> {
         let QuotaStatus::Exceeded(_) = self.quota_status(now.wall) else {
             return None;
@@ -93,18 +93,20 @@ impl Topic {
         };
         let text = match self.slowest_subscription() {
             Some((subscription, _)) => format!(
-                "nobody comes to publish until subscription '{subscription}' has acknowledged more: it has {detail}"
+                "producers are rejected until subscription '{subscription}' has acknowledged \
+                 more: it has {detail}"
             ),
             None => format!(
-                "nobody comes to publish until somebody has subscribed and acknowledged some: these dead letters are \
-                 kept for the first subscription, and there are {detail}"
+                "producers are rejected until a subscription is created and acknowledges \
+                 messages: dead letters are retained for the first subscription, and there are \
+                 {detail}"
             ),
         };
         Some(("backlog-quota", text))
     }
 
     fn why_disk_full(&self) -> Option<CodeAndText> {
-        let text = "the disk is nearly full: nobody comes to publish until there is room";
+        let text = "the disk is nearly full: producers are rejected until space is available";
         let is_full = self.producers.disk_is_full;
         is_full.then(|| ("disk-full", text.to_owned()))
     }
@@ -116,12 +118,12 @@ fn waits_for(waits_for: &WaitsFor) -> (&'static str, String) {
         WaitsFor::Log => ("opening", "the topic is being opened"),
         WaitsFor::Unfencing => ("fenced", "an entry could not be stored"),
         WaitsFor::Subscription(name) => {
-            let text = format!("its initial subscription '{name}' is being made");
+            let text = format!("its initial subscription '{name}' is being created");
             return ("subscription-busy", text);
         }
         WaitsFor::Probe(session) => {
             let text = format!(
-                "another has its name; connection {} is asked whether it is alive",
+                "another producer has the same name; connection {} is being checked for liveness",
                 session.0
             );
             return ("name-taken", text);
@@ -129,11 +131,11 @@ fn waits_for(waits_for: &WaitsFor) -> (&'static str, String) {
         WaitsFor::Deduplication => ("deduplication", "sequence ids are being read"),
         WaitsFor::PreviousProducer => (
             "deduplication",
-            "what the last producer of its name has sent is being stored",
+            "messages from the previous producer with this name are still being stored",
         ),
         WaitsFor::Exclusive => (
             "exclusive",
-            "it wants the topic for itself, and others publish",
+            "it is waiting for exclusive access while others publish",
         ),
     };
     (reason, text.to_owned())

@@ -1,92 +1,136 @@
-//! The reasons, and the sentence for each.
+//! The reasons for non-delivery, with their codes and texts.
 
 use hulse_model::Position;
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-/// Why a message is not delivered now, or need not be. Names are those of consumers.
+/// Why a message is not being delivered, or does not need to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// It is not there.
-    NotStored { last: Option<Position> },
-    /// Its ledger is gone.
-    Trimmed { first: Position },
-    /// Nobody wants it any more.
+    /// The entry does not exist.
+    NotStored {
+        last: Option<Position>,
+    },
+    /// Its ledger was deleted.
+    Trimmed {
+        first: Position,
+    },
     Acknowledged,
-    /// An entry filter did not choose it.
+    /// An entry filter rejected it.
     Filtered,
-    /// Others were let go first.
+    /// Filtering has yielded to other work.
     FilterPending,
-    /// Somebody has it.
-    Delivered { to: String, left: u32 },
-    /// What storage gave was damaged.
+    /// A consumer has received it but not acknowledged it.
+    Delivered {
+        to: String,
+        left: u32,
+    },
+    /// The stored entry is damaged.
     Damaged,
-    /// The subscription is being made, moved or deleted.
-    Busy { operation: &'static str },
-    /// Nobody is connected.
+    /// The subscription is being created, reset or deleted.
+    Busy {
+        operation: &'static str,
+    },
     NoConsumer,
     /// An open transaction is before it.
-    Transaction { after: Position },
-    /// It names a later time; where not `is_exact`, an even later one.
-    Delayed { by: Duration, is_exact: bool },
-    /// It was given back, and its subscription lets such messages rest.
-    Backoff { left: Duration },
-    /// It was delivered often enough and is on its way to the dead-letter topic.
-    DeadLettering { to: String },
-    /// It should be there, and cannot be brought there.
-    DeadLetterFailed { cause: String, left: Duration },
-    /// The new active consumer waits for acknowledgements of the one before.
-    FailoverDelay { to: String, left: Duration },
-    /// The only one who may get it cannot take it.
+    Transaction {
+        after: Position,
+    },
+    /// Its delivery time is in the future. Unless `is_exact`, `by` is a lower bound.
+    Delayed {
+        by: Duration,
+        is_exact: bool,
+    },
+    /// It is in redelivery backoff.
+    Backoff {
+        left: Duration,
+    },
+    /// It reached the delivery limit and is being sent to the dead-letter topic.
+    DeadLettering {
+        to: String,
+    },
+    /// Sending it to the dead-letter topic failed.
+    DeadLetterFailed {
+        cause: String,
+        left: Duration,
+    },
+    /// The new active consumer is waiting for acks from the previous one.
+    FailoverDelay {
+        to: String,
+        left: Duration,
+    },
+    /// The only eligible consumer is unavailable.
     ConsumerUnavailable {
         basis: &'static str,
         name: String,
         unavailability: Unavailability,
     },
-    /// None of all those who may get it can take it.
-    AllConsumersUnavailable { all: Vec<(String, Unavailability)> },
-    /// Its key was given to another consumer, who waits for these acknowledgements.
-    Draining { owner: String, messages: u64 },
-    /// Nobody has its key: sticky consumers left a gap.
+    /// All eligible consumers are unavailable.
+    AllConsumersUnavailable {
+        all: Vec<(String, Unavailability)>,
+    },
+    /// Its hash was reassigned and is draining from the previous consumer.
+    Draining {
+        owner: String,
+        messages: u64,
+    },
+    /// No sticky consumer's ranges cover its hash.
     UnassignedKey,
-    /// The only consumer gets some keys only. Nobody remembers which messages were passed over for that.
-    DeliveredOrSkipped { name: String },
-    /// A rate has to be kept to.
-    RateLimited { left: Duration },
+    /// The only consumer filters by hash range, and skipped entries are not tracked.
+    DeliveredOrSkipped {
+        name: String,
+    },
+    /// A dispatch rate limit is reached.
+    RateLimited {
+        left: Duration,
+    },
     /// Too many messages of the subscription are unacknowledged.
-    SubscriptionUnackedLimit { messages: u64, limit: u64 },
-    /// Too many messages of the broker are unacknowledged, and this subscription has a good part of them.
-    BrokerUnackedLimit { messages: u64, share: u64 },
-    /// Too many entries wait for something else to read more.
-    TooManyWaiting { entries: usize, what: &'static str },
-    /// It is on its way from the disk.
+    SubscriptionUnackedLimit {
+        messages: u64,
+        limit: u64,
+    },
+    /// The broker-wide unacked limit is reached, and this subscription exceeds its share.
+    BrokerUnackedLimit {
+        messages: u64,
+        share: u64,
+    },
+    /// Reading is paused because too many entries are deferred.
+    TooManyWaiting {
+        entries: usize,
+        what: &'static str,
+    },
+    /// It is being read from storage.
     Reading,
-    /// Reading fails, and is tried again.
-    Unreadable { left: Duration },
-    /// Others come first.
-    Queued { first: Position, entries: u64 },
-    /// None that we know: a fault of ours.
+    /// A read failed and will be retried.
+    Unreadable {
+        left: Duration,
+    },
+    /// Earlier entries go first.
+    Queued {
+        first: Position,
+        entries: u64,
+    },
+    /// No known reason, which indicates a bug.
     Unknown,
 }
 
-/// Why somebody takes nothing.
+/// Why a consumer cannot receive messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unavailability {
-    /// It did not ask for more.
     NoPermits {
         permits: i64,
         received: u64,
-        /// For how long it has none.
+        /// How long it has had no permits.
         since: Duration,
     },
     /// It holds too many unacknowledged messages.
     Blocked { unacked: u64 },
-    /// Its connection does not take what was sent.
+    /// Its connection has too many unwritten bytes.
     SlowConnection { bytes: u64 },
 }
 
 impl Reason {
-    /// Whether it says nothing about the messages behind this one.
+    /// Whether the reason implies nothing about later entries.
     pub fn is_entry_specific(&self) -> bool {
         matches!(
             self,
@@ -101,7 +145,7 @@ impl Reason {
         )
     }
 
-    /// For programs.
+    /// The machine-readable code.
     pub fn code(&self) -> &'static str {
         match self {
             Reason::NotStored { .. } => "not-stored",
@@ -164,7 +208,7 @@ impl Display for Unavailability {
                 "has not acknowledged {unacked} messages (maxUnackedMessagesPerConsumer)"
             ),
             Unavailability::SlowConnection { bytes } => {
-                write!(out, "has {bytes} bytes on its way that it does not read")
+                write!(out, "is not reading its connection ({bytes} bytes pending)")
             }
         }
     }
@@ -179,14 +223,17 @@ impl Display for Reason {
             }
             Reason::Trimmed { first } => write!(
                 out,
-                "it is gone: every subscription had acknowledged it, or retention was over; the first one is {first}"
+                "it was deleted: every subscription had acknowledged it, or retention expired; \
+                 the first one is {first}"
             ),
             Reason::Acknowledged => write!(out, "it is acknowledged"),
             Reason::Filtered => write!(
                 out,
-                "an entry filter did not choose it, so it counts as acknowledged"
+                "an entry filter rejected it, so it counts as acknowledged"
             ),
-            Reason::FilterPending => write!(out, "it is about to be held against the entry filter"),
+            Reason::FilterPending => {
+                write!(out, "it is waiting to be evaluated by the entry filter")
+            }
             Reason::Delivered { to, left: 1 } => {
                 write!(out, "consumer '{to}' has it and has not acknowledged it")
             }
@@ -213,23 +260,23 @@ impl Display for Reason {
             }
             Reason::Backoff { left } => write!(
                 out,
-                "it was given back, or one of its key before it, and is delivered again in {} \
-                 (hulse.redelivery.backoff-ms)",
+                "it, or an earlier message with its key, is in redelivery backoff; it is \
+                 redelivered in {} (hulse.redelivery.backoff-ms)",
                 HumanDuration(*left)
             ),
             Reason::DeadLettering { to } => write!(
                 out,
-                "it was delivered as often as its subscription allows and is being moved to {to}"
+                "it reached the subscription's delivery limit and is being moved to {to}"
             ),
             Reason::DeadLetterFailed { cause, left } => write!(
                 out,
-                "it was delivered as often as its subscription allows and cannot be moved to the dead-letter topic: \
-                 {cause}; it is tried again in {}",
+                "it reached the subscription's delivery limit but cannot be moved to the \
+                 dead-letter topic: {cause}; retrying in {}",
                 HumanDuration(*left)
             ),
             Reason::FailoverDelay { to, left } => write!(
                 out,
-                "consumer '{to}' became the active one and waits {} for acknowledgements of the one before",
+                "consumer '{to}' became active and waits {} for acknowledgements from the previous consumer",
                 HumanDuration(*left)
             ),
             Reason::ConsumerUnavailable {
@@ -258,16 +305,17 @@ impl Display for Reason {
             }
             Reason::Draining { owner, messages } => write!(
                 out,
-                "its key moved to another consumer; '{owner}' has not acknowledged {messages} messages of keys like it"
+                "its key moved to another consumer; '{owner}' has not acknowledged {messages} \
+                 messages with the same key hash"
             ),
-            Reason::UnassignedKey => write!(out, "no consumer wants its key"),
+            Reason::UnassignedKey => write!(out, "no consumer's hash ranges cover its key"),
             Reason::DeliveredOrSkipped { name } => write!(
                 out,
-                "consumer '{name}' has it, or did not ask for its key and no consumer wants it"
+                "consumer '{name}' has it, or its key is outside that consumer's hash ranges"
             ),
             Reason::RateLimited { left } => write!(
                 out,
-                "the dispatch rate is used up; it goes on in {}",
+                "the dispatch rate limit is reached; delivery resumes in {}",
                 HumanDuration(*left)
             ),
             Reason::SubscriptionUnackedLimit { messages, limit } => write!(
@@ -277,9 +325,9 @@ impl Display for Reason {
             ),
             Reason::BrokerUnackedLimit { messages, share } => write!(
                 out,
-                "all consumers of the broker together have too many messages that are not acknowledged \
-                 (maxUnackedMessagesPerBroker), and {messages} of them are of this subscription: it gets more when it \
-                 has less than half of {share}, or they have less than half"
+                "the broker has too many unacknowledged messages (maxUnackedMessagesPerBroker), \
+                 {messages} of them on this subscription; delivery resumes when it has less than \
+                 half of {share}, or the broker is below half of its limit"
             ),
             Reason::TooManyWaiting { entries, what } => {
                 write!(
@@ -304,10 +352,10 @@ impl Display for Reason {
     }
 }
 
-/// So many consumers are named in a sentence.
+/// Maximum number of consumers named in one explanation.
 const LISTED_CONSUMERS_MAX: usize = 5;
 
-/// For people.
+/// Formats a duration in a single readable unit.
 pub(super) struct HumanDuration(pub Duration);
 
 impl Display for HumanDuration {

@@ -1,4 +1,4 @@
-//! The end of a connection: what is still said, and who still has to hear of it.
+//! Graceful close: flushes remaining frames to the peer and remaining commands to the topics.
 
 use super::{Connection, ExitReason};
 use hulse_session::{CloseReason, WrittenFrames};
@@ -7,18 +7,18 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a peer may take to read our last words.
+/// How long the peer may take to read the final frames.
 const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long we wait for the peer to close its side after we closed ours.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Connection {
-    /// Writes what was said before the close, if the peer takes it in time.
+    /// Writes the frames queued before the close, with a timeout.
     pub(super) async fn final_flush(&mut self, reason: CloseReason) -> ExitReason {
         let writing = async {
             let mut written = WrittenFrames::new();
-            // Behind an entry that was put away nothing can be said any more.
+            // Frames queued after an evicted entry can no longer be sent.
             while !self.outbox.is_empty() && self.outbox.next_to_reload().is_none() {
                 self.outbox.write(&self.socket, &mut written)?;
                 if !self.outbox.is_empty() {
@@ -29,13 +29,14 @@ impl Connection {
         };
         match timeout(FINAL_FLUSH_TIMEOUT, writing).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!("the last words to {} were lost: {error}", self.peer),
-            Err(_) => tracing::debug!("{} did not take our last words in time", self.peer),
+            Ok(Err(error)) => tracing::debug!("final flush to {} failed: {error}", self.peer),
+            Err(_) => tracing::debug!("final flush to {} timed out", self.peer),
         }
         ExitReason::Closed(reason)
     }
 
-    /// Topics must hear the last letters of a session (that it is gone), however long a desk takes.
+    /// Submits the remaining commands. There is no timeout because topics must learn that the
+    /// session has closed.
     pub(super) async fn submit_remaining(&mut self) {
         while self.commands.submit_ready(&self.broker).is_ok() && !self.commands.is_empty() {
             if self.commands.submit_next(&self.broker).await.is_err() {
@@ -45,8 +46,8 @@ impl Connection {
     }
 }
 
-/// Closes our side and waits a little for the peer to close its own: a socket that is closed while something unread
-/// lies in it resets the connection, and the peer may lose our last words.
+/// Shuts down the write side and briefly waits for the peer to close. Closing a socket with unread
+/// data resets the connection, which can make the peer lose the final frames.
 pub async fn linger(mut socket: TcpStream) {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let draining = async {
@@ -55,6 +56,6 @@ pub async fn linger(mut socket: TcpStream) {
         while socket.read(&mut discard).await? > 0 {}
         io::Result::Ok(())
     };
-    // Whether the peer was polite changes nothing.
+    // The socket is closed regardless of the outcome.
     let _ = timeout(LINGER_TIMEOUT, draining).await;
 }

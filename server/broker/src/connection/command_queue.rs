@@ -1,4 +1,4 @@
-//! Letters of one session on their way to desks: a batch for each, handed in when there is credit.
+//! Batches a session's topic commands per shard and submits them when the shard has credit.
 
 use crate::context::BrokerContext;
 use crate::threads::shard_inbox::{Credit, ShardClosed, ShardInbox};
@@ -9,10 +9,10 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// A place in the line for credit.
+/// A queued request for credit.
 type CreditFuture = Pin<Box<dyn Future<Output = Result<Credit, ShardClosed>> + Send>>;
 
-/// Letters in the order in which they were written, cut into batches by desk.
+/// Outgoing commands in order, batched by shard.
 #[derive(Default)]
 pub struct CommandQueue {
     open: Vec<CommandBatch>,
@@ -20,7 +20,7 @@ pub struct CommandQueue {
     credit: Option<CreditFuture>,
 }
 
-/// A batch for one desk.
+/// Commands for one shard.
 struct CommandBatch {
     shard: usize,
     commands: Vec<ShardInput>,
@@ -28,7 +28,8 @@ struct CommandBatch {
     bytes: usize,
 }
 
-/// What a letter holds beside itself, bytes: an entry, or a list, which a peer may make as long as a command.
+/// Heap memory held by a command: an entry, or a list that a peer can grow up to the command size
+/// limit.
 pub fn heap_bytes(command: &TopicCommand) -> usize {
     let id_bytes = |id: &AckId| {
         let words = id
@@ -59,7 +60,7 @@ fn bytes_of_pairs(pairs: &[(String, String)]) -> usize {
 }
 
 impl CommandQueue {
-    /// Adds a letter. Those for one desk keep their order, which is all that anybody relies on.
+    /// Adds a command. Order is preserved only per shard, which is all that callers rely on.
     pub fn add(&mut self, broker: &BrokerContext, command: ToTopic) {
         let shard = broker.shard_of(&command.topic);
         let bytes = heap_bytes(&command.command);
@@ -81,17 +82,17 @@ impl CommandQueue {
         batch.commands.push(ShardInput::Command(command));
     }
 
-    /// True if all letters are handed in.
+    /// Whether all commands have been submitted.
     pub fn is_empty(&self) -> bool {
         self.open.is_empty() && self.waiting.is_empty()
     }
 
-    /// True if letters wait for credit.
+    /// Whether a batch is waiting for credit.
     pub fn is_waiting(&self) -> bool {
         self.credit.is_some()
     }
 
-    /// Hands in all that there is credit for right now.
+    /// Submits batches for as long as credit is immediately available.
     pub fn submit_ready(&mut self, broker: &BrokerContext) -> Result<(), ShardClosed> {
         self.waiting.extend(self.open.drain(..));
         while self.credit.is_none() {
@@ -110,8 +111,8 @@ impl CommandQueue {
         Ok(())
     }
 
-    /// Waits for credit for the first batch and hands it in; waits for good if nothing waits. May be dropped and called
-    /// again without losing its place.
+    /// Waits for credit and submits the first batch. Never completes if no batch is waiting. Cancel
+    /// safe: the position in the credit queue is kept.
     pub async fn submit_next(&mut self, broker: &BrokerContext) -> Result<(), ShardClosed> {
         let Some(waiting) = self.credit.as_mut() else {
             return std::future::pending().await;

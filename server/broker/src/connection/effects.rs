@@ -1,4 +1,4 @@
-//! What a session wants done.
+//! Execution of session effects.
 
 use super::Connection;
 use hulse_events::{SessionEvent, ToSession};
@@ -6,14 +6,14 @@ use hulse_session::SessionEffect;
 use std::sync::Arc;
 
 impl Connection {
-    /// Does what the session said.
+    /// Applies and clears the session's pending effects.
     pub(super) fn apply_effects(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
                 SessionEffect::SendFrame(frame) => self.outbox.push(frame),
                 SessionEffect::Command(message) => self.commands.add(&self.broker, message),
                 SessionEffect::ListTopics(list_request) => {
-                    // Its answer comes as a letter, like all others.
+                    // The response arrives through the mailbox.
                     let (broker, id) = (Arc::clone(&self.broker), self.id);
                     let request = broker.resources.prepare_topic_list(id, list_request);
                     tokio::spawn(async move {

@@ -1,4 +1,4 @@
-//! Bytes from a socket, and the frames in them.
+//! Read buffering and frame decoding.
 
 use bytes::BytesMut;
 use hulse_pulsar_wire::frame::{
@@ -7,31 +7,33 @@ use hulse_pulsar_wire::frame::{
 use std::io;
 use tokio::net::TcpStream;
 
-/// Room for one read of a quiet connection, bytes.
+/// Read size for a quiet connection.
 const READ_BYTES_MIN: usize = 4 * 1024;
 
-/// Room for one read of a busy connection, bytes: a batch of 128 KiB, as clients fill them, and what stands before it.
+/// Read size for a busy connection: a full 128 KiB client batch plus headers.
 pub const READ_BYTES_MAX: usize = 136 * 1024;
 
-/// A frame from this size on gets a buffer that ends with it. Its entry is kept for those who read along, and would keep
-/// the rest of a larger buffer too.
+/// Frames of at least this size get a buffer that ends with the frame. The entry stays in the tail
+/// cache and would otherwise pin the rest of a larger buffer.
 const LARGE_FRAME_BYTES: usize = 64 * 1024;
 
-/// The largest frame of a client that has not been let in yet, bytes: CONNECT with credentials of some length. A
-/// command can take 45 times its size in memory once decoded; nobody gets that much who has not introduced himself.
+/// Frame size limit before the handshake, enough for CONNECT with long credentials. A decoded
+/// command can take 45 times its wire size, so unauthenticated peers get a low limit.
 const HANDSHAKE_FRAME_BYTES_MAX: u32 = 64 * 1024;
 
-/// The largest command of a client, bytes; entries do not count. Clients send acks in lists of a thousand, of at most
-/// 200 bytes each; the largest commands are schemas. Once decoded, a hostile command is 45 times as large.
+/// Command size limit, excluding the payload. Clients send up to a thousand acks of at most 200
+/// bytes each, and the largest commands carry schemas. A hostile command can grow 45-fold when
+/// decoded.
 const COMMAND_BYTES_MAX: u32 = 1024 * 1024;
 
-/// A message larger than this needs a share of the memory that all connections have for such ...
+/// Larger messages need a permit from the broker-wide inbound memory limit.
 const LARGE_MESSAGE_BYTES: usize = 256 * 1024;
 
-/// ... before more than so much of it is read.
+/// How much of a large message may be read without a permit.
 const PREFIX_BYTES: usize = 16 * 1024;
 
-/// The same where memory for messages is scarce: thousands of clients may come back at once, each with a full batch.
+/// The large-message threshold while the publish buffer is full. Thousands of clients may reconnect
+/// at once, each with a full batch.
 const LARGE_MESSAGE_BYTES_LOW_MEMORY: usize = 32 * 1024;
 
 /// The read side of a connection. Frames are slices of its buffer.
@@ -44,19 +46,20 @@ pub struct Inbound {
     made_progress: bool,
 }
 
-/// What a read found.
+/// The result of one socket read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
-    /// So many bytes.
+    /// This many bytes were read.
     Bytes(usize),
-    /// Nothing at the moment.
+    /// No data is available yet.
     WouldBlock,
     /// The peer has closed its side.
     Eof,
 }
 
 impl Inbound {
-    /// An empty one that refuses frames beyond that size, and before the client was let in, beyond a small one.
+    /// Creates an empty buffer with the given frame size limit. A lower limit applies until the
+    /// handshake completes.
     pub fn new(connected_frame_bytes_max: u32) -> Inbound {
         Inbound {
             buffer: BytesMut::new(),
@@ -67,7 +70,7 @@ impl Inbound {
         }
     }
 
-    /// Bytes of the message under way, if it is a large one of which a good part has come.
+    /// The total size of the incomplete message, if it is large and its prefix has arrived.
     pub fn large_message(&self, is_memory_low: bool) -> Option<u32> {
         let large_bytes = match is_memory_low {
             true => LARGE_MESSAGE_BYTES_LOW_MEMORY,
@@ -79,12 +82,14 @@ impl Inbound {
         is_large.then(|| u32::try_from(total).unwrap_or(u32::MAX))
     }
 
-    /// Whether some of a frame has come since this was last asked, and the rest has not. A large one may take minutes on a slow line.
+    /// Whether part of a still incomplete frame has arrived since the last call. A large frame can
+    /// take minutes on a slow link.
     pub fn take_partial_progress(&mut self) -> bool {
         std::mem::take(&mut self.made_progress) && !self.buffer.is_empty()
     }
 
-    /// Reads once. `has_share`: there is memory for the whole message. `is_scarce`: without one only a little is read.
+    /// Reads once. With `has_permit`, memory for the whole message is allocated. Without it,
+    /// `is_memory_low` reduces the read size.
     pub fn read(
         &mut self,
         socket: &TcpStream,
@@ -110,7 +115,7 @@ impl Inbound {
         }
     }
 
-    /// The next frame that is there as a whole.
+    /// Decodes the next complete frame.
     pub fn next_frame(&mut self, connected: bool) -> Result<Option<Frame>, FrameError> {
         if connected {
             self.frame_bytes_max = self.connected_frame_bytes_max;
@@ -120,20 +125,22 @@ impl Inbound {
         let frame = decode_frame(&mut self.buffer, self.frame_bytes_max)?;
         if before - self.buffer.len() > LARGE_MESSAGE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
-            // The next is as large, perhaps, and while it waits for its share it shall cost little.
+            // The next message may be large too, and should use little memory while it waits for a
+            // permit.
             self.read_bytes = READ_BYTES_MIN;
         }
         Ok(frame)
     }
 
-    /// Room for the next read. `BytesMut` would double a buffer that is too small.
+    /// Reserves capacity for the next read, avoiding the doubling that `BytesMut` would do.
     fn reserve(&mut self, has_permit: bool) {
-        // A large message gets a buffer of its own size: the next one must not begin in it, or each would keep the other.
+        // A large message gets an exactly sized buffer. If the next one started in it, each would
+        // pin the other.
         let missing = missing_bytes(&self.buffer, self.frame_bytes_max);
         let additional = missing.filter(|missing| has_permit && *missing > 0);
         let additional = additional.unwrap_or_else(|| self.next_read_size());
         let buffered = self.buffer.len();
-        // Nobody may hold anything of the buffer any more: then it is used again.
+        // Reuse the allocation if no slice refers to it.
         if !self.buffer.try_reclaim(additional) {
             let mut larger = BytesMut::with_capacity(buffered + additional);
             larger.extend_from_slice(&self.buffer);
@@ -141,8 +148,8 @@ impl Inbound {
         }
     }
 
-    /// What the frame under way still needs, but no more than twice what has come of it: who claims a large frame must
-    /// send it before it costs memory.
+    /// For a large frame, the missing bytes capped at twice the bytes received, so that declaring a
+    /// large frame does not by itself cost memory.
     fn next_read_size(&self) -> usize {
         let buffered = self.buffer.len();
         let missing = missing_bytes(&self.buffer, self.frame_bytes_max).unwrap_or(0);
@@ -153,7 +160,7 @@ impl Inbound {
         self.read_bytes
     }
 
-    /// A connection that fills its buffer gets a larger one.
+    /// Grows the read size after a full read and shrinks it after a small one.
     fn adapt_read_size(&mut self, count: usize) {
         if count >= self.read_bytes {
             self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
@@ -162,7 +169,7 @@ impl Inbound {
         }
     }
 
-    /// A connection on which nothing comes keeps no buffer.
+    /// Idle connections hold no buffer.
     fn release_empty_buffer(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
@@ -174,7 +181,7 @@ impl Inbound {
 mod tests {
     use super::{Inbound, READ_BYTES_MAX};
 
-    /// A reader in the middle of a frame of so many bytes, of which so many are here.
+    /// A reader that has received `buffered` bytes of a frame of size `frame`.
     fn reader(frame: u32, buffered: usize) -> Inbound {
         let mut inbound = Inbound::new(5 * 1024 * 1024);
         inbound.frame_bytes_max = inbound.connected_frame_bytes_max;

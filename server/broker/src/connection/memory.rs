@@ -1,5 +1,5 @@
-//! What a connection does with the memory that all share: large messages on their way in wait for a share, entries that nobody
-//! reads are put away and brought back from the log.
+//! Applies the broker-wide memory limits to a connection. Large inbound messages wait for a permit.
+//! Outbound entries that the client is not reading are evicted and later reloaded from the log.
 
 use super::Connection;
 use crate::memory_manager::{MemoryManager, WRITE_STALL_MAX};
@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 impl Connection {
-    /// Others are told what has no receipt yet. A large message needs a share before it is read, and no more when it was handed to
-    /// its topic.
+    /// Reports pending publish bytes and updates the inbound permit, which a large message holds
+    /// from before it is read until it is submitted to its topic.
     pub(super) fn update_reservation(&mut self) {
         if self.frame_received && !self.commands.is_waiting() {
             self.frame_received = false;
@@ -19,7 +19,7 @@ impl Connection {
         }
         self.reservation
             .set_pending_publishes(self.session.pending_publish_bytes());
-        // One that may not read now would only keep it from others.
+        // A connection that cannot read now would only withhold the permit from others.
         let may_read = !self.reading_paused && !self.reservation.should_throttle();
         let message = self
             .inbound
@@ -29,12 +29,14 @@ impl Connection {
         }
     }
 
-    /// The socket takes nothing, and others need the memory of what waits for it.
+    /// Frees the memory buffered for a stalled socket, aborting the connection if nothing can be
+    /// evicted.
     pub(super) fn evict_or_abort(&mut self) {
         if !self.outbox.may_evict() {
             let bytes = self.outbox.buffered_bytes();
             self.abort_reason = Some(format!(
-                "it has not read {bytes} bytes for {WRITE_STALL_MAX:?} while memory for others is short"
+                "the client left {bytes} bytes unread for {WRITE_STALL_MAX:?} while outbound \
+                 memory was exhausted"
             ));
             return;
         }
@@ -42,7 +44,8 @@ impl Connection {
         self.outbox.evict(|token| session.stored_position(token));
     }
 
-    /// The socket has room again: what comes next may have to be read from the log.
+    /// Requests the next entry from the log if it was evicted. Called when the socket becomes
+    /// writable.
     pub(super) fn start_reload(&mut self) {
         let Some(evicted) = self.outbox.next_to_reload() else {
             return;
@@ -59,7 +62,7 @@ impl Connection {
         self.commands.add(&self.broker, command);
     }
 
-    /// The log answered.
+    /// Handles the result of reloading an evicted entry.
     pub(super) fn handle_reloaded(
         &mut self,
         result: Result<AdminResult, hulse_events::BrokerError>,
@@ -72,20 +75,21 @@ impl Connection {
                     self.reservation.set_reloading(0, &self.outbox);
                     return;
                 }
-                "is another now".to_owned()
+                "the entry has changed".to_owned()
             }
-            Ok(_) => "is gone meanwhile".to_owned(),
+            Ok(_) => "the entry no longer exists".to_owned(),
             Err(error) => error.message,
         };
-        // It was told the length of the message; there is no other way out of its middle.
+        // The frame length is already sent, so the only way to abandon the frame is to close.
         self.abort_reason = Some(format!(
-            "it had not read a message to its end, and the rest cannot be read again: {cause}. It gets the message anew \
-             when it comes back, if it is still there"
+            "a partially sent message could not be reloaded: {cause}. If it still exists, it is \
+             redelivered when the client reconnects"
         ));
     }
 }
 
-/// Waits until the socket takes something, and until there is memory for it if it has to be read again.
+/// Waits until the socket is writable and, if the next entry was evicted, until there is memory to
+/// reload it.
 pub(super) async fn wait_writable(
     socket: &TcpStream,
     is_evicted: bool,

@@ -1,8 +1,8 @@
-//! Frames on their way into a socket: headers are gathered in one buffer, entries stay where they are, and one vectored
-//! write takes as much of it as the socket has room for.
+//! The outbound frame queue. Headers are gathered in one buffer, entries are referenced without
+//! copying, and both are sent with vectored writes.
 //!
-//! Entries that the socket does not take can be put away: their places stay, and their bytes are read again from the log
-//! when their turn has come.
+//! Entries for a stalled socket can be evicted. A placeholder stays in the queue, and the entry is
+//! reloaded from the log when it reaches the front.
 
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_model::{Position, TopicName};
@@ -12,53 +12,53 @@ use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use tokio::net::TcpStream;
 
-/// Pieces of one write; Linux takes up to 1024.
+/// Slices per vectored write. Linux accepts up to 1024.
 const SLICES_MAX: usize = 64;
 
-/// Entries up to this size are copied behind their header: that is cheaper than a piece of their own.
+/// Entries up to this size are copied after their header, which is cheaper than a separate slice.
 const COPIED_BYTES_MAX: usize = 512;
 
-/// Header buffers are cut at this size, so that a written part can be given back.
+/// The header buffer is split at this size so that written parts can be freed.
 const HEADER_BYTES: usize = 16 * 1024;
 
-/// Frames that the socket has not taken yet. How many there can be is bounded by the session (answers) and the topics
-/// (deliveries), which learn from [`WrittenFrames`] when there is room again.
+/// Frames not yet written to the socket. The session bounds responses and the topics bound
+/// deliveries; both learn of freed capacity through [`WrittenFrames`].
 #[derive(Default)]
 pub struct Outbox {
     gathered: BytesMut,
-    /// An empty one stands for the next entry that was put away.
+    /// An empty chunk is the placeholder for the next entry in `evicted`.
     chunks: VecDeque<Bytes>,
     evicted: VecDeque<EvictedEntry>,
     evicted_bytes: u64,
-    /// Frames up to here hold nothing that could be put away.
+    /// Frames up to this stream offset contain nothing evictable.
     scanned_bytes: u64,
     tokens: VecDeque<PendingFrame>,
     queued_bytes: u64,
     written_bytes: u64,
 }
 
-/// What a frame settles when it is written.
+/// A queued frame and the token to report once it is written.
 struct PendingFrame {
-    /// Where the frame ends, in bytes since the beginning.
+    /// Stream offset of the end of the frame.
     end: u64,
-    /// Its entry is a piece of its own.
+    /// The frame's entry is a separate chunk.
     has_own_chunk: bool,
     token: WriteToken,
 }
 
-/// An entry that was put away.
+/// A queued entry whose bytes were dropped from memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EvictedEntry {
-    /// Whose.
+    /// The entry's topic.
     pub topic: TopicName,
-    /// Where it lies.
+    /// The entry's position.
     pub position: Position,
-    /// Bytes at its end that the socket has not taken.
+    /// Trailing bytes not yet written to the socket.
     pub remaining: usize,
 }
 
 impl Outbox {
-    /// Adds a frame behind the others.
+    /// Appends a frame.
     pub fn push(&mut self, frame: OutFrame) {
         let before = self.gathered.len();
         let mut has_own_chunk = false;
@@ -89,27 +89,27 @@ impl Outbox {
         });
     }
 
-    /// True when the socket has taken everything.
+    /// Whether everything has been written.
     pub fn is_empty(&self) -> bool {
         self.written_bytes == self.queued_bytes
     }
 
-    /// Bytes that the socket has taken since the beginning.
+    /// Total bytes written to the socket.
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
 
-    /// Bytes that wait here, in memory.
+    /// Unwritten bytes held in memory.
     pub fn buffered_bytes(&self) -> u64 {
         self.queued_bytes - self.written_bytes - self.evicted_bytes
     }
 
-    /// Whether there may be entries that could be put away.
+    /// Whether the queue may contain evictable entries.
     pub fn may_evict(&self) -> bool {
         self.queued_bytes > self.scanned_bytes
     }
 
-    /// Lets go of the bytes of all entries that can be read again.
+    /// Drops the bytes of all entries that can be reloaded.
     pub fn evict(&mut self, locate: impl Fn(&WriteToken) -> Option<(TopicName, Position)>) {
         self.finish_chunk();
         self.scanned_bytes = self.queued_bytes;
@@ -142,13 +142,13 @@ impl Outbox {
         }
     }
 
-    /// The entry that has to be brought back before anything more can be written.
+    /// The evicted entry that must be reloaded before writing can continue.
     pub fn next_to_reload(&self) -> Option<&EvictedEntry> {
         let is_evicted = self.chunks.front().is_some_and(Bytes::is_empty);
         self.evicted.front().filter(|_| is_evicted)
     }
 
-    /// That entry is here again. False if it cannot be the same.
+    /// Puts a reloaded entry back. Returns false if it cannot be the evicted one.
     pub fn restore(&mut self, entry: &Bytes) -> bool {
         let (Some(evicted), Some(chunk)) = (self.evicted.pop_front(), self.chunks.front_mut())
         else {
@@ -163,7 +163,8 @@ impl Outbox {
         true
     }
 
-    /// Writes until the socket has no more room or nothing is left; tokens of frames written whole are added to `written`.
+    /// Writes until the socket would block or nothing writable is left. Adds the tokens of fully
+    /// written frames to `written`.
     pub fn write(&mut self, socket: &TcpStream, written: &mut WrittenFrames) -> io::Result<()> {
         self.finish_chunk();
         while self.chunks.front().is_some_and(|chunk| !chunk.is_empty()) {

@@ -70,7 +70,7 @@ async fn partial_writes_preserve_frames_and_order() {
 async fn a_frame_counts_as_written_only_when_its_last_byte_is() {
     let (ours, theirs) = pair().await;
     let mut outbox = Outbox::default();
-    // More than the socket's buffers hold: nobody reads on the other side.
+    // Exceeds the socket buffers, and the peer does not read.
     outbox.push(with_payload(64_000_000));
     let mut written = WrittenFrames::new();
     outbox.write(&ours, &mut written).unwrap();
@@ -132,7 +132,7 @@ async fn large_frames_are_rejected_before_the_handshake() {
 async fn evicted_entries_are_restored_in_order() {
     let (ours, mut theirs) = pair().await;
     let topic = TopicName::parse("persistent://public/default/t").unwrap();
-    // More than the system keeps for a peer that does not read.
+    // Exceeds the socket buffers.
     let sizes = [9_000_000, 100, 513, 2_000_000, 5, 700_000];
     let entry = |number: usize| Bytes::from(vec![number as u8; sizes[number]]);
     let mut outbox = Outbox::default();
@@ -147,9 +147,9 @@ async fn evicted_entries_are_restored_in_order() {
     assert!(buffered > 2_700_000 && outbox.may_evict());
     let at = Position::new(7, 1);
     outbox.evict(|_| Some((topic.clone(), at)));
-    // What is left are headers and the two entries that are copied behind them.
+    // Only the headers and the two copied entries remain.
     assert!(outbox.buffered_bytes() < 1000 && !outbox.may_evict());
-    // Twice is as good as once.
+    // Eviction is idempotent.
     outbox.evict(|_| None);
     let reading = tokio::spawn(async move {
         let mut buffer = BytesMut::new();
@@ -200,7 +200,7 @@ async fn large_message_is_detected_once_its_prefix_arrives() {
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 1_000_000, &mut bytes);
     let mut inbound = Inbound::new(max_frame_size(5_000_000));
-    // Let in: larger frames count from then on.
+    // Switch to the post-handshake frame limit.
     inbound.next_frame(true).unwrap();
     theirs.write_all(&bytes).await.unwrap();
     ours.readable().await.unwrap();
@@ -237,7 +237,7 @@ async fn full_batch_counts_as_large_when_memory_is_low() {
             held += count;
         }
     }
-    // A read brings at most twice what was there, and less than 16 KiB were before the last one.
-    assert!(held < 3 * 16 * 1024, "{held} bytes without a share");
+    // A read adds at most twice the buffered bytes, which were below 16 KiB before the last read.
+    assert!(held < 3 * 16 * 1024, "{held} bytes read without a permit");
     assert_eq!(inbound.large_message(false), None);
 }

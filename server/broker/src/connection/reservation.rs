@@ -1,5 +1,5 @@
-//! What one connection has of the memory that all share (`memory_room`): a share for the large message that it reads, its
-//! messages without a receipt, and the bytes that wait for its socket.
+//! Per-connection accounting against the broker-wide limits in `memory_manager`: the permit for a
+//! large inbound message, pending publishes and outbound bytes.
 
 use super::outbox::Outbox;
 use crate::memory_manager::{InboundPermit, MemoryManager, OutboundKind};
@@ -8,30 +8,31 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// Changes of less are not worth telling everybody.
+/// Smaller changes are not reported to the shared counters.
 const REPORT_THRESHOLD_BYTES: u64 = 16 * 1024;
 
-/// Who has sent so much is not standing still. Less would let a few who drip keep a share from everybody.
+/// Bytes a peer must send to count as making progress. A lower value would let a few trickling
+/// peers hold all permits.
 const PROGRESS_BYTES: usize = 256 * 1024;
 
 type PermitFuture = Pin<Box<dyn Future<Output = Option<InboundPermit>> + Send>>;
 
-/// See above.
+/// One connection's use of the shared memory, released on drop.
 pub struct MemoryReservation {
     memory: Arc<MemoryManager>,
     permit: Option<InboundPermit>,
     pending_permit: Option<PermitFuture>,
     pending_publish_bytes: u64,
     outbound_bytes: u64,
-    /// Of an entry that is being read again for the socket.
+    /// Size of the evicted entry being reloaded.
     reloading_bytes: u64,
-    /// Since when the peer has sent next to nothing of what it is expected to send.
+    /// When the peer last made progress sending.
     pub last_read_progress: Instant,
-    /// The peer waits for us, so this is not its silence.
+    /// The peer is waiting for the broker, so this time does not count as a stall.
     is_paused_by_broker: bool,
-    /// What it has sent since then.
+    /// Bytes received since `last_read_progress`.
     received_bytes: usize,
-    /// Since when the socket takes nothing.
+    /// When the socket last accepted data.
     pub last_write_progress: Instant,
 }
 
@@ -51,7 +52,7 @@ impl MemoryReservation {
         }
     }
 
-    /// A message of this size is on its way in, and only its beginning was read.
+    /// Requests a permit for a message of this size, of which only the prefix has been read.
     pub fn request_permit(&mut self, bytes: u32) {
         if self.permit.is_none() && self.pending_permit.is_none() {
             self.pending_permit = Some(Box::pin(Arc::clone(&self.memory).acquire_inbound(bytes)));
@@ -62,8 +63,8 @@ impl MemoryReservation {
         self.permit.is_some()
     }
 
-    /// Whether the peer keeps a share from others for as long as it stands still: it is read from and sends nothing, or is
-    /// not read from because it does not take its answers. Time in which it waits for us does not count.
+    /// Whether releasing the permit depends on the peer: either it has to send more, or reading is
+    /// paused until it reads its responses. Time spent waiting for the broker does not count.
     pub fn is_peer_holding_permit(&mut self, may_read: bool, outbox: &Outbox) -> bool {
         let was_paused_by_broker = self.is_paused_by_broker;
         self.is_paused_by_broker = !may_read && outbox.is_empty();
@@ -78,12 +79,12 @@ impl MemoryReservation {
         self.pending_permit.is_some()
     }
 
-    /// The message went where it is counted otherwise.
+    /// Releases the permit once the message is accounted for elsewhere.
     pub fn release_permit(&mut self) {
         self.permit = None;
     }
 
-    /// Waits for the share that was wanted; for good, if none was. May be dropped and called again.
+    /// Waits for the requested permit. Never completes if none was requested. Cancel safe.
     pub async fn wait_for_permit(&mut self) {
         let Some(pending_permit) = self.pending_permit.as_mut() else {
             return std::future::pending().await;
@@ -94,7 +95,7 @@ impl MemoryReservation {
         self.received_bytes = 0;
     }
 
-    /// The peer has sent something.
+    /// Records bytes received from the peer.
     pub fn record_read(&mut self, bytes: usize) {
         self.received_bytes += bytes;
         if self.received_bytes >= PROGRESS_BYTES {
@@ -103,14 +104,14 @@ impl MemoryReservation {
         }
     }
 
-    /// An entry of so many bytes was asked for, or (0) has come. It counts from now on: many who see room at the same moment
-    /// would fill it many times.
+    /// Sets the size of the entry being reloaded, or 0 once it has arrived. It is counted up front,
+    /// or connections that see free memory at the same time would overcommit it.
     pub fn set_reloading(&mut self, bytes: usize, outbox: &Outbox) {
         self.reloading_bytes = bytes as u64;
         self.update_outbound(outbox);
     }
 
-    /// Tells the others how many bytes of messages have no receipt yet.
+    /// Reports the bytes of this connection's pending publishes.
     pub fn set_pending_publishes(&mut self, current: u64) {
         let is_significant = current.abs_diff(self.pending_publish_bytes) >= REPORT_THRESHOLD_BYTES;
         if is_significant || (current == 0) != (self.pending_publish_bytes == 0) {
@@ -120,9 +121,12 @@ impl MemoryReservation {
         }
     }
 
-    /// Memory for messages is scarce, and this connection has some of it: it is read from again when a receipt has come. One
-    /// that has none may always send a message, so those that wait long for theirs (their topic has a rate) stop nobody. Who has a
-    /// share sends that message to its end, or others would wait for the share.
+    /// Whether to pause reading because the publish buffer is full and this connection has pending
+    /// publishes.
+    ///
+    /// A connection with none may always send one message, so rate-limited producers cannot block
+    /// the others. A permit holder finishes its message, since others may be waiting for the
+    /// permit.
     pub fn should_throttle(&self) -> bool {
         self.pending_publish_bytes > 0
             && self.permit.is_none()
@@ -134,7 +138,7 @@ impl MemoryReservation {
         self.memory.is_publish_buffer_full()
     }
 
-    /// Tells the others what waits for this socket.
+    /// Reports this connection's outbound bytes.
     pub fn update_outbound(&mut self, outbox: &Outbox) {
         let current = outbox.buffered_bytes() + self.reloading_bytes;
         if current.abs_diff(self.outbound_bytes) >= REPORT_THRESHOLD_BYTES
@@ -145,7 +149,8 @@ impl MemoryReservation {
         }
     }
 
-    /// Something of what waits here has to go, if the socket still takes nothing; for the wait of a connection.
+    /// The kind of outbound data accounted to this connection, if any. It determines the write
+    /// stall timeout.
     pub fn outbound_kind(&self, outbox: &Outbox) -> Option<OutboundKind> {
         (self.outbound_bytes > 0).then(|| match outbox.may_evict() {
             true => OutboundKind::Evictable,

@@ -47,12 +47,15 @@ async fn full_publish_buffer_throttles_publishers_without_a_permit() {
     assert!(!busy.should_throttle());
     busy.set_pending_publishes(2_000_000);
     assert!(busy.should_throttle());
-    assert!(!quiet.should_throttle(), "he may send one");
+    assert!(!quiet.should_throttle(), "one message is always allowed");
     quiet.set_pending_publishes(1);
     assert!(quiet.should_throttle());
     quiet.request_permit(1_000_000);
     quiet.wait_for_permit().await;
-    assert!(!quiet.should_throttle(), "others wait for the share");
+    assert!(
+        !quiet.should_throttle(),
+        "a permit holder must finish its message"
+    );
     drop(busy);
     quiet.release_permit();
     assert!(!quiet.should_throttle());

@@ -1,4 +1,5 @@
-//! The admin surface over the directory: clusters, tenants, topics by name; what the others of these files serve is handed on.
+//! Routes `/admin/v2` requests. Handles clusters, tenants and topic creation, and delegates the
+//! rest to sibling modules.
 
 use super::HttpApi;
 use super::response::HttpResponse;
@@ -12,7 +13,7 @@ use hulse_resources::{ResourceError, ResourceErrorKind, ResourceRequest};
 use hulse_topic::{is_broker_property, validate_topic_properties};
 use serde_json::{Value, json};
 
-/// A request that may change something.
+/// The method, query and body of an admin request.
 pub(crate) struct AdminCall<'a> {
     pub method: &'a Method,
     pub query: &'a str,
@@ -20,7 +21,7 @@ pub(crate) struct AdminCall<'a> {
 }
 
 impl HttpApi {
-    /// The answer to a path of the admin surface; `None`: it is none of these, or the method is not its own.
+    /// Routes an admin request. Returns `None` if no path and method match.
     pub(super) async fn route_admin(
         &self,
         segments: &[&str],
@@ -150,13 +151,14 @@ impl HttpApi {
             must_be_new: call.method == Method::PUT,
         };
         match self.broker.resources.request(put).await {
-            // Pulsar says 200 here, and 204 everywhere else.
+            // Pulsar returns 200 here instead of the usual 204.
             Ok(_) => HttpResponse::empty(200),
             Err(error) => resource_error(&error),
         }
     }
 
-    /// What Pulsar keeps of a cluster beside its urls; nothing of it is made here, so there is none.
+    /// Cluster peers, failure domains and isolation policies. The latter two cannot be created here
+    /// and are always empty.
     async fn route_cluster(&self, cluster: &str, resource: &str) -> Option<HttpResponse> {
         let request = ResourceRequest::Cluster {
             cluster: cluster.to_owned(),
@@ -243,7 +245,7 @@ impl HttpApi {
         Some(self.update_resource(request).await)
     }
 
-    /// Makes a topic without partitions, with these properties.
+    /// Creates a non-partitioned topic with the properties in the body.
     async fn create_topic(&self, topic: TopicName, call: &AdminCall<'_>) -> HttpResponse {
         let mut changes = match parse_json(call.body).and_then(|body| properties::pairs(&body)) {
             Ok(changes) => changes,
@@ -258,7 +260,7 @@ impl HttpApi {
         };
         let created = self.update_resource(request).await;
         if topic.domain() == Domain::NonPersistent && created.is_success() {
-            // Nothing is stored of it: it is there as long as its desk remembers it.
+            // A non-persistent topic exists only in its shard's memory.
             let created_in_shard = self
                 .topic_admin
                 .execute(&topic, AdminOp::CreateNonPersistent)
@@ -275,7 +277,7 @@ impl HttpApi {
         changed.unwrap_or_else(|response| response)
     }
 
-    /// The answer as JSON. Nothing to say is said with an empty body, as Pulsar does.
+    /// Runs a request and returns the result as JSON. Null becomes an empty body, as in Pulsar.
     pub(super) async fn query_resource(&self, request: ResourceRequest) -> HttpResponse {
         match self.broker.resources.request(request).await {
             Ok(Value::Null) => HttpResponse::empty(200),
@@ -284,7 +286,7 @@ impl HttpApi {
         }
     }
 
-    /// 204 when it is done.
+    /// Runs a request and returns 204 on success.
     pub(super) async fn update_resource(&self, request: ResourceRequest) -> HttpResponse {
         match self.broker.resources.request(request).await {
             Ok(_) => HttpResponse::empty(204),
@@ -301,25 +303,26 @@ pub(super) fn parse_namespace(
         .map_err(|_| HttpResponse::error(412, "Namespace name is not valid"))
 }
 
-/// A body as JSON; none is null.
+/// Parses a JSON body. An empty body is null.
 pub(super) fn parse_json(body: &[u8]) -> Result<Value, HttpResponse> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(Value::Null);
     }
-    serde_json::from_slice(body)
-        .map_err(|error| HttpResponse::error(400, &format!("the body is not JSON: {error}")))
+    serde_json::from_slice(body).map_err(|error| {
+        HttpResponse::error(400, &format!("the request body is not valid JSON: {error}"))
+    })
 }
 
 pub(super) fn is_forced(call: &AdminCall<'_>) -> bool {
     is_true(call.query, "force")
 }
 
-/// Whether a switch of a query is on. Expectation: Python writes `True`.
+/// Whether a boolean query parameter is true. Expectation: Python sends `True`.
 pub(super) fn is_true(query: &str, key: &str) -> bool {
     query_value(query, key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// The value of a key of a query.
+/// The decoded value of a query parameter.
 pub(super) fn query_value(query: &str, key: &str) -> Option<String> {
     let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let (_, value) = pairs.find(|(name, _)| *name == key)?;
@@ -341,7 +344,7 @@ fn parse_partitions(body: &[u8]) -> Result<(u32, Value), HttpResponse> {
         Some(number) => Ok((u32::try_from(number).unwrap_or(u32::MAX), properties)),
         None => Err(HttpResponse::error(
             400,
-            &format!("the body is no number of partitions: {body}"),
+            &format!("invalid number of partitions: {body}"),
         )),
     }
 }

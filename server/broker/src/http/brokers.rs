@@ -1,4 +1,4 @@
-//! Pages about this broker and its configuration. There is one broker, so it leads and owns everything.
+//! The `brokers` endpoints. The single broker is the leader and owns every bundle.
 
 use super::HttpApi;
 use super::namespaces::bundles::bundles_of;
@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 impl HttpApi {
-    /// The answer to a path below `brokers`; `None`: it is none of these.
+    /// Routes a path under `brokers`. Returns `None` if nothing matches.
     pub(super) async fn route_brokers(&self, method: &str, rest: &[&str]) -> Option<HttpResponse> {
         Some(match (method, rest) {
             ("GET", ["health" | "healthcheck"]) => self.health().await,
@@ -19,7 +19,7 @@ impl HttpApi {
                 "serviceUrl": self.web_url,
                 "brokerId": self.broker_id(),
             })),
-            // Nothing can be changed while it runs, so there is nothing to list.
+            // There is no dynamic configuration.
             ("GET", ["configuration"]) => HttpResponse::json(&[""; 0]),
             ("GET", ["configuration", "values"]) => HttpResponse::json(&json!({})),
             ("GET", ["configuration", "runtime"]) => self.configuration(),
@@ -38,16 +38,16 @@ impl HttpApi {
                 HttpResponse::empty(204)
             }
             ("GET", [_, _, "ownedNamespaces"]) => self.owned_bundles().await,
-            // Whatever cluster is named, as in Pulsar.
+            // The cluster name is ignored, as in Pulsar.
             ("GET", [] | [_]) => HttpResponse::json(&[self.broker_id()]),
             _ => return None,
         })
     }
 
-    /// The bundles in which topics are known. Pulsar calls them namespaces here.
+    /// The bundles that contain known topics. Pulsar's endpoint calls them namespaces.
     async fn owned_bundles(&self) -> HttpResponse {
         let Ok(known) = known_topics(&self.broker).await else {
-            return HttpResponse::error(503, "a desk does not answer");
+            return HttpResponse::error(503, "a shard did not respond in time");
         };
         let mut all = Map::new();
         for (namespace, topics) in known {
@@ -63,7 +63,7 @@ impl HttpApi {
         HttpResponse::json(&all)
     }
 
-    /// Every key with the value that it has, secrets hidden.
+    /// The effective configuration, with secrets hidden.
     fn configuration(&self) -> HttpResponse {
         let pairs = self.broker.settings.configuration.iter();
         let all: Map<String, Value> = pairs

@@ -1,7 +1,7 @@
-//! The connections of the HTTP door: not more than a few, and none that says nothing, or does not come to the point, while
-//! nobody works for it.
+//! The HTTP connection limit, idle timeout and request read timeout. The timeouts are suspended
+//! while a request is being handled.
 //!
-//! Each costs a file descriptor, which clients of the binary protocol need.
+//! Each connection uses a file descriptor that binary protocol clients may need.
 
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
@@ -17,33 +17,33 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Connections at a time; those beyond wait in the system's queue.
+/// Further connections wait in the kernel's accept queue.
 pub(super) const HTTP_CONNECTIONS_MAX: usize = 256;
 
-/// How long a connection may take nothing and say nothing.
+/// How long a connection may go without reading or writing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long it may take to ask for something, from the first byte of the request to the last one of its body. A byte now and
-/// then is no silence, and would keep a place for ever.
+/// Time allowed from the first byte of a request to the end of its body. Without it, a trickling
+/// client would evade the idle timeout forever.
 const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A listener that lets in so many.
+/// A listener with a connection limit.
 pub struct HttpListener {
     listener: TcpListener,
     permits: Arc<Semaphore>,
 }
 
-/// A connection that is closed when it has been silent for too long.
+/// A connection that enforces the timeouts.
 pub struct HttpConnection<Io> {
     socket: Io,
     active_requests: ActiveRequests,
     idle_timer: Pin<Box<Sleep>>,
-    /// Since when it asks, if nobody works for it and it gets no answer.
+    /// When the request now being read started to arrive.
     request_started_at: Option<Instant>,
 }
 
-/// How many requests of a connection are being worked on: until they are answered it has nothing to say, and if it hangs up,
-/// its place is taken until they are done.
+/// Counts a connection's requests in progress. They suspend the idle timeout and hold the
+/// connection's permit even after the client disconnects.
 #[derive(Clone, Debug)]
 pub struct ActiveRequests(Arc<ConnectionState>);
 
@@ -53,11 +53,11 @@ struct ConnectionState {
     _permit: OwnedSemaphorePermit,
 }
 
-/// One of them, until it is dropped.
+/// Keeps a request counted until dropped.
 pub struct RequestGuard(ActiveRequests);
 
 impl ActiveRequests {
-    /// Somebody begins to work on one.
+    /// Marks a request as in progress.
     pub fn begin(&self) -> RequestGuard {
         self.0.count.fetch_add(1, Ordering::Relaxed);
         RequestGuard(self.clone())
@@ -77,7 +77,7 @@ impl Connected<IncomingStream<'_, HttpListener>> for ActiveRequests {
 }
 
 impl HttpListener {
-    /// Of this listener.
+    /// Wraps a TCP listener.
     pub fn new(listener: TcpListener) -> HttpListener {
         HttpListener {
             listener,
@@ -92,11 +92,11 @@ impl Listener for HttpListener {
 
     async fn accept(&mut self) -> (Self::Io, SocketAddr) {
         loop {
-            // Nobody closes the semaphore, so this waits and does not fail.
+            // The semaphore is never closed, so this cannot fail.
             let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
                 continue;
             };
-            // This one goes on after an error, and waits where descriptors are short.
+            // axum's `accept` retries on errors and backs off when file descriptors run out.
             let (socket, address) = Listener::accept(&mut self.listener).await;
             return (HttpConnection::new(socket, permit), address);
         }
@@ -120,7 +120,7 @@ impl<Io> HttpConnection<Io> {
         }
     }
 
-    /// It has said something.
+    /// Called after each completed read.
     fn request_timed_out(&mut self) -> bool {
         if self.active_requests.0.count.load(Ordering::Relaxed) > 0 {
             self.request_started_at = None;
@@ -132,7 +132,8 @@ impl<Io> HttpConnection<Io> {
             > REQUEST_READ_TIMEOUT
     }
 
-    /// What became of an attempt: something happened, or nothing yet, or nothing for too long.
+    /// Resets the idle timer if the I/O attempt completed, and fails a pending attempt once the
+    /// timer expires.
     fn apply_idle_timeout<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -181,7 +182,8 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for HttpConnection<Io> {
         self.poll_write_vectored(context, &[io::IoSlice::new(bytes)])
     }
 
-    /// Otherwise hyper copies each body into a buffer that the connection keeps, and that no budget counts.
+    /// Without vectored writes, hyper copies each body into a per-connection buffer that no budget
+    /// covers.
     fn is_write_vectored(&self) -> bool {
         self.socket.is_write_vectored()
     }
@@ -255,12 +257,12 @@ mod tests {
         let mut connection = HttpConnection::new(ours, permit);
         let guard = connection.active_requests.begin();
         let waited = tokio::time::timeout(3 * IDLE_TIMEOUT, connection.read_u8()).await;
-        assert!(waited.is_err(), "nobody closed it");
+        assert!(waited.is_err(), "the connection must stay open");
         drop(connection);
         assert_eq!(
             permits.available_permits(),
             0,
-            "its wish is still worked on"
+            "the request is still in progress"
         );
         drop(guard);
         assert_eq!(permits.available_permits(), 1);

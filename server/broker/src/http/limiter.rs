@@ -1,4 +1,4 @@
-//! Places for those who ask for much memory: not too many at a time, and the others wait a little.
+//! Concurrency limits for memory-intensive requests.
 
 use super::response::HttpResponse;
 use std::sync::Arc;
@@ -6,22 +6,20 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
-/// How long one more waits for a place.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// So many.
+/// A semaphore with an acquire timeout.
 pub struct RequestLimiter {
     permits: Arc<Semaphore>,
     max: usize,
-    /// What those who have one do.
     activity: &'static str,
 }
 
-/// Free again when it is dropped.
+/// Released on drop.
 pub type RequestPermit = OwnedSemaphorePermit;
 
 impl RequestLimiter {
-    /// `doing`: what they do who have one, for those who get none.
+    /// Admits `max` requests at a time. `activity` describes them in the error message.
     pub fn new(max: usize, activity: &'static str) -> RequestLimiter {
         let permits = Arc::new(Semaphore::new(max));
         RequestLimiter {
@@ -31,13 +29,13 @@ impl RequestLimiter {
         }
     }
 
-    /// A place, to be kept until the answer is read; 503 if there is none for a while.
+    /// Acquires a permit to hold until the response is sent. Returns 503 on timeout.
     pub(super) async fn acquire(&self) -> Result<RequestPermit, HttpResponse> {
         match timeout(ACQUIRE_TIMEOUT, Arc::clone(&self.permits).acquire_owned()).await {
             Ok(Ok(permit)) => Ok(permit),
             _ => {
                 let text = format!(
-                    "{} others are {}, slowly: try again",
+                    "{} other requests are still {}; try again",
                     self.max, self.activity
                 );
                 Err(HttpResponse::error(503, &text))

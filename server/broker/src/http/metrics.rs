@@ -1,4 +1,5 @@
-//! The metrics page: Pulsar's names where Pulsar has them, `hulse_` for our own.
+//! The Prometheus endpoint. Metrics use Pulsar's names where they exist and the `hulse_` prefix
+//! otherwise.
 
 mod rates;
 pub(crate) mod samples;
@@ -16,28 +17,28 @@ use samples::{MetricType, Samples};
 use tokio::sync::Mutex;
 use topics::ShardRates;
 
-/// Pages about all topics that are made or read at a time. With a hundred thousand topics each takes some twelve megabytes until
-/// it is read.
+/// Limits concurrent responses that cover all topics. With 100,000 topics, each holds about 12 MB
+/// until it is sent.
 const CONCURRENT_SCRAPES_MAX: usize = 2;
 
-/// Who reads the page, and what the last one saw.
+/// Limits concurrent scrapes and keeps the previous scrape's totals.
 pub struct MetricsManager {
     limiter: RequestLimiter,
-    /// Of each desk.
+    /// Indexed by shard.
     shard_rates: Mutex<Vec<ShardRates>>,
 }
 
 impl Default for MetricsManager {
     fn default() -> MetricsManager {
         MetricsManager {
-            limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading about all topics"),
+            limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading stats of all topics"),
             shard_rates: Mutex::default(),
         }
     }
 }
 
 impl MetricsManager {
-    /// A place for somebody who reads about all topics, to be kept until that is done.
+    /// Acquires a permit for a response that covers all topics. Hold it until the response is sent.
     pub(super) async fn acquire(&self) -> Result<RequestPermit, HttpResponse> {
         self.limiter.acquire().await
     }
@@ -70,7 +71,7 @@ impl HttpApi {
         let counters = &self.broker.counters;
         let connections = self.broker.registry.connections();
         samples.add("pulsar_active_connections", MetricType::Gauge, connections);
-        // Dashboards find the clusters that there are by this one.
+        // Dashboards discover clusters through this metric.
         let version = Some(("version", env!("CARGO_PKG_VERSION")));
         samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
         let free = get(&counters.disk_free_bytes);

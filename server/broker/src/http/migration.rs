@@ -1,4 +1,4 @@
-//! Whether topics are in another cluster: all of a cluster, or those of a namespace.
+//! Endpoints that mark a cluster or namespace as migrated to another cluster.
 
 use super::HttpApi;
 use super::admin::{AdminCall, is_true, parse_json, resource_error};
@@ -7,7 +7,7 @@ use hulse_model::NamespaceName;
 use hulse_resources::ResourceRequest;
 use serde_json::{Map, Value, json};
 
-/// Of Pulsar's `ClusterUrl`; the last two are where clients are sent.
+/// The fields of Pulsar's `ClusterUrl`. Clients are redirected to the last two.
 const URL_FIELDS: [&str; 4] = [
     "serviceUrl",
     "serviceUrlTls",
@@ -42,7 +42,8 @@ impl HttpApi {
         })
     }
 
-    /// Pulsar keeps this among the namespace's local policies, and shows it among the others.
+    /// Sets `migrated`. Pulsar stores it in the namespace's local policies but returns it with the
+    /// other policies.
     pub(super) async fn migrate_namespace(
         &self,
         namespace: NamespaceName,
@@ -64,7 +65,8 @@ impl HttpApi {
     }
 }
 
-/// As Pulsar's `ClusterPolicies`. Pulsar takes a migration to nowhere, after which clients have nowhere to go.
+/// Builds Pulsar's `ClusterPolicies`. Unlike Pulsar, rejects a migration without a broker URL,
+/// which would strand clients.
 fn parse_cluster_policies(call: &AdminCall<'_>) -> Result<Value, HttpResponse> {
     let is_migrated = is_true(call.query, "migrated");
     let given = parse_json(call.body)?;
@@ -76,7 +78,7 @@ fn parse_cluster_policies(call: &AdminCall<'_>) -> Result<Value, HttpResponse> {
             Some(other) => {
                 return Err(HttpResponse::error(
                     400,
-                    &format!("{name} is no URL: {other}"),
+                    &format!("{name} is not a URL: {other}"),
                 ));
             }
         }

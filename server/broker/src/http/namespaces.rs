@@ -1,4 +1,4 @@
-//! Pages about namespaces: their making and their end, and lists of their topics.
+//! Endpoints that create and delete namespaces and list their topics.
 
 pub(crate) mod bundles;
 mod subscriptions;
@@ -14,11 +14,11 @@ use hulse_resources::enforced::is_enforced;
 use hulse_resources::{ResourceRequest, is_default};
 use serde_json::Value;
 
-/// Bundles of a namespace that nobody configured (`defaultNumberOfNamespaceBundles`).
+/// Pulsar's `defaultNumberOfNamespaceBundles`.
 const DEFAULT_BUNDLES: u32 = 4;
 
 impl HttpApi {
-    /// The answer to a path below a namespace; `None`: it is none of these.
+    /// Routes a path under a namespace. Returns `None` if nothing matches.
     pub(super) async fn route_namespace(
         &self,
         method: &str,
@@ -79,7 +79,7 @@ impl HttpApi {
         call: &AdminCall<'_>,
     ) -> Result<HttpResponse, HttpResponse> {
         let policies = self.normalize_initial_policies(&namespace, parse_json(call.body)?)?;
-        // Expectation: pulsar-admin names all that there are, with what they are anyway.
+        // Expectation: pulsar-admin sends every policy, including those with default values.
         let given = policies.as_object().into_iter().flatten();
         let unenforced =
             given.filter(|(field, value)| !is_enforced(field) && !is_default(field, value));
@@ -96,7 +96,7 @@ impl HttpApi {
         Ok(response.with_warning(warning))
     }
 
-    /// Topics that are not stored are there as long as somebody uses them.
+    /// Non-persistent topics in use also make a namespace non-empty.
     async fn delete_namespace(&self, namespace: NamespaceName) -> HttpResponse {
         match self.non_persistent_topics(&namespace).await {
             Ok(topics) if topics.is_empty() => {
@@ -108,7 +108,7 @@ impl HttpApi {
         }
     }
 
-    /// `bundle`: only those that lie in it.
+    /// Lists the topics of one domain, filtered by the optional `bundle` query parameter.
     pub(super) async fn list_topics(
         &self,
         domain: &str,
@@ -134,10 +134,10 @@ impl HttpApi {
         namespace: &NamespaceName,
     ) -> Result<Vec<String>, HttpResponse> {
         let names = self.broker.non_persistent_topics(namespace).await;
-        names.ok_or_else(|| HttpResponse::error(503, "the topics' desks do not answer in time"))
+        names.ok_or_else(|| HttpResponse::error(503, "a shard did not respond in time"))
     }
 
-    /// The topics that are stored.
+    /// Lists the topics in the metadata store.
     pub(super) async fn persistent_topics(
         &self,
         namespace: &NamespaceName,

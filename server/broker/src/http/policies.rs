@@ -1,5 +1,5 @@
-//! The policies of a namespace that have a path of their own. All are kept and shown; of those on which nothing acts the
-//! answer says so.
+//! Endpoints for individual namespace policies. Every policy is stored and returned; setting one
+//! that is not enforced adds a warning to the response.
 
 mod auto_topic_creation;
 mod new_namespace;
@@ -19,14 +19,14 @@ use std::fmt::Display;
 use table::Policy;
 use validation::check;
 
-/// Policies that only the whole body shows, or that their path only lets one read.
+/// Policy paths that support only GET.
 const READ_ONLY: [&str; 2] = ["backlogQuotaMap", "bundles"];
 
-/// An older name of a policy, read by older brokers.
+/// A policy field and its legacy name, which older brokers read.
 pub(super) const LEGACY_ALIAS: (&str, &str) = ("topicDispatchRate", "clusterDispatchRate");
 
 impl HttpApi {
-    /// The answer to a path below a namespace that is about a policy; `None`: it is none of these.
+    /// Routes a namespace policy path. Returns `None` if nothing matches.
     pub(super) async fn route_namespace_policy(
         &self,
         method: &str,
@@ -143,7 +143,7 @@ impl HttpApi {
         )
     }
 
-    /// One entry of policies that are maps; null removes it.
+    /// Sets one entry of map-valued policies. Null removes it.
     async fn set_policy_entry(
         &self,
         namespace: NamespaceName,
@@ -167,7 +167,7 @@ impl HttpApi {
         self.update_resource(request).await.with_warning(warning)
     }
 
-    /// `backlogQuotaType`: what is limited, the bytes of a backlog or the age of its first message.
+    /// `backlogQuotaType` selects whether backlog size or message age is limited.
     async fn set_backlog_quota(
         &self,
         namespace: NamespaceName,
@@ -176,7 +176,9 @@ impl HttpApi {
         let kind = query_value(call.query, "backlogQuotaType");
         let kind = kind.unwrap_or_else(|| "destination_storage".to_owned());
         if !matches!(kind.as_str(), "destination_storage" | "message_age") {
-            let text = format!("{kind} is no backlogQuotaType: destination_storage or message_age");
+            let text = format!(
+                "invalid backlogQuotaType {kind}: expected destination_storage or message_age"
+            );
             return HttpResponse::error(412, &text);
         }
         let value = match call.method.as_str() {
@@ -211,7 +213,7 @@ impl HttpApi {
                 field,
                 value: Value::Null,
             },
-            // Those that are not named stay, as in Pulsar.
+            // Properties not in the request are kept, as in Pulsar.
             "PUT" | "POST" => match parse_json(call.body).and_then(parse_string_map) {
                 Ok(entries) => ResourceRequest::SetPolicyEntries {
                     namespace,
@@ -253,7 +255,7 @@ impl HttpApi {
                 if method == "GET" {
                     return Some(before);
                 }
-                // A deletion answers what there was.
+                // DELETE returns the previous value.
                 let deleted = self
                     .set_policy_entry(namespace, &[field], key, Value::Null)
                     .await;
@@ -271,7 +273,7 @@ impl HttpApi {
         Some(self.set_policy_entry(namespace, &[field], key, value).await)
     }
 
-    /// A policy that nothing acts on is kept and shown like the others; the answer says so, and so does the log.
+    /// Stores a policy. If it is not enforced, warns in the response and in the log.
     async fn set_policy(
         &self,
         namespace: NamespaceName,
@@ -293,7 +295,7 @@ impl HttpApi {
         response.with_warning(warning)
     }
 
-    /// Who may do what: kept and shown. Nobody is asked who they are, so it keeps nobody from anything.
+    /// Permissions are stored and returned but not enforced, because clients are not authenticated.
     pub(super) async fn permissions(
         &self,
         method: &str,
@@ -352,7 +354,7 @@ impl HttpApi {
     }
 }
 
-/// Nothing to say is said with an empty body, as Pulsar does.
+/// An unset value produces an empty body, as in Pulsar.
 pub(super) fn json_or_empty(value: Option<&Value>) -> HttpResponse {
     match value {
         None | Some(Value::Null) => HttpResponse::empty(200),
@@ -360,10 +362,14 @@ pub(super) fn json_or_empty(value: Option<&Value>) -> HttpResponse {
     }
 }
 
-/// Names with texts; numbers and switches become texts, as Pulsar reads them.
+/// Parses a map of strings. Numbers and booleans are converted to strings, as in Pulsar.
 pub(super) fn parse_string_map(value: Value) -> Result<Map<String, Value>, HttpResponse> {
-    let invalid =
-        |value: &Value| HttpResponse::error(400, &format!("{value} is no text with a name"));
+    let invalid = |value: &Value| {
+        HttpResponse::error(
+            400,
+            &format!("expected an object with string values, found {value}"),
+        )
+    };
     let Value::Object(mut fields) = value else {
         return Err(invalid(&value));
     };
@@ -377,7 +383,7 @@ pub(super) fn parse_string_map(value: Value) -> Result<Map<String, Value>, HttpR
     Ok(fields)
 }
 
-/// A piece of a path, in which a plus is a plus.
+/// Decodes a path segment, treating `+` literally.
 fn decode_segment(segment: &str) -> Result<String, HttpResponse> {
     url_decode(&segment.replace('+', "%2B")).ok_or_else(|| {
         let text = format!("'{segment}' is not URL-encoded");
@@ -385,14 +391,14 @@ fn decode_segment(segment: &str) -> Result<String, HttpResponse> {
     })
 }
 
-/// A value that Pulsar would take too, or what is wrong with it in Pulsar's words.
+/// Validates and normalizes a policy value using Pulsar's rules and error messages.
 fn normalize(path: &str, policy: &Policy, value: Value) -> Result<Value, HttpResponse> {
     if value.is_null() {
-        // A TTL cannot be taken away with an empty body.
+        // An empty body does not remove the TTL.
         return match path {
             "messageTTL" => Err(HttpResponse::error(
                 400,
-                "the body names no number of seconds",
+                "the request body must be a number of seconds",
             )),
             _ => Ok(value),
         };
@@ -410,20 +416,23 @@ fn normalize(path: &str, policy: &Policy, value: Value) -> Result<Value, HttpRes
     }
 }
 
-/// What can happen to who publishes beyond a quota, or to the oldest messages.
+/// The possible actions when a backlog quota is exceeded.
 const QUOTA_POLICIES: [&str; 3] = [
     "producer_request_hold",
     "producer_exception",
     "consumer_backlog_eviction",
 ];
 
-/// A backlog quota as Pulsar shows it: its older name for the limit beside the newer one.
+/// Validates a backlog quota and sets both `limitSize` and the legacy `limit`, as Pulsar does.
 pub(super) fn normalize_quota(
     namespace: &NamespaceName,
     value: Value,
 ) -> Result<Value, HttpResponse> {
     let Value::Object(mut fields) = value else {
-        return Err(HttpResponse::error(400, "a backlog quota is an object"));
+        return Err(HttpResponse::error(
+            400,
+            "a backlog quota must be a JSON object",
+        ));
     };
     let policy = fields.get("policy").and_then(Value::as_str);
     if !policy.is_some_and(|policy| QUOTA_POLICIES.contains(&policy)) {
@@ -442,14 +451,14 @@ pub(super) fn normalize_quota(
     Ok(Value::Object(fields))
 }
 
-/// What is not said is 0.
+/// Parses a quota limit, which defaults to 0.
 fn limit(value: Option<&Value>, unit: &str) -> Result<i64, HttpResponse> {
     match value {
         None | Some(Value::Null) => Ok(0),
-        // Expectation: the tests of the Go client write the number as a text.
+        // Expectation: the Go client's tests send the number as a string.
         Some(Value::String(text)) if text.parse::<i64>().is_ok() => Ok(text.parse().unwrap_or(0)),
         Some(limit) => limit.as_i64().ok_or_else(|| {
-            let text = format!("the limit of a backlog quota is a number of {unit}, not {limit}");
+            let text = format!("a backlog quota limit must be a number of {unit}, found {limit}");
             HttpResponse::error(400, &text)
         }),
     }
@@ -460,6 +469,8 @@ pub(super) fn warn_unenforced(owner: impl Display, unenforced: &[&str]) -> Optio
         return None;
     }
     let fields = unenforced.join(", ");
-    tracing::warn!("policies of {owner} that do not act in this version were stored: {fields}");
-    Some(format!("stored, not acting in this version: {fields}"))
+    tracing::warn!("stored policies for {owner} that are not enforced in this version: {fields}");
+    Some(format!(
+        "stored, but not enforced in this version: {fields}"
+    ))
 }

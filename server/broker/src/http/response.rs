@@ -1,4 +1,4 @@
-//! What a page says.
+//! HTTP responses and the mapping of broker errors to status codes.
 
 use super::metrics::text::MetricsText;
 use super::streaming_body::StreamingBody;
@@ -10,7 +10,7 @@ use hulse_model::TopicName;
 use serde::Serialize;
 use serde_json::json;
 
-/// A status and a body.
+/// A status, headers and a body.
 pub struct HttpResponse {
     status: u16,
     content_type: &'static str,
@@ -20,12 +20,12 @@ pub struct HttpResponse {
 }
 
 impl HttpResponse {
-    /// Whether it says that there is no such thing.
+    /// Whether the status is 404.
     pub fn is_not_found(&self) -> bool {
         self.status == 404
     }
 
-    /// A status and nothing more.
+    /// A response with no body.
     pub fn empty(status: u16) -> HttpResponse {
         HttpResponse {
             status,
@@ -36,7 +36,7 @@ impl HttpResponse {
         }
     }
 
-    /// With something to be noticed beside it: a `Warning` header (RFC 7234, 199). Refusals need none.
+    /// Adds a `Warning` header (RFC 7234, code 199) to a successful response.
     pub fn with_warning(self, warning: Option<String>) -> HttpResponse {
         let warning = warning.filter(|_| self.status < 300);
         HttpResponse { warning, ..self }
@@ -64,7 +64,7 @@ impl HttpResponse {
         }
     }
 
-    /// 200 with JSON that is written while it is read.
+    /// 200 with streamed JSON.
     pub fn stream(body: StreamingBody) -> HttpResponse {
         HttpResponse {
             body: Body::new(body),
@@ -84,12 +84,12 @@ impl HttpResponse {
             },
             Err(error) => HttpResponse::error(
                 500,
-                &format!("the answer cannot be written as JSON: {error}"),
+                &format!("cannot serialize the response as JSON: {error}"),
             ),
         }
     }
 
-    /// 200 with bytes, and what is said of them in headers.
+    /// 200 with a binary body and extra headers.
     pub fn bytes(body: Bytes, headers: Vec<(&'static str, String)>) -> HttpResponse {
         HttpResponse {
             content_type: "application/octet-stream",
@@ -99,17 +99,17 @@ impl HttpResponse {
         }
     }
 
-    /// Whether what was asked for is done.
+    /// Whether the status indicates success.
     pub fn is_success(&self) -> bool {
         self.status < 300
     }
 
-    /// With another status than 200.
+    /// Overrides the status.
     pub fn with_status(self, status: u16) -> HttpResponse {
         HttpResponse { status, ..self }
     }
 
-    /// An error, in Pulsar's form.
+    /// An error in Pulsar's JSON format.
     pub fn error(status: u16, reason: &str) -> HttpResponse {
         let body = json!({"reason": reason}).to_string();
         HttpResponse {
@@ -121,7 +121,7 @@ impl HttpResponse {
         }
     }
 
-    /// A topic's refusal, with the status that Pulsar has for it.
+    /// Maps a broker error to the status that Pulsar uses for it.
     pub fn from_broker_error(error: &BrokerError) -> HttpResponse {
         let status = match error.code {
             ErrorCode::TopicNotFound | ErrorCode::SubscriptionNotFound => 404,
@@ -138,7 +138,7 @@ impl HttpResponse {
 }
 
 impl HttpResponse {
-    /// A topic's refusal, in Pulsar's words where it is not there.
+    /// Like `from_broker_error`, with Pulsar's message for a missing topic or namespace.
     pub fn from_topic_error(topic: &TopicName, error: &BrokerError) -> HttpResponse {
         match error.code {
             ErrorCode::TopicNotFound if error.message.starts_with("Namespace") => {
@@ -163,7 +163,7 @@ impl IntoResponse for HttpResponse {
         );
         for (name, value) in self.headers {
             let name = HeaderName::from_static(name);
-            // What a producer wrote may be no header: then it is left out.
+            // Skip producer-supplied values that are not valid in a header.
             if let Some(value) = header_value(&value) {
                 response.headers_mut().append(name, value);
             }
@@ -176,8 +176,8 @@ impl IntoResponse for HttpResponse {
     }
 }
 
-/// Expectation: Java's clients read headers as Latin-1, so that is how they are written, as Pulsar does it; `?` stands for what
-/// Latin-1 does not have.
+/// Expectation: Java clients decode headers as Latin-1, so encode them that way, as Pulsar does.
+/// Other characters become `?`.
 fn header_value(text: &str) -> Option<HeaderValue> {
     let bytes = text
         .chars()

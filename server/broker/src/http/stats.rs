@@ -1,4 +1,4 @@
-//! Pages with the figures of a topic: `stats` and `partitioned-stats`.
+//! The `stats` and `partitioned-stats` endpoints.
 
 pub(crate) mod broker_stats;
 pub(crate) mod internal;
@@ -38,7 +38,7 @@ impl HttpApi {
         for part in parts {
             let stats = match self.stats_of(&part, query).await {
                 Ok(stats) => stats,
-                // Somebody has deleted this partition alone.
+                // This partition was deleted individually.
                 Err(response) if response.is_not_found() => continue,
                 Err(response) => return Err(response),
             };
@@ -73,7 +73,8 @@ impl HttpApi {
         Ok(json)
     }
 
-    /// When the first message was published that a subscription has not acknowledged; -1: it has acknowledged all.
+    /// Adds the publish time of each subscription's oldest unacknowledged message, or -1 if it has
+    /// no backlog.
     async fn add_earliest_publish_times(
         &self,
         topic: &TopicName,
@@ -102,7 +103,7 @@ impl HttpApi {
             Some((_, Some(time))) => Some(time),
             Some((position, None)) => self.published_ms(topic, position).await?,
         };
-        // What cannot be read any more has no time.
+        // Report 0 if the entry can no longer be read.
         Ok(time.map_or(0, |time| i64::try_from(time).unwrap_or(i64::MAX)))
     }
 }

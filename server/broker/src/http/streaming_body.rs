@@ -1,4 +1,5 @@
-//! A body that somebody writes while it is read: a few pieces ahead, and no more once the reader is gone.
+//! A streaming response body. The writer stays at most a few chunks ahead and stops when the client
+//! disconnects.
 
 use axum::body::Bytes;
 use http_body::Frame;
@@ -7,32 +8,31 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 
-/// A piece is sent when it is as long as this.
+/// A chunk is sent when it reaches this size.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Pieces that wait to be read.
 const QUEUED_CHUNKS_MAX: usize = 2;
 
-/// The reader's end.
+/// The reading half.
 pub struct StreamingBody(mpsc::Receiver<io::Result<Bytes>>);
 
-/// The writer's end.
+/// The writing half.
 pub struct BodyWriter {
     sender: mpsc::Sender<io::Result<Bytes>>,
     text: String,
 }
 
-/// Why a writer writes no more.
+/// Why writing stopped early.
 #[derive(Debug)]
 pub enum StreamError {
-    /// Nobody reads.
+    /// The reader was dropped.
     Disconnected,
-    /// There is nothing to write: the reader is to notice.
+    /// Producing the body failed; the reader receives the error.
     Failed(io::ErrorKind),
 }
 
 impl StreamingBody {
-    /// Both ends of a body.
+    /// Creates a connected writer and body.
     pub fn new() -> (BodyWriter, StreamingBody) {
         let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS_MAX);
         let text = String::new();
@@ -41,7 +41,7 @@ impl StreamingBody {
 }
 
 impl BodyWriter {
-    /// Adds text; waits while enough waits to be read.
+    /// Appends text, waiting while the queue is full.
     pub async fn write(&mut self, text: &str) -> Result<(), StreamError> {
         self.text.push_str(text);
         match self.text.len() < CHUNK_BYTES {
@@ -50,14 +50,14 @@ impl BodyWriter {
         }
     }
 
-    /// That was all, or as much as there will be.
+    /// Flushes the rest of the body, or passes the failure to the reader.
     pub async fn finish(mut self, written: Result<(), StreamError>) {
         let last = match written {
             Ok(()) => self.send().await,
             Err(error) => Err(error),
         };
         if let Err(StreamError::Failed(kind)) = last {
-            // Whoever has left does not miss it.
+            // The reader may already be gone.
             drop(self.sender.send(Err(kind.into())).await);
         }
     }
@@ -99,7 +99,10 @@ mod tests {
             writer.finish(Ok(())).await;
         });
         tokio::task::yield_now().await;
-        assert!(!writing.is_finished(), "nobody has read");
+        assert!(
+            !writing.is_finished(),
+            "the writer must wait for the reader"
+        );
         let all = to_bytes(Body::new(body), usize::MAX).await.unwrap();
         assert_eq!(all.len(), 1_000_000);
     }

@@ -1,22 +1,22 @@
-//! Who deletes a topic, or gives it more partitions, has it for himself: both take several changes, and what a second one
-//! marks, notes or takes back in between would be wrong for the first.
+//! Per-topic locks for deletion and partition expansion. Both take several metadata updates, and a
+//! concurrent operation could overwrite or roll back the other's markers.
 
 use hulse_model::TopicName;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The topics that somebody has.
+/// The set of locked topics.
 #[derive(Default)]
 pub struct TopicLocks(Mutex<BTreeSet<TopicName>>);
 
-/// One of them, until this is dropped.
+/// Unlocks the topic on drop.
 pub struct TopicGuard<'a> {
     locks: &'a TopicLocks,
     topic: TopicName,
 }
 
 impl TopicLocks {
-    /// `None`: somebody else has it.
+    /// Returns `None` if the topic is already locked.
     pub fn try_acquire(&self, topic: &TopicName) -> Option<TopicGuard<'_>> {
         let is_free = self.lock().insert(topic.clone());
         is_free.then(|| TopicGuard {

@@ -1,4 +1,5 @@
-//! Pages about one topic: what it holds, its subscriptions and schemas, its end. Here: where it is, and how many partitions it has.
+//! Topic endpoints. This file handles lookup and partition metadata; submodules handle messages,
+//! subscriptions, schemas and deletion.
 
 mod deletions;
 mod endpoints;
@@ -21,17 +22,17 @@ use hulse_model::name::url_decode;
 use hulse_model::{Domain, TopicName};
 use serde_json::json;
 
-/// A topic as a path names it.
+/// The path segments that identify a topic.
 pub(crate) struct TopicPath<'a> {
     pub domain: &'a str,
     pub tenant: &'a str,
     pub namespace: &'a str,
-    /// Encoded.
+    /// The URL-encoded local name.
     pub topic: &'a str,
 }
 
 impl TopicPath<'_> {
-    /// The topic's name, or the answer to a name that is none.
+    /// Parses the topic name, or returns a 412 response.
     pub fn name(&self) -> Result<TopicName, HttpResponse> {
         let domain = match self.domain {
             "persistent" => Domain::Persistent,
@@ -54,7 +55,8 @@ impl TopicPath<'_> {
     }
 }
 
-/// The listener whose address a lookup wants; empty: that for who asks for none. The query goes before the header.
+/// The listener name of a lookup, or empty for the default. The query parameter overrides the
+/// header.
 pub(super) fn requested_listener(query: &str, headers: &HeaderMap) -> String {
     let header = headers.get("X-Pulsar-ListenerName");
     let header = header.and_then(|name| name.to_str().ok());
@@ -65,7 +67,7 @@ pub(super) fn requested_listener(query: &str, headers: &HeaderMap) -> String {
 }
 
 impl HttpApi {
-    /// Where a topic is served: here.
+    /// Handles a topic lookup, which always resolves to this broker.
     pub(super) async fn lookup(&self, path: &TopicPath<'_>, listener: &str) -> HttpResponse {
         let topic = match path.name() {
             Ok(topic) => topic,
@@ -77,7 +79,7 @@ impl HttpApi {
         };
         let text = |url: &Option<String>| url.clone().unwrap_or_default();
         match self.topic_admin.lookup(topic.clone()).await {
-            // The C++ client wants every field to be there; an empty one means that there is no such door.
+            // The C++ client requires every field. An empty string means there is no such listener.
             Ok(_) => HttpResponse::json(&json!({
                 "brokerUrl": text(&address.url),
                 "brokerUrlTls": text(&address.url_tls),
@@ -96,7 +98,7 @@ impl HttpApi {
         }
     }
 
-    /// How many partitions a topic has. `checkAllowAutoCreation=true`: as if it were used.
+    /// Returns the partitioned topic metadata. `checkAllowAutoCreation=true` allows auto-creation.
     pub(super) async fn partitions(&self, path: &TopicPath<'_>, query: &str) -> HttpResponse {
         let topic = match path.name() {
             Ok(topic) => topic,

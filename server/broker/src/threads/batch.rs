@@ -1,4 +1,4 @@
-//! What the journal writes at once, and to whom it answers.
+//! The requests of one journal commit and the routing of their replies.
 
 use super::shard_inbox::ShardInbox;
 use crate::inline_poll::with_inline_polling;
@@ -6,14 +6,14 @@ use hulse_bookie::{BookieReply, BookieRequest};
 use hulse_shard::ShardInput;
 use std::sync::Arc;
 
-/// Requests that make one turn, and whose they are.
+/// Bookie requests and the shards that sent them.
 #[derive(Default)]
 pub(super) struct JournalBatch {
     pub requests: Vec<BookieRequest>,
     pub bytes: u64,
-    /// With the bytes of each.
+    /// Each shard's inbox and its bytes in this batch.
     inboxes: Vec<(Arc<ShardInbox>, u64)>,
-    /// Places in `desks`, for each append, then for each other request: the order of the replies.
+    /// Indexes into `inboxes`. Replies follow the order of `appends`, then `others`.
     appends: Vec<usize>,
     others: Vec<usize>,
 }
@@ -41,14 +41,14 @@ impl JournalBatch {
         self.requests.extend(requests);
     }
 
-    /// The bookie answers all appends in their order, then all others in theirs. `at_leisure`: little or nothing waits
-    /// to be written.
+    /// Routes replies to their shards. The bookie replies to all appends in order, then to the
+    /// other requests. `is_idle` reports whether little or nothing is waiting to be written.
     pub fn send_replies(&self, replies: Vec<BookieReply>, is_idle: impl Fn() -> bool) {
-        // Invariant: one reply for each request, or a desk would wait for good.
+        // Invariant: every request has one reply, or a shard would wait forever.
         assert_eq!(
             replies.len(),
             self.appends.len() + self.others.len(),
-            "replies of the bookie"
+            "one bookie reply per request"
         );
         let mut per_shard: Vec<Vec<ShardInput>> = self.inboxes.iter().map(|_| Vec::new()).collect();
         for (reply, index) in replies

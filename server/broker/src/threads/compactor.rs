@@ -1,13 +1,13 @@
-//! The thread that writes again what is left of dead segments. It is held to a rate, so that it never takes the disk away
-//! from those who publish and read.
+//! The thread that copies live entries out of mostly dead segments. It is rate limited so that it
+//! does not starve publishes and reads.
 
 use super::queue::{Queue, QueueStatus};
 use hulse_bookie::{Rewriting, Rewritten};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// Works until the queue is closed; then it gives up what it has begun, which costs nothing but that work.
-/// `has_hurry`: the disk is nearly full, so that space matters more than the rate.
+/// Runs until the queue is closed, then safely abandons any compaction in progress. `is_urgent`
+/// lifts the rate limit when the disk is nearly full.
 pub(super) fn run_compactions(
     work: &Queue<Rewriting>,
     bytes_per_second: u64,
@@ -27,10 +27,10 @@ pub(super) fn run_compactions(
     }
 }
 
-/// Holds one rewriting to the rate.
+/// Limits the write rate of one compaction.
 struct RateLimiter {
     bytes_per_second: u64,
-    /// When what was written until now may have been written.
+    /// When the bytes written so far are within the rate.
     due: Instant,
 }
 
@@ -42,10 +42,10 @@ impl RateLimiter {
         }
     }
 
-    /// So many bytes were written: how long to wait before the next.
+    /// Records a write and returns the delay before the next one.
     fn pause(&mut self, bytes: usize, now: Instant, is_urgent: bool) -> Duration {
         if is_urgent {
-            // What was written in a hurry is not waited for later.
+            // Urgent writes cause no later delay.
             self.due = now;
             return Duration::ZERO;
         }

@@ -1,12 +1,12 @@
-//! The thread of the journal, and the start of those beside it: some read old entries, one prepares segments,
-//! one writes again what is left of dead ones.
+//! The journal thread and the startup of its helpers: readers, segment preallocation and
+//! compaction.
 //!
-//! All appends that wait are one turn of the bookie: one group commit, one sync, for everyone. Reads of old entries have
-//! threads of their own, so that a backlog never stands before a receipt.
+//! All queued appends form one group commit with one sync. Reads run on separate threads so that
+//! backlog reads never queue ahead of a receipt.
 //!
-//! **A failed sync** says nothing about what is on the disk, and a later one that succeeds does not mend that. The log gives that
-//! file up and goes on in another. If that fails too, it takes no more entries, and the process ends. A full disk is no such failure;
-//! it is answered to whoever publishes, and passes.
+//! **A failed sync** leaves the file's contents unknown, even if a later sync succeeds. The log
+//! abandons that file and continues in a new one. If that also fails, it rejects further entries
+//! and the process exits. A full disk is not fatal: it is reported to producers and is recoverable.
 
 use super::batch::JournalBatch;
 use super::compactor::run_compactions;
@@ -25,27 +25,27 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
-/// How often it is tried again what could not be done: files that a reader held on to, survivors that found no room.
+/// Retry interval for deferred cleanup: files still held by a reader, and compactions that ran out
+/// of space.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Ledgers of a rewritten segment that one turn of the journal takes over.
+/// Ledgers of a compacted segment that are applied per iteration.
 const LEDGERS_PER_ITERATION: usize = 500;
 
-/// While fewer bytes than this wait, the journal itself hands out what it has just written before it writes them. To wake two
-/// threads for that would take longer, and they would take the processor from it just when the disk answers.
+/// Below this backlog, the journal thread delivers its replies inline before the next write. Waking
+/// two threads would take longer, and they would compete for the CPU just as the disk completes.
 const INLINE_BACKLOG_BYTES_MAX: u64 = 8 * 1024;
 
-/// What waits for the journal.
 enum JournalRequest {
-    /// Requests of one desk, in order, and the bytes of entries in them.
+    /// One shard's requests in order, and the size of their entries.
     Requests(Vec<BookieRequest>, u64, Arc<ShardInbox>),
-    /// Survivors lie in a new segment.
+    /// Compaction has copied live entries to a new segment.
     Compacted(Box<Rewritten>),
-    /// Somebody wants to know whether the thread still works.
+    /// A health check.
     Ping(oneshot::Sender<()>),
 }
 
-/// The running threads.
+/// The journal thread and its helpers.
 pub struct Journal {
     handle: JournalHandle,
     preallocation_requests: Arc<Queue<()>>,
@@ -53,29 +53,31 @@ pub struct Journal {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// How much the threads beside the journal's may do.
+/// Settings for the journal's helper threads.
 #[derive(Clone, Debug)]
 pub struct JournalSettings {
     /// Threads that read old entries.
     pub reader_threads: u32,
-    /// Bytes that are written again in a second, at most.
+    /// The compaction write rate limit.
     pub compaction_bytes_per_second: u64,
-    /// While this is set, they are written as fast as the disk lets them.
+    /// While set, compaction is not rate limited.
     pub is_urgent: Arc<AtomicBool>,
 }
 
-/// Where requests go in. Cheap to clone. Its queues have no number of their own: `desk_inbox` says what bounds them.
+/// A cheaply cloneable handle for submitting requests. Its queues have no limit of their own;
+/// `shard_inbox` explains what bounds them.
 #[derive(Clone)]
 pub struct JournalHandle {
     work: Arc<Queue<JournalRequest>>,
     reads: Arc<[Queue<ReadWork>]>,
     backlog_bytes: Arc<AtomicU64>,
-    /// Since the start.
+    /// Total since startup.
     appended_bytes: Arc<AtomicU64>,
 }
 
 impl Journal {
-    /// Starts the threads over a bookie that was just opened. `look_at_disk` is called whenever more of it was taken.
+    /// Starts the threads for a newly opened bookie. `check_disk` is called whenever preallocation
+    /// changes disk usage.
     pub fn start(
         supervisor: &Supervisor,
         bookie: Bookie,
@@ -133,26 +135,26 @@ impl Journal {
         })
     }
 
-    /// Where requests go in.
+    /// Returns a handle for submitting requests.
     pub fn handle(&self) -> JournalHandle {
         self.handle.clone()
     }
 
-    /// Carries out what waits, closes the log and ends the threads. Blocks.
+    /// Completes queued requests, closes the log and joins the threads. Blocks.
     pub fn close(self) {
         self.handle.work.close();
         self.handle.reads.iter().for_each(Queue::close);
         self.preallocation_requests.close();
         self.compactions.close();
         for thread in self.threads {
-            // A thread that panicked has told fate already.
+            // A thread that panicked has already notified the supervisor.
             let _ = thread.join();
         }
     }
 }
 
 impl JournalHandle {
-    /// Hands over requests of one desk; replies come to its inbox.
+    /// Submits one shard's requests. Replies go to its inbox.
     pub fn send(&self, requests: Vec<BookieRequest>, inbox: &Arc<ShardInbox>) {
         let mut journal_requests = Vec::with_capacity(requests.len());
         let mut bytes = 0;
@@ -183,18 +185,18 @@ impl JournalHandle {
         }
     }
 
-    /// Bytes of entries that are handed over and not yet answered, of all desks.
+    /// Bytes of appends submitted but not yet completed, over all shards.
     pub fn backlog_bytes(&self) -> u64 {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
 
-    /// Answers when the journal's thread comes by.
+    /// Signals `sender` at the end of the journal thread's next iteration.
     pub fn ping(&self, sender: oneshot::Sender<()>) {
         self.work.push(JournalRequest::Ping(sender));
     }
 }
 
-/// What the journal's thread owns.
+/// The journal thread's state.
 struct JournalThread {
     bookie: Bookie,
     spares: Spares,
@@ -222,12 +224,13 @@ impl JournalThread {
         match self.bookie.close() {
             Ok(_) => {}
             Err(error) => tracing::warn!(
-                "the log could not be closed: {error}. What was confirmed is safe; the next start takes a little longer"
+                "cannot close the entry log: {error}. Confirmed writes are safe; the next start \
+                 will take slightly longer"
             ),
         }
     }
 
-    /// On a full disk nobody publishes, and what would make room must not wait for somebody who does.
+    /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.
     fn cleanup_deadline(&self) -> Option<Instant> {
         let is_wanted = self.bookie.has_unfinished();
         is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL)
@@ -261,18 +264,18 @@ impl JournalThread {
         }
         if let Some(poison) = self.bookie.poison() {
             self.supervisor.fail(format!(
-                "the log could not be written and takes no more entries: {poison}. The process ends; what was \
-                 confirmed is safe, what was not is answered after the next start. Check the disk (errors in the \
-                 system's log), then start again"
+                "the entry log failed and accepts no more writes: {poison}. The process is \
+                 exiting. Confirmed writes are safe; unconfirmed ones are resolved after the \
+                 restart. Check the system log for disk errors, then restart the broker"
             ));
         }
         for ping in pings {
-            // Who waits no more needs no answer.
+            // The caller may have timed out.
             let _ = ping.send(());
         }
     }
 
-    /// A little at a time: entries that wait go between.
+    /// Applies the result incrementally so that queued appends can interleave.
     fn apply_compaction(&mut self, mut done: Box<Rewritten>) {
         if !self.bookie.take_over(&mut done, LEDGERS_PER_ITERATION) {
             self.handle.work.push(JournalRequest::Compacted(done));
@@ -281,7 +284,7 @@ impl JournalThread {
 
     fn request_preallocation(&mut self) {
         let had_many = std::mem::replace(&mut self.has_many_spares, self.spares.has_many());
-        // The thread that makes spares is also the one that gives them back.
+        // The preallocation thread also releases surplus segments.
         if self.spares.ready() == 0 || (self.has_many_spares && !had_many) {
             self.preallocation_requests.push(());
         }

@@ -36,7 +36,7 @@ fn append(ledger: i64, entry: i64) -> BookieRequest {
     }
 }
 
-/// Waits until so many replies have come.
+/// Waits for `count` replies.
 fn replies(inbox: &ShardInbox, count: usize) -> Vec<BookieReply> {
     let mut inputs = Vec::new();
     while inputs.len() < count {
@@ -95,7 +95,7 @@ fn each_shard_gets_its_own_replies() {
                     assert_eq!(ledger, own);
                     assert!(result.unwrap().0 >= op_id as i64);
                 }
-                other => panic!("nobody asked for {other:?}"),
+                other => panic!("unexpected reply: {other:?}"),
             }
         }
         assert_eq!(appended, 50);
@@ -120,7 +120,7 @@ fn each_shard_gets_its_own_replies() {
     journal.close();
 }
 
-/// No reply comes to a desk that asked for nothing, so nothing would make it look again.
+/// A shard with no pending writes gets no reply, so nothing would wake it.
 #[test]
 fn journal_backlog_pauses_only_contributing_shards() {
     let (busy, quiet) = (ShardInbox::default(), ShardInbox::default());
@@ -188,7 +188,7 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
     ));
     disk.inject(Box::new(|op| {
         let is_sync = op.kind == OpKind::Sync && op.path.ends_with(".seg");
-        is_sync.then(|| std::io::Error::other("the platter is scratched"))
+        is_sync.then(|| std::io::Error::other("injected sync failure"))
     }));
     journal.handle().send(vec![append(1, 1)], &inbox);
     assert!(matches!(
@@ -197,7 +197,7 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
     ));
     let reason = supervisor.failed().await;
     assert!(
-        reason.contains("takes no more entries") && reason.contains("start again"),
+        reason.contains("accepts no more writes") && reason.contains("restart the broker"),
         "{reason}"
     );
     journal.close();

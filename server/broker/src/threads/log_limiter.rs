@@ -1,26 +1,25 @@
-//! What topics have to tell an operator, on its way to the log: a disk that refuses makes every topic say the same, again
-//! and again.
+//! Rate limiting for topic warnings. A failing disk makes every topic repeat the same message.
 
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// Lines of a desk within [`WINDOW`].
+/// Log lines per shard and [`WINDOW`].
 const LINES_MAX: u32 = 20;
 
-/// How long a line counts.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// What a desk has said lately.
+/// One shard's log rate limiter.
 #[derive(Debug, Default)]
 pub struct LogLimiter {
-    /// When the first line of the window was said.
+    /// When the window's first line was logged.
     window_start: Option<Instant>,
     logged: u32,
     suppressed: u64,
 }
 
 impl LogLimiter {
-    /// Says each text, or counts it, if there were too many lately. How many were left out is said with the next one.
+    /// Logs each message, or suppresses it if over the limit. The suppressed count is reported
+    /// before the next logged message.
     pub fn log(
         &mut self,
         now: Instant,
@@ -34,7 +33,7 @@ impl LogLimiter {
             {
                 if self.suppressed > 0 {
                     emit(&format!(
-                        "{} more reports like these were left out",
+                        "{} more warnings were suppressed",
                         self.suppressed
                     ));
                 }

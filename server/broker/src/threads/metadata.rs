@@ -1,4 +1,4 @@
-//! The thread of the metadata store: whatever waits is one turn, and one commit.
+//! The metadata store thread. All queued requests form one commit.
 
 use super::queue::{Queue, QueueStatus};
 use super::shard_inbox::ShardInbox;
@@ -17,22 +17,24 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 use tokio::sync::oneshot;
 
-/// Requests in front of the metadata store. Bounded by what desks and pages have under way (see `desk_inbox`).
+/// The metadata request queue, bounded by the in-flight requests of shards and HTTP handlers (see
+/// `shard_inbox`).
 pub type MetadataQueue = Queue<MetadataBatch>;
 
-/// A batch of requests of one asker.
+/// One caller's requests.
 pub struct MetadataBatch {
-    /// What is asked, in order.
+    /// The requests, in order.
     pub requests: Vec<MetadataRequest>,
-    /// Who wants the replies.
+    /// Where to send the replies.
     pub caller: ReplyTo,
 }
 
-/// Who wants replies.
+/// The destination of metadata replies.
 pub enum ReplyTo {
-    /// A desk.
+    /// A shard's inbox.
     Shard(Arc<ShardInbox>),
-    /// A page, which waits for the replies, one for each request, in order. If it waits no more, they are dropped.
+    /// An async caller, which gets one reply per request, in order. They are dropped if it has
+    /// stopped waiting.
     Channel(oneshot::Sender<Vec<MetadataReply>>),
 }
 
@@ -58,11 +60,11 @@ pub fn start(
     })
 }
 
-/// Who hears of what changes in the store.
+/// The receivers of metadata change notifications.
 pub struct ChangeListeners {
-    /// Those who watch lists of topics.
+    /// Notifies topic list watchers.
     pub topic_watches: Arc<TopicWatchManager>,
-    /// The desks, of the policies of namespaces.
+    /// Notifies shards of policy changes.
     pub policy_notifier: PolicyNotifier,
 }
 
@@ -94,18 +96,20 @@ fn run(
         let mut replies = store.turn(now, requests);
         counters.metadata_commit.record(started.elapsed());
         if let Some(poison) = store.poisoned() {
-            // Nothing can be changed any more until the store is opened again; waiting would only hide that.
+            // The store rejects writes until it is reopened, so continuing would only hide the
+            // failure.
             supervisor.fail(format!(
-                "the metadata store could not be written and takes no more changes: {poison}. The process ends; what \
-                 was confirmed is safe. Check the disk (space, errors in the system's log), then start again"
+                "the metadata store failed and accepts no more writes: {poison}. The process is \
+                 exiting; confirmed writes are safe. Check free space and the system log for disk \
+                 errors, then restart the broker"
             ));
         }
         if replies.len() > count {
             let changed: Vec<MetadataReply> = replies.drain(count..).collect();
             if let Err(error) = policy_notifier.handle_changes(&mut store, now, &changed) {
                 supervisor.fail(format!(
-                    "the policies of namespaces cannot be read, so topics would not live by them: {error}. The process \
-                     ends; start it again"
+                    "cannot read namespace policies, so they cannot be enforced: {error}. The \
+                     process is exiting; restart the broker"
                 ));
             }
             topic_watches.handle_changes(&mut store, now, changed.into_iter());
@@ -121,7 +125,7 @@ fn send_replies(replies: Vec<MetadataReply>, callers: Vec<(ReplyTo, usize)>) {
         let caller_replies = replies.by_ref().take(count);
         match caller {
             ReplyTo::Shard(inbox) => inbox.push(caller_replies.map(ShardInput::Metadata)),
-            // A page that waits no more needs no reply.
+            // The caller may have timed out.
             ReplyTo::Channel(sender) => drop(sender.send(caller_replies.collect())),
         }
     }

@@ -1,20 +1,20 @@
-//! The thread that prepares files for the next segments, beside the journal.
+//! The thread that preallocates segment files for the journal.
 
 use super::queue::{Queue, QueueStatus};
 use hulse_disk_log::{LogError, Spares};
 use hulse_io::Preallocation;
 use std::time::{Duration, Instant};
 
-/// A segment that is full after less than this is no time for writing zeros into the next one.
+/// If a segment fills faster than this, the next one is not zero-filled.
 const FAST_FILL_TIME: Duration = Duration::from_secs(5);
 
-/// When no segment was begun for so long, files that are kept for the next ones are given back.
+/// Surplus preallocated files are released if no segment is started for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long after a failure it is tried again: each attempt makes a file and removes it, on a disk that may be full.
+/// Each attempt creates and removes a file on a possibly full disk, so retries are spaced out.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Works until the queue of calls is closed. `look_at_disk` is called whenever more of it was taken, or given back.
+/// Runs until the queue is closed. `check_disk` is called after allocating or releasing space.
 pub fn preallocate_segments(spares: &Spares, requests: &Queue<()>, check_disk: &dyn Fn()) {
     let mut waiting = Vec::new();
     let mut preallocator = Preallocator::default();
@@ -26,7 +26,7 @@ pub fn preallocate_segments(spares: &Spares, requests: &Queue<()>, check_disk: &
         waiting.clear();
         if !is_requested && preallocator.retry_at.is_none() {
             if let Err(error) = spares.rest() {
-                tracing::warn!("space that is not needed now was not given back: {error}");
+                tracing::warn!("cannot release unused preallocated segments: {error}");
             }
             check_disk();
             continue;
@@ -35,38 +35,37 @@ pub fn preallocate_segments(spares: &Spares, requests: &Queue<()>, check_disk: &
             Outcome::BackingOff => continue,
             Outcome::Done | Outcome::StillFailing => {}
             Outcome::Failed(error) => tracing::warn!(
-                "no segment can be prepared ahead: {error}; commits that need one wait for it, or fail. It is tried again \
-                 each second"
+                "cannot preallocate a segment: {error}. Commits that need one will wait or fail. \
+                 Retrying every second"
             ),
-            Outcome::Recovered => tracing::info!("segments can be prepared ahead again"),
+            Outcome::Recovered => tracing::info!("segment preallocation has recovered"),
         }
         check_disk();
     }
 }
 
-/// What was tried last.
 #[derive(Default)]
 struct Preallocator {
-    /// When the one before was prepared.
+    /// When preallocation last succeeded.
     done_at: Option<Instant>,
-    /// Not earlier, since it failed.
+    /// The earliest retry after a failure.
     retry_at: Option<Instant>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
     Done,
-    /// It did not work before.
+    /// The first success after a failure.
     Recovered,
-    /// It worked before.
+    /// The first failure after a success.
     Failed(LogError),
     StillFailing,
-    /// It failed just now and is not tried yet.
+    /// Not attempted, because the retry delay has not passed.
     BackingOff,
 }
 
 impl Preallocator {
-    /// Somebody wants a file for the next segment: on a full disk with each turn of the journal.
+    /// Handles a preallocation request. On a full disk, every journal iteration sends one.
     fn handle_request(
         &mut self,
         now: Instant,
@@ -93,7 +92,7 @@ impl Preallocator {
     }
 }
 
-/// How to prepare a segment when the one before lasted so long.
+/// Chooses how to allocate a segment from the time the previous one took to fill.
 fn allocation_mode(fill_time: Option<Duration>) -> Preallocation {
     match fill_time.is_some_and(|fill_time| fill_time < FAST_FILL_TIME) {
         true => Preallocation::Fallocate,
@@ -121,9 +120,9 @@ mod tests {
     #[test]
     fn full_disk_is_retried_every_second_and_logged_once() {
         let begin = Instant::now();
-        let full = || Err(LogError::Full("no room".into()));
+        let full = || Err(LogError::Full("no space".into()));
         let (mut preallocator, mut tries, mut logged) = (Preallocator::default(), 0, Vec::new());
-        // A call with each millisecond; there is room again after ten seconds.
+        // One request per millisecond; space becomes available after ten seconds.
         for call in 0..=10_000 {
             let now = begin + Duration::from_millis(call);
             let outcome = preallocator.handle_request(now, |_| {
@@ -136,7 +135,7 @@ mod tests {
             }
         }
         assert_eq!(tries, 11);
-        let fails = Outcome::Failed(LogError::Full("no room".into()));
+        let fails = Outcome::Failed(LogError::Full("no space".into()));
         assert_eq!(logged, [(0, fails), (10_000, Outcome::Recovered)]);
     }
 }

@@ -1,11 +1,11 @@
-//! What waits in front of a thread: pushed by anybody, taken all at once by the one thread.
+//! A multi-producer, single-consumer queue that is drained in batches.
 //!
-//! A push never blocks; what bounds each queue is said where the queue is made.
+//! Pushing never blocks. Each use documents what bounds its queue.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-/// A queue in front of one thread.
+/// A thread's work queue.
 pub struct Queue<T> {
     state: Mutex<State<T>>,
     changed: Condvar,
@@ -16,10 +16,10 @@ struct State<T> {
     closed: bool,
 }
 
-/// What [`Queue::take`] found.
+/// The result of [`Queue::take`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QueueStatus {
-    /// Something was there, or the deadline passed.
+    /// Items were taken or the deadline passed.
     Open,
     /// The queue is closed and nothing is left in it.
     Closed,
@@ -59,7 +59,7 @@ impl<T> Queue<T> {
         self.push_all([item])
     }
 
-    /// Waits until something is there, the deadline passes or the queue is closed; then moves all of it into `into`.
+    /// Waits for items, the deadline or closure, then moves all items into `into`.
     pub fn take(&self, into: &mut Vec<T>, deadline: Option<Instant>) -> QueueStatus {
         let mut state = self.lock();
         while state.waiting.is_empty() && !state.closed {
@@ -89,7 +89,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Lets nothing more in; the thread takes what is there and then hears that it has ended.
+    /// Rejects further pushes. The consumer gets the remaining items before it sees the closure.
     pub fn close(&self) {
         self.lock().closed = true;
         self.changed.notify_all();

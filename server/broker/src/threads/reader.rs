@@ -1,8 +1,9 @@
-//! A thread that reads old entries, and gives way to new ones.
+//! A backlog reader thread that yields to writes.
 //!
-//! Whoever reads a backlog takes all that disk and processors give, and a small write then waits behind a megabyte, each time.
-//! So a reader rests after a large read beside which a little was written. It never does where nobody writes, nor where it reads
-//! little more than is written: a consumer that is behind has to catch up.
+//! Backlog reads saturate the disk and CPU, making each small write wait for a megabyte of reads.
+//! The reader therefore pauses after a large read that coincided with light writing. It does not
+//! pause if nothing is written, or if it reads little more than is written, because lagging
+//! consumers must be able to catch up.
 
 use super::queue::{Queue, QueueStatus};
 use super::shard_inbox::ShardInbox;
@@ -13,28 +14,29 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// A smaller read is in nobody's way.
+/// Smaller reads never cause a pause.
 const LARGE_BYTES: u64 = 256 * 1024;
 
-/// So many bytes are read without a rest for each that is written: as many subscriptions of every topic keep pace from the disk.
+/// Bytes that may be read without pausing per byte written. This many subscriptions per topic can
+/// keep up from disk.
 const READ_TO_WRITE_RATIO: u64 = 32;
 
-/// Time for some small groups. A disk that takes much longer for a read loses little by it.
+/// Long enough for a few small group commits, and negligible on a disk with much slower reads.
 const PAUSE_MAX: Duration = Duration::from_millis(2);
 
-/// All rests between the reads that waited together: a redelivery may be the last of them.
+/// Limit on total pauses per batch of reads, since the last read may be a redelivery.
 const BATCH_PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// What bursts of producers earn is kept up to so many bytes: a second of a quick disk.
+/// Cap on the credit from write bursts: about one second of a fast disk.
 const CREDIT_MAX: u64 = 1 << 30;
 
-/// Where nothing was read for so long, nobody was behind, and nothing was earned.
+/// Credit resets after this long without reads, since no consumer was lagging.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A read, and the desk that wants it.
+/// A read request and the inbox for its reply.
 pub(super) type ReadWork = (BookieRequest, Arc<ShardInbox>);
 
-/// Works until the queue is closed. `appended` counts the bytes that were handed to the journal.
+/// Serves reads until the queue is closed. `appended` counts the bytes submitted to the journal.
 pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &AtomicU64) {
     let mut waiting = Vec::new();
     let mut throttle = ReadThrottle::default();
@@ -55,24 +57,25 @@ pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &At
     }
 }
 
-/// Decides when a reader rests.
+/// Decides when a reader pauses.
 #[derive(Debug, Default)]
 pub(super) struct ReadThrottle {
     /// When the last read ended, and how many bytes were appended by then.
     last: Option<(Instant, u64)>,
-    /// Bytes that may still be read for what was written.
+    /// Bytes that may still be read without pausing.
     credit: u64,
-    /// In this round.
+    /// Total pause in the current batch.
     paused: Duration,
 }
 
 impl ReadThrottle {
-    /// The reads that follow have waited together.
+    /// Starts a batch of reads that were queued together.
     pub fn begin_batch(&mut self) {
         self.paused = Duration::ZERO;
     }
 
-    /// The rest after a read of so many bytes in this time; `appended` is the journal's count at its end.
+    /// The pause after reading `read` bytes during `time`. `appended` is the journal's byte count
+    /// at the end of the read.
     pub fn pause_after(
         &mut self,
         time: Range<Instant>,

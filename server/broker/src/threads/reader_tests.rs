@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 const MIB: u64 = 1 << 20;
 const QUICK: Duration = Duration::from_micros(500);
 
-/// The rests among a hundred reads, one after another; `written` says what is written beside each.
+/// The pauses over 100 consecutive reads. `written` gives the bytes written during each.
 fn pauses(elapsed: Duration, read: u64, written: impl Fn(u32) -> u64) -> Vec<Duration> {
     let (mut throttle, begin, mut appended) = (ReadThrottle::default(), Instant::now(), 0);
     throttle.pause_after(begin..begin, 0, 0);

@@ -1,27 +1,32 @@
-//! What waits in front of a desk, in two lanes.
+//! A shard's two input queues.
 //!
-//! **Letters** of sessions need credit, a number of bytes per desk that is given back when the desk takes the letter.
-//! A connection that gets none hands in nothing and reads nothing from its socket, which stops its peer.
-//! **Replies** of disks, and asks about the shard, need no credit and are never refused.
+//! **Commands** from sessions need credit, a per-shard byte budget that is returned when the shard
+//! takes the command. A connection without credit stops reading its socket, which applies
+//! backpressure to the peer.
 //!
-//! Why nothing here can stop for good, and nothing can grow for good:
-//! - The only one who ever waits is a connection, for credit. The desk gives credit back as it takes letters. It takes
-//!   them always, except while more than [`BACKLOG_BYTES_MAX`] of all desks are on their way to the journal, and some of
-//!   them are its own; and then it still takes replies, one of which is sure to come and makes it look again. A desk
-//!   without any of its own would hear of nobody when that number falls.
-//! - Journal and metadata store wait for nobody but their disks: they push replies without credit. A reply
-//!   answers one request, so there are never more of them than requests the desk made.
-//! - Readers wait while more than [`READ_BYTES_MAX`] of what they brought is still here: a thousand subscriptions may want
-//!   a read each. The desk takes all replies at once, whatever else it waits for.
-//! - What a desk asks of disks is bounded by the letters it admitted: publishes by their bytes (above), reads by the
-//!   one read a subscription has under way, cursor records by one under way for each cursor.
-//! - Desks write to each other for their couriers only: no more than a courier may have on its way, and the answers.
-//! - What a desk writes to sessions is bounded by what sessions asked: receipts by pending publishes, answers by
-//!   pending requests (a session stops reading above a number of either), deliveries by `UNWRITTEN_BYTES_MAX` for each
-//!   consumer. So that lane needs no credit either, and a desk never waits for a slow socket.
+//! **Replies** from storage, and shard requests, need no credit and are never rejected.
 //!
-//! **Who does the turn.** To wake a thread takes longer than to decide about a message. So whoever brings only a little
-//! and finds nobody at the desk does the turn himself ([`InlineExecutor`]); the desk's own thread is called for everything else.
+//! The queues cannot deadlock or grow without bound:
+//! - Only connections wait for credit. The shard always takes commands, except while the journal
+//!   backlog exceeds [`BACKLOG_BYTES_MAX`] and includes its own writes. It still takes replies
+//!   then, and one is certain to arrive and wake it. A shard with no writes in the backlog must not
+//!   pause, because nothing would wake it.
+//! - The journal and the metadata store wait only for the disk and push replies without credit.
+//!   There is one reply per request.
+//! - Readers wait while [`READ_BYTES_MAX`] of their results are queued, since a thousand
+//!   subscriptions may each have a read pending. The shard always takes all replies.
+//! - Storage requests are bounded by admitted commands: publishes by their bytes, reads by one per
+//!   subscription, and cursor writes by one per cursor.
+//! - Shards exchange only dead letters and their responses, bounded by the dead-letter producer's
+//!   in-flight limit.
+//! - Events are bounded by what sessions requested: receipts by pending publishes, responses by
+//!   pending requests (a session stops reading at a limit on either), and deliveries by
+//!   `UNWRITTEN_BYTES_MAX` per consumer. They need no credit, so a shard never waits for a slow
+//!   socket.
+//!
+//! **Inline execution.** Waking a thread costs more than processing a message. If the shard is
+//! idle, a caller with a small batch runs it inline ([`InlineExecutor`]). Otherwise the shard
+//! thread is woken.
 
 use hulse_shard::ShardInput;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,42 +34,43 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Credit of a desk, bytes of letters that may wait for it.
+/// A shard's total credit: the bytes of commands that may be queued.
 pub const COMMAND_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
-/// Bytes of all desks on their way to the journal above which a desk that has some there takes no more letters.
+/// The journal backlog, over all shards, above which contributing shards stop taking commands.
 pub const BACKLOG_BYTES_MAX: u64 = 24 * 1024 * 1024;
 
-/// Bytes of old entries in front of a desk above which none are read for it.
+/// Queued read results at which readers wait for the shard.
 pub const READ_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Letters that a desk takes at a time, so that replies do not wait long behind them ...
+/// Limits commands taken at once so that replies are not delayed for long.
 const COMMANDS_PER_TAKE: usize = 4096;
 
-/// ... and their bytes: what it has taken goes to the journal, however much waits there.
+/// Limits bytes taken at once, since they go to the journal regardless of its backlog.
 const COMMAND_BYTES_PER_TAKE: usize = 8 * 1024 * 1024;
 
-/// Who brings more than this leaves the turn to the desk's thread: two threads are then worth more than a short way.
+/// Larger batches go to the shard thread, because parallelism then outweighs the wakeup cost.
 pub(super) const INLINE_INPUTS_MAX: usize = 16;
 
-/// What a letter without an entry costs, bytes.
+/// The credit cost of a command without a payload.
 const COMMAND_OVERHEAD_BYTES: usize = 256;
 
-/// Credit taken from a desk for letters, handed in with them.
+/// Inbox capacity, acquired for commands and submitted with them.
 pub type Credit = OwnedSemaphorePermit;
 
-/// Does a turn of a desk on the thread that calls.
+/// Runs a shard iteration on the calling thread.
 pub trait InlineExecutor: Send + Sync {
-    /// Takes what waits and decides; false if somebody is at the desk already, or its thread is needed.
+    /// Processes queued inputs. Returns false if the shard is already running or the iteration
+    /// panicked.
     fn try_run_inline(&self) -> bool;
 }
 
-/// The two lanes in front of one desk.
+/// The command and reply queues of one shard.
 pub struct ShardInbox {
     executor: OnceLock<Weak<dyn InlineExecutor>>,
     queues: Mutex<Queues>,
     changed: Condvar,
-    /// Old entries were taken, or the desk is gone.
+    /// Notified when read results are taken or the inbox closes.
     reads_drained: Condvar,
     credit: Arc<Semaphore>,
     in_journal_bytes: AtomicU64,
@@ -74,18 +80,18 @@ pub struct ShardInbox {
 struct Queues {
     commands: std::collections::VecDeque<(Vec<ShardInput>, Credit)>,
     replies: Vec<ShardInput>,
-    /// Bytes of old entries in `replies`.
+    /// Bytes of read results in `replies`.
     read_bytes: usize,
     closed: bool,
-    /// When the desk wants a turn although nothing has come.
+    /// The shard's next timer deadline.
     deadline: Option<Instant>,
-    /// The desk's thread must look, whatever the lanes hold.
+    /// The shard thread must run even if the queues are empty.
     wake_requested: bool,
-    /// It sleeps, until then if nobody wakes it.
+    /// `Some` while the thread is parked, holding its optional deadline.
     parked_until: Option<Option<Instant>>,
 }
 
-/// The desk is gone: the process is ending.
+/// The shard has stopped because the process is exiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShardClosed;
 
@@ -103,7 +109,7 @@ impl Default for ShardInbox {
 }
 
 impl ShardInbox {
-    /// What letters with so many bytes of entries cost. Never more than a desk has to give.
+    /// The credit needed for a batch, capped at the shard's total credit.
     pub fn cost(commands: usize, entry_bytes: usize) -> u32 {
         let bytes = commands
             .saturating_mul(COMMAND_OVERHEAD_BYTES)
@@ -113,7 +119,7 @@ impl ShardInbox {
             .min(COMMAND_BYTES_MAX)
     }
 
-    /// Takes credit if there is some right now and nobody waits for it.
+    /// Acquires credit if it is available and no other caller is waiting.
     pub fn try_credit(&self, cost: u32) -> Option<Credit> {
         Arc::clone(&self.credit).try_acquire_many_owned(cost).ok()
     }
@@ -126,13 +132,13 @@ impl ShardInbox {
             .map_err(|_| ShardClosed)
     }
 
-    /// From now on this one does turns when others bring a little. To be said once.
+    /// Enables inline execution of small batches. Call once.
     pub fn set_inline_executor(&self, executor: Weak<dyn InlineExecutor>) {
-        // A desk has one thread, which introduces itself when it starts.
+        // Set only once, when the shard starts.
         let _ = self.executor.set(executor);
     }
 
-    /// Hands in letters with the credit taken for them.
+    /// Queues commands with the credit acquired for them.
     pub fn submit(&self, commands: Vec<ShardInput>, credit: Credit) -> Result<(), ShardClosed> {
         let is_small = commands.len() <= INLINE_INPUTS_MAX;
         let mut queues = self.lock();
@@ -145,13 +151,14 @@ impl ShardInbox {
         Ok(())
     }
 
-    /// Hands in replies (or asks), which need no credit. Dropped if the desk is gone.
+    /// Queues inputs that need no credit, such as replies and shard requests. They are dropped if
+    /// the inbox is closed.
     pub fn push(&self, replies: impl IntoIterator<Item = ShardInput>) {
         self.add_replies(replies);
         self.wake();
     }
 
-    /// Hands in old entries, so many bytes. Waits first until the desk has taken most of those before.
+    /// Queues read results of size `bytes`, first blocking while too many are queued.
     pub fn push_read(&self, replies: impl IntoIterator<Item = ShardInput>, bytes: usize) {
         let mut queues = self.lock();
         while queues.read_bytes >= READ_BYTES_MAX && !queues.closed {
@@ -168,14 +175,15 @@ impl ShardInbox {
         self.wake();
     }
 
-    /// As [`ShardInbox::push`], for a thread that has nothing else to do: if it is a little, it may do the desk's turn.
+    /// Like [`ShardInbox::push`], for an idle caller, which may run a small batch inline.
     pub fn push_inline(&self, replies: Vec<ShardInput>) {
         let count = replies.len();
         self.add_replies(replies);
         self.run_or_wake(count + self.capped_command_count() <= INLINE_INPUTS_MAX);
     }
 
-    /// How many letters wait; not all are counted if they are more than a little. Whoever does a turn does theirs, too.
+    /// The number of queued commands, exact only up to `INLINE_INPUTS_MAX`. An inline run would
+    /// have to process them too.
     fn capped_command_count(&self) -> usize {
         let queues = self.lock();
         let few = queues.commands.iter().take(INLINE_INPUTS_MAX + 1);
@@ -189,7 +197,7 @@ impl ShardInbox {
         }
     }
 
-    /// Somebody will look at what was just added: a turn that begins now, or the desk's thread.
+    /// Ensures that new inputs are processed, inline or by the shard thread.
     fn run_or_wake(&self, is_small: bool) {
         let executor = self.executor.get().filter(|_| is_small);
         let executor = executor.and_then(Weak::upgrade);
@@ -198,7 +206,7 @@ impl ShardInbox {
         }
     }
 
-    /// The desk's thread looks, now or after the turn it is in.
+    /// Makes the shard thread run, now or after its current iteration.
     pub fn wake(&self) {
         let mut queues = self.lock();
         queues.wake_requested = true;
@@ -209,22 +217,22 @@ impl ShardInbox {
         }
     }
 
-    /// The desk has handed so many bytes of entries to the journal.
+    /// Records bytes that this shard sent to the journal.
     pub fn add_journal_bytes(&self, bytes: u64) {
         self.in_journal_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// The journal is done with so many of them; to be said before it replies.
+    /// Records bytes that the journal has completed. Call before pushing the replies.
     pub fn sub_journal_bytes(&self, bytes: u64) {
         self.in_journal_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether the desk takes letters while all desks have so many bytes on their way to the journal.
+    /// Whether the shard takes commands, given the total journal backlog.
     pub fn accepts_commands(&self, backlog_bytes: u64) -> bool {
         backlog_bytes <= BACKLOG_BYTES_MAX || self.in_journal_bytes.load(Ordering::Relaxed) == 0
     }
 
-    /// The desk's thread waits until it is called, there is something to take, or the alarm goes off.
+    /// Blocks the shard thread until it is woken, input is available or the deadline passes.
     pub fn wait(&self, accepts_commands: impl Fn() -> bool) {
         let mut queues = self.lock();
         while !queues.wake_requested
@@ -253,7 +261,8 @@ impl ShardInbox {
         queues.wake_requested = false;
     }
 
-    /// Moves all replies into `into`, and behind them as many letters as a turn may have, if letters are wanted.
+    /// Moves all replies into `into`, followed by a limited number of commands if
+    /// `accepts_commands` is set.
     pub fn take(&self, into: &mut Vec<ShardInput>, accepts_commands: bool) {
         let mut queues = self.lock();
         into.append(&mut queues.replies);
@@ -272,8 +281,8 @@ impl ShardInbox {
         }
     }
 
-    /// After a turn: when the desk wants the next one at the latest. True if its thread must know: something is left, or
-    /// it would sleep too long.
+    /// Sets the next deadline after an iteration. Returns true if the shard thread must be woken,
+    /// because input remains or it would sleep past the deadline.
     pub fn set_deadline(&self, deadline: Option<Instant>) -> bool {
         let mut queues = self.lock();
         queues.deadline = deadline;
@@ -285,7 +294,7 @@ impl ShardInbox {
         sleeps_too_long || !queues.replies.is_empty() || !queues.commands.is_empty()
     }
 
-    /// Lets nothing more in; whoever waits for credit hears that the desk is gone.
+    /// Discards queued input, rejects new input and fails pending credit requests.
     pub fn close(&self) {
         let mut queues = self.lock();
         queues.closed = true;

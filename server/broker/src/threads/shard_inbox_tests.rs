@@ -1,4 +1,4 @@
-//! Who does the turn: somebody always does.
+//! Every input is processed, either inline or by the shard thread.
 
 use super::shard_inbox::{INLINE_INPUTS_MAX, InlineExecutor, READ_BYTES_MAX, ShardInbox};
 use hulse_shard::{ShardInput, ShardRequest};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
-/// Takes nothing; counts how often it was asked to.
+/// Counts calls without taking any input.
 #[derive(Default)]
 struct MockExecutor {
     calls: AtomicUsize,
@@ -37,10 +37,11 @@ fn submit(inbox: &ShardInbox, count: usize) {
     inbox.submit(inputs(count), credit).unwrap();
 }
 
-/// Far longer than a busy machine keeps a thread waiting.
+/// Far longer than any scheduling delay on a busy machine.
 const LONG: Duration = Duration::from_secs(30);
 
-/// Whether the desk's thread looks before this time is over; it wants no letters, so that only a call wakes it.
+/// Whether the shard thread wakes within `time`. It accepts no commands, so only an explicit wakeup
+/// counts.
 fn is_woken_within(inbox: &ShardInbox, time: Duration) -> bool {
     let deadline = Instant::now() + time;
     inbox.set_deadline(Some(deadline));
@@ -64,7 +65,7 @@ fn large_batch_wakes_the_shard_thread() {
     assert!(is_woken_within(&inbox, LONG));
 }
 
-/// The journal would decide about all of them while others wait to be written.
+/// Otherwise the journal thread would process all the commands while appends wait.
 #[test]
 fn reply_does_not_run_inline_with_many_queued_commands() {
     let (inbox, mock) = inbox();
@@ -76,7 +77,7 @@ fn reply_does_not_run_inline_with_many_queued_commands() {
     assert_eq!(mock.calls.load(Ordering::Relaxed), 1);
 }
 
-/// Whoever is at the desk may have taken what waits before this came.
+/// The running thread may have drained the inbox before this input arrived.
 #[test]
 fn busy_shard_falls_back_to_a_wakeup() {
     let (inbox, mock) = inbox();
@@ -98,7 +99,7 @@ fn leftover_input_or_earlier_deadline_requires_a_wakeup() {
     assert!(!inbox.set_deadline(None));
     let waiter = Arc::clone(&inbox);
     let thread = std::thread::spawn(move || waiter.wait(|| true));
-    // Until it sleeps, there is nobody who must hear of it.
+    // No wakeup is needed until the thread has parked.
     let mut deadline = Instant::now() + Duration::from_secs(3600);
     while !inbox.set_deadline(Some(deadline)) {
         deadline -= Duration::from_millis(1);
@@ -108,7 +109,7 @@ fn leftover_input_or_earlier_deadline_requires_a_wakeup() {
     thread.join().unwrap();
 }
 
-/// A thousand subscriptions may have asked for a read each.
+/// A thousand subscriptions may each have a read pending.
 #[test]
 fn readers_block_at_the_read_limit() {
     let (inbox, _) = inbox();

@@ -1,4 +1,5 @@
-//! The thread of a desk, and whoever stands in for it: take what waits, one turn, hand out all of it.
+//! The shard event loop: takes queued inputs, processes them and dispatches the outputs, either on
+//! the shard's thread or inline on the caller's.
 
 use super::journal::JournalHandle;
 use super::log_limiter::LogLimiter;
@@ -18,43 +19,43 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// A turn that has taken so long is the last portion's.
+/// An iteration starts no further chunk after this time.
 const ITERATION_BUDGET: Duration = Duration::from_micros(500);
 
-/// How long a turn is meant to take at most.
+/// The intended upper bound on an iteration.
 const ITERATION_MAX: Duration = Duration::from_millis(1);
 
-/// Inputs between two looks at the clock.
+/// Inputs processed between clock reads.
 const INPUTS_PER_CHUNK: usize = 16;
 
-/// What a desk's thread needs.
+/// The handles that a shard's event loop needs.
 pub struct ShardContext {
-    /// What waits for it.
+    /// This shard's inbox.
     pub inbox: Arc<ShardInbox>,
-    /// What waits for each desk, this one included: couriers write to topics of all shards.
+    /// All inboxes, including this one. Dead-letter producers publish to topics on any shard.
     pub inboxes: Vec<Arc<ShardInbox>>,
-    /// Where its letters go.
+    /// Routes events to sessions.
     pub registry: Arc<SessionRegistry>,
-    /// Where its entries go, and where old ones come from.
+    /// Appends and reads entries.
     pub journal: JournalHandle,
-    /// Where small truths are kept.
+    /// The metadata store's request queue.
     pub metadata: Arc<MetadataQueue>,
-    /// Who waits for answers about the shard.
+    /// Receives the responses to shard requests.
     pub shard_client: Arc<ShardClient>,
-    /// The only clock.
+    /// The broker's single time source.
     pub clock: OsClock,
-    /// For the metrics page.
+    /// I/O layer metrics.
     pub counters: Arc<Counters>,
 }
 
-/// A desk, at which one thread sits at a time: its own, or one that stands in for it.
+/// Runs a shard on one thread at a time: its own, or a caller executing inline.
 struct ShardRunner {
     context: ShardContext,
     supervisor: Supervisor,
     work: Mutex<ShardState>,
 }
 
-/// What the one who sits there works with.
+/// State owned by the thread that is currently running the shard.
 struct ShardState {
     shard: Shard,
     inputs: Vec<ShardInput>,
@@ -63,7 +64,7 @@ struct ShardState {
     is_stopping: bool,
 }
 
-/// Starts the thread. It ends when `Shutdown` was asked and all is saved.
+/// Starts the shard thread. It exits after `Shutdown`, once all state is saved.
 pub fn start(
     supervisor: &Supervisor,
     index: usize,
@@ -83,9 +84,10 @@ pub fn start(
     });
     let executor: Weak<ShardRunner> = Arc::downgrade(&runner);
     runner.context.inbox.set_inline_executor(executor);
-    // Its first turn need not wait for a visitor: there may be something to do for topics that sleep.
+    // Run the first iteration without waiting for a client, since unloaded topics may need
+    // maintenance.
     runner.context.inbox.push([ShardInput::Timeout]);
-    supervisor.spawn(&format!("hulse-desk-{index}"), move || runner.work())
+    supervisor.spawn(&format!("hulse-shard-{index}"), move || runner.work())
 }
 
 impl ShardRunner {
@@ -93,7 +95,7 @@ impl ShardRunner {
         let inbox = &self.context.inbox;
         loop {
             inbox.wait(|| self.accepts_commands());
-            // Broken by somebody who stood in, and who has told fate: the process ends.
+            // An inline run panicked and has notified the supervisor; the process is exiting.
             let Ok(mut work) = self.work.lock() else {
                 break;
             };
@@ -110,7 +112,8 @@ impl ShardRunner {
         self.context.inbox.accepts_commands(backlog)
     }
 
-    /// Takes what waits, decides, hands out all of it. True if something is left for the desk's thread.
+    /// Processes queued inputs and dispatches the outputs. Returns true if the shard thread needs
+    /// to wake up.
     fn step(&self, work: &mut ShardState) -> bool {
         let context = &self.context;
         let accepts_commands = self.accepts_commands();
@@ -133,8 +136,8 @@ impl ShardRunner {
 
 impl InlineExecutor for ShardRunner {
     fn try_run_inline(&self) -> bool {
-        // A connection's task would swallow a panic; the process must end with it.
-        let done = self.supervisor.catch_panic("desk's stand-in", || {
+        // A connection task would swallow the panic, but it must be fatal.
+        let done = self.supervisor.catch_panic("inline shard", || {
             let mut work = self.work.try_lock().ok()?;
             Some(self.step(&mut work))
         });
@@ -146,8 +149,8 @@ impl InlineExecutor for ShardRunner {
 }
 
 impl ShardContext {
-    /// Decides about all inputs, in as many turns as it takes: nobody's answer waits until the last one is thought of, and
-    /// who wants to be woken is, between two turns.
+    /// Processes all inputs in short iterations, dispatching outputs and firing timers in between
+    /// so that neither waits for the whole batch.
     fn process_inputs(
         &self,
         shard: &mut Shard,
@@ -170,7 +173,7 @@ impl ShardContext {
                 }
             }
             self.dispatch_outputs(outputs);
-            // Of a long one only the work counts: on a busy machine others had the processor meanwhile.
+            // Use CPU time for long iterations, because the thread may have been preempted.
             let elapsed = match started.elapsed() {
                 elapsed if elapsed > ITERATION_MAX => {
                     thread_worked().saturating_sub(cpu_time_before)
@@ -185,7 +188,7 @@ impl ShardContext {
     }
 
     fn dispatch_outputs(&self, outputs: &mut ShardOutputs) {
-        // The disk first: it takes longest.
+        // Dispatch disk I/O first, since it takes longest.
         if !outputs.bookie.is_empty() {
             self.journal
                 .send(std::mem::take(&mut outputs.bookie), &self.inbox);
@@ -193,7 +196,7 @@ impl ShardContext {
         if !outputs.metadata.is_empty() {
             let requests = std::mem::take(&mut outputs.metadata);
             let caller = ReplyTo::Shard(Arc::clone(&self.inbox));
-            // The store outlives the desks; were it gone, the process would be ending.
+            // The store outlives the shards unless the process is already exiting.
             self.metadata.push(MetadataBatch { requests, caller });
         }
         for (shard, input) in outputs.cross_shard.drain(..) {

@@ -1,4 +1,4 @@
-//! A topic's schemas go with it, and only with it.
+//! Schemas are deleted only if their topic's deletion succeeds.
 
 use super::Fixture;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ impl Fixture {
         result.as_ref().unwrap().as_ref().map(|found| found.version)
     }
 
-    /// Whether the schema of a topic is there after its deletion.
+    /// Whether the schema still exists after an attempt to delete the topic.
     fn kept_after_deletion(rejects_writes: bool) -> bool {
         let mut fixture = Fixture::new();
         fixture.producer();

@@ -1,4 +1,4 @@
-//! Figures come in parts, so that nobody waits while many topics are described.
+//! Statistics are paginated so that collecting them does not block the shard.
 
 use super::Fixture;
 use crate::{ShardInput, ShardRequest, ShardResponse, TopicStatsEntry};
@@ -6,7 +6,7 @@ use hulse_events::{ToTopic, TopicCommand};
 use hulse_model::{SessionId, TopicName};
 
 impl Fixture {
-    /// One part, and whether it is the last.
+    /// One page, and whether it is the last.
     fn stats_after(&mut self, last: Option<TopicName>) -> (Vec<TopicStatsEntry>, bool) {
         let request = ShardRequest::Stats { id: 1, last };
         self.inputs.push(ShardInput::Request(request));

@@ -1,4 +1,4 @@
-//! What a topic keeps for a while goes when the while is over, whoever is awake then.
+//! Retained data expires even if its topic is unloaded.
 
 use super::Fixture;
 use crate::{ShardInput, ShardOutputs};
@@ -10,12 +10,12 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 
 impl Fixture {
-    /// Time passes; the shard is woken when it wants to be.
+    /// Advances time, firing the shard's timers.
     pub(super) fn advance(&mut self, millis: u64) {
         let end = self.millis + millis;
         loop {
             self.run_until_idle();
-            // A turn without inputs only says when the next one is due.
+            // A step without inputs only reports the next deadline.
             let mut outputs = ShardOutputs::default();
             let now = Now::at_millis(self.millis);
             self.shard.step(now, &mut self.inputs, &mut outputs);
@@ -37,18 +37,18 @@ impl Fixture {
             BookieReply::Ledgers { ledgers, .. } => Some(ledgers.len()),
             _ => None,
         });
-        ledgers.expect("an answer")
+        ledgers.expect("a reply")
     }
 
-    /// Somebody publishes to a topic that nobody subscribes to, and leaves.
+    /// Publishes to a topic without subscriptions, disconnects and waits for the unload.
     fn with_unloaded_topic() -> Fixture {
         let mut fixture = Fixture::new();
         fixture.producer();
         fixture.publish(0);
         fixture.send(TopicCommand::SessionClosed);
         fixture.advance(2 * MINUTE);
-        assert!(fixture.shard.is_idle(), "the topic sleeps");
-        assert_eq!(fixture.ledgers(), 1, "for those who subscribe later");
+        assert!(fixture.shard.is_idle(), "the topic is unloaded");
+        assert_eq!(fixture.ledgers(), 1, "retained for a later subscriber");
         fixture
     }
 }
@@ -60,7 +60,7 @@ fn unloaded_topic_trims_expired_data() {
     assert_eq!(fixture.ledgers(), 1);
     fixture.advance(HOUR);
     assert_eq!(fixture.ledgers(), 0);
-    assert!(fixture.shard.is_idle(), "it sleeps again");
+    assert!(fixture.shard.is_idle(), "the topic is unloaded again");
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn full_disk_trims_unloaded_topics() {
     assert_eq!(fixture.ledgers(), 0);
 }
 
-/// Somebody who only asks where the topic is does not open its log.
+/// A lookup does not open the topic's log.
 #[test]
 fn lookup_does_not_cancel_scheduled_trim() {
     let lookup = || TopicCommand::FindTopic {
@@ -96,7 +96,7 @@ fn lookup_does_not_cancel_scheduled_trim() {
     fixture.advance(4 * HOUR);
     assert_eq!(fixture.ledgers(), 0);
 
-    // The same while a start looks which topics have anything.
+    // The same during the startup scan.
     let mut fixture = Fixture::with_unloaded_topic();
     fixture.restart();
     fixture.send(lookup());

@@ -1,5 +1,5 @@
-//! What a message costs between the sockets, counted: no copy of its payload, and allocations for entries, not for the
-//! messages in them. The disk is in memory here, and its part is the same whatever an entry holds.
+//! Checks that payloads are not copied between sockets, and that allocations grow with entries, not
+//! with batched messages. The in-memory disk's share does not depend on an entry's contents.
 
 use crate::runner::test_broker::{ClientEvent, TestBroker};
 use bytes::Bytes;
@@ -63,7 +63,7 @@ impl Fixture {
         self.broker.take_received();
     }
 
-    /// Publishes an entry, gets it, acknowledges it.
+    /// Publishes, receives and acknowledges an entry.
     fn round_trip(&mut self, entry: &Bytes, messages: i32) -> Bytes {
         let send = CommandSend {
             producer_id: Some(1),
@@ -88,10 +88,10 @@ impl Fixture {
         payload
     }
 
-    /// Allocations for each entry of so many messages.
+    /// Allocations per entry of `messages` messages.
     fn allocations(&mut self, messages: i32) -> u64 {
         let entry = entry(messages, 1000);
-        // What grows at first has grown then.
+        // Warm up so that buffer growth is not counted.
         (0..ENTRIES).for_each(|_| drop(self.round_trip(&entry, messages)));
         let counted = allocation_counter::measure(|| {
             (0..ENTRIES).for_each(|_| drop(self.round_trip(&entry, messages)));

@@ -1,4 +1,4 @@
-//! What the broker of the recording chose, and what ours chooses instead.
+//! Maps a recording's message ids and producer names to those of the replay.
 
 use bytes::Bytes;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -11,21 +11,21 @@ type EntryId = (u64, u64);
 /// A producer on a connection.
 type Producer = (u32, u64);
 
-/// Both ways from the one to the other. What they have in common is the entry itself, for its metadata names who
-/// published it, and in which order.
+/// Matches recorded and replayed ids through the entry's bytes, which include producer name and
+/// sequence id.
 #[derive(Default)]
 pub struct IdMap {
-    /// Where the entry lay then.
+    /// Entries by recorded position.
     entries: BTreeMap<EntryId, Bytes>,
-    /// Where it lies now.
+    /// Each entry's position in the replay.
     positions: BTreeMap<Bytes, EntryId>,
-    /// Sent in the play, by producer and sequence id; a resent entry takes the place of the first.
+    /// Entries sent in the replay, by producer and sequence id. A resend replaces the original.
     sent: BTreeMap<(Producer, u64), Bytes>,
     names: BTreeMap<String, String>,
 }
 
 impl IdMap {
-    /// What the recording tells of its own places.
+    /// Collects the recorded entry positions.
     pub fn from_recording(lines: &[Line]) -> IdMap {
         let mut ids = IdMap::default();
         let mut sent = BTreeMap::new();
@@ -61,7 +61,7 @@ impl IdMap {
         self.sent.insert((producer, sequence_id), entry);
     }
 
-    /// Our broker has stored an entry.
+    /// Records the position from a receipt in the replay.
     pub fn receipt(&mut self, connection: u32, command: &BaseCommand) {
         let Some(Cmd::SendReceipt(receipt)) = &command.cmd else {
             return;
@@ -73,7 +73,6 @@ impl IdMap {
         }
     }
 
-    /// What one answer tells of names.
     pub fn learn_producer_name(&mut self, recorded: &BaseCommand, actual: &BaseCommand) {
         if let (Some(Cmd::ProducerSuccess(recorded)), Some(Cmd::ProducerSuccess(actual))) =
             (&recorded.cmd, &actual.cmd)
@@ -83,7 +82,7 @@ impl IdMap {
         }
     }
 
-    /// From then to now.
+    /// Replaces recorded ids and names with those of the replay.
     pub fn translate(&self, command: &mut BaseCommand) {
         match &mut command.cmd {
             Some(Cmd::Ack(ack)) => ack
@@ -120,7 +119,7 @@ impl IdMap {
             Some(Cmd::Producer(producer)) => self.translate_name(&mut producer.producer_name),
             Some(Cmd::ProducerSuccess(success)) => self.translate_name(&mut success.producer_name),
             Some(Cmd::Error(error)) => {
-                // Some refusals name the producer that stands in the way.
+                // Some errors name the conflicting producer.
                 let message = error.message.take();
                 error.message = message.map(|message| {
                     let words = message.split(' ');
@@ -132,7 +131,7 @@ impl IdMap {
         }
     }
 
-    /// A place that no entry was seen at is left: the sentinels are.
+    /// Leaves unknown positions, such as the sentinels, unchanged.
     fn translate_id(&self, id: &mut MessageIdData) {
         let entry = self.entries.get(&entry_id_of(id));
         if let Some((ledger, number)) = entry.and_then(|entry| self.positions.get(entry)) {
@@ -155,7 +154,7 @@ fn entry_id_of(id: &MessageIdData) -> EntryId {
     )
 }
 
-/// Whether both are the same kind of answer, to the same question or about the same thing.
+/// Whether both have the same type and the same request, producer or consumer id.
 pub fn is_same_response(one: &BaseCommand, other: &BaseCommand) -> bool {
     one.r#type == other.r#type && key_of(one) == key_of(other)
 }
@@ -181,7 +180,7 @@ fn key_of(command: &BaseCommand) -> Option<u64> {
     }
 }
 
-/// Versions, urls, and what the broker can do today and could not then.
+/// Clears the fields that may differ from the recording: version, URLs and feature flags.
 pub fn clear_variable_fields(command: &mut BaseCommand) {
     match &mut command.cmd {
         Some(Cmd::Connected(connected)) => {

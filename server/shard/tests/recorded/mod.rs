@@ -1,13 +1,16 @@
-//! Plays recordings of real clients (`hulse record`) against the core: what the clients sent is sent again, in the same
-//! order and at the same moments, and the broker must say what was heard then.
+//! Replays recordings of real clients (`hulse record`). Client frames are resent with their
+//! original order and timing, and the broker's frames must match the recording.
 //!
-//! What a broker chooses freely is not compared but translated: places of entries, generated producer names, urls. Which
-//! of several consumers gets an entry, and when, hangs on how fast the client was; so deliveries are compared per
-//! subscription, as sets. All other frames are compared one by one, each with the next of its kind and id.
+//! Broker-chosen values (positions, generated producer names, URLs) are translated or ignored.
+//! Dispatch among consumers depends on client timing, so deliveries are compared as a set per
+//! subscription. Every other frame is compared with the next one of the same type and id.
 //!
-//! What was not said to the recorder stands at the top: `# partitions TOPIC NUMBER` makes a partitioned topic before it
-//! begins, `# maxMessageSize=BYTES` is how the broker was set, and after `# the broker is killed` a connection that it
-//! closes without a word means that: it comes back at once, with what is on its disk.
+//! Header comments supply what the recorder could not see:
+//!
+//! - `# partitions TOPIC NUMBER` creates a partitioned topic first.
+//! - `# maxMessageSize=BYTES` sets that limit.
+//! - `# the broker is killed` treats an unexplained broker-side close as a crash and immediate
+//!   restart.
 
 mod ids;
 
@@ -23,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// When a recording begins, nanoseconds.
 const BEGIN: u64 = 1_000_000_000;
 
-/// How much later than then a frame may come, nanoseconds: what was overtaken by a timer.
+/// How much later than recorded a frame may arrive, in nanoseconds, to allow for timers.
 const SLACK: u64 = 3_000_000_000;
 
 /// Entries that reached a subscription, by topic and name.
@@ -37,13 +40,13 @@ struct Connection {
     /// Topic and subscription of each consumer.
     consumers: BTreeMap<u64, (String, String)>,
     is_closed: bool,
-    /// The client has said something that reached a broker.
+    /// The client has sent at least one frame to a broker.
     has_sent: bool,
-    /// It broke when the broker was killed: what either side says there reaches nobody.
+    /// The broker was killed; later frames on this connection are ignored.
     is_broken: bool,
 }
 
-/// A recording that is played.
+/// The state of a replay.
 pub struct Player {
     broker: TestBroker,
     connections: BTreeMap<u32, Connection>,
@@ -53,10 +56,11 @@ pub struct Player {
     is_killed: bool,
 }
 
-/// Plays a recording with so many shards.
+/// Replays a recording with `shards` shards.
 ///
 /// # Errors
-/// The first line that goes otherwise.
+///
+/// Describes the first line that does not match.
 pub fn play(text: &str, shards: usize) -> Result<(), String> {
     let lines = text
         .lines()
@@ -78,7 +82,7 @@ pub fn play(text: &str, shards: usize) -> Result<(), String> {
             player.broker.session_settings.max_message_size = bytes;
         }
     }
-    // The clients had another wall clock than this house: what names a time comes at once.
+    // The recording used a different wall clock, so deliver delayed messages immediately.
     player.broker.topic_settings.delayed_delivery.is_active = false;
     player.broker.open();
     for line in text.lines() {
@@ -100,7 +104,10 @@ impl Player {
         self.broker
             .run_resource_request(ResourceRequest::CreatePartitioned {
                 topic: TopicName::parse(topic).map_err(|error| error.to_string())?,
-                partitions: partitions.trim().parse().map_err(|_| "no number")?,
+                partitions: partitions
+                    .trim()
+                    .parse()
+                    .map_err(|_| "invalid partition count")?,
                 limit: 100,
                 properties: serde_json::Value::Null,
             });
@@ -125,9 +132,7 @@ impl Player {
             LineEvent::Frame(Endpoint::Broker, frame) => {
                 self.expect_broker_frame(line.connection, frame)?
             }
-            LineEvent::Bytes(..) => {
-                return Err("bytes that are no frame cannot be played".to_owned());
-            }
+            LineEvent::Bytes(..) => return Err("raw bytes cannot be replayed".to_owned()),
             LineEvent::Closed(Endpoint::Client) => {
                 if let Some(id) = self.connection(line.connection)?.session.take() {
                     self.broker.disconnect(id);
@@ -140,7 +145,7 @@ impl Player {
                 match (connection.is_closed, connection.has_sent) {
                     (true, _) => {}
                     (false, true) if is_killed => self.kill(),
-                    // The recorder reached no broker.
+                    // The recorder could not connect to the broker.
                     (false, false) if is_killed => connection.is_broken = true,
                     _ => return Err("the broker does not close the connection".to_owned()),
                 }
@@ -190,7 +195,7 @@ impl Player {
             _ => {}
         }
         let id = self.connection(number)?.session;
-        let id = id.ok_or("a client speaks that has hung up")?;
+        let id = id.ok_or("frame from a disconnected client")?;
         let command = frame.command.cmd.ok_or("a command without a body")?;
         self.broker.send(id, command, frame.payload);
         Ok(())
@@ -198,7 +203,7 @@ impl Player {
 
     fn expect_broker_frame(&mut self, number: u32, frame: &Frame) -> Result<(), String> {
         match &frame.command.cmd {
-            // Each side's keepalive is its own affair.
+            // Keepalive frames are not compared.
             Some(Cmd::Ping(_) | Cmd::Pong(_)) => return Ok(()),
             Some(Cmd::Message(message)) => {
                 let id = message.consumer_id.unwrap_or_default();
@@ -229,7 +234,7 @@ impl Player {
         }
     }
 
-    /// The next frame of that kind and id, if need be after a while.
+    /// Takes the next frame with the same type and id, advancing time if needed.
     fn await_matching(&mut self, number: u32, expected: &Frame) -> Result<Frame, String> {
         let latest = Instant(self.broker.instant().0 + SLACK);
         loop {
@@ -250,7 +255,7 @@ impl Player {
                         .iter()
                         .map(|frame| print_command(&frame.command))
                         .collect();
-                    return Err(format!("nothing like it is said; unheard: {waiting:?}"));
+                    return Err(format!("no matching frame; unmatched frames: {waiting:?}"));
                 }
             }
         }
@@ -294,12 +299,12 @@ impl Player {
         self.collect_output();
         for (number, connection) in &self.connections {
             if connection.session.is_none() {
-                // It had hung up; what was under way to it, nobody heard.
+                // The client disconnected, so frames in flight were not recorded.
                 continue;
             }
             if let Some(frame) = connection.arrived.front() {
                 let text = print_command(&frame.command);
-                return Err(format!("connection {number}: nobody expects {text}"));
+                return Err(format!("connection {number}: unexpected {text}"));
             }
         }
         for (subscription, recorded) in &self.recorded {

@@ -1,4 +1,4 @@
-//! What consumers ask besides messages: to go elsewhere, for the last message, for the end of their subscription.
+//! Consumer requests: seek, get last message id and unsubscribe.
 
 use super::clients::Role;
 use super::lines::{number, topic_name};
@@ -11,7 +11,8 @@ use hulse_pulsar_wire::proto::{
 };
 
 impl TranscriptRunner {
-    /// `earliest`, `latest`, or a message that somebody has heard of: of a batch, its messages from that one on.
+    /// Resolves `earliest`, `latest` or a known message label. In a batch, selects that message and
+    /// those after it.
     pub(super) fn resolve_message_id(
         &mut self,
         name: &str,
@@ -38,7 +39,7 @@ impl TranscriptRunner {
                 let mut found = known.filter(|((entry_topic, _), entry_label)| {
                     *entry_topic == topic && *entry_label == label
                 });
-                let ((_, position), _) = found.next().ok_or(format!("nobody has {label}"))?;
+                let ((_, position), _) = found.next().ok_or(format!("unknown message {label}"))?;
                 *position
             }
         };
@@ -104,7 +105,7 @@ impl TranscriptRunner {
     ) -> RunResult<()> {
         let (name, request) = self.request(response.request_id())?;
         if request != Request::LastMessage {
-            return Err("an answer about a last message that nobody asked for".to_owned());
+            return Err("unexpected GET_LAST_MESSAGE_ID_RESPONSE".to_owned());
         }
         let topic = topic_name(&self.handle(&name)?.topic)?;
         let id = response.last_message_id.clone().unwrap_or_default();
@@ -129,7 +130,7 @@ impl TranscriptRunner {
         )
     }
 
-    /// SUCCESS to something that was not SUBSCRIBE.
+    /// Handles SUCCESS for requests other than SUBSCRIBE.
     pub(super) fn on_success(&mut self, name: &str, request: &Request) -> RunResult<()> {
         let text = match request {
             Request::Seek => "is where it sought",

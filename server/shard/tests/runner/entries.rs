@@ -1,7 +1,8 @@
-//! Messages by name: `m0`, a batch `[b0 b1 b2]`, a chunk `big/2of3`, a marker `x:marker`, a message of some size
-//! `m0:100000`, one published at a time `m0:@25`, one to be delivered later `m0:later-by-3000`, one with a key
-//! `m0:of-a`, and what a broker must not take: `m0:wrong-checksum`, `m0:unreadable`. A message's payload is its name in
-//! angle brackets.
+//! Message notation. A message's payload is its name in angle brackets.
+//!
+//! - `m0`, `[b0 b1 b2]`, `big/2of3`, `x:marker`: a message, a batch, a chunk, a marker
+//! - `m0:100000`, `m0:@25`, `m0:later-by-3000`, `m0:of-a`: with a size, publish time, delay or key
+//! - `m0:wrong-checksum`, `m0:unreadable`: entries that the broker must reject
 
 use bytes::{BufMut, Bytes, BytesMut};
 use hulse_pulsar_wire::batch::{BatchBuilder, BatchIter};
@@ -19,7 +20,7 @@ pub struct Packed {
 
 /// An entry that was delivered.
 pub struct Unpacked {
-    /// Of its messages, in order; one if it is no batch.
+    /// The message names in order; one if not batched.
     pub names: Vec<String>,
     pub is_batch: bool,
 }
@@ -33,7 +34,7 @@ impl Unpacked {
     }
 }
 
-/// Splits `m0 [b0 b1] m1` where it has to be.
+/// Splits `m0 [b0 b1] m1` into one token per entry.
 pub fn tokens(line: &str) -> Vec<String> {
     let mut tokens: Vec<String> = Vec::new();
     let mut open = false;
@@ -125,7 +126,7 @@ pub fn unpack(entry: &Bytes) -> Option<Unpacked> {
     })
 }
 
-/// What of a message's payload is like no other's on the disk.
+/// A unique payload that can be searched for on disk.
 pub fn payload(name: &str, bytes: usize) -> Vec<u8> {
     let mut payload = format!("<{name}>").into_bytes();
     payload.resize(bytes.max(payload.len()), b'.');
@@ -145,7 +146,7 @@ fn with_wrong_checksum(entry: &Bytes) -> Bytes {
     bytes.freeze()
 }
 
-/// Metadata of three bytes that are none; without a checksum, which could only be right.
+/// Three bytes of invalid metadata, without a checksum.
 fn unreadable() -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_u32(3);

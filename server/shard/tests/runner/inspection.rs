@@ -1,4 +1,4 @@
-//! What a conversation may look at without anybody noticing.
+//! Transcript lines that inspect broker state without changing it.
 
 use super::clients::describe;
 use super::lines::topic_name;

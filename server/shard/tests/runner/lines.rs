@@ -1,4 +1,4 @@
-//! What each line does.
+//! Parses and executes transcript lines.
 
 use super::clients::{Consumer, Handle, Producer, Role};
 use super::entries;
@@ -61,7 +61,8 @@ impl TranscriptRunner {
                 Ok(())
             }
             ["a", "cursor", "snapshot", "rots"] => {
-                // As managed-ledger writes it: version, kind, base, part 0 of 1, of a snapshot that begins a cursor ledger.
+                // The header of the first snapshot in a cursor ledger: version, kind, base, part 0
+                // of 1.
                 let head = [&[1u8, 1][..], &[0; 8], &[0; 4], &[0, 0, 0, 1]].concat();
                 let found = self.broker.corrupt(&head);
                 found
@@ -182,7 +183,7 @@ impl TranscriptRunner {
                 self.disconnect(name)
             }
             [name, "reconnects"] => self.reconnect(name),
-            _ => Err("not a line of a conversation".to_owned()),
+            _ => Err("invalid transcript line".to_owned()),
         }
     }
 
@@ -205,7 +206,7 @@ impl TranscriptRunner {
                 "message_permits" => {
                     self.broker.session_settings.message_permits_enabled = value == "true"
                 }
-                other => return Err(format!("no setting {other}")),
+                other => return Err(format!("unknown setting {other}")),
             }
         }
         Ok(())
@@ -249,7 +250,8 @@ impl TranscriptRunner {
         Ok(())
     }
 
-    /// Producers and consumers that were let in once come back; who left or was never let in does not.
+    /// Reconnects the matching producers and consumers that were accepted before and have not
+    /// closed.
     fn reopen(&mut self, predicate: impl Fn(&Handle) -> bool) -> RunResult<()> {
         let mut names = Vec::new();
         for handle in self.handles.iter_mut().filter(|handle| predicate(handle)) {
@@ -260,14 +262,14 @@ impl TranscriptRunner {
         }
         for name in names {
             self.open(&name)?;
-            // One after the other, so that who comes first does not depend on shards.
+            // One at a time, so that the order does not depend on the shard count.
             self.process_responses()?;
         }
         Ok(())
     }
 
-    /// On a new connection, with all that shared the old one. The broker hears of the old one's end, unless it was
-    /// silent: then it seems to be there still.
+    /// Moves all clients of a connection to a new one. A silent connection is left half-open; any
+    /// other is closed.
     fn reconnect(&mut self, name: &str) -> RunResult<()> {
         let connection = self.handle(name)?.connection.clone();
         match self.connections.get(&connection) {
@@ -348,7 +350,7 @@ impl TranscriptRunner {
                 "exclusive" => SubType::Exclusive,
                 "failover" => SubType::Failover,
                 "key-shared" => SubType::KeyShared,
-                other => return Err(format!("no subscription type {other}")),
+                other => return Err(format!("unknown subscription type {other}")),
             },
             initial: InitialPosition::Latest,
             flow: 1000,
@@ -379,7 +381,7 @@ impl TranscriptRunner {
                 }
                 None if *option == "earliest" => consumer.initial = InitialPosition::Earliest,
                 None if *option == "latest" => consumer.initial = InitialPosition::Latest,
-                _ => return Err(format!("no option {option}")),
+                _ => return Err(format!("unknown option {option}")),
             }
         }
         let handle = self.get_or_add_handle(name);
@@ -403,8 +405,8 @@ impl TranscriptRunner {
         for token in entries::tokens(labels) {
             let handle = self.handle(name)?;
             let connection = handle.connection.clone();
-            let (command, payload) = handle.publish(&token, now_ms).ok_or("it is no producer")?;
-            // What a client is given while it is not connected waits for the next connection.
+            let (command, payload) = handle.publish(&token, now_ms).ok_or("not a producer")?;
+            // While disconnected, messages stay queued for the next connection.
             if self.handle(name)?.is_open {
                 self.send(&connection, command, payload)?;
             }
@@ -432,7 +434,7 @@ impl TranscriptRunner {
         let handle = self.handle(name)?;
         let id = handle.id;
         let Role::Consumer(consumer) = &mut handle.role else {
-            return Err("it is no consumer".to_owned());
+            return Err("not a consumer".to_owned());
         };
         let mut ids: BTreeMap<(u64, u64), MessageIdData> = BTreeMap::new();
         for label in labels {
@@ -470,7 +472,7 @@ impl TranscriptRunner {
     fn redeliver(&mut self, name: &str, labels: &[&str]) -> RunResult<()> {
         let handle = self.handle(name)?;
         let Role::Consumer(consumer) = &handle.role else {
-            return Err("it is no consumer".to_owned());
+            return Err("not a consumer".to_owned());
         };
         let mut ids = Vec::new();
         for label in labels.iter().filter(|label| **label != "all") {
@@ -565,5 +567,5 @@ fn list_of(names: &str) -> Vec<&str> {
 }
 
 pub(super) fn number(text: &str) -> RunResult<u64> {
-    text.parse().map_err(|_| format!("{text} is no number"))
+    text.parse().map_err(|_| format!("{text} is not a number"))
 }

@@ -1,7 +1,7 @@
-//! The notation of conversations of a whole broker; `conversations/broker/README.md` explains it.
+//! Runs whole-broker transcripts. `conversations/broker/README.md` describes the notation.
 //!
-//! A line is played, then everybody is heard until nobody has anything left to say. What is said is sorted by client,
-//! since the order between clients is nobody's promise; to each client it is in order.
+//! After each line, the broker and clients run until idle. Output is grouped by client, because
+//! order is guaranteed only per client.
 
 mod clients;
 mod consumer_requests;
@@ -18,24 +18,24 @@ use hulse_pulsar_wire::proto::{CommandConnect, CommandPong, MessageIdData, Serve
 use std::collections::BTreeMap;
 use test_broker::{ClientEvent, TestBroker};
 
-/// The house and its clients.
+/// A test broker and its clients.
 pub struct TranscriptRunner {
     broker: TestBroker,
     connections: BTreeMap<String, Connection>,
-    /// In the order in which they first came.
+    /// In order of first appearance.
     handles: Vec<Handle>,
-    /// Who waits for an answer to what.
+    /// Each request with its client's name, by request id.
     requests: BTreeMap<u64, (String, Request)>,
     last_request: u64,
-    /// What lies where, as far as a client has heard.
+    /// The labels of the entries whose position a client has seen.
     labels: BTreeMap<(TopicName, Position), String>,
-    /// The topics that somebody asked why they wait, the first one under the number 1.
+    /// The topic of each `why` request, indexed by request id minus 1.
     explained_topics: Vec<TopicName>,
     notes: Vec<String>,
     is_shutting_down: bool,
 }
 
-/// A request that will be answered.
+/// A request that expects a response.
 #[derive(Clone, PartialEq)]
 enum Request {
     Open,
@@ -65,7 +65,7 @@ impl TranscriptRunner {
         }
     }
 
-    /// Plays a line; what is said to it.
+    /// Runs a line and returns its output.
     pub fn play(&mut self, line: &str) -> RunResult<Vec<String>> {
         if !line.starts_with("with ") && !self.broker.is_open() && self.handles.is_empty() {
             self.broker.open();
@@ -89,7 +89,7 @@ impl TranscriptRunner {
         Ok(output)
     }
 
-    /// Sums and queues are in order, and nobody waits for what he could have.
+    /// Checks the topics' invariants and that none is stalled.
     pub fn check(&self) {
         self.broker.check();
     }
@@ -103,7 +103,7 @@ impl TranscriptRunner {
         }
     }
 
-    /// Hears everybody until nobody says anything.
+    /// Passes the broker's frames to the clients until both are idle.
     fn process_responses(&mut self) -> RunResult<()> {
         loop {
             self.broker.run_until_idle();
@@ -201,7 +201,7 @@ impl TranscriptRunner {
                     ServerError::TopicTerminatedError,
                 ];
                 if fatal_errors.contains(&error.error()) {
-                    // Clients take it for the last word.
+                    // Clients do not retry after these errors.
                     self.handle(&name)?.reconnects = false;
                 }
                 let text = clients::error(error.error() as i32, error.message.as_deref());
@@ -245,7 +245,7 @@ impl TranscriptRunner {
             Cmd::AckResponse(response) => {
                 let (name, request) = self.request(response.request_id())?;
                 let Request::Ack(what) = request else {
-                    return Err("an answer to an ack that was none".to_owned());
+                    return Err("unexpected ACK_RESPONSE".to_owned());
                 };
                 let text = match response.error {
                     Some(code) => {
@@ -269,7 +269,7 @@ impl TranscriptRunner {
             Cmd::LookupTopicResponse(response) => {
                 let (name, request) = self.request(response.request_id())?;
                 let Request::Lookup(topic) = request else {
-                    return Err("an answer to a lookup that was none".to_owned());
+                    return Err("unexpected LOOKUP_RESPONSE".to_owned());
                 };
                 let text = match response.error {
                     Some(code) => clients::error(code, response.message.as_deref()),
@@ -280,7 +280,7 @@ impl TranscriptRunner {
             Cmd::PartitionMetadataResponse(response) => {
                 self.on_partitions(&response)?;
             }
-            other => return Err(format!("nobody expects {other:?}")),
+            other => return Err(format!("unexpected {other:?}")),
         }
         Ok(())
     }
@@ -291,7 +291,7 @@ impl TranscriptRunner {
     ) -> RunResult<()> {
         let (name, request) = self.request(response.request_id())?;
         let Request::Partitions(topic) = request else {
-            return Err("an answer about partitions that nobody asked for".to_owned());
+            return Err("unexpected PARTITIONED_METADATA_RESPONSE".to_owned());
         };
         let text = match response.error {
             Some(code) => clients::error(code, response.message.as_deref()),
@@ -333,7 +333,7 @@ impl TranscriptRunner {
         }
     }
 
-    /// Positions in a text, by what lies there.
+    /// Replaces the positions in `text` with entry labels.
     fn with_names(&self, text: &str) -> String {
         let words = text.split(' ').map(|word| {
             let entry = self.labels.iter().find(|((topic, position), _)| {
@@ -357,12 +357,12 @@ impl TranscriptRunner {
 
     fn handle(&mut self, name: &str) -> RunResult<&mut Handle> {
         let found = self.handles.iter_mut().find(|handle| handle.name == name);
-        found.ok_or(format!("nobody is called {name}"))
+        found.ok_or(format!("unknown client {name}"))
     }
 
     fn by_id(&mut self, id: u64) -> RunResult<&mut Handle> {
         let found = self.handles.iter_mut().find(|handle| handle.id == id);
-        found.ok_or(format!("nobody has the number {id}"))
+        found.ok_or(format!("unknown client id {id}"))
     }
 
     fn add_output(&mut self, name: &str, text: String) -> RunResult<()> {
@@ -372,7 +372,7 @@ impl TranscriptRunner {
 
     fn request(&self, id: u64) -> RunResult<(String, Request)> {
         let found = self.requests.get(&id).cloned();
-        found.ok_or(format!("nobody asked under the number {id}"))
+        found.ok_or(format!("unknown request id {id}"))
     }
 
     fn new_request(&mut self, name: &str, request: Request) -> u64 {

@@ -28,20 +28,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What reached a client.
+/// A frame or disconnect seen by a client.
 pub enum ClientEvent {
     Frame(Box<BaseCommand>, Option<Bytes>),
     /// The broker closed the connection.
     Closed(String),
 }
 
-/// Whether a connection's client takes what the broker writes.
+/// The simulated state of a client's socket.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Socket {
     Read,
-    /// What is written waits in the socket.
+    /// Writes are blocked.
     Full,
-    /// What is written gets lost, and the broker does not know.
+    /// Writes succeed but are discarded.
     Lost,
 }
 
@@ -59,7 +59,7 @@ struct ShardState {
     next_deadline: Option<Instant>,
 }
 
-/// A broker's life is from `open` to `kill`; disk and metadata outlive it.
+/// A broker that runs from `open` to `kill`. Disk and metadata survive restarts.
 pub struct TestBroker {
     shard_count: usize,
     pub topic_settings: TopicSettings,
@@ -75,20 +75,20 @@ pub struct TestBroker {
     pub disk_stalls: bool,
     connections: BTreeMap<SessionId, Connection>,
     last_session: u64,
-    /// Answers to tasks.
+    /// Results of admin operations.
     responses: Vec<(RequestId, AdminResponse)>,
     reports: Vec<String>,
-    /// Where the cluster's topics are, if not here; said to the desks whenever the broker starts.
+    /// The migration target, reapplied at every start.
     migrated_to: Option<String>,
 }
 
-/// What became of a task.
+/// The outcome of an admin operation.
 pub type AdminResponse = Result<AdminResult, BrokerError>;
 
-/// Who gives tasks, and is not connected.
+/// The session id of admin operations, which has no connection.
 const ADMIN_SESSION: SessionId = SessionId(0);
 
-/// Turns without a time passing, after which somebody must be talking to himself.
+/// More steps than this without time advancing indicate a livelock.
 const STEPS_MAX: usize = 10_000;
 
 impl TestBroker {
@@ -168,7 +168,7 @@ impl TestBroker {
         self.migrate(self.migrated_to.clone());
     }
 
-    /// The cluster's topics are there now, or here.
+    /// Sets or clears the cluster's migration target.
     pub fn migrate(&mut self, to: Option<String>) {
         let policies = Policies {
             migrated_to: to.clone().map(|url| ClusterUrl {
@@ -181,7 +181,7 @@ impl TestBroker {
         self.change_policies(&policies);
     }
 
-    /// In this namespace messages are acknowledged after so many seconds, whoever has them.
+    /// Sets the message TTL of `public/default`.
     pub fn set_message_ttl(&mut self, seconds: u64) {
         self.change_policies(&Policies {
             message_ttl: Some(Duration::from_secs(seconds)),
@@ -199,7 +199,7 @@ impl TestBroker {
         self.run_until_idle();
     }
 
-    /// Memory is gone with all connections; what was written but not synced is in doubt only if the power went, too.
+    /// Drops all memory and connections. Unsynced writes can be lost only with `power_loss`.
     pub fn kill(&mut self, power_loss: bool) {
         self.shards.clear();
         self.bookie = None;
@@ -212,7 +212,8 @@ impl TestBroker {
         }
     }
 
-    /// As a broker stops: sessions take leave, then desks save what is unsaved, then the log is closed.
+    /// Starts a graceful shutdown: sessions disconnect, then shards persist their state.
+    /// `close_log` completes it.
     pub fn shut_down(&mut self) {
         let ids: Vec<SessionId> = self.connections.keys().copied().collect();
         for id in ids {
@@ -227,19 +228,19 @@ impl TestBroker {
         self.run_until_idle();
     }
 
-    /// Tells the desks how it stands with the disk.
+    /// Tells the shards whether the disk is nearly full.
     pub fn change_disk(&mut self, is_full: bool) {
         for state in &mut self.shards {
             state.inputs.push(ShardInput::DiskChanged { is_full });
         }
     }
 
-    /// Whether nothing in memory is unsaved.
+    /// Whether all state is persisted.
     pub fn is_idle(&self) -> bool {
         self.shards.iter().all(|state| state.shard.is_idle())
     }
 
-    /// The last thing a broker does.
+    /// The last step of a shutdown.
     pub fn close_log(&mut self) {
         if let Some(bookie) = &mut self.bookie {
             bookie.close().expect("a disk that works");
@@ -264,7 +265,7 @@ impl TestBroker {
 
     pub fn send(&mut self, id: SessionId, command: Cmd, payload: Option<Bytes>) {
         let command = BaseCommand::new(command);
-        command.validate().expect("clients send whole commands");
+        command.validate().expect("clients send valid commands");
         self.handle_session_input(id, SessionInput::Frame(Frame { command, payload }));
     }
 
@@ -273,7 +274,7 @@ impl TestBroker {
         self.connections.remove(&id);
     }
 
-    /// What waited is written if the client reads again.
+    /// Changes the socket state and retries blocked writes.
     pub fn set_socket(&mut self, id: SessionId, socket: Socket) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -314,17 +315,15 @@ impl TestBroker {
         reports
     }
 
-    /// Turns until nobody has anything to say.
     pub fn run_until_idle(&mut self) {
         for _ in 0..STEPS_MAX {
             if !self.step() {
                 return;
             }
         }
-        panic!("somebody talks without end");
+        panic!("livelock: the broker does not become idle");
     }
 
-    /// Somebody who is not connected wants something done.
     pub fn submit_admin_op(&mut self, request_id: RequestId, topic: TopicName, op: AdminOp) {
         let shard = self.shard_of(&topic);
         let op = Box::new(op);
@@ -339,7 +338,7 @@ impl TestBroker {
         self.run_until_idle();
     }
 
-    /// When somebody next wants to be told the time.
+    /// The earliest deadline of any shard or session.
     pub fn next_deadline(&self) -> Option<Instant> {
         let shards = self.shards.iter().filter_map(|state| state.next_deadline);
         let open = self
@@ -355,7 +354,7 @@ impl TestBroker {
         self.instant
     }
 
-    /// The time is this; whoever waited for it is told.
+    /// Advances the clock and fires due timers.
     pub fn advance_to(&mut self, instant: Instant) {
         self.instant = instant.max(self.instant);
         let due = |connection: &Connection| {
@@ -402,11 +401,11 @@ impl TestBroker {
             topic.check();
             assert_eq!(topic.find_stalled(), None, "{} stalls", topic.name());
             let unexplained = topic.find_unexplained(self.now());
-            assert_eq!(unexplained, None, "{}: nobody knows why", topic.name());
+            assert_eq!(unexplained, None, "{}: unexplained stall", topic.name());
         }
     }
 
-    /// As the broker's threads and the simulator share out topics.
+    /// The same assignment as in the real broker and the simulator.
     pub fn shard_of(&self, topic: &TopicName) -> usize {
         ShardId::for_topic(topic, self.shard_count).index()
     }
@@ -415,7 +414,7 @@ impl TestBroker {
         self.shard_count
     }
 
-    /// A byte of what was written goes bad; false: nothing like it is on the disk.
+    /// Corrupts the first byte of `text` on disk. Returns false if it is not found.
     pub fn corrupt(&self, text: &[u8]) -> bool {
         let found = self.find_on_disk(text);
         found.is_some_and(|(path, at)| {
@@ -424,7 +423,7 @@ impl TestBroker {
         })
     }
 
-    /// Reads of the file in which this lies fail from now on; false: nothing like it is on the disk.
+    /// Fails all further reads of the file that contains `text`. Returns false if it is not found.
     pub fn fail_reads(&self, text: &[u8]) -> bool {
         let found = self.find_on_disk(text);
         found.is_some_and(|(bad, _)| {
@@ -436,7 +435,7 @@ impl TestBroker {
         })
     }
 
-    /// The disk is well again.
+    /// Removes injected disk faults.
     pub fn heal_disk(&self) {
         self.disk.heal();
     }
@@ -458,7 +457,7 @@ impl TestBroker {
         })
     }
 
-    /// Somebody else writes into the metadata store.
+    /// Simulates a metadata write by another process.
     pub fn overwrite_metadata(&mut self, path: &str, value: &'static [u8]) {
         let value = Some(Bytes::from_static(value));
         self.metadata.interfere(path, value).expect("a path");
@@ -471,7 +470,7 @@ impl TestBroker {
         }
     }
 
-    /// One turn of everybody who has something to do; false if nobody had.
+    /// Steps each component that has work. Returns false if none had.
     fn step(&mut self) -> bool {
         let mut progressed = false;
         for number in 0..self.shards.len() {
@@ -531,7 +530,7 @@ impl TestBroker {
         let Some(bookie) = &mut self.bookie else {
             return self.bookie_inbox.clear();
         };
-        // The bookie answers all appends in their order, then all others in theirs.
+        // The bookie replies to all appends in order, then to the other requests in order.
         let (appends, others): (Vec<_>, Vec<_>) = std::mem::take(&mut self.bookie_inbox)
             .into_iter()
             .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
@@ -550,7 +549,7 @@ impl TestBroker {
     fn handle_session_input(&mut self, id: SessionId, input: SessionInput) {
         let now = self.now();
         let Some(connection) = self.connections.get_mut(&id) else {
-            // A letter to a session that is gone is dropped.
+            // Events for a closed session are dropped.
             return;
         };
         let mut effects = Vec::new();
@@ -561,7 +560,7 @@ impl TestBroker {
                     frame
                         .command
                         .validate()
-                        .expect("the broker sends whole commands");
+                        .expect("the broker sends valid commands");
                     self.write(id, frame.command, frame.payload, frame.token);
                 }
                 SessionEffect::Command(message) => self.route_command(message),
@@ -595,7 +594,7 @@ impl TestBroker {
         }
     }
 
-    /// As the broker's clerk does it.
+    /// Mirrors the broker's `ResourcesClient`.
     fn list_topics(&mut self, id: SessionId, request: TopicListRequest) {
         let non_persistent_topics = match request.non_persistent {
             true => self.non_persistent_topics(&request.namespace),
@@ -633,7 +632,7 @@ impl TestBroker {
         self.handle_session_input(id, SessionInput::Event(message));
     }
 
-    /// Asks the directory, as a page of the HTTP door does.
+    /// Runs a metadata resources request, as a REST endpoint does.
     pub fn run_resource_request(&mut self, request: ResourceRequest) -> serde_json::Value {
         let mut operation = ResourceOp::new(request);
         let mut replies = Vec::new();
@@ -643,7 +642,7 @@ impl TestBroker {
                     self.metadata.submit(requests);
                     replies = self.metadata.turn(&mut self.rng);
                 }
-                Step::Done(response) => return response.expect("an answer"),
+                Step::Done(response) => return response.expect("a successful response"),
             }
         }
     }
@@ -688,7 +687,6 @@ impl TestBroker {
     }
 }
 
-/// For settings.
 pub fn millis(number: u64) -> Duration {
     Duration::from_millis(number)
 }

@@ -1,4 +1,4 @@
-//! What `hulse why` says, in the middle of a conversation.
+//! Transcript lines that show the output of `hulse why`.
 
 use super::lines::topic_name;
 use super::{RunResult, TranscriptRunner};
@@ -6,7 +6,7 @@ use hulse_events::{AdminOp, AdminResult, Explanation};
 use hulse_model::{Position, TopicName};
 
 impl TranscriptRunner {
-    /// The answer may come later.
+    /// The response may arrive after a later line.
     pub(super) fn request_explanation(
         &mut self,
         topic: &str,
@@ -31,7 +31,7 @@ impl TranscriptRunner {
         let mut known = self.labels.iter();
         let found = known
             .find(|((entry_topic, _), entry_label)| entry_topic == topic && *entry_label == label);
-        let ((_, position), _) = found.ok_or(format!("nobody has {label}"))?;
+        let ((_, position), _) = found.ok_or(format!("unknown message {label}"))?;
         Ok(*position)
     }
 
@@ -74,7 +74,7 @@ impl TranscriptRunner {
         )
     }
 
-    /// Of a word that is the position of a message.
+    /// The entry label, if `word` is a known position.
     fn label_of(&self, topic: &TopicName, word: &str) -> Option<&str> {
         let mut known = self.labels.iter();
         let found =

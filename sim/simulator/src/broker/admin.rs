@@ -1,4 +1,5 @@
-//! Letters to topics that come over no connection: somebody looks after them, as over HTTP, or wants one for himself.
+//! Topic commands that bypass connections: admin operations, as from the REST API, and exclusive
+//! producers.
 
 use super::SimBroker;
 use hulse_events::{AdminOp, Policies, SessionEvent, ToTopic, TopicCommand};
@@ -7,11 +8,12 @@ use hulse_resources::{ResourceOp, ResourceRequest, Step};
 use hulse_shard::ShardInput;
 use serde_json::Value;
 
-/// Whoever gives tasks, and reads no answer: the door does. (The last numbers of all are those of couriers.)
+/// Session id for admin operations. Only the shard checker reads the responses. The highest ids
+/// belong to dead-letter producers.
 const ADMIN_SESSION: SessionId = SessionId(u64::MAX / 2);
 
 impl SimBroker {
-    /// A topic is to do something.
+    /// Sends an admin operation to a topic.
     pub fn send_admin_op(&mut self, topic: &TopicName, op: AdminOp) {
         self.last_admin_request_id += 1;
         self.send_to_topic(ToTopic {
@@ -24,7 +26,7 @@ impl SimBroker {
         });
     }
 
-    /// The policies of the namespace that all topics are in.
+    /// Sets the policies of the namespace that contains all topics.
     pub fn set_policies(&mut self, policies: &Policies) {
         for number in 0..self.shards.len() {
             let Ok(namespace) = NamespaceName::parse("public/default") else {
@@ -41,7 +43,7 @@ impl SimBroker {
         }
     }
 
-    /// A topic is to go, with all that it holds.
+    /// Requests the deletion of a topic and its data.
     pub fn delete_topic(&mut self, topic: &TopicName, force: bool) {
         self.last_admin_request_id += 1;
         let request_id = self.last_admin_request_id;
@@ -52,22 +54,23 @@ impl SimBroker {
         });
     }
 
-    /// Notes that a topic is being deleted. False: the disk said no, and nothing may be begun.
+    /// Records that a topic is being deleted. Returns false if the write failed, in which case the
+    /// deletion must not start.
     pub fn write_deletion_marker(&mut self, topic: &TopicName, now: Now) -> bool {
         let topic = topic.clone();
         let marked = self.run_resource_request(ResourceRequest::RecordIntent { topic }, now);
         marked.is_some()
     }
 
-    /// It is known what became of that.
+    /// Removes the marker once the deletion's outcome is known.
     pub fn clear_deletion_marker(&mut self, topic: &TopicName, now: Now) {
         let topic = topic.clone();
-        // One that stays costs the next start one look at the topic.
+        // A leftover marker only makes the next start open the topic once.
         drop(self.run_resource_request(ResourceRequest::ClearIntent { topic }, now));
     }
 
-    /// What an earlier process began is finished, as the program does it: to open a log that is marked is to delete it. Answers how
-    /// many there are.
+    /// Completes interrupted deletions as the real server does: opening a log that is marked
+    /// deleted deletes it. Returns their number.
     pub fn finish_deletions(&mut self, now: Now) -> u64 {
         let marked = self.run_resource_request(ResourceRequest::Intents, now);
         let marked = marked.as_ref().and_then(Value::as_array);
@@ -82,7 +85,7 @@ impl SimBroker {
         topics.len() as u64
     }
 
-    /// Whoever asks waits for the answer.
+    /// Runs a metadata operation synchronously.
     fn run_resource_request(&mut self, request: ResourceRequest, now: Now) -> Option<Value> {
         let mut operation = ResourceOp::new(request);
         let mut replies = Vec::new();
@@ -94,13 +97,13 @@ impl SimBroker {
         }
     }
 
-    /// Puts a letter on the desk.
+    /// Queues a command at the topic's shard.
     pub fn send_to_topic(&mut self, command: ToTopic) {
         let shard_index = self.shard_of(&command.topic);
         self.send_to_shard(shard_index, ShardInput::Command(command));
     }
 
-    /// What topics wrote to a session without a connection.
+    /// Takes the events queued for a session without a connection.
     pub fn take_events(&mut self, session: SessionId) -> Vec<SessionEvent> {
         self.mailboxes.remove(&session).unwrap_or_default()
     }

@@ -1,4 +1,4 @@
-//! What topics say of themselves: the same answers that people get who ask `hulse why`.
+//! Checks based on topic stats and on the explanations that `hulse why` shows.
 
 use super::SimBroker;
 use super::model_checks::{check_lag, check_permits};
@@ -16,7 +16,7 @@ use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use hulse_topic::Topic;
 
-/// One turn of a desk out of so many is followed by all checks; they cost as much as the topics hold.
+/// The full checks run once per this many shard steps, because their cost grows with topic state.
 const STEPS_PER_CHECK: u64 = 64;
 
 impl SimBroker {
@@ -26,7 +26,8 @@ impl SimBroker {
             .flat_map(|sim_shard| sim_shard.shard.manager().topics())
     }
 
-    /// Now and then, after a turn: everything that must hold at any time, and what keeps each subscription waiting.
+    /// Call after each step. Periodically checks all invariants and that every waiting subscription
+    /// has an explanation.
     pub(super) fn run_periodic_checks(
         &mut self,
         number: usize,
@@ -60,7 +61,7 @@ impl SimBroker {
             for name in plan.subscriptions_of(topic.name()) {
                 let first = topic.why(name, None, now);
                 self.check_subscription_expiry(topic, name, first.as_ref(), plan, now, history)?;
-                // And why one further on does.
+                // Also explain a later entry.
                 let later = first.as_ref().and_then(|explanation| {
                     let position = Position::new(
                         explanation.position?.ledger,
@@ -76,24 +77,24 @@ impl SimBroker {
                             explanation.about,
                             explanation.position
                         );
-                        return Err(Violation::new("every wait has a reason", text));
+                        return Err(Violation::new("unexplained wait", text));
                     }
                     counts.add_prefixed("waits: ", &explanation.reason);
                 }
             }
         }
         for topic in estimated {
-            counts.add("lags counted anew");
-            // As `hulse lag` does before it looks.
+            counts.add("lags recounted");
+            // As `hulse lag` does before it reads the stats.
             self.send_admin_op(&topic, AdminOp::ComputeLag);
         }
         Ok(())
     }
 
-    /// Sees to it that no message has vanished before its time, and those that did in time are missed no more.
+    /// Checks message expiry and stops expecting messages that expired legitimately.
     ///
     /// # Errors
-    /// One has.
+    /// A message expired early.
     pub fn check_expiry(
         &self,
         plan: &Plan,
@@ -109,7 +110,7 @@ impl SimBroker {
         Ok(())
     }
 
-    /// `first`: the first message that the subscription is not done with.
+    /// `first` explains the subscription's first unacked message.
     fn check_subscription_expiry(
         &self,
         topic: &Topic,
@@ -137,8 +138,8 @@ impl SimBroker {
         expiry.checked_up_to(&subscription, next, now.wall, confirmed, precedes_expired)
     }
 
-    /// Whether the log has an entry behind one, in its ledger or in that of `last`, that was published before a time. Of a
-    /// ledger that is gone nobody can say.
+    /// Whether an entry at or after `from`, in its ledger or that of `last`, was published by
+    /// `time_ms`. Assumed true for a deleted ledger.
     fn has_expired_entry(&self, from: Position, last: Position, time_ms: u64) -> bool {
         let in_ledger = |ledger, first| {
             let request = BookieRequest::Read {
@@ -162,11 +163,10 @@ impl SimBroker {
             || (last.ledger != from.ledger && in_ledger(last.ledger, 0))
     }
 
-    /// To be asked when nothing is under way and everything was acknowledged: nothing waits, and nothing is kept of what
-    /// is done.
+    /// Call once all messages are acked and nothing is in flight.
     ///
     /// # Errors
-    /// Something does, with the sentence that people get.
+    /// A message is still waiting (reported with its explanation), or state has leaked.
     pub fn check_drained(
         &self,
         check_ctx: &CheckContext<'_>,
@@ -183,7 +183,7 @@ impl SimBroker {
             let name = topic.name();
             if let Some((subscription, position)) = topic.find_unexplained(now) {
                 let text = format!("{name} '{subscription}': {position}");
-                return Err(Violation::new("every wait has a reason", text));
+                return Err(Violation::new("unexplained wait", text));
             }
             check_no_stall(topic)?;
             for subscription in plan.subscriptions_of(name) {
@@ -195,7 +195,7 @@ impl SimBroker {
                         "{name}, {}: {:?} {}",
                         explanation.about, explanation.position, explanation.text
                     );
-                    return Err(Violation::new("everything is delivered", text));
+                    return Err(Violation::new("undelivered backlog", text));
                 }
             }
             check_topic_leaks(topic)?;
@@ -203,7 +203,8 @@ impl SimBroker {
         self.check_no_leaks()
     }
 
-    /// Whether the first message that some subscription is not done with waits for a time, or for its way to another topic.
+    /// Whether any subscription's first unacked message is delayed, in backoff or being
+    /// dead-lettered.
     #[must_use]
     pub fn has_deferred_messages(&self, plan: &Plan, now: Now) -> bool {
         self.topics().any(|topic| {
@@ -218,7 +219,8 @@ impl SimBroker {
         })
     }
 
-    /// Whether each fickle subscription is there and has everything. Their clients cannot tell.
+    /// Whether every recreated subscription exists and has caught up, which its clients cannot
+    /// tell.
     #[must_use]
     pub fn recreated_subscriptions_caught_up(&self, plan: &Plan, now: Now) -> bool {
         plan.recreated_subscriptions().all(|subscription| {
@@ -230,21 +232,21 @@ impl SimBroker {
         })
     }
 
-    /// What topics say of themselves, for a report.
+    /// Topic stats, for a failure report.
     #[must_use]
     pub fn stats_report(&self) -> String {
         let mut lines = Vec::new();
         for topic in self.topics() {
             let stats = topic.stats();
             lines.push(format!(
-                "{}: last {:?}, newcomers {}",
+                "{}: last {:?}, pending clients {}",
                 topic.name(),
                 stats.last_position,
                 stats.pending_admissions
             ));
             for subscription in stats.subscriptions {
                 lines.push(format!(
-                    "  {} {:?}: mark {}, backlog {}, ahead {}, unacked {}, replay {}, delayed {}, active {:?}",
+                    "  {} {:?}: mark-delete {}, backlog {}, individually acked {}, unacked {}, replay {}, delayed {}, active {:?}",
                     subscription.name,
                     subscription.kind,
                     subscription.mark_delete,
@@ -281,23 +283,23 @@ fn check_no_stall(topic: &Topic) -> Result<(), Violation> {
     match topic.find_stalled() {
         None => Ok(()),
         Some(stalled) => Err(Violation::new(
-            "nothing waits while somebody has permits",
+            "stall reported by topic",
             format!("{} {stalled}", topic.name()),
         )),
     }
 }
 
-/// Memory is bounded by what is not done: when all is done, nothing may be left.
+/// Memory use is bounded by outstanding work, so a drained topic must hold no state.
 fn check_topic_leaks(topic: &Topic) -> Result<(), Violation> {
     let stats = topic.stats();
     let mut kept = Vec::new();
     for subscription in &stats.subscriptions {
         kept.push((
-            "acks ahead of the mark",
+            "individually acked entries",
             subscription.individually_acked_entries,
         ));
         kept.push(("unacked messages", subscription.unacked_messages));
-        kept.push(("messages behind", subscription.lag.messages()));
+        kept.push(("backlog messages", subscription.lag.messages()));
         kept.push(("delayed entries", subscription.delayed_entries));
         for consumer in &subscription.consumers {
             kept.push(("unwritten bytes", consumer.unwritten_bytes));
@@ -311,5 +313,5 @@ fn check_topic_leaks(topic: &Topic) -> Result<(), Violation> {
 
 pub(super) fn leak_violation(owner: &str, what: &str, count: u64) -> Violation {
     let text = format!("{owner}: {count} {what}");
-    Violation::new("nothing is kept of what is done", text)
+    Violation::new("resource leak", text)
 }

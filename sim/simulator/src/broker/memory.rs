@@ -1,4 +1,5 @@
-//! Memory is bounded: what is under way stays within its budget at any time, and when nothing is, nothing is left of it.
+//! Checks that in-flight data always stays within its limits, and that none remains when the broker
+//! is idle.
 
 use super::SimBroker;
 use super::inspection::leak_violation;
@@ -8,32 +9,28 @@ use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_topic::TopicStats;
 
 impl SimBroker {
-    /// To be asked at any time.
+    /// May be called at any time.
     ///
     /// # Errors
-    /// Something has grown beyond its budget.
+    /// A memory limit is exceeded.
     pub(super) fn check_memory_limits(&self, number: usize, plan: &Plan) -> Result<(), Violation> {
-        // Each stops when its limit is passed: one more may have been let in.
+        // Backpressure starts once a limit is passed, so allow for one extra item.
         let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
         for (id, connection) in &self.connections {
             for (what, level, max) in connection.session.backpressure_levels() {
-                let slack = if what.starts_with("bytes") { slack } else { 1 };
-                check_limit(
-                    &format!("connection {} has {what}", id.0),
-                    level,
-                    max + slack,
-                )?;
+                let slack = if what.contains("bytes") { slack } else { 1 };
+                check_limit(&format!("connection {}: {what}", id.0), level, max + slack)?;
             }
         }
         let Some(sim_shard) = self.shards.get(number) else {
             return Ok(());
         };
         let cached = sim_shard.shard.logs().stats().cache_bytes;
-        check_limit("the cache has bytes", cached, plan.cache_bytes as u64)?;
+        check_limit("cached bytes", cached, plan.cache_bytes as u64)?;
         Ok(())
     }
 
-    /// The same for what is on its way to each consumer.
+    /// Checks the limit on each consumer's unwritten bytes.
     pub(super) fn check_unwritten_bytes(
         &self,
         stats: &TopicStats,
@@ -42,20 +39,20 @@ impl SimBroker {
         let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
         let max = plan.limits.unwritten_bytes_max;
         let subscriptions = stats.subscriptions.iter();
-        let mut consumers = subscriptions.flat_map(|slack| &slack.consumers);
+        let mut consumers = subscriptions.flat_map(|subscription| &subscription.consumers);
         consumers.try_for_each(|consumer| {
-            let what = "a consumer has unwritten bytes";
+            let what = "unwritten bytes of a consumer";
             check_limit(what, consumer.unwritten_bytes, max + slack)
         })
     }
 
-    /// Whether nothing is under way, not even what the house does of its own accord.
+    /// Whether nothing is in flight, including background work.
     #[must_use]
     pub fn is_quiescent(&self) -> bool {
         self.check_no_leaks().is_ok()
     }
 
-    /// To be asked when everything is done.
+    /// Call at the end of a run.
     pub(super) fn check_no_leaks(&self) -> Result<(), Violation> {
         for (number, sim_shard) in self.shards.iter().enumerate() {
             if let Some((what, count)) = sim_shard.shard.leftover_state() {
@@ -71,7 +68,7 @@ impl SimBroker {
             let requests = connection.session.pending_requests() as u64;
             let in_flight = connection.session.backpressure_levels();
             let levels = in_flight.into_iter().map(|(what, level, _)| (what, level));
-            let mut kept = levels.chain([("requests without an answer", requests)]);
+            let mut kept = levels.chain([("pending requests", requests)]);
             if let Some((what, count)) = kept.find(|(_, count)| *count > 0) {
                 return Err(leak_violation(&owner, what, count));
             }
@@ -84,6 +81,6 @@ fn check_limit(what: &str, actual: u64, max: u64) -> Result<(), Violation> {
     if actual <= max {
         return Ok(());
     }
-    let text = format!("{what}: {actual}, and {max} at most are allowed");
-    Err(Violation::new("memory is bounded", text))
+    let text = format!("{what}: {actual} exceeds the limit of {max}");
+    Err(Violation::new("memory limit exceeded", text))
 }

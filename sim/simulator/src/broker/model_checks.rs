@@ -1,4 +1,4 @@
-//! The house is held against the books that the city keeps of it.
+//! Compares the broker's state with the reference model.
 
 use super::SimBroker;
 use crate::checks::lag::ReportedLag;
@@ -11,14 +11,14 @@ use hulse_events::Explanation;
 use hulse_model::Position;
 use hulse_topic::{Topic, TopicStats};
 
-/// A desk is asked what it keeps waiting after so many turns, as soon as it has nothing else to do.
+/// A shard is checked for stalls when it is first idle after this many steps.
 const STEPS_PER_STALL_CHECK: u64 = 16;
 
 impl SimBroker {
-    /// After a turn, now and then.
+    /// Call after each step; checks for stalls periodically.
     ///
     /// # Errors
-    /// A message waits that somebody could have.
+    /// A deliverable message is waiting.
     pub(super) fn maybe_check_stalls(
         &mut self,
         number: usize,
@@ -35,14 +35,14 @@ impl SimBroker {
             return Ok(());
         }
         sim_shard.steps_since_check = 0;
-        counts.add("desks found with nothing to do");
+        counts.add("stall checks on idle shards");
         self.check_stalls(number, model, check_ctx)
     }
 
-    /// To be asked when a desk has nothing to do.
+    /// Call only while the shard is idle.
     ///
     /// # Errors
-    /// A message waits that somebody could have.
+    /// A deliverable message is waiting.
     pub(super) fn check_stalls(
         &self,
         number: usize,
@@ -62,19 +62,20 @@ impl SimBroker {
         };
         let name = &stalled.subscription.name;
         let explanation = topic.why(name, Some(stalled.position), check_ctx.now);
-        // Young messages go with an older one behind them. Whether that was right is asked elsewhere (`lifetimes`).
+        // Recent messages expire along with an older message stored after them. The `expiry` check
+        // covers that.
         let is_gone =
             |explanation: &Explanation| ["acknowledged", "trimmed"].contains(&&*explanation.reason);
         if check_ctx.plan.has_ttl() && explanation.as_ref().is_some_and(is_gone) {
             return Ok(());
         }
-        // What else the house says of it excuses nothing, but helps whoever reads this.
+        // Any other explanation does not excuse the stall, but helps with debugging.
         let explanation = explanation.map_or_else(String::new, |explanation| explanation.text);
-        let text = format!("{}; the house says: {explanation}", stalled.text);
+        let text = format!("{}; the broker reports: {explanation}", stalled.text);
         Err(Violation::new(stalls::CHECK, text))
     }
 
-    /// Whether a desk has read all letters, has every answer, and is late for no moment that it wanted to be woken at.
+    /// Whether a shard has no queued input, pending storage request or expired timer.
     fn is_shard_idle(&self, number: usize, check_ctx: &CheckContext<'_>) -> bool {
         let Some(sim_shard) = self.shards.get(number) else {
             return false;
@@ -97,7 +98,7 @@ impl SimBroker {
     }
 }
 
-/// Holds what a topic says of its consumers' permits against the books.
+/// Compares the permits of a topic's consumers with the model.
 ///
 /// # Errors
 /// They differ.
@@ -124,8 +125,8 @@ fn is_acked(
     explanation.is_some_and(|explanation| explanation.reason == "acknowledged")
 }
 
-/// Holds what a topic says of its subscriptions' lag against the books. Answers whether some of it is guessed, or
-/// not known before somebody has read old entries.
+/// Compares the lag of a topic's subscriptions with the model. Returns whether any lag is estimated
+/// or requires counting old entries.
 ///
 /// # Errors
 /// They differ.
@@ -152,14 +153,18 @@ pub(super) fn check_lag(
             let left = model.waiting_for(name);
             let acked = left.filter(|at| is_acked(topic, name.1, *at, check_ctx));
             let acked: Vec<String> = acked.map(|at| at.to_string()).collect();
-            let text = format!("{}; it has done with {}", violation.text, acked.join(" "));
+            let text = format!(
+                "{}; the broker considers these acked: {}",
+                violation.text,
+                acked.join(" ")
+            );
             Violation::new(violation.check, text)
         })?;
         if compared.is_bounded {
-            counts.add("lags compared where messages are given up");
+            counts.add("lags compared against bounds");
         }
         if compared.is_exact && reported.lag.messages() > 0 {
-            let is_after_restart = counts.get("openings") > 1;
+            let is_after_restart = counts.get("broker starts") > 1;
             counts.add("lags compared");
             counts.add_many("lags compared after a crash", u64::from(is_after_restart));
         }

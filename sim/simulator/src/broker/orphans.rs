@@ -1,5 +1,4 @@
-//! Whatever lies on the disk belongs to something: to be looked at when all is done. Of subscriptions and ledgers that are gone
-//! nothing is left.
+//! Checks at the end of a run that no orphaned cursors or ledgers remain on disk.
 
 use super::SimBroker;
 use super::inspection::leak_violation;
@@ -13,24 +12,26 @@ use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::{Now, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where topics and their cursors are listed.
+/// Metadata path of the topics and their cursors.
 const TOPICS: &str = "/managed-ledgers/public/default/persistent";
 
-/// Cursors that are no subscription's: what is stored once is known by one.
+/// Prefix of cursors without a subscription, such as the deduplication cursor.
 const INTERNAL_CURSOR_PREFIX: &str = "pulsar.";
 
-/// What may have left something on the disk.
+/// Past faults that may legitimately have left data on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultHistory {
-    /// How often the house was opened.
+    /// Number of broker starts.
     pub crashes: u64,
-    /// Others have filled the disk.
+    /// Whether the disk was ever full or nearly full.
     pub disk_was_full: bool,
 }
 
 impl SimBroker {
+    /// Checks for orphaned data.
+    ///
     /// # Errors
-    /// A cursor is kept though its subscription is gone, or a ledger that nothing names.
+    /// A cursor has no subscription, or a ledger is unreferenced.
     pub fn check_no_orphans(
         &mut self,
         plan: &Plan,
@@ -47,7 +48,7 @@ impl SimBroker {
                     .iter()
                     .any(|(key, _)| key == "hulse.deleting")
                 {
-                    return Err(leak_violation(topic.as_str(), "deletion that was begun", 1));
+                    return Err(leak_violation(topic.as_str(), "unfinished deletion", 1));
                 }
                 referenced.extend(ledgers_of(&list));
             }
@@ -74,20 +75,21 @@ impl SimBroker {
         for ledger in unreferenced {
             let key = self.read_node(&ledger_path(ledger), now);
             if key.is_none() && fault_history.disk_was_full {
-                // The start that was to drop it could not ask; the next one does.
+                // The startup cleanup could not run on the full disk; the next start deletes the
+                // ledger.
                 continue;
             }
             let cursor = key.and_then(|key| cursor_of(&key));
             let owner = cursor.as_deref().map(String::from_utf8_lossy);
             let owner = owner.unwrap_or_default().into_owned();
             let found = cursor.map(|cursor| interrupted.entry(cursor).or_default());
-            // One of a cursor that a crash finds half made is named by nothing.
+            // Each crash may orphan one ledger per cursor by interrupting its creation.
             let is_interrupted = found.is_some_and(|found| {
                 *found += 1;
                 *found <= fault_history.crashes
             });
             if !is_interrupted {
-                let what = format!("ledger that nothing names, {ledger} {owner}");
+                let what = format!("unreferenced ledger, {ledger} {owner}");
                 return Err(leak_violation("the disk", &what, 1));
             }
         }
@@ -133,7 +135,7 @@ impl SimBroker {
     }
 }
 
-/// Whose records a ledger holds, if they are a cursor's: its key says so.
+/// The cursor that owns a ledger, if any, according to the ledger's metadata.
 fn cursor_of(key: &Bytes) -> Option<Vec<u8>> {
     let custom = hulse_bookie::metadata::decode(key).ok()?.custom_metadata;
     let mut owner = custom.into_iter().filter(|item| {
@@ -144,7 +146,8 @@ fn cursor_of(key: &Bytes) -> Option<Vec<u8>> {
     Some([first, second].concat())
 }
 
-/// Those with messages, and those that its properties name: of delayed messages, or on their way out.
+/// The data ledgers, plus those referenced by properties: delayed-delivery buckets and ledgers
+/// pending deletion.
 fn ledgers_of(list: &LedgerList) -> Vec<i64> {
     let own = list.properties.iter();
     let own = own.filter(|(key, _)| key.starts_with("hulse."));

@@ -1,4 +1,4 @@
-//! The house's side of connections: bytes to frames to sessions, and back.
+//! The broker's side of connections: frame decoding, sessions and frame encoding.
 
 use super::{BrokerEffect, SimBroker};
 use crate::exclusive_producers::is_exclusive_session;
@@ -15,7 +15,7 @@ use hulse_shard::ShardInput;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// A connection's session and what lies around it.
+/// A session and its buffers.
 pub(super) struct Connection {
     pub session: Session,
     inbound: BytesMut,
@@ -27,7 +27,7 @@ pub(super) struct Connection {
 }
 
 impl SimBroker {
-    /// A connection was opened.
+    /// Creates the session for a new connection.
     pub fn handle_connect(&mut self, id: SessionId, now: Now) {
         let settings = Arc::clone(&self.session_settings);
         let session = Session::new(
@@ -51,7 +51,7 @@ impl SimBroker {
         self.connections.insert(id, connection);
     }
 
-    /// Bytes came from a client.
+    /// Handles bytes from a client.
     pub fn handle_bytes(&mut self, id: SessionId, bytes: &[u8], now: Now) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.inbound.extend_from_slice(bytes);
@@ -59,20 +59,20 @@ impl SimBroker {
         }
     }
 
-    /// A client's end of the connection is gone.
+    /// Handles a client's disconnect.
     pub fn handle_disconnect(&mut self, id: SessionId, now: Now) {
         self.step_session(id, SessionInput::Disconnected, now);
         self.connections.remove(&id);
     }
 
-    /// The process is told to stop: sessions take leave of their topics and clients.
+    /// Starts a graceful shutdown, in which sessions detach from their topics and clients.
     pub fn begin_shutdown(&mut self, now: Now) {
         let ids: Vec<SessionId> = self.connections.keys().copied().collect();
         ids.into_iter()
             .for_each(|id| self.step_session(id, SessionInput::Shutdown, now));
     }
 
-    /// Letters of desks are handed to their session.
+    /// Delivers queued shard events to a session.
     pub fn handle_session_events(&mut self, id: SessionId, now: Now) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -83,7 +83,7 @@ impl SimBroker {
         self.decode(id, now);
     }
 
-    /// A moment that a session asked for.
+    /// Handles a session's timer.
     pub fn handle_timeout(&mut self, id: SessionId, now: Now) {
         self.step_session(id, SessionInput::Timeout, now);
         self.decode(id, now);
@@ -101,7 +101,7 @@ impl SimBroker {
         writers
     }
 
-    /// The next frame to write; its bytes are on their way from now on.
+    /// Takes the next frame to write, which then counts as written.
     pub fn take_frame(&mut self, id: SessionId) -> Option<Bytes> {
         let connection = self.connections.get_mut(&id)?;
         let (bytes, token) = connection.outbox.pop_front()?;
@@ -129,7 +129,7 @@ impl SimBroker {
                 .push(event.event);
             return;
         }
-        // A letter to a session that is gone is dropped.
+        // Events for a closed session are dropped.
         let Some(connection) = self.connections.get_mut(&event.session) else {
             return;
         };
@@ -173,7 +173,7 @@ impl SimBroker {
                     self.has_frames = true;
                 }
                 SessionEffect::Command(command) => commands.push(command),
-                // No seat of the city asks for lists.
+                // Simulated clients never list topics.
                 SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
                 | SessionEffect::EndWatch { .. } => {}

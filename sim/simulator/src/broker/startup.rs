@@ -1,4 +1,4 @@
-//! The house is opened on whatever the disk holds: nothing, everything, or what a power cut left.
+//! Starts the broker from the disk's contents: empty, cleanly closed or left by a crash.
 
 use super::{SimBroker, SimShard};
 use crate::bootstrap;
@@ -17,26 +17,24 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Memory for pages of the metadata store, bytes.
+/// Page cache size of the metadata store.
 const METADATA_CACHE_BYTES: usize = 64 * 1024;
 
-/// A delayed message may come early by so much.
+/// Delayed-delivery tick; a delayed message may arrive this much early.
 pub const DELAY_TICK: Duration = Duration::from_millis(20);
 
-/// Who becomes the active consumer waits so long for acks of the one before.
+/// How long a new active consumer waits for the previous one's acks.
 pub const FAILOVER_DELAY: Duration = Duration::from_millis(20);
 
-/// Where the log lies.
 const LOG_DIRECTORY: &str = "log";
 
-/// The name under which ledgers are kept.
 const BOOKIE_ID: &str = "standalone";
 
 impl SimBroker {
-    /// Opens it: metadata first, then the log, then desks.
+    /// Opens the metadata store, then the entry log, then the shards.
     ///
     /// # Errors
-    /// What the disk, or a room that does not like what it finds there, said.
+    /// A disk operation or recovery failed.
     pub fn open(
         disk: &SimDisk,
         plan: &Plan,
@@ -45,7 +43,7 @@ impl SimBroker {
     ) -> Result<SimBroker, String> {
         let log = log_settings(plan);
         let settings = hulse_metadata_store::embedded::Settings {
-            // As in the program: beside a log, a missing metadata file is a loss.
+            // As in the real server: if the log exists, a missing metadata file means data loss.
             must_exist: !matches!(Manifest::load(disk, &log), Ok(None)),
             cache_bytes: METADATA_CACHE_BYTES,
             ..hulse_metadata_store::embedded::Settings::default()
@@ -57,7 +55,7 @@ impl SimBroker {
             Bookie::open(Arc::new(disk.clone()), log).map_err(|error| error.to_string())?;
         let report = bookie.report();
         if report.damaged + report.damaged_headers > 0 {
-            return Err(format!("the log misses what it had synced: {report:?}"));
+            return Err(format!("the log lost synced data: {report:?}"));
         }
         let mut broker = SimBroker {
             shards: Vec::new(),
@@ -106,7 +104,7 @@ fn log_settings(plan: &Plan) -> LogSettings {
 
 fn session_settings(plan: &Plan) -> SessionSettings {
     SessionSettings {
-        // A segment takes no larger entry.
+        // A larger entry would not fit in a segment.
         max_message_size: plan.segment_bytes / 4,
         liveness_probe_timeout: Duration::from_millis(200),
         pending_publishes_max: 4,
@@ -114,7 +112,7 @@ fn session_settings(plan: &Plan) -> SessionSettings {
     }
 }
 
-/// One desk, and what it asks of the bookie before anything else.
+/// Creates a shard and its initial bookie requests.
 fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieRequest>) {
     let limits = &plan.limits;
     let topic = TopicSettings {
@@ -177,7 +175,7 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieReque
     let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
     let mut effects = Vec::new();
     if number == 0 {
-        // Entries of deleted ledgers are looked for once in the process.
+        // Only one shard scans for entries of deleted ledgers.
         ledgers.start(&mut effects);
     }
     let requests = effects.into_iter().filter_map(|effect| match effect {

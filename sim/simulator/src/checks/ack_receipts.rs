@@ -1,6 +1,6 @@
-//! The same promise as in [`super::acks`], as a client sees it: what it acknowledged, with the receipt in its hand, does
-//! not come again after the house was opened anew. (Within one life of the house a message may be on its way to one
-//! client while another acknowledges it; the door sees that case exactly.)
+//! The invariant of [`super::acks`] as a client sees it: a message with an ack receipt is not
+//! redelivered after a broker restart. Within one broker generation, a delivery to one client can
+//! race with another's ack; the shard checker covers that case.
 
 use super::{MessageLocation, SubscriptionName};
 use crate::violation::Violation;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// The name of this check.
 pub const CHECK: &str = "ack with a receipt undone";
 
-/// Acks whose receipts came, by subscription.
+/// Acks with a receipt, by subscription.
 #[derive(Debug, Default)]
 pub struct AckReceipts {
     subscriptions: BTreeMap<SubscriptionName, Acked>,
@@ -18,18 +18,19 @@ pub struct AckReceipts {
 
 #[derive(Debug, Default)]
 struct Acked {
-    /// The life in which each was acknowledged first.
+    /// The broker generation in which each message was first acked.
     individual: BTreeMap<MessageLocation, u32>,
-    /// The last of them, by life: most of what comes lies behind all that an earlier life knew.
+    /// The highest individual ack of each generation. Most deliveries come after all of these,
+    /// which saves a lookup.
     last_individual: BTreeMap<u32, MessageLocation>,
-    /// The last message that was acknowledged with all before it, by life.
+    /// The highest cumulative ack of each generation.
     cumulative: BTreeMap<u32, MessageLocation>,
-    /// It was sent elsewhere once. From here nobody can tell which acks came after that; the door can.
+    /// A seek occurred. Only the shard checker can tell which acks came after it.
     had_seek: bool,
 }
 
 impl AckReceipts {
-    /// The receipt for the ack of one message came; `life` is that in which it was sent.
+    /// Records the receipt for an individual ack that was sent in `generation`.
     pub fn confirm_individual(
         &mut self,
         subscription: &SubscriptionName,
@@ -43,7 +44,7 @@ impl AckReceipts {
         *last = (*last).max(location);
     }
 
-    /// The receipt for an ack of everything up to a message came.
+    /// Records the receipt for a cumulative ack.
     pub fn confirm_cumulative(
         &mut self,
         subscription: &SubscriptionName,
@@ -59,7 +60,7 @@ impl AckReceipts {
         *last = (*last).max(location);
     }
 
-    /// A client sends the subscription elsewhere.
+    /// Records a seek, which disables this check for the subscription.
     pub fn on_seek(&mut self, subscription: &SubscriptionName) {
         self.state_mut(subscription).had_seek = true;
     }
@@ -69,14 +70,16 @@ impl AckReceipts {
             self.subscriptions
                 .insert(subscription.clone(), Acked::default());
         }
-        // Invariant: it was put there.
-        self.subscriptions.get_mut(subscription).expect("is there")
+        // Invariant: inserted above.
+        self.subscriptions
+            .get_mut(subscription)
+            .expect("inserted above")
     }
 
-    /// A message came, on a connection that was opened in that life of the house.
+    /// Checks a message received on a connection opened in `generation`.
     ///
     /// # Errors
-    /// It was acknowledged and confirmed in an earlier life.
+    /// Its ack was confirmed in an earlier generation.
     pub fn on_receive(
         &self,
         subscription: &SubscriptionName,
@@ -103,14 +106,15 @@ impl AckReceipts {
             return Err(Violation::new(
                 CHECK,
                 format!(
-                    "{subscription} gets {location} in life {generation}, after the receipt for its ack came in an earlier one"
+                    "{subscription} received {location} in broker generation {generation}, but its ack \
+                     was confirmed in an earlier one"
                 ),
             ));
         }
         Ok(())
     }
 
-    /// How many receipts came.
+    /// Number of ack receipts.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count

@@ -1,5 +1,5 @@
-//! No confirmed ack is undone: what was acknowledged, and the ack confirmed, is never delivered to that subscription
-//! again, batch index included.
+//! Checks that a message is never redelivered to a subscription after its ack was confirmed, down
+//! to the batch index.
 
 use super::SubscriptionName;
 use crate::violation::Violation;
@@ -10,32 +10,33 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of this check.
 pub const CHECK: &str = "confirmed ack undone";
 
-/// By whom, and what.
+/// An ack: subscription, type and message ids.
 pub type Ack = (SubscriptionName, AckKind, Vec<AckId>);
 
-/// What is acknowledged and confirmed, by subscription.
+/// Confirmed acks, by subscription.
 #[derive(Debug, Default)]
 pub struct ConfirmedAcks {
     subscriptions: BTreeMap<SubscriptionName, Acked>,
-    /// Subscriptions that are on their way elsewhere: until they are there, nobody knows which acks will be left.
+    /// Subscriptions with a seek in progress. Until it completes, it is unknown which acks survive.
     seeking: BTreeSet<SubscriptionName>,
-    /// Acks that nobody wanted a receipt for: they are on disk when their topic is closed.
+    /// Acks sent without a receipt request. They are durable once their topic is closed.
     sent: Vec<Ack>,
-    /// The disk may refuse some of them. A topic tries once before it is closed.
+    /// While disk space is low, such acks may be lost: a closing topic tries only once to persist
+    /// them.
     disk_is_low: bool,
     confirmed: u64,
 }
 
 #[derive(Debug)]
 struct Acked {
-    /// Everything before this.
+    /// All entries before this position are acked.
     before: Position,
-    /// Of these entries everything (`None`), or everything but what is in the set.
+    /// Individually acked entries: fully (`None`), or except for the indexes in the set.
     entries: BTreeMap<Position, Option<AckSet>>,
 }
 
 impl ConfirmedAcks {
-    /// Acks are on disk, it is said.
+    /// Records acks that the broker reported as durable.
     pub fn confirmed(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
         if self.seeking.contains(subscription) {
             return;
@@ -57,20 +58,20 @@ impl ConfirmedAcks {
         }
     }
 
-    /// An ack went in for which nobody wants a receipt.
+    /// Records an ack that requested no receipt.
     pub fn sent(&mut self, ack: Ack) {
         if !self.seeking.contains(&ack.0) && !self.disk_is_low {
             self.sent.push(ack);
         }
     }
 
-    /// Others have filled the disk, or made room again.
+    /// Sets whether disk space is low.
     pub fn disk_is_low(&mut self, is_low: bool) {
         self.disk_is_low = is_low;
         self.sent.clear();
     }
 
-    /// A topic was closed in good order: whatever went in before that is on disk.
+    /// Records a clean topic close, which makes all earlier acks durable.
     pub fn on_topic_closed(&mut self, topic: usize) {
         let of_topic = self.sent.extract_if(.., |ack| ack.0.topic == topic);
         for (subscription, kind, ids) in of_topic.collect::<Vec<Ack>>() {
@@ -78,34 +79,34 @@ impl ConfirmedAcks {
         }
     }
 
-    /// Somebody sends the subscription elsewhere: what was acknowledged may come again.
+    /// Records the start of a seek, after which acked messages may be redelivered.
     pub fn begin_seek(&mut self, subscription: &SubscriptionName) {
         self.sent.retain(|ack| ack.0 != *subscription);
         self.subscriptions.remove(subscription);
         self.seeking.insert(subscription.clone());
     }
 
-    /// It is gone, and what was acknowledged means nothing any more; or nobody knows.
+    /// Discards the acks of a subscription that was, or may have been, deleted.
     pub fn on_unsubscribe(&mut self, subscription: &SubscriptionName) {
         self.begin_seek(subscription);
         self.end_seek(subscription);
     }
 
-    /// It is there, or stayed where it was.
+    /// Records that a seek succeeded or failed.
     pub fn end_seek(&mut self, subscription: &SubscriptionName) {
         self.seeking.remove(subscription);
     }
 
-    /// The house has died: whoever was on the way is somewhere.
+    /// Discards pending seeks and unconfirmed acks.
     pub fn on_broker_exit(&mut self) {
         self.seeking.clear();
         self.sent.clear();
     }
 
-    /// An entry is on its way to a consumer of the subscription.
+    /// Checks a delivery to the subscription.
     ///
     /// # Errors
-    /// It holds a message whose ack was confirmed.
+    /// The entry contains a message whose ack was confirmed.
     pub fn on_delivery(
         &self,
         subscription: &SubscriptionName,
@@ -129,7 +130,7 @@ impl ConfirmedAcks {
         Err(Violation::new(
             CHECK,
             format!(
-                "{subscription} is sent {} (messages {:?}) again after its ack was confirmed",
+                "{subscription}: {} (messages {:?}) was redelivered after its ack was confirmed",
                 delivery.position, delivery.ack_set
             ),
         ))

@@ -1,4 +1,5 @@
-//! An Exclusive or Failover subscription has at most one active consumer, and nobody else gets anything.
+//! Checks that an Exclusive or Failover subscription has at most one active consumer, and that only
+//! this consumer receives messages.
 
 use crate::violation::Violation;
 use hulse_model::{ConsumerId, SessionId};
@@ -7,17 +8,17 @@ use std::collections::BTreeMap;
 /// The name of this check.
 pub const CHECK: &str = "one active consumer";
 
-/// A consumer's address.
+/// Identifies a consumer or producer by session and id.
 pub type ClientKey = (SessionId, ConsumerId);
 
-/// Who has been told that it is active.
+/// The consumers that were notified that they are active.
 #[derive(Debug, Default)]
 pub struct ActiveConsumers {
     by_subscription: BTreeMap<super::SubscriptionName, Vec<ClientKey>>,
 }
 
 impl ActiveConsumers {
-    /// A consumer was told what it is.
+    /// Records an active consumer notification.
     pub fn set_active(
         &mut self,
         subscription: &super::SubscriptionName,
@@ -34,15 +35,15 @@ impl ActiveConsumers {
         }
     }
 
-    /// A consumer left.
+    /// Removes a consumer.
     pub fn remove(&mut self, subscription: &super::SubscriptionName, client_key: ClientKey) {
         self.set_active(subscription, client_key, false);
     }
 
-    /// An entry is on its way to a consumer.
+    /// Checks a delivery.
     ///
     /// # Errors
-    /// It was not told that it is the active one.
+    /// The consumer was not notified that it is active.
     pub fn on_delivery(
         &self,
         subscription: &super::SubscriptionName,
@@ -58,15 +59,15 @@ impl ActiveConsumers {
         Err(Violation::new(
             CHECK,
             format!(
-                "{subscription}: {client_key:?} is sent an entry, while the active ones are {active:?}"
+                "{subscription}: entry delivered to {client_key:?}, but the active consumers are {active:?}"
             ),
         ))
     }
 
-    /// To be asked when a turn is over.
+    /// Call after each shard step.
     ///
     /// # Errors
-    /// A subscription has two.
+    /// A subscription has more than one active consumer.
     pub fn check(&self) -> Result<(), Violation> {
         let conflict = self
             .by_subscription

@@ -1,5 +1,6 @@
-//! What a subscription has to get and who holds what, from what passed the door. Of entries whose receipts never came, and of
-//! those that were there before a seek, nothing is known: nobody is blamed for them.
+//! Models a subscription's backlog and each consumer's unacked entries from the shard's commands
+//! and events. Entries without a receipt and entries that predate a seek are unknown, and never
+//! cause a violation.
 
 use super::SubscriptionName;
 use super::active_consumer::ClientKey;
@@ -8,89 +9,90 @@ use hulse_events::{AckId, AckKind, Delivery, Rate, SubscriptionType};
 use hulse_model::{AckSet, Instant, Position};
 use std::collections::BTreeMap;
 
-/// One subscription, over all lives of the house.
+/// The model of one subscription, kept across broker restarts.
 #[derive(Debug)]
 pub struct Backlog {
-    /// Whose.
+    /// The subscription.
     pub name: SubscriptionName,
-    /// How it is shared.
+    /// The subscription type.
     pub kind: SubscriptionType,
-    /// What it does with messages that are given back, or wants of all that there are.
+    /// Its filter, retry and ordering options.
     pub features: SubscriptionFeatures,
-    /// Somebody was told that it is there: what is stored from now on is for it.
+    /// A subscribe has succeeded, so the subscription must receive every entry stored from now on.
     pub exists: bool,
-    /// Nothing is kept under its name yet, or any more, and that is certain.
+    /// It is certain that no state is stored under this name.
     is_new: bool,
-    /// Another one had its name before.
+    /// An earlier subscription had the same name.
     pub is_recreated: bool,
-    /// It does not want what was there before it.
+    /// The initial position is Latest.
     pub starts_at_latest: bool,
-    /// Somebody waits for its end, and nobody gets anything meanwhile.
+    /// An unsubscribe is in progress, which pauses dispatch.
     pub is_deleting: bool,
-    /// It is on its way elsewhere.
+    /// A seek is in progress.
     pub is_seeking: bool,
-    /// Stored, not acknowledged, and with nobody.
+    /// Entries that are stored, unacked and not held by any consumer.
     pub waiting: BTreeMap<Position, WaitingEntry>,
-    /// So many more may be there.
+    /// Upper bound on additional entries that the model does not know.
     pub unknown: usize,
-    /// Nor is anything said here of entries that came in another order.
+    /// Entries with out-of-order receipts may also be missing from the model.
     pub may_be_incomplete: bool,
-    /// Somebody had its old entries read since the house was opened, or none are old.
+    /// Old entries were counted since the broker started, or there are none.
     pub is_counted: bool,
-    /// With a consumer that has not acknowledged it.
+    /// Entries that are delivered but unacked.
     pub held: BTreeMap<Position, UnackedEntry>,
-    /// Consumers are here.
+    /// Whether any consumer is connected.
     pub has_consumers: bool,
-    /// When a consumer last came or left.
+    /// When a consumer last joined or left.
     pub changed_at: Instant,
-    /// Who was given something of which key since then: it has the others, too.
+    /// The owner of each key, as observed from deliveries since `changed_at`.
     pub keys: BTreeMap<u64, ClientKey>,
-    /// Perhaps somebody holds what is older than the crew, or chunks, and keeps the keys of that.
+    /// A consumer may hold chunks or entries from before the last consumer change, which pin their
+    /// keys to it.
     may_be_draining: bool,
-    /// The only one who gets anything, where all goes to one.
+    /// The active consumer (Exclusive and Failover).
     pub active: Option<ClientKey>,
-    /// When what it was sent is paid off, where a rate limits it.
+    /// When the dispatch rate limit allows the next delivery.
     pub throttled_until: Instant,
 }
 
-/// What a subscription wants besides getting everything.
+/// Subscription options that affect dispatch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SubscriptionFeatures {
-    /// It leaves some messages out.
+    /// It has an entry filter.
     pub filters: bool,
-    /// Messages that are given back rest, or go elsewhere.
+    /// It has a redelivery backoff or a dead-letter policy.
     pub retries: bool,
-    /// Messages of a key may overtake each other.
+    /// It allows out-of-order delivery within a key.
     pub out_of_order: bool,
 }
 
-/// An entry that nobody has.
+/// An entry waiting for dispatch.
 #[derive(Clone, Debug)]
 pub struct WaitingEntry {
-    /// What it says of itself.
+    /// The entry's metadata.
     pub entry: Entry,
-    /// Messages that are not acknowledged; `None`: all.
+    /// Unacked batch indexes; `None` means all.
     unacked: Option<AckSet>,
-    /// Nobody knows whether that was saved.
+    /// Its batch index acks may not have been persisted.
     acks_may_be_lost: bool,
-    /// Somebody had it.
+    /// It was delivered before.
     pub is_redelivery: bool,
 }
 
-/// An entry that a consumer has.
+/// An entry that is delivered but unacked.
 #[derive(Clone, Debug)]
 pub struct UnackedEntry {
-    /// Who.
+    /// The consumer that holds it.
     pub client_key: ClientKey,
-    /// Since before a consumer last came or left, or with such a one of its key.
+    /// It was delivered before the last consumer change, or while such an entry pinned its key.
     pub predates_change: bool,
-    /// What it says of itself.
+    /// The entry's metadata.
     pub entry: Entry,
     unacked: Option<AckSet>,
 }
 
 impl WaitingEntry {
-    /// Messages that are not acknowledged, at least and at most.
+    /// Lower and upper bound on the number of unacked messages.
     #[must_use]
     pub fn messages(&self) -> (u64, u64) {
         let unacked = count_unacked(&self.entry, self.unacked.as_ref());
@@ -107,7 +109,7 @@ impl WaitingEntry {
 }
 
 impl UnackedEntry {
-    /// Messages that were delivered and are not acknowledged.
+    /// Number of delivered but unacked messages.
     #[must_use]
     pub fn messages(&self) -> u64 {
         count_unacked(&self.entry, self.unacked.as_ref())
@@ -122,7 +124,7 @@ fn count_unacked(entry: &Entry, unacked: Option<&AckSet>) -> u64 {
 }
 
 impl Backlog {
-    /// Of a subscription that somebody asks for, with so many entries already there.
+    /// Creates the model for a subscription whose topic already has `unknown` entries.
     #[must_use]
     pub fn new(
         name: SubscriptionName,
@@ -154,14 +156,14 @@ impl Backlog {
         }
     }
 
-    /// Whether one consumer gets everything.
+    /// Whether the subscription is Exclusive or Failover.
     #[must_use]
     pub fn is_single_active(&self) -> bool {
         use SubscriptionType::{Exclusive, Failover};
         matches!(self.kind, Exclusive | Failover)
     }
 
-    /// The receipt for an entry goes out.
+    /// Records the send receipt for an entry.
     pub fn on_stored(&mut self, position: Position, entry: Entry) {
         let is_free = !self.is_seeking && !self.held.contains_key(&position);
         if self.exists && is_free && self.certainly_matches(&entry) {
@@ -171,12 +173,12 @@ impl Backlog {
         }
     }
 
-    /// Of a few messages perhaps none is wanted.
+    /// A filter may match no message of a small batch.
     fn certainly_matches(&self, entry: &Entry) -> bool {
         !self.features.filters || entry.messages >= 3
     }
 
-    /// It has to get an entry of which it had nothing.
+    /// Adds an entry that the subscription has not yet received.
     pub fn add_waiting(&mut self, position: Position, entry: Entry) {
         if self.certainly_matches(&entry) {
             let waiting = WaitingEntry {
@@ -189,19 +191,20 @@ impl Backlog {
         }
     }
 
-    /// Whether it is told now to be there, for the first time, and has to get all that is there already.
+    /// Whether this first successful subscribe must receive all existing entries.
     #[must_use]
     pub fn starts_from_earliest_now(&self) -> bool {
         self.is_new && !self.exists && !self.starts_at_latest
     }
 
-    /// Entries that it has not acknowledged, as far as known.
+    /// The known unacked entries.
     pub fn unacked_entries(&self) -> impl Iterator<Item = (Position, Entry)> {
         let waiting = self.waiting.iter().map(|(at, item)| (*at, item.entry));
         waiting.chain(self.held.iter().map(|(at, item)| (*at, item.entry)))
     }
 
-    /// It is gone, with so many entries in the log. If that is not certain, it may also go on as it was.
+    /// Resets the model after a deletion, with `log_entries` entries in the topic. Unless
+    /// `is_certain`, the old subscription may still exist.
     pub fn on_deleted(&mut self, log_entries: usize, is_certain: bool) {
         *self = Backlog {
             is_new: is_certain,
@@ -213,7 +216,7 @@ impl Backlog {
         };
     }
 
-    /// An entry is on its way to a consumer. Answers what it says of itself.
+    /// Records a delivery and returns the entry's metadata.
     pub fn on_delivery(&mut self, client_key: ClientKey, delivery: &Delivery) -> Entry {
         let known = self.waiting.remove(&delivery.position);
         if known.is_none() && !self.held.contains_key(&delivery.position) {
@@ -223,7 +226,7 @@ impl Backlog {
         let key = entry.key.filter(|_| !entry.is_chunk);
         if let Some(key) = key.filter(|_| self.kind == SubscriptionType::KeyShared) {
             match self.is_draining() {
-                // It may be somebody else's as soon as that is acknowledged.
+                // The key may move to another consumer as soon as it has drained.
                 true => self.keys.remove(&key),
                 false => self.keys.insert(key, client_key),
             };
@@ -239,8 +242,8 @@ impl Backlog {
         entry
     }
 
-    /// Whether a key may be another consumer's, and goes to this one as long as that has a chunked message of it half. What
-    /// came so keeps the key there when no chunk does any more.
+    /// Whether a partly delivered chunked message pins the key to this consumer, although it may be
+    /// assigned to another. Entries delivered meanwhile keep it pinned after the chunks are acked.
     fn is_key_pinned(&self, client_key: ClientKey, entry: &Entry) -> bool {
         let of_key =
             |held: &&UnackedEntry| held.client_key == client_key && held.entry.key == entry.key;
@@ -259,14 +262,15 @@ impl Backlog {
         self.may_be_draining
     }
 
-    /// So many messages went out. After a rest a period's worth may go at once.
+    /// Charges delivered messages to the rate limit. After an idle time, one period's quota may be
+    /// sent as a burst.
     pub fn charge_rate(&mut self, messages: u32, rate: Rate, now: Instant) {
         let window_start = now.0.saturating_sub(rate.period.as_nanos() as u64);
         let cost = rate.period * messages / u32::try_from(rate.messages).unwrap_or(u32::MAX);
         self.throttled_until = self.throttled_until.max(Instant(window_start)).after(cost);
     }
 
-    /// An ack goes in.
+    /// Records an ack.
     pub fn on_ack(&mut self, kind: AckKind, ids: &[AckId]) {
         for id in ids {
             if kind == AckKind::Cumulative {
@@ -286,13 +290,13 @@ impl Backlog {
         }
     }
 
-    /// A consumer became the active one, and begins after what is acknowledged.
+    /// Sets the active consumer, which restarts from the first unacked entry.
     pub fn set_active(&mut self, client_key: ClientKey) {
         self.active = Some(client_key);
         self.requeue(|_, _| true);
     }
 
-    /// A consumer came, or left.
+    /// Records that a consumer joined or left.
     pub fn on_consumers_changed(&mut self, now: Instant) {
         self.changed_at = now;
         self.keys.clear();
@@ -302,7 +306,7 @@ impl Backlog {
         }
     }
 
-    /// What these hold is with nobody now.
+    /// Moves the matching entries from `held` back to `waiting`.
     pub fn requeue(&mut self, mut predicate: impl FnMut(&Position, &UnackedEntry) -> bool) {
         let requeue = self
             .held
@@ -318,21 +322,22 @@ impl Backlog {
         }
     }
 
-    /// It goes elsewhere: nobody knows what is acknowledged there.
+    /// Records the start of a seek, which makes the ack state unknown.
     pub fn begin_seek(&mut self) {
         self.is_seeking = true;
         self.waiting.clear();
         self.held.clear();
     }
 
-    /// It is there, or stayed where it was.
+    /// Records that a seek succeeded or failed.
     pub fn end_seek(&mut self) {
         self.begin_seek();
         self.is_seeking = false;
     }
 
-    /// Whoever was here is gone. What was not acknowledged comes again; of what was given back some may have gone elsewhere,
-    /// with the other chunks of the same message. And any of those that are `there` may come whose acks were not saved.
+    /// Removes all consumers and requeues their entries. Redelivered entries may have been
+    /// dead-lettered, along with the other chunks of their message. Any of the `log_entries` may
+    /// reappear if its ack was not persisted.
     pub fn on_broker_exit(&mut self, log_entries: usize) {
         self.unknown = log_entries;
         self.is_counted = false;

@@ -75,7 +75,7 @@ fn confirmed_message_must_reach_existing_subscriptions() {
     assert!(history.finish().is_ok());
     assert!(
         history.on_receive(&name("early"), message(7)).is_err(),
-        "made up"
+        "never sent"
     );
 }
 
@@ -118,8 +118,11 @@ fn message_may_expire_only_after_its_ttl() {
         expiry.checked_up_to(&name("s"), next, WallTime(now), &mut confirmed, never)
     };
     assert!(passes(at(0), 99).is_ok());
-    assert!(passes(at(2), 100).is_ok(), "the second one is old");
-    assert!(passes(at(3), 159).is_err(), "the third one is not");
+    assert!(passes(at(2), 100).is_ok(), "the second message has expired");
+    assert!(
+        passes(at(3), 159).is_err(),
+        "the third message has not expired"
+    );
     assert_eq!(confirmed.missing(), [(name("s"), message(2))]);
     let (mut confirmed, mut expiry) = all();
     assert_eq!(confirmed.on_receive(&name("s"), message(2)), Ok(true));
@@ -165,14 +168,14 @@ fn dead_lettering_requires_max_deliveries() {
     };
     dead.on_ack(&name("s"), AckKind::Individual, &[second]);
     assert!(dead.finish().is_ok());
-    // It may come there twice only if the house was opened anew in between.
+    // A duplicate is allowed only across a broker restart.
     let elsewhere = Delivery {
         position: Position::new(2, 0),
         ..dead_letter(&topic, "1:5:-1:0")
     };
     assert!(
         dead.on_dead_letter(&elsewhere).is_err(),
-        "it is there twice"
+        "duplicate dead letter"
     );
     dead.expect_unique_since(Some(WallTime(2)));
     assert!(
@@ -217,7 +220,7 @@ fn first_deliveries_must_be_in_order() {
     assert!(sees("s", 3) && sees("s", 5));
     assert!(sees("other", 1));
     assert!(!sees("s", 4));
-    // What lay before its beginning, and was sent again.
+    // Resent messages from before the subscription started.
     assert!(sees("late", 3) && sees("late", 5));
     assert!(sees("late", 1) && sees("late", 2) && sees("late", 6));
     assert!(!sees("late", 4));
@@ -370,7 +373,7 @@ fn ack_receipt_holds_across_restarts() {
     assert!(receipts.on_receive(&name("s"), location(7, 2), 4).is_ok());
 }
 
-/// A door in front of one topic.
+/// A shard checker for one topic.
 pub(super) struct Fixture {
     pub checker: ShardChecker,
     topic: TopicName,
@@ -395,7 +398,7 @@ impl Fixture {
             request_id: id,
             consumer_id: id,
         })
-        .expect("no promise broken");
+        .expect("no violation");
         self.send_command(TopicCommand::Flow {
             consumer_id: id,
             permits: 2,
@@ -454,7 +457,7 @@ fn confirmed_ack_survives_a_crash() {
         }],
     };
     fixture.send_command(ack(8));
-    assert!(fixture.deliver(1, 0).is_ok(), "not answered yet");
+    assert!(fixture.deliver(1, 0).is_ok(), "not confirmed yet");
     fixture
         .send_event(SessionEvent::AckDone {
             request_id: 8,
@@ -478,7 +481,7 @@ fn only_the_single_active_consumer_gets_entries() {
         is_active,
     };
     assert_eq!(
-        fixture.deliver(1, 0).expect_err("nobody is").check,
+        fixture.deliver(1, 0).expect_err("no active consumer").check,
         active_consumer::CHECK
     );
     assert!(fixture.send_event(active_change(1, true)).is_ok());
@@ -486,7 +489,7 @@ fn only_the_single_active_consumer_gets_entries() {
     assert!(fixture.deliver(2, 0).is_err());
     assert!(
         fixture.send_event(active_change(2, true)).is_err(),
-        "two at the end of a turn"
+        "two active consumers after a step"
     );
     assert!(fixture.send_event(active_change(1, false)).is_ok());
     assert!(fixture.deliver(2, 0).is_ok());

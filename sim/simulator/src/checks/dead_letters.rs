@@ -1,5 +1,6 @@
-//! Whatever a subscription with a dead-letter topic was sent ends in one of two ways: its consumers acknowledge it, or it
-//! arrives at that topic. There it comes from a message that was delivered as often as the subscription allows.
+//! Checks that every message delivered to a subscription with a dead-letter policy is eventually
+//! acked or dead-lettered, and that it is dead-lettered only after the maximum number of
+//! deliveries.
 
 use super::SubscriptionName;
 use crate::violation::Violation;
@@ -11,19 +12,18 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 use std::collections::BTreeMap;
 
 /// The name of this check.
-pub const CHECK: &str = "acknowledged or a dead letter";
+pub const CHECK: &str = "acked or dead-lettered";
 
-/// The property that says how often.
 const MAX_DELIVERIES_PROPERTY: &str = "hulse.dead-letter.max-deliveries";
 
-/// What became of the messages of all subscriptions that give some up.
+/// Tracks the messages of all subscriptions with a dead-letter policy.
 #[derive(Debug, Default)]
 pub struct DeadLetters {
     subscriptions: BTreeMap<SubscriptionName, SubscriptionState>,
     delivery_count: u64,
-    /// Milliseconds since 1970.
+    /// Unix milliseconds.
     expect_unique_since: u64,
-    /// Since then: where those lie that were sent.
+    /// Positions of the dead letters published since `expect_unique_since`.
     positions: BTreeMap<Origin, Position>,
 }
 
@@ -37,14 +37,14 @@ struct SubscriptionState {
 #[derive(Debug)]
 struct Entry {
     deliveries: u32,
-    /// Of a chunk: what it shares with the others of its message. They are given up together.
+    /// The uuid of a chunked message. Its chunks are dead-lettered together.
     uuid: Option<String>,
-    /// Messages of it that nobody acknowledged, and that did not arrive at the dead-letter topic.
+    /// Batch indexes that are neither acked nor dead-lettered.
     outstanding: AckSet,
 }
 
 impl SubscriptionState {
-    /// How often an entry was delivered, or the chunk of its message that was delivered most.
+    /// The entry's delivery count; for a chunk, the maximum over all chunks of its message.
     fn deliveries_of(&self, position: Position) -> Option<u32> {
         let entry = self.entries.get(&position)?;
         let of_message = self.entries.values();
@@ -55,13 +55,14 @@ impl SubscriptionState {
 }
 
 impl DeadLetters {
-    /// What is sent from now on is sent once. `None`: it is not, or nobody could tell.
+    /// Requires that dead letters published from `at` onward have no duplicates. `None` disables
+    /// the check.
     pub fn expect_unique_since(&mut self, at: Option<WallTime>) {
         self.expect_unique_since = at.map_or(u64::MAX, |at| at.0);
         self.positions.clear();
     }
 
-    /// Somebody subscribes, with these properties for the subscription.
+    /// Starts tracking a subscription if its properties set a dead-letter policy.
     pub fn on_subscribe(
         &mut self,
         subscription: &SubscriptionName,
@@ -82,7 +83,7 @@ impl DeadLetters {
             .or_insert(state);
     }
 
-    /// An entry is on its way to a consumer of the subscription.
+    /// Records a delivery to the subscription.
     pub fn on_delivery(&mut self, subscription: &SubscriptionName, delivery: &Delivery) {
         let Some(state) = self.subscriptions.get_mut(subscription) else {
             return;
@@ -100,7 +101,7 @@ impl DeadLetters {
         entry.deliveries += 1;
     }
 
-    /// An ack goes in. (Who shares does not acknowledge cumulatively.)
+    /// Records an ack. Shared and Key_Shared consumers do not ack cumulatively.
     pub fn on_ack(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
         let Some(state) = self.subscriptions.get_mut(subscription) else {
             return;
@@ -115,16 +116,16 @@ impl DeadLetters {
         }
     }
 
-    /// A dead letter is on its way to who reads them.
+    /// Checks a delivery from a dead-letter topic.
     ///
     /// # Errors
-    /// It comes from nowhere, or was given up too early.
+    /// The dead letter has an unknown origin, is premature or is a duplicate.
     pub fn on_dead_letter(&mut self, delivery: &Delivery) -> Result<(), Violation> {
         let metadata = metadata_of(&delivery.entry).unwrap_or_default();
         let published_ms = metadata.publish_time.unwrap_or(0);
         let origin = Origin::from_metadata(&metadata);
         let Some(origin) = origin else {
-            let text = format!("{} does not say where it comes from", delivery.position);
+            let text = format!("{} has no origin properties", delivery.position);
             return Err(Violation::new(CHECK, text));
         };
         let mut all = self.subscriptions.iter_mut();
@@ -138,7 +139,8 @@ impl DeadLetters {
         };
         let max = state.deliveries_max;
         if deliveries < max {
-            let text = format!("{origin:?} was given up after {deliveries} deliveries of {max}");
+            let text =
+                format!("{origin:?} was dead-lettered after {deliveries} of {max} deliveries");
             return Err(Violation::new(CHECK, text));
         }
         if let Some(entry) = state.entries.get_mut(&origin.position) {
@@ -158,22 +160,25 @@ impl DeadLetters {
         match before.filter(|before| *before != delivery.position) {
             None => Ok(()),
             Some(before) => {
-                let text = format!("{origin:?} lies at {before} and at {}", delivery.position);
-                Err(Violation::new("a dead letter is sent once", text))
+                let text = format!(
+                    "{origin:?} is stored at both {before} and {}",
+                    delivery.position
+                );
+                Err(Violation::new("duplicate dead letter", text))
             }
         }
     }
 
-    /// Dead letters that were delivered, each time.
+    /// Number of dead-letter deliveries, including redeliveries.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.delivery_count
     }
 
-    /// To be asked when everything has come to an end.
+    /// Call at the end of a run.
     ///
     /// # Errors
-    /// A message ended in neither way.
+    /// A message was neither acked nor dead-lettered.
     pub fn finish(&self) -> Result<(), Violation> {
         for (name, state) in &self.subscriptions {
             let mut entries = state.entries.iter();
@@ -181,7 +186,8 @@ impl DeadLetters {
                 entries.find(|(_, entry)| !entry.outstanding.is_empty())
             {
                 let text = format!(
-                    "{name}: messages {:?} of {position} are neither, after {} deliveries",
+                    "{name}: messages {:?} of {position} are neither acked nor dead-lettered \
+                     after {} deliveries",
                     entry.outstanding, entry.deliveries
                 );
                 return Err(Violation::new(CHECK, text));
@@ -191,7 +197,7 @@ impl DeadLetters {
     }
 }
 
-/// Where a dead letter says that it comes from.
+/// The original message, according to a dead letter's properties.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Origin {
     topic: String,
@@ -215,7 +221,7 @@ impl Origin {
             topic: property("REAL_TOPIC")?,
             subscription: property("REAL_SUBSCRIPTION")?,
             position,
-            // After the partition.
+            // The batch index follows the partition.
             index: parts.nth(1).and_then(|index| index.parse().ok()),
         })
     }

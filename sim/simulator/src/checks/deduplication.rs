@@ -1,4 +1,5 @@
-//! Where the broker deduplicates, what a client sends again after a crash is stored once: a message has one place.
+//! Checks that with deduplication enabled, a resent message is stored only once, even after a
+//! crash.
 
 use super::{MessageLocation, MessageName};
 use crate::violation::Violation;
@@ -13,10 +14,10 @@ pub struct DeduplicationChecker {
 }
 
 impl DeduplicationChecker {
-    /// A message came from there.
+    /// Records a received message's location.
     ///
     /// # Errors
-    /// It came from elsewhere before.
+    /// The message was already received from a different location.
     pub fn on_receive(
         &mut self,
         message: MessageName,
@@ -36,7 +37,7 @@ impl DeduplicationChecker {
         }
         Err(Violation::new(
             CHECK,
-            format!("{message} lies at {known} and at {location}"),
+            format!("{message} is stored at both {known} and {location}"),
         ))
     }
 }

@@ -1,5 +1,5 @@
-//! A topic is deleted when nobody uses it, or when somebody insists. What is made under its name afterwards is another one: no
-//! entry of the old one comes, and nothing is said of one that was to be stored there.
+//! Checks that a topic is deleted only when unused or by force, and that a topic recreated under
+//! the same name yields no entries or receipts of the old one.
 
 use super::active_consumer::ClientKey;
 use super::unsubscribes::DeletionOutcome;
@@ -9,17 +9,17 @@ use hulse_model::{Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 
 /// The name of this check.
-pub const CHECK: &str = "a deleted topic is gone";
+pub const CHECK: &str = "topic deletion";
 
-/// Topics that were deleted, and those that are to be.
+/// Pending and completed topic deletions.
 #[derive(Debug, Default)]
 pub struct Deletions {
     requested: BTreeMap<(SessionId, RequestId), PendingDeletion>,
-    /// Where each producer is.
+    /// The topic of each producer.
     producers: BTreeMap<ClientKey, usize>,
-    /// The last entries of those that are gone.
+    /// The last position of each deleted topic.
     last_positions: BTreeMap<usize, Position>,
-    /// Topics of which an answer came.
+    /// Topics whose deletion outcome is known.
     resolved: Vec<usize>,
     deleted: u64,
     rejected: u64,
@@ -28,17 +28,17 @@ pub struct Deletions {
 #[derive(Debug)]
 struct PendingDeletion {
     topic: usize,
-    /// Somebody uses it, and whoever asks does not insist.
+    /// The topic is in use and the deletion is not forced.
     must_fail: bool,
 }
 
 impl Deletions {
-    /// A producer comes to a topic.
+    /// Records a producer's topic.
     pub fn on_add_producer(&mut self, client_key: ClientKey, topic: usize) {
         self.producers.insert(client_key, topic);
     }
 
-    /// Somebody wants a topic deleted.
+    /// Records a deletion request.
     pub fn requested(
         &mut self,
         request: (SessionId, RequestId),
@@ -51,10 +51,10 @@ impl Deletions {
             .insert(request, PendingDeletion { topic, must_fail });
     }
 
-    /// A letter comes out. Answers what it says of a topic that was to be deleted.
+    /// Checks an event and returns the outcome if it completes a deletion.
     ///
     /// # Errors
-    /// It is deleted though somebody uses it, or a receipt comes for what is gone.
+    /// A topic in use was deleted without force, or a receipt refers to a deleted entry.
     pub fn on_event(
         &mut self,
         event: &ToSession,
@@ -71,12 +71,14 @@ impl Deletions {
             } => {
                 let topic = self.producers.get(&(event.session, *producer_id));
                 let last = topic.and_then(|topic| self.last_positions.get(topic));
-                // What was there already has no place.
+                // A deduplicated publish has no position.
                 let is_gone = |last: &&Position| position <= *last && position.ledger >= 0;
                 return match last.filter(is_gone) {
                     None => Ok(None),
                     Some(last) => {
-                        let text = format!("{position} has a receipt, and all went up to {last}");
+                        let text = format!(
+                            "receipt for {position}, but entries up to {last} were deleted"
+                        );
                         Err(Violation::new(CHECK, text))
                     }
                 };
@@ -89,7 +91,7 @@ impl Deletions {
             return Ok(None);
         };
         if must_fail && outcome == DeletionOutcome::Deleted {
-            let text = format!("topic {topic} is deleted, and somebody uses it");
+            let text = format!("topic {topic} was deleted while in use");
             return Err(Violation::new(CHECK, text));
         }
         self.deleted += u64::from(outcome == DeletionOutcome::Deleted);
@@ -100,22 +102,22 @@ impl Deletions {
         Ok(Some((topic, outcome)))
     }
 
-    /// It is gone, with all entries up to this one.
+    /// Records the deletion of a topic with entries up to `last`.
     pub fn on_deleted(&mut self, topic: usize, last: Position) {
         self.last_positions.insert(topic, last);
     }
 
-    /// Somebody has looked what became of a deletion.
+    /// Records that opening the topic resolved an interrupted deletion.
     pub fn on_opened(&mut self, topic: usize) {
         self.resolved.push(topic);
     }
 
-    /// Topics of which it is known since the last call what became of them.
+    /// Returns the topics whose deletion outcome became known since the last call.
     pub fn take_resolved(&mut self) -> Vec<usize> {
         std::mem::take(&mut self.resolved)
     }
 
-    /// The house has died. Answers which topics were about to go.
+    /// Clears pending state and returns the topics whose deletion was in progress.
     pub fn on_broker_exit(&mut self) -> Vec<usize> {
         self.producers.clear();
         self.resolved.clear();
@@ -123,7 +125,7 @@ impl Deletions {
         requested.map(|requested| requested.topic).collect()
     }
 
-    /// How many are gone, and how often one stayed that was to go.
+    /// Numbers of completed and rejected deletions.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
         (self.deleted, self.rejected)

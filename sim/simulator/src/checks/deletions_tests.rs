@@ -112,6 +112,6 @@ fn subscriptions_are_deleted_with_their_topic() {
     };
     assert!(
         fixture.send_event(again).is_err(),
-        "it knows of an earlier one"
+        "the redelivery count survived the deletion"
     );
 }

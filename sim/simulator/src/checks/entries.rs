@@ -1,27 +1,27 @@
-//! What an entry says of itself, as far as it matters to whom and when it may go. Read by the city, from the bytes.
+//! The entry metadata that affects dispatch, parsed by the simulator from the raw bytes.
 
 use foldhash::fast::FixedState;
 use hulse_pulsar_wire::entry::EntryHeaders;
 use hulse_pulsar_wire::peek::peek;
 use std::hash::BuildHasher;
 
-/// An entry.
+/// The dispatch-related metadata of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// How many messages it has.
+    /// Number of messages.
     pub messages: u32,
-    /// When they were published, milliseconds since 1970.
+    /// Publish time in Unix milliseconds.
     pub published_ms: u64,
-    /// When they may be delivered, milliseconds since 1970.
+    /// Earliest delivery time in Unix milliseconds.
     pub due_ms: Option<u64>,
-    /// A number that stands for their key, if they have one.
+    /// Hash of the ordering or partition key, if any.
     pub key: Option<u64>,
-    /// It is part of a message in chunks.
+    /// Whether the entry is a chunk.
     pub is_chunk: bool,
 }
 
 impl Entry {
-    /// One that cannot be read counts as a message of which nothing is known.
+    /// Parses an entry. An unreadable one counts as a single message without metadata.
     #[must_use]
     pub fn parse(entry: &[u8]) -> Entry {
         let headers = EntryHeaders::parse(entry).ok();

@@ -1,5 +1,5 @@
-//! Who has a topic for itself is alone, and knows by its epoch whether anybody else had it in between. What comes from one who
-//! has it no more is not stored.
+//! Checks that a topic has at most one exclusive producer, that the topic epoch reveals any change
+//! of owner, and that a fenced producer's messages are not stored.
 
 use super::active_consumer::ClientKey;
 use crate::violation::Violation;
@@ -9,27 +9,27 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The name of this check.
 pub const CHECK: &str = "exclusive access";
 
-/// Who has the one topic that rivals fight for.
+/// Tracks the owner of the topic that the exclusive producers compete for.
 #[derive(Debug, Default)]
 pub struct ExclusiveAccess {
-    /// Who asks, and the epoch that it says it had.
+    /// Pending producers and the topic epoch that each claims.
     pending: BTreeMap<ClientKey, Option<u64>>,
     owner: Option<ClientKey>,
-    /// Of the last holder, over all lives of the house.
+    /// The last owner's epoch, kept across broker restarts.
     epoch: Option<u64>,
-    /// What somebody published who was no holder, by sequence id.
+    /// Producer and sequence id of each publish that did not come from the owner.
     fenced_publishes: BTreeSet<(ClientKey, u64)>,
 }
 
 impl ExclusiveAccess {
-    /// Whoever was there is gone. The epoch is on disk.
+    /// Removes all producers. The epoch is durable and is kept.
     pub fn on_broker_exit(&mut self) {
         self.pending.clear();
         self.owner = None;
         self.fenced_publishes.clear();
     }
 
-    /// A letter goes in.
+    /// Records a command to the topic.
     pub fn on_command(&mut self, command: &ToTopic) {
         let session = command.session;
         match &command.command {
@@ -51,10 +51,11 @@ impl ExclusiveAccess {
         }
     }
 
-    /// A letter comes out.
+    /// Checks an event from the topic.
     ///
     /// # Errors
-    /// There are two, or the epoch does not tell them apart, or a former one has stored something.
+    /// There are two owners, the epoch does not distinguish them, or a fenced producer's message
+    /// was stored.
     pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
         let session = event.session;
         match &event.event {
@@ -80,7 +81,8 @@ impl ExclusiveAccess {
                 .fenced_publishes
                 .contains(&((session, *producer_id), *sequence_id)) =>
             {
-                let text = format!("{position} comes from {session}, which had the topic no more");
+                let text =
+                    format!("{position} was stored for {session}, which had lost exclusive access");
                 Err(Violation::new(CHECK, text))
             }
             _ => Ok(()),
@@ -92,15 +94,16 @@ impl ExclusiveAccess {
             return Ok(());
         };
         if let Some(owner) = self.owner {
-            let text = format!("{client_key:?} gets it while {owner:?} has it");
+            let text = format!("{client_key:?} was granted access while {owner:?} holds it");
             return Err(Violation::new(CHECK, text));
         }
-        // Who says the last epoch was the last holder itself.
+        // A producer that claims the latest epoch was the last owner.
         let is_later = epoch > self.epoch || (epoch == self.epoch && claimed == epoch);
         if !is_later || claimed.is_some_and(|claimed| Some(claimed) < self.epoch) {
             let last = self.epoch;
-            let text =
-                format!("{client_key:?}, with epoch {claimed:?}, gets {epoch:?} after {last:?}");
+            let text = format!(
+                "{client_key:?} claimed epoch {claimed:?} and was granted {epoch:?} after {last:?}"
+            );
             return Err(Violation::new(CHECK, text));
         }
         self.owner = Some(client_key);

@@ -26,7 +26,7 @@ fn send_event(
     })
 }
 
-/// Somebody who says that it had the topic under one epoch gets it under another.
+/// Grants access with `new_epoch` to a producer that presents `claimed_epoch`.
 fn granted(
     access: &mut ExclusiveAccess,
     session: u64,
@@ -74,11 +74,14 @@ fn access_is_exclusive_and_fenced_producers_cannot_publish() {
     let access = &mut ExclusiveAccess::default();
     assert!(granted(access, 1, None, 0).is_ok());
     assert!(publish(access, 1).is_ok());
-    assert!(granted(access, 2, None, 1).is_err(), "it is taken");
+    assert!(
+        granted(access, 2, None, 1).is_err(),
+        "the topic has an owner"
+    );
     let fenced = SessionEvent::CloseProducer { producer_id: 1 };
     assert!(send_event(access, 1, fenced).is_ok());
     assert!(granted(access, 2, None, 1).is_ok());
-    assert!(publish(access, 1).is_err(), "it has it no more");
+    assert!(publish(access, 1).is_err(), "the producer is fenced");
     assert!(publish(access, 2).is_ok());
 }
 
@@ -87,9 +90,18 @@ fn epoch_increases_when_the_owner_changes() {
     let access = &mut ExclusiveAccess::default();
     assert!(granted(access, 1, None, 4).is_ok());
     send_command(access, 1, TopicCommand::SessionClosed);
-    assert!(granted(access, 2, None, 4).is_err(), "another has the same");
-    assert!(granted(access, 2, Some(4), 4).is_ok(), "it is the same one");
+    assert!(
+        granted(access, 2, None, 4).is_err(),
+        "a new owner reuses the epoch"
+    );
+    assert!(
+        granted(access, 2, Some(4), 4).is_ok(),
+        "the same owner reconnects"
+    );
     access.on_broker_exit();
-    assert!(granted(access, 3, Some(3), 5).is_err(), "it is outdated");
+    assert!(
+        granted(access, 3, Some(3), 5).is_err(),
+        "the claimed epoch is stale"
+    );
     assert!(granted(access, 3, None, 5).is_ok());
 }

@@ -1,5 +1,6 @@
-//! Where messages live for a while only, one may vanish when its time is over, and not before. (What lies before one that is
-//! too old goes with it: times of several producers do not rise evenly, and only the place of the last old one is looked for.)
+//! Checks that no message expires before its TTL. Entries before an expired entry may expire with
+//! it: publish times of different producers are not monotonic, and the broker only searches for the
+//! last expired entry.
 
 use super::message_loss::ConfirmedMessages;
 use super::{MessageName, SubscriptionName};
@@ -9,15 +10,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The name of this check.
-pub const CHECK: &str = "nothing vanishes before its time";
+pub const CHECK: &str = "premature expiry";
 
-/// When stored messages were sent, and up to where each subscription was looked at.
+/// The send times of stored messages, and how far each subscription has been checked.
 #[derive(Debug)]
 pub struct ExpiryChecker {
     ttl: Duration,
     /// By topic.
     entries: BTreeMap<(usize, Position), Stored>,
-    /// What is before this is acknowledged, and whoever had to get it has it.
+    /// All entries before this position are acked and accounted for.
     checked_up_to: BTreeMap<SubscriptionName, Position>,
     expired: u64,
 }
@@ -29,7 +30,7 @@ struct Stored {
 }
 
 impl ExpiryChecker {
-    /// Messages live so long.
+    /// Creates a checker for the given message TTL.
     #[must_use]
     pub fn new(ttl: Duration) -> ExpiryChecker {
         ExpiryChecker {
@@ -40,7 +41,7 @@ impl ExpiryChecker {
         }
     }
 
-    /// The receipt came for an entry that was sent then.
+    /// Records the receipt for an entry and its send time.
     pub fn on_stored(
         &mut self,
         topic: usize,
@@ -57,11 +58,12 @@ impl ExpiryChecker {
         self.entries.insert((topic, position), stored);
     }
 
-    /// A subscription has nothing left to be done before `next`. What vanished rightly counts as received from now on.
-    /// `is_before_old`: whether the log has an old entry behind this one, which no client may know to be stored.
+    /// Checks a subscription that has no backlog before `next`. Legitimately expired messages count
+    /// as received from now on. `precedes_expired` tells whether the log has an expired entry after
+    /// a position, possibly one without a receipt.
     ///
     /// # Errors
-    /// Something vanished before its time.
+    /// A message expired early.
     pub fn checked_up_to(
         &mut self,
         subscription: &SubscriptionName,
@@ -96,8 +98,8 @@ impl ExpiryChecker {
                 {
                     let age = now.0.saturating_sub(stored.sent.0);
                     let text = format!(
-                        "{subscription} will never get {message} at {position}, which was sent {age} ms ago and lives for \
-                         {ttl_ms}"
+                        "{subscription} skipped {message} at {position}, sent {age} ms ago with \
+                         a TTL of {ttl_ms} ms"
                     );
                     return Err(Violation::new(CHECK, text));
                 }
@@ -108,7 +110,7 @@ impl ExpiryChecker {
         Ok(())
     }
 
-    /// Messages that vanished.
+    /// Number of messages that expired undelivered.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.expired

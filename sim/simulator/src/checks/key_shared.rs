@@ -1,4 +1,5 @@
-//! Messages of one key are never unacknowledged at two consumers of a Key_Shared subscription, unless it does without order.
+//! Checks that two Key_Shared consumers never hold unacked messages with the same key, unless
+//! out-of-order delivery is allowed.
 
 use super::SubscriptionName;
 use super::active_consumer::ClientKey;
@@ -12,7 +13,7 @@ use std::collections::BTreeMap;
 /// The name of this check.
 pub const CHECK: &str = "one consumer for each key";
 
-/// Who has which keys.
+/// The consumer that holds each key.
 #[derive(Debug, Default)]
 pub struct KeyOwners {
     subscriptions: BTreeMap<SubscriptionName, SubscriptionKeys>,
@@ -21,7 +22,7 @@ pub struct KeyOwners {
 #[derive(Debug, Default)]
 struct SubscriptionKeys {
     entries: BTreeMap<Position, Entry>,
-    /// By key: who has it, and how many entries of it.
+    /// For each key: its owner and the number of unacked entries.
     keys: BTreeMap<Vec<u8>, (ClientKey, usize)>,
 }
 
@@ -29,22 +30,22 @@ struct SubscriptionKeys {
 struct Entry {
     client_key: ClientKey,
     key: Vec<u8>,
-    /// Of a chunk: what it shares with the others of its message.
+    /// The uuid of a chunked message.
     uuid: Option<String>,
-    /// What is left of a batch; `None`: all.
+    /// Unacked batch indexes; `None` means all.
     unacked: Option<AckSet>,
 }
 
 impl KeyOwners {
-    /// The subscription is gone: nobody holds anything of it.
+    /// Discards the state of a deleted subscription.
     pub fn on_unsubscribe(&mut self, subscription: &SubscriptionName) {
         self.subscriptions.remove(subscription);
     }
 
-    /// An entry is on its way to a consumer.
+    /// Checks a delivery.
     ///
     /// # Errors
-    /// Another one has something of its key.
+    /// Another consumer has unacked entries with the same key.
     pub fn on_delivery(
         &mut self,
         subscription: &SubscriptionName,
@@ -63,7 +64,8 @@ impl KeyOwners {
             return Err(Violation::new(
                 CHECK,
                 format!(
-                    "{subscription}: {} goes to {client_key:?} while {owner:?} has {entries} entries of its key {:?}",
+                    "{subscription}: {} was delivered to {client_key:?} while {owner:?} has {entries} \
+                     unacked entries with key {:?}",
                     delivery.position,
                     String::from_utf8_lossy(&key)
                 ),
@@ -81,7 +83,7 @@ impl KeyOwners {
         Ok(())
     }
 
-    /// An ack goes in.
+    /// Records an ack.
     pub fn on_ack(&mut self, subscription: &SubscriptionName, kind: AckKind, ids: &[AckId]) {
         let Some(held) = self.subscriptions.get_mut(subscription) else {
             return;
@@ -94,7 +96,8 @@ impl KeyOwners {
         }
     }
 
-    /// A consumer gives these back, with all chunks that it has of their messages, or everything if none is named.
+    /// Releases the given entries of a consumer, with the other chunks of their messages. Empty
+    /// `positions` releases all its entries.
     pub fn on_redeliver(
         &mut self,
         subscription: &SubscriptionName,
@@ -146,7 +149,7 @@ impl Entry {
     }
 }
 
-/// And the uuid, if it is a chunk.
+/// Returns the sticky key and, for a chunk, its uuid.
 fn key_of(entry: &[u8]) -> Option<(Vec<u8>, Option<String>)> {
     let headers = EntryHeaders::parse(entry).ok()?;
     let metadata = peek(headers.metadata).ok()?;

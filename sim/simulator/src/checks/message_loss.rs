@@ -1,5 +1,6 @@
-//! No confirmed message is lost: whatever got a receipt reaches every durable subscription that existed before the
-//! message was first sent, if it wants it. What it does not want it never gets.
+//! Checks that no confirmed message is lost. A message with a receipt must reach every durable
+//! subscription that existed before it was first sent and whose filter matches it. Filtered-out
+//! messages must never be delivered.
 
 use super::{MessageName, SubscriptionName};
 use crate::plan::MessageFilter;
@@ -9,11 +10,11 @@ use std::collections::BTreeMap;
 /// The name of this check.
 pub const CHECK: &str = "confirmed message lost";
 
-/// What was sent, confirmed and received, over all lives of the house. Producers count their messages from 0, so that
-/// everything lies in rows.
+/// Sent, confirmed and received messages, across broker restarts. Producers number their messages
+/// from 0, so the numbers serve as vector indexes.
 #[derive(Debug, Default)]
 pub struct ConfirmedMessages {
-    /// Orders sends and subscriptions.
+    /// Logical clock that orders sends and subscriptions.
     tick: u64,
     /// By producer.
     producers: Vec<Vec<Sent>>,
@@ -21,7 +22,7 @@ pub struct ConfirmedMessages {
     topics: Vec<usize>,
     subscriptions: BTreeMap<SubscriptionName, Received>,
     confirmed: u64,
-    /// Confirmed messages that did not arrive yet, each counted for every subscription that must get it.
+    /// Confirmed messages not yet received, counted once per subscription that expects them.
     missing: u64,
 }
 
@@ -30,7 +31,7 @@ struct Sent {
     /// When it was first sent.
     at: u64,
     is_confirmed: bool,
-    /// It will not be confirmed any more.
+    /// No receipt will arrive.
     is_abandoned: bool,
 }
 
@@ -44,7 +45,7 @@ struct Received {
 }
 
 impl Received {
-    /// Whether it has to get a message that was sent then, once that is confirmed.
+    /// Whether the subscription must receive this message once it is confirmed.
     fn expects(&self, message: MessageName, sent: &Sent) -> bool {
         sent.at > self.since && self.filter.matches(message)
     }
@@ -70,7 +71,7 @@ impl Received {
 }
 
 impl ConfirmedMessages {
-    /// A message was sent for the first time: the next of its producer.
+    /// Records the first send of a producer's next message.
     pub fn on_send(&mut self, topic: usize, message: MessageName) {
         self.tick += 1;
         if self.producers.len() <= message.producer {
@@ -79,8 +80,12 @@ impl ConfirmedMessages {
         }
         self.topics[message.producer] = topic;
         let row = &mut self.producers[message.producer];
-        // Invariant: the seats number their messages without gaps.
-        assert_eq!(row.len() as u64, message.number, "numbers of a producer");
+        // Invariant: producers number their messages without gaps.
+        assert_eq!(
+            row.len() as u64,
+            message.number,
+            "message numbers must be consecutive"
+        );
         row.push(Sent {
             at: self.tick,
             is_confirmed: false,
@@ -88,7 +93,7 @@ impl ConfirmedMessages {
         });
     }
 
-    /// Its receipt came. False if it had one before.
+    /// Records a send receipt. Returns false if the message was already confirmed.
     pub fn on_receipt(&mut self, message: MessageName) -> bool {
         let row = self.producers.get_mut(message.producer);
         let sent = row.and_then(|row| row.get_mut(message.number as usize));
@@ -105,7 +110,7 @@ impl ConfirmedMessages {
         true
     }
 
-    /// Its producer does not wait for its receipt any more, or never sent all of it.
+    /// Records that the producer stopped waiting for the receipt, or never sent all chunks.
     pub fn on_abandoned(&mut self, message: MessageName) {
         let row = self.producers.get_mut(message.producer);
         if let Some(sent) = row.and_then(|row| row.get_mut(message.number as usize)) {
@@ -113,8 +118,9 @@ impl ConfirmedMessages {
         }
     }
 
-    /// Whether nobody minds if the subscription never gets the message (again). Of one that is older than the subscription it
-    /// may get the end only; where it `has_begun` to get it, the rest will come.
+    /// Whether the subscription need not receive the message (again). It may get only the last
+    /// chunks of a message older than itself, but if it `has_begun` with the first chunk, the rest
+    /// must follow.
     #[must_use]
     pub fn is_settled(
         &self,
@@ -131,7 +137,7 @@ impl ConfirmedMessages {
         })
     }
 
-    /// Whether its producer waits for no receipt.
+    /// Whether the producer stopped waiting for the receipt.
     #[must_use]
     pub fn is_abandoned(&self, message: MessageName) -> bool {
         let row = self.producers.get(message.producer);
@@ -139,7 +145,7 @@ impl ConfirmedMessages {
         sent.is_some_and(|sent| sent.is_abandoned)
     }
 
-    /// A durable subscription is confirmed to exist.
+    /// Records that a durable subscription exists.
     pub fn on_subscribed(&mut self, subscription: &SubscriptionName, filter: MessageFilter) {
         self.tick += 1;
         if !self.subscriptions.contains_key(subscription) {
@@ -152,10 +158,10 @@ impl ConfirmedMessages {
         }
     }
 
-    /// A message came to somebody of whom nothing else is known here.
+    /// Checks a message received by a subscription that is not tracked here.
     ///
     /// # Errors
-    /// Nobody ever sent it to that topic.
+    /// The message was never sent to that topic.
     pub fn expect_sent(
         &self,
         subscription: &SubscriptionName,
@@ -169,10 +175,10 @@ impl ConfirmedMessages {
         }
     }
 
-    /// A consumer of the subscription received a message. True if it is the first time for the subscription.
+    /// Records a received message. Returns true if it is new to the subscription.
     ///
     /// # Errors
-    /// Nobody ever sent it, nobody ever subscribed, or it was not wanted.
+    /// The message was never sent, the subscription is unknown, or its filter excludes the message.
     pub fn on_receive(
         &mut self,
         subscription: &SubscriptionName,
@@ -186,8 +192,8 @@ impl ConfirmedMessages {
             return Err(phantom_message(subscription, message));
         };
         if !received.filter.matches(message) {
-            let text = format!("{subscription} got {message}, which its filter leaves out");
-            return Err(Violation::new("only what was wanted", text));
+            let text = format!("{subscription} received {message}, which its filter excludes");
+            return Err(Violation::new("filtered message delivered", text));
         }
         let is_new = received.add(message);
         if is_new && sent.is_confirmed && received.expects(message, sent) {
@@ -196,11 +202,11 @@ impl ConfirmedMessages {
         Ok(is_new)
     }
 
-    /// The subscription gave a message up, and who reads its dead letters got it. Perhaps none of its own consumers did: one
-    /// may have left while the message was on its way.
+    /// Records that a message arrived in the subscription's dead-letter topic. Its own consumers
+    /// may never have seen it, if they disconnected during delivery.
     ///
     /// # Errors
-    /// As [`ConfirmedMessages::on_receive`], for a subscription that is known to exist.
+    /// As [`ConfirmedMessages::on_receive`], if the subscription is known to exist.
     pub fn on_dead_letter(
         &mut self,
         subscription: &SubscriptionName,
@@ -212,7 +218,7 @@ impl ConfirmedMessages {
         }
     }
 
-    /// Whether the subscription has to get the message, and has not.
+    /// Whether the subscription still has to receive the message.
     #[must_use]
     pub fn is_missing(&self, subscription: &SubscriptionName, message: MessageName) -> bool {
         let row = self.producers.get(message.producer);
@@ -223,7 +229,7 @@ impl ConfirmedMessages {
         })
     }
 
-    /// A message that is missing will not come, and that is right.
+    /// Stops expecting a message that expired legitimately.
     pub fn on_expired(&mut self, subscription: &SubscriptionName, message: MessageName) {
         if self.is_missing(subscription, message)
             && let Some(received) = self.subscriptions.get_mut(subscription)
@@ -239,13 +245,13 @@ impl ConfirmedMessages {
         self.confirmed
     }
 
-    /// Whether everything confirmed has arrived where it must.
+    /// Whether every subscription has received all the messages it expects.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.missing == 0
     }
 
-    /// What is confirmed and has not arrived where it must.
+    /// The confirmed messages that subscriptions have yet to receive.
     #[must_use]
     pub fn missing(&self) -> Vec<(SubscriptionName, MessageName)> {
         let mut missing = Vec::new();
@@ -264,10 +270,10 @@ impl ConfirmedMessages {
         missing
     }
 
-    /// To be asked when everything had time to arrive.
+    /// Call at the end of a run.
     ///
     /// # Errors
-    /// Something confirmed is missing.
+    /// A confirmed message is missing.
     pub fn finish(&self) -> Result<(), Violation> {
         let missing = self.missing();
         let Some((subscription, message)) = missing.first() else {
@@ -276,7 +282,7 @@ impl ConfirmedMessages {
         Err(Violation::new(
             CHECK,
             format!(
-                "{message} has a receipt and never reached {subscription} ({} such in all)",
+                "{message} was confirmed but never reached {subscription} ({} missing in total)",
                 missing.len()
             ),
         ))
@@ -284,6 +290,6 @@ impl ConfirmedMessages {
 }
 
 fn phantom_message(subscription: &SubscriptionName, message: MessageName) -> Violation {
-    let text = format!("{subscription} got {message}, which nobody sent it");
-    Violation::new("message made up", text)
+    let text = format!("{subscription} received {message}, which was never sent to it");
+    Violation::new("phantom message", text)
 }

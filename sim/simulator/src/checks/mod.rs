@@ -1,8 +1,10 @@
-//! The promises, one file each. They are watched from two places: through the clients' eyes ([`message_loss`], [`order`],
-//! [`ack_receipts`], [`deduplication`], [`expiry`]) and at the desk's door ([`shard_checker`], [`acks`], [`active_consumer`], [`key_shared`],
-//! [`dead_letters`], [`unsubscribes`],
-//! [`terminations`], [`deletions`]), where the order of things is exact. There the city also keeps [`model`] of its own, and holds the house
-//! against them: [`permits`], [`stalls`], [`lag`].
+//! Invariant checks, one per file.
+//!
+//! - As observed by clients: [`message_loss`], [`order`], [`ack_receipts`], [`deduplication`],
+//!   [`expiry`].
+//! - At the shard, where the order is exact: [`shard_checker`], [`acks`], [`active_consumer`],
+//!   [`key_shared`], [`dead_letters`], [`unsubscribes`], [`terminations`], [`deletions`].
+//! - Against the reference [`model`]: [`permits`], [`stalls`], [`lag`].
 
 pub mod deduplication;
 pub mod expiry;
@@ -45,10 +47,10 @@ mod terminations_tests;
 #[cfg(test)]
 mod unsubscribes_tests;
 
-/// A message as its producer names it: the payload says the same.
+/// The identity that a producer gives a message, encoded in its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageName {
-    /// Which producer, over all clients.
+    /// Producer index, unique across clients.
     pub producer: usize,
     /// Counted from 0.
     pub number: u64,
@@ -57,27 +59,27 @@ pub struct MessageName {
 /// A subscription by topic and name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SubscriptionName {
-    /// The topic's number in the plan.
+    /// The topic's index in the plan.
     pub topic: usize,
     /// Its name.
     pub name: Arc<str>,
 }
 
-/// A message as the broker names it.
+/// Where the broker stored a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MessageLocation {
     /// The entry.
     pub position: Position,
-    /// Which of its batch, 0 if it is alone.
+    /// The batch index; 0 if unbatched.
     pub index: u32,
 }
 
 impl MessageName {
-    /// From a payload.
+    /// Parses the name from a payload.
     #[must_use]
     pub fn from_payload(payload: &[u8]) -> Option<MessageName> {
         let (producer, payload) = number_before(payload, b'#')?;
-        // What follows only makes it longer.
+        // The rest is padding.
         let (number, _) = number_before(payload, b' ')?;
         Some(MessageName {
             producer: usize::try_from(producer).ok()?,
@@ -85,7 +87,7 @@ impl MessageName {
         })
     }
 
-    /// As a payload of at least so many bytes.
+    /// Encodes the name as a payload, padded to `bytes_min`.
     #[must_use]
     pub fn payload(&self, bytes_min: usize) -> Vec<u8> {
         let digits = |number: u64| number.checked_ilog10().unwrap_or(0) as usize + 1;
@@ -100,7 +102,7 @@ impl MessageName {
     }
 }
 
-/// A number, and what comes after the byte that ends it.
+/// Parses a number terminated by `end`, and returns it with the remaining bytes.
 fn number_before(text: &[u8], end: u8) -> Option<(u64, &[u8])> {
     let length = text.iter().position(|byte| *byte == end)?;
     let digits = text.get(..length).filter(|digits| !digits.is_empty())?;

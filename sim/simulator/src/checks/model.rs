@@ -1,5 +1,5 @@
-//! The city's own books, kept at the desk's door from the letters that pass it: the permits of each consumer, and what each
-//! subscription has to get. [`super::permits`] and [`super::stalls`] say what they have to come to.
+//! An independent reference model of consumer permits and subscription backlogs, built from the
+//! shard's commands and events. [`super::permits`] and [`super::stalls`] define the invariants.
 
 use super::SubscriptionName;
 use super::active_consumer::ClientKey;
@@ -16,43 +16,43 @@ use hulse_events::{
 use hulse_model::{Instant, Position, RequestId, SessionId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Who is here, and what waits.
+/// The expected state of all consumers and backlogs.
 #[derive(Debug, Default)]
 pub struct ReferenceModel {
-    /// How fast each subscription may deliver, if that is limited.
+    /// The per-subscription dispatch rate limit, if any.
     rate: Option<Rate>,
     now: Instant,
     backlogs: Vec<Backlog>,
     consumers: BTreeMap<ClientKey, Consumer>,
-    /// Publishes without an answer, with their sequence ids, and the topic's number.
+    /// For each producer: the topic index and its pending publishes with their sequence ids.
     pending_publishes: BTreeMap<ClientKey, (usize, VecDeque<(u64, Entry)>)>,
-    /// Of each topic.
+    /// By topic index.
     logs: BTreeMap<usize, Log>,
-    /// Seeks that were not answered yet, and who moves.
+    /// Pending seeks, as indexes into `backlogs`.
     seeks: BTreeMap<(SessionId, RequestId), usize>,
 }
 
 #[derive(Debug, Default)]
 struct Log {
     last: Option<Position>,
-    /// How many it has had, perhaps.
+    /// Upper bound on the number of entries ever stored.
     entries: usize,
 }
 
 #[derive(Debug)]
 struct Consumer {
-    /// Which.
+    /// Index into `backlogs`.
     backlog: usize,
     is_subscribed: bool,
     account: PermitAccount,
-    /// Bytes that its connection has not taken.
+    /// Bytes dispatched but not yet written to the connection.
     unwritten_bytes: u64,
-    /// How many slots it named.
+    /// Total size of its sticky hash ranges, if it declared any.
     hash_count: Option<i32>,
 }
 
 impl ReferenceModel {
-    /// Empty ones.
+    /// Creates an empty model.
     #[must_use]
     pub fn new(rate: Rate) -> ReferenceModel {
         ReferenceModel {
@@ -61,12 +61,12 @@ impl ReferenceModel {
         }
     }
 
-    /// A turn of a desk begins.
+    /// Sets the time at the start of a shard step.
     pub fn set_time(&mut self, now: Instant) {
         self.now = now;
     }
 
-    /// The house has died, and everybody in it.
+    /// Removes all producers, consumers and pending requests.
     pub fn on_broker_exit(&mut self) {
         self.consumers.clear();
         for (topic, sent) in std::mem::take(&mut self.pending_publishes).into_values() {
@@ -79,7 +79,7 @@ impl ReferenceModel {
         }
     }
 
-    /// A letter goes in. `topic` is its number in the plan.
+    /// Records a command to a topic. `topic` is its index in the plan.
     pub fn on_command(&mut self, topic: usize, command: &ToTopic) {
         let session = command.session;
         match &command.command {
@@ -160,10 +160,10 @@ impl ReferenceModel {
         }
     }
 
-    /// A letter comes out.
+    /// Records an event from a topic.
     ///
     /// # Errors
-    /// A consumer gets more than it was granted, or the house reckons otherwise.
+    /// A delivery exceeds the consumer's permits or has the wrong permit cost.
     pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
         let session = event.session;
         match &event.event {
@@ -197,7 +197,7 @@ impl ReferenceModel {
                 let client_key = (session, *consumer_id);
                 match self.backlog_of(client_key) {
                     Some(backlog) if *is_active => backlog.set_active(client_key),
-                    // The next one hears of it only when it asks for messages.
+                    // The next active consumer is notified only when it requests messages.
                     Some(backlog) if backlog.active == Some(client_key) => backlog.active = None,
                     _ => {}
                 }
@@ -223,7 +223,7 @@ impl ReferenceModel {
         Ok(())
     }
 
-    /// Holds what the house says of a consumer's permits against its account.
+    /// Compares a consumer's reported permits with the model.
     ///
     /// # Errors
     /// They differ.
@@ -239,7 +239,7 @@ impl ReferenceModel {
         })
     }
 
-    /// Holds what the house says of a subscription's lag against what is left for it.
+    /// Compares a subscription's reported lag with the model.
     ///
     /// # Errors
     /// They differ.
@@ -257,7 +257,7 @@ impl ReferenceModel {
         })
     }
 
-    /// Entries that a subscription has to get, as far as known.
+    /// The known entries waiting for dispatch to a subscription.
     pub fn waiting_for(&self, subscription: (usize, &str)) -> impl Iterator<Item = Position> {
         let mut backlogs = self.backlogs.iter();
         let found = backlogs.find(|item| (item.name.topic, &*item.name.name) == subscription);
@@ -266,7 +266,7 @@ impl ReferenceModel {
             .flat_map(|item| item.waiting.keys().copied())
     }
 
-    /// Says which entry of a topic could go to somebody and does not, though the house has nothing else to do.
+    /// Finds an entry that is deliverable but undelivered. Call only while the shard is idle.
     #[must_use]
     pub fn find_stalled(&self, topic: usize, check_ctx: &CheckContext<'_>) -> Option<Stalled> {
         let in_doubt = self.in_doubt(topic);
@@ -284,7 +284,7 @@ impl ReferenceModel {
         })
     }
 
-    /// Somebody had a topic's old entries read; or it was closed, and who wants to know has to read them anew.
+    /// Sets whether a topic's old entries have been counted. Unloading the topic resets this.
     pub fn set_counted(&mut self, topic: usize, is_counted: bool) {
         let backlogs = self.backlogs.iter_mut();
         let backlogs = backlogs.filter(|backlog| backlog.name.topic == topic);
@@ -299,7 +299,7 @@ impl ReferenceModel {
         backlogs.map(|backlog| backlog.name.clone()).collect()
     }
 
-    /// A topic is gone with all its entries, and with those that were to be stored. Answers with the last one.
+    /// Discards a deleted topic's entries and pending publishes. Returns its last position.
     pub fn on_topic_deleted(&mut self, topic: usize) -> Position {
         let sent = self
             .pending_publishes
@@ -319,13 +319,13 @@ impl ReferenceModel {
         self.logs.get(&topic)?.last
     }
 
-    /// Whether a subscription of a topic surely has something to get.
+    /// Whether any subscription of the topic is certain to have a backlog.
     #[must_use]
     pub fn has_backlog(&self, topic: usize) -> bool {
         !self.retained_entries(topic).is_empty()
     }
 
-    /// Whether a subscription has not acknowledged all that it has to get, and does not give anything up.
+    /// Whether a subscription has unacked entries and no retry policy that could remove them.
     #[must_use]
     pub fn is_lagging(&self, subscription: &SubscriptionName) -> bool {
         let mut backlogs = self.backlogs.iter();
@@ -335,7 +335,7 @@ impl ReferenceModel {
         })
     }
 
-    /// Somebody waits for the end of a subscription, or nobody does any more.
+    /// Sets whether an unsubscribe is in progress.
     pub fn set_deleting(&mut self, subscription: &SubscriptionName, is_deleting: bool) {
         let mut backlogs = self.backlogs.iter_mut();
         if let Some(found) = backlogs.find(|item| item.name == *subscription) {
@@ -343,7 +343,8 @@ impl ReferenceModel {
         }
     }
 
-    /// A subscription is gone, or, if that is not certain, may be. Answers with the last entry of its topic.
+    /// Records that a subscription was deleted, or may have been. Returns the topic's last
+    /// position.
     pub fn on_subscription_deleted(
         &mut self,
         subscription: &SubscriptionName,
@@ -359,7 +360,7 @@ impl ReferenceModel {
         last.unwrap_or(Position::EARLIEST)
     }
 
-    /// Publishes without an answer.
+    /// Number of pending publishes.
     fn in_doubt(&self, topic: usize) -> usize {
         let sent = self
             .pending_publishes
@@ -430,13 +431,13 @@ impl ReferenceModel {
             backlog.has_consumers = true;
             backlog.on_consumers_changed(self.now);
             if backlog.kind == SubscriptionType::Exclusive {
-                // It is told nothing more: it is alone.
+                // An Exclusive consumer is active without a notification.
                 backlog.set_active(client_key);
             }
         }
     }
 
-    /// What some subscription of a topic still needs cannot have gone.
+    /// Entries that cannot have been trimmed, because a subscription still needs them.
     fn retained_entries(&self, topic: usize) -> Vec<(Position, Entry)> {
         let all = self.backlogs.iter();
         let all = all.filter(|item| item.name.topic == topic && !item.features.retries);
@@ -458,7 +459,8 @@ impl ReferenceModel {
         }
     }
 
-    /// What was sent with that sequence id, and the topic's number. A refusal overtakes receipts.
+    /// Removes a pending publish and returns it with its topic index. Errors may overtake earlier
+    /// receipts.
     fn take_pending_publish(
         &mut self,
         producer: ClientKey,
@@ -469,7 +471,7 @@ impl ReferenceModel {
         sent.remove(at).map(|(_, entry)| (*topic, entry))
     }
 
-    /// Nobody will say any more whether so many entries were stored.
+    /// Records publishes whose outcome will never be reported.
     fn add_unknown_entries(&mut self, topic: usize, entries: usize) {
         self.logs.entry(topic).or_default().entries += entries;
         let backlogs = self.backlogs.iter_mut();
@@ -482,7 +484,7 @@ impl ReferenceModel {
             return;
         };
         let log = self.logs.entry(topic).or_default();
-        // What was there already has no new place.
+        // A deduplicated publish gets no new position.
         if position > log.last.unwrap_or(Position::EARLIEST) {
             log.last = Some(position);
             log.entries += 1;
@@ -490,7 +492,7 @@ impl ReferenceModel {
             let backlogs = backlogs.filter(|backlog| backlog.name.topic == topic);
             backlogs.for_each(|backlog| backlog.on_stored(position, entry));
         } else {
-            // Or its receipt was held back, and it is new: nobody can tell here.
+            // Either a duplicate or a new entry with a late receipt; the model cannot tell which.
             let backlogs = self.backlogs.iter_mut();
             let backlogs = backlogs.filter(|backlog| backlog.name.topic == topic);
             backlogs.for_each(|backlog| backlog.may_be_incomplete = true);
@@ -498,7 +500,7 @@ impl ReferenceModel {
     }
 
     fn on_delivery(&mut self, client_key: ClientKey, delivery: &Delivery) -> Result<(), Violation> {
-        // The door knows who is not there.
+        // `ShardChecker` reports deliveries to unknown consumers.
         let Some(consumer) = self.consumers.get_mut(&client_key) else {
             return Ok(());
         };

@@ -13,7 +13,7 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 
 const SESSION: SessionId = SessionId(1);
 
-/// The books of a desk with one topic, and a producer there.
+/// The model of one topic with one producer.
 struct Fixture {
     model: ReferenceModel,
     topic: TopicName,
@@ -31,7 +31,7 @@ impl Fixture {
         fixture
     }
 
-    /// The producer, and these consumers.
+    /// Adds the producer and these consumers.
     fn connect(&mut self, kind: SubscriptionType, ids: &[u64]) {
         self.send_command(TopicCommand::AddProducer(Box::new(
             AddProducer::with_defaults(9),
@@ -65,7 +65,7 @@ impl Fixture {
     }
 
     fn send_valid_event(&mut self, event: SessionEvent) {
-        self.send_event(event).expect("no promise broken");
+        self.send_event(event).expect("no violation");
     }
 
     fn grant(&mut self, consumer_id: u64, permits: u32) {
@@ -75,7 +75,7 @@ impl Fixture {
         });
     }
 
-    /// An entry is stored. Answers where.
+    /// Stores an entry and returns its position.
     fn store(&mut self, metadata: &MessageMetadata) -> Position {
         self.publish(0, metadata);
         self.receipt(0)
@@ -150,7 +150,7 @@ impl Fixture {
         self.model.compare_permits((SESSION, 1), reported).is_ok()
     }
 
-    /// Whether the books know all entries in question; `None`: this is not the lag.
+    /// Returns whether the comparison was exact, or `None` if the lag is wrong.
     fn compare_lag(&mut self, entries: u64, in_flight: u64, deliverable: u64) -> Option<bool> {
         let lag = hulse_topic::Lag {
             in_flight,
@@ -167,7 +167,7 @@ impl Fixture {
         compared.ok().map(|compared| compared.is_exact)
     }
 
-    /// Whether anything waits that could be delivered, so many milliseconds after the beginning.
+    /// Whether a stall is detected at the given time.
     fn has_stalled(&self, millis: u64) -> bool {
         self.has_stalled_with(&plan(), millis)
     }
@@ -238,8 +238,8 @@ fn permits_are_conserved() {
     let mut fixture = Fixture::with_consumers(SubscriptionType::Shared, &[1]);
     fixture.grant(1, 10);
     assert!(fixture.permits_match(10, 0, false));
-    assert!(!fixture.permits_match(9, 0, false), "one is lost");
-    assert!(!fixture.permits_match(11, 0, false), "one is made");
+    assert!(!fixture.permits_match(9, 0, false), "one permit too few");
+    assert!(!fixture.permits_match(11, 0, false), "one permit too many");
     fixture.grant(1, 5);
     assert!(
         fixture.permits_match(10, 5, true),
@@ -247,10 +247,10 @@ fn permits_are_conserved() {
     );
     assert!(
         !fixture.permits_match(10, 5, false),
-        "and kept from it afterwards"
+        "still parked after unblocking"
     );
     assert!(!fixture.permits_match(10, 0, true));
-    // Another life, another account.
+    // A resubscribed consumer starts with a new balance.
     fixture.send_command(TopicCommand::SessionClosed);
     fixture.send_command(TopicCommand::AddConsumer(Box::new(
         AddConsumer::with_defaults(1, "s", SubscriptionType::Shared),
@@ -266,23 +266,23 @@ fn permits_are_conserved() {
 fn deliverable_entry_is_a_stall() {
     let mut fixture = Fixture::with_consumers(SubscriptionType::Shared, &[1, 2]);
     let first = fixture.store(&message());
-    assert!(!fixture.has_stalled(100), "nobody has permits");
+    assert!(!fixture.has_stalled(100), "no consumer has permits");
     fixture.grant(2, 1);
     assert!(fixture.has_stalled(100));
     assert!(fixture.deliver(2, first, 1, None).is_ok());
-    assert!(!fixture.has_stalled(100), "it is with somebody");
+    assert!(!fixture.has_stalled(100), "already delivered");
     fixture.grant(1, 10);
     fixture.send_command(TopicCommand::Redeliver {
         consumer_id: 2,
         positions: vec![first],
         epoch: None,
     });
-    assert!(fixture.has_stalled(100), "it was given back");
+    assert!(fixture.has_stalled(100), "redelivery was requested");
     fixture.ack(1, first);
-    assert!(!fixture.has_stalled(100), "it is done");
+    assert!(!fixture.has_stalled(100), "already acked");
     let second = fixture.store(&message());
     fixture.model.on_broker_exit();
-    assert!(!fixture.has_stalled(100), "nobody is here");
+    assert!(!fixture.has_stalled(100), "no consumer is connected");
     fixture.send_command(TopicCommand::AddConsumer(Box::new(
         AddConsumer::with_defaults(1, "s", SubscriptionType::Shared),
     )));
@@ -291,7 +291,7 @@ fn deliverable_entry_is_a_stall() {
         consumer_id: 1,
     });
     fixture.grant(1, 10);
-    assert!(fixture.has_stalled(100), "{second} outlived the house");
+    assert!(fixture.has_stalled(100), "{second} survives the restart");
 }
 
 #[test]
@@ -372,17 +372,14 @@ fn only_the_active_consumer_can_stall() {
     let mut fixture = Fixture::with_consumers(SubscriptionType::Failover, &[1, 2]);
     fixture.grant(1, 100);
     fixture.store(&message());
-    assert!(!fixture.has_stalled(100), "nobody is active");
+    assert!(!fixture.has_stalled(100), "no active consumer");
     fixture.send_valid_event(SessionEvent::ActiveConsumerChanged {
         consumer_id: 2,
         is_active: true,
     });
     assert!(!fixture.has_stalled(100), "the active one has no permits");
     fixture.grant(2, 1);
-    assert!(
-        !fixture.has_stalled(20),
-        "acks may still come from the one before"
-    );
+    assert!(!fixture.has_stalled(20), "within the failover delay");
     assert!(fixture.has_stalled(100));
 }
 
@@ -394,15 +391,9 @@ fn keyed_entry_may_wait_for_its_owner() {
     let first = fixture.store(&with_key("k"));
     assert!(fixture.deliver(1, first, 1, None).is_ok());
     fixture.store(&with_key("k"));
-    assert!(
-        !fixture.has_stalled(100),
-        "it is the first consumer's, who has no permits"
-    );
+    assert!(!fixture.has_stalled(100), "the key's owner has no permits");
     let other = fixture.store(&with_key("another"));
-    assert!(
-        !fixture.has_stalled(100),
-        "perhaps it is the first one's, too"
-    );
+    assert!(!fixture.has_stalled(100), "consumer 1 may own this key too");
     assert!(fixture.deliver(2, other, 1, None).is_ok());
     fixture.store(&with_key("another"));
     assert!(fixture.has_stalled(100));
@@ -413,7 +404,10 @@ fn keyed_entry_may_wait_for_its_owner() {
         request_id: 3,
         consumer_id: 3,
     });
-    assert!(!fixture.has_stalled(100), "perhaps it goes to the newcomer");
+    assert!(
+        !fixture.has_stalled(100),
+        "the new consumer may own the key"
+    );
 }
 
 #[test]
@@ -433,9 +427,12 @@ fn entry_delivered_between_chunks_pins_its_key() {
     assert!(fixture.deliver(1, other, 1, None).is_ok());
     fixture.ack(1, chunk);
     fixture.store(&with_key("k"));
-    assert!(!fixture.has_stalled(100), "perhaps it is the newcomer's");
+    assert!(
+        !fixture.has_stalled(100),
+        "the new consumer may own the key"
+    );
     fixture.ack(1, with_it);
-    assert!(fixture.has_stalled(100), "the other key was not kept");
+    assert!(fixture.has_stalled(100), "the other key was not pinned");
 }
 
 #[test]
@@ -472,7 +469,7 @@ fn lag_equals_unacked_messages() {
     assert_eq!(
         fixture.compare_lag(3, 3, 9),
         Some(false),
-        "the books miss one"
+        "one entry is unknown to the model"
     );
     let mut left = AckSet::full(3);
     left.clear(1);
@@ -480,7 +477,7 @@ fn lag_equals_unacked_messages() {
     assert_eq!(fixture.compare_lag(2, 2, 2), Some(true));
     fixture.ack(1, second);
     assert_eq!(fixture.compare_lag(1, 2, 0), Some(true));
-    // That one message was acknowledged may be lost.
+    // The batch index ack may be lost in the crash.
     fixture.model.on_broker_exit();
     assert_eq!(fixture.compare_lag(1, 0, 2), Some(true));
     assert_eq!(fixture.compare_lag(1, 0, 3), Some(true));
@@ -502,7 +499,7 @@ fn reported_lag_resolves_unknown_acks_after_a_crash() {
     fixture.grant(1, 10);
     assert!(
         !fixture.has_stalled(100),
-        "a hundred others may be there that wait for their keys"
+        "100 unknown entries may fill the look-ahead limit"
     );
     assert_eq!(fixture.compare_lag(1, 0, 1), Some(true));
     assert!(fixture.has_stalled(100));

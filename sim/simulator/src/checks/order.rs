@@ -1,19 +1,19 @@
-//! Messages of one producer arrive in order, the first time at least: all of them where one consumer is active at a time,
-//! those of one key where keys are shared out.
+//! Checks that a producer's messages are first delivered in order: all of them for Exclusive and
+//! Failover, and per key for Key_Shared.
 
 use super::{MessageName, SubscriptionName};
 use crate::violation::Violation;
 use std::collections::BTreeMap;
 
 /// The name of this check.
-pub const CHECK: &str = "order of a producer";
+pub const CHECK: &str = "producer order";
 
-/// Messages that keep their order among each other.
+/// The set of messages within which order is guaranteed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OrderScope {
-    /// All of a producer.
+    /// All messages of a producer.
     Producer,
-    /// Those of one of its keys.
+    /// A producer's messages with this key.
     Key(u64),
 }
 
@@ -25,18 +25,18 @@ pub struct Order {
 
 #[derive(Debug, Default)]
 struct Seen {
-    /// The highest number, by producer and line.
+    /// The highest message number, by producer and scope.
     highest: BTreeMap<(usize, OrderScope), u64>,
     /// The number seen first, by producer.
     first: BTreeMap<usize, u64>,
 }
 
 impl Order {
-    /// The subscription got the message for the first time. `begins_late`: not with the first message of the topic. Then what
-    /// a producer sends again may be new to it, though it was sent before the first that it saw.
+    /// Records a message's first delivery to a subscription. With `starts_at_latest`, a resent
+    /// message may be new to the subscription although it is older than the first one received.
     ///
     /// # Errors
-    /// It got a later one before.
+    /// A later message was received earlier.
     pub fn first_received(
         &mut self,
         subscription: &SubscriptionName,

@@ -1,6 +1,6 @@
-//! Permits balance, for each consumer from its subscribing to its leaving: what was granted is either sent or still
-//! available, and the house says the same. The books are the city's own: grants as they pass the door, and for each entry
-//! the price that its own metadata comes to (PIP-491), not the one that the house names.
+//! Checks that every permit granted by a consumer is either used or still available, and that the
+//! broker reports the same balance. The simulator counts FLOW commands itself and computes each
+//! entry's cost from its metadata (PIP-491), rather than trusting the broker's value.
 
 use super::entries::Entry;
 use crate::violation::Violation;
@@ -9,34 +9,35 @@ use hulse_model::AckSet;
 /// The name of this check.
 pub const CHECK: &str = "permits";
 
-/// The account of one consumer.
+/// The permit balance of one consumer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PermitAccount {
     granted: u64,
     sent: u64,
 }
 
-/// What the house says of a consumer's permits.
+/// A consumer's permits as reported by the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReportedPermits {
     /// `availablePermits`.
     pub available: i64,
-    /// Granted while it held too many messages, and not to be used before it no longer does.
+    /// Permits granted while blocked on unacked messages, unusable until the consumer is unblocked.
     pub parked: u64,
-    /// Whether it does.
+    /// Whether the consumer is blocked on unacked messages.
     pub is_blocked: bool,
 }
 
 impl PermitAccount {
-    /// FLOW came.
+    /// Records a FLOW.
     pub fn granted(&mut self, permits: u32) {
         self.granted += u64::from(permits);
     }
 
-    /// An entry is on its way, with those of its messages that `left` names, and the house says what that costs.
+    /// Records the delivery of the messages in `ack_set`, for which the broker charged `reported`
+    /// permits.
     ///
     /// # Errors
-    /// It costs something else, or nothing was left of what had been granted.
+    /// The cost is wrong, or the consumer had no permits left.
     pub fn sent(
         &mut self,
         entry: &Entry,
@@ -45,7 +46,9 @@ impl PermitAccount {
     ) -> Result<(), Violation> {
         let permit_cost = permit_cost(entry, ack_set);
         if reported != permit_cost {
-            let text = format!("{permit_cost} messages were sent, and the house says {reported}");
+            let text = format!(
+                "{permit_cost} messages were sent, but the broker charged {reported} permits"
+            );
             return Err(Violation::new(CHECK, text));
         }
         let PermitAccount { granted, sent } = *self;
@@ -58,13 +61,13 @@ impl PermitAccount {
         Ok(())
     }
 
-    /// What it may still get; less than nothing after the rest of a batch.
+    /// Available permits; negative if the last batch exceeded them.
     #[must_use]
     pub fn available(&self) -> i64 {
         self.granted as i64 - self.sent as i64
     }
 
-    /// Holds what the house says against this account.
+    /// Compares the reported permits with this account.
     ///
     /// # Errors
     /// They differ.
@@ -74,13 +77,14 @@ impl PermitAccount {
             return Ok(());
         }
         let PermitAccount { granted, sent } = self;
-        let text =
-            format!("{granted} were granted and {sent} are sent, and the house says {reported:?}");
+        let text = format!(
+            "{granted} permits were granted and {sent} used, but the broker reports {reported:?}"
+        );
         Err(Violation::new(CHECK, text))
     }
 }
 
-/// Each message that is still to be delivered costs one, and an entry at least that.
+/// One permit per unacked message, and at least one per entry.
 fn permit_cost(entry: &Entry, ack_set: Option<&AckSet>) -> u32 {
     let is_unacked = |index: &u32| ack_set.is_none_or(|ack_set| ack_set.contains(*index));
     let messages = (0..entry.messages).filter(is_unacked).count();

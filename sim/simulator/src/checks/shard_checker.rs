@@ -1,5 +1,5 @@
-//! At the desk's door: letters in and out, in the order in which the desk saw and wrote them. A connection's delays do
-//! not blur anything here: after an `AckDone` was written, nothing acknowledged by it may be written.
+//! Checks commands and events in the exact order in which a shard handles and emits them. Network
+//! delay plays no part here: after an `AckDone`, no message that it covers may be delivered.
 
 use super::SubscriptionName;
 use super::acks::ConfirmedAcks;
@@ -21,20 +21,20 @@ use hulse_events::{
 use hulse_model::{ConsumerId, Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 
-/// What the doorkeeper knows.
+/// All checks that observe a shard's commands and events.
 #[derive(Debug, Default)]
 pub struct ShardChecker {
-    /// Over all lives of the house.
+    /// Kept across broker restarts.
     acks: ConfirmedAcks,
-    /// What becomes of messages that are given back, over all lives, too.
+    /// Dead-letter tracking, kept across broker restarts.
     pub dead_letters: DeadLetters,
-    /// Permits, and what waits.
+    /// The model of permits and backlogs.
     pub model: ReferenceModel,
-    /// Subscriptions that end.
+    /// Subscription deletions.
     pub unsubscribes: Unsubscribes,
-    /// Topics that are deleted.
+    /// Topic deletions.
     pub deletions: Deletions,
-    /// Topics that are at their end.
+    /// Topic terminations.
     pub terminations: Terminations,
     exclusive: ExclusiveAccess,
     expires: bool,
@@ -42,11 +42,11 @@ pub struct ShardChecker {
     active: ActiveConsumers,
     keys: KeyOwners,
     consumers: BTreeMap<ClientKey, Consumer>,
-    /// Acks with a receipt that were not answered yet.
+    /// Acks awaiting a receipt.
     pending_acks: BTreeMap<(SessionId, RequestId), (SubscriptionName, AckKind, Vec<AckId>)>,
-    /// Seeks that were not answered yet.
+    /// Pending seeks.
     seeks: BTreeMap<(SessionId, RequestId), SubscriptionName>,
-    /// What an operator wants done, and of which topic.
+    /// Pending admin operations with their topic index.
     admin_ops: BTreeMap<RequestId, (usize, AdminOp)>,
 }
 
@@ -54,16 +54,16 @@ pub struct ShardChecker {
 struct Consumer {
     subscription: SubscriptionName,
     kind: SubscriptionType,
-    /// Keys are shared out, and each keeps its order.
+    /// The subscription is Key_Shared with per-key ordering.
     checks_key_order: bool,
     reads_dead_letters: bool,
     is_subscribed: bool,
-    /// It has asked to leave.
+    /// The consumer has requested to close.
     is_closing: bool,
 }
 
 impl ShardChecker {
-    /// Where messages come to an end by themselves, nobody at the door can tell who still holds which key.
+    /// Creates the checker. With a message TTL, key ownership cannot be tracked and is not checked.
     #[must_use]
     pub fn new(plan: &Plan) -> ShardChecker {
         ShardChecker {
@@ -74,7 +74,7 @@ impl ShardChecker {
         }
     }
 
-    /// The house has died: whoever was in it is gone. What was confirmed stays confirmed.
+    /// Removes all clients and pending requests. Confirmed state is kept.
     pub fn on_broker_exit(&mut self) {
         self.active = ActiveConsumers::default();
         self.keys = KeyOwners::default();
@@ -94,7 +94,7 @@ impl ShardChecker {
         }
     }
 
-    /// A letter goes in. `topic` is its number in the plan.
+    /// Records a command to a topic. `topic` is its index in the plan.
     pub fn on_command(&mut self, topic: usize, command: &ToTopic) {
         self.model.on_command(topic, command);
         if is_exclusive_session(command.session) {
@@ -216,7 +216,8 @@ impl ShardChecker {
                     .map(|(client_key, _)| *client_key)
                     .collect();
                 for client_key in client_keys {
-                    // A session may hold consumers of several topics; each topic hears of its end.
+                    // A session may have consumers on several topics; each topic is notified
+                    // separately.
                     if self
                         .consumers
                         .get(&client_key)
@@ -230,10 +231,10 @@ impl ShardChecker {
         }
     }
 
-    /// A letter comes out.
+    /// Checks an event from a topic.
     ///
     /// # Errors
-    /// It breaks a promise.
+    /// An invariant is violated.
     pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
         if is_exclusive_session(event.session) {
             self.exclusive.on_event(event)?;
@@ -257,7 +258,7 @@ impl ShardChecker {
                 if let Some(consumer) = self.consumers.get_mut(&(session, *consumer_id)) {
                     consumer.is_subscribed = true;
                     if consumer.kind == SubscriptionType::Exclusive {
-                        // It is told nothing more: it is alone.
+                        // An Exclusive consumer is active without a notification.
                         let client_key = (session, *consumer_id);
                         self.active
                             .set_active(&consumer.subscription, client_key, true);
@@ -303,7 +304,7 @@ impl ShardChecker {
                     (&op, result)
                 {
                     let stored = self.model.last_position(*topic);
-                    // Where all is done, the log may hold nothing any more, and has no last entry.
+                    // A fully acked log may have been trimmed to empty, and then has no last entry.
                     let is_present = last.ledger >= 0 || self.model.has_backlog(*topic);
                     let stored = stored.filter(|_| is_present);
                     self.terminations.on_terminated(*topic, *last, stored)?;
@@ -332,10 +333,10 @@ impl ShardChecker {
         Ok(())
     }
 
-    /// The desk has said all that it says about one input.
+    /// Call after the shard has emitted all events for one input.
     ///
     /// # Errors
-    /// It breaks a promise.
+    /// An invariant is violated.
     pub fn after_step(&self) -> Result<(), Violation> {
         self.active.check()
     }
@@ -354,9 +355,9 @@ impl ShardChecker {
             .filter(|consumer| consumer.is_subscribed)
         else {
             return Err(Violation::new(
-                "delivery to nobody",
+                "delivery to unknown consumer",
                 format!(
-                    "{} goes to consumer {consumer_id} of {session}, which is not there",
+                    "{} was delivered to consumer {consumer_id} of {session}, which is not subscribed",
                     delivery.position
                 ),
             ));
@@ -379,7 +380,7 @@ impl ShardChecker {
         self.acks.on_delivery(&subscription, delivery)
     }
 
-    /// Others have filled the disk, or made room again.
+    /// Sets whether disk space is low.
     pub fn set_disk_low(&mut self, is_low: bool) {
         self.acks.disk_is_low(is_low);
     }
@@ -387,7 +388,7 @@ impl ShardChecker {
     fn on_admin_done(&mut self, topic: usize, op: &AdminOp, is_ok: bool) {
         match op {
             AdminOp::ComputeLag => self.model.set_counted(topic, true),
-            // What an earlier process began is finished now, or was never begun.
+            // A deletion from before the restart is now complete, or never started.
             AdminOp::Open => self.deletions.on_opened(topic),
             AdminOp::Unload if is_ok => {
                 self.model.set_counted(topic, false);
@@ -397,7 +398,7 @@ impl ShardChecker {
         }
     }
 
-    /// Who has asked, if it is one of its consumers, and for the end of which subscription.
+    /// `caller` is set if the request came from one of the subscription's consumers.
     fn on_unsubscribe_request(
         &mut self,
         request: (SessionId, RequestId),
@@ -414,7 +415,7 @@ impl ShardChecker {
             .requested(request, subscription, is_used, force);
     }
 
-    /// A topic that was to be deleted is, or is not.
+    /// Applies the outcome of a topic deletion.
     fn on_topic_deletion(&mut self, topic: usize, outcome: DeletionOutcome) {
         if outcome == DeletionOutcome::Rejected {
             return;
@@ -432,7 +433,7 @@ impl ShardChecker {
         }
     }
 
-    /// A subscription that was to end has, or has not.
+    /// Applies the outcome of a subscription deletion.
     fn on_subscription_deletion(
         &mut self,
         subscription: SubscriptionName,

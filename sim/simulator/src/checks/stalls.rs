@@ -1,6 +1,7 @@
-//! No message waits that could be delivered: to be asked when a desk has done all that it was told and waits for no answer.
-//! The house is not asked why it keeps a message back. Each reason that counts is judged here, by what the city knows, and
-//! where that is not quite enough the house is believed: a stall that lasts shows itself as soon as it is.
+//! Checks that no deliverable message is waiting while a shard is idle.
+//!
+//! Each valid reason for waiting is evaluated from the model, without asking the broker. Where the
+//! model knows too little, the wait is accepted; a lasting stall is caught once it knows enough.
 
 use super::SubscriptionName;
 use super::active_consumer::ClientKey;
@@ -12,21 +13,20 @@ use hulse_events::SubscriptionType;
 use hulse_model::{Now, Position};
 
 /// The name of this check.
-pub const CHECK: &str = "nothing deliverable waits";
+pub const CHECK: &str = "dispatch stall";
 
-/// What the house has to keep to, and may be excused by.
+/// The time and configuration that checks take into account.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckContext<'a> {
-    /// Both clocks.
+    /// The current time.
     pub now: Now,
-    /// Somebody set the wall clock: nobody knows when the house looks at it again.
+    /// The wall clock has jumped, and it is unknown when the broker next reads it.
     pub clock_was_set: bool,
-    /// Limits.
+    /// The plan, for its limits.
     pub plan: &'a Plan,
 }
 
 impl CheckContext<'_> {
-    /// Whether an entry may have come to an end by itself.
     fn may_be_expired(&self, entry: &Entry) -> bool {
         let ttl_ms = self.plan.message_ttl.as_millis() as u64;
         let is_old = entry.published_ms + ttl_ms <= self.now.wall.0;
@@ -34,43 +34,44 @@ impl CheckContext<'_> {
     }
 }
 
-/// A consumer that is here.
+/// A connected consumer that might receive an entry.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate {
-    /// Who.
+    /// The consumer.
     pub client_key: ClientKey,
-    /// Messages that it may still get.
+    /// Available permits.
     pub permits: i64,
-    /// Bytes that its connection has not taken.
+    /// Bytes dispatched but not yet written to the connection.
     pub unwritten_bytes: u64,
-    /// How many slots it named, if it did.
+    /// Total size of its sticky hash ranges, if it declared any.
     pub hash_count: Option<i32>,
 }
 
-/// An entry that could go to somebody and does not.
+/// An entry that is deliverable but undelivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stalled {
-    /// Whose.
+    /// The subscription.
     pub subscription: SubscriptionName,
-    /// Where it lies.
+    /// Position of the entry.
     pub position: Position,
-    /// For people.
+    /// Human-readable description.
     pub text: String,
 }
 
-/// Entries that are kept back rightly, until there are so many that the house need not look further.
+/// Counts legitimately deferred entries. At a limit, the broker may stop reading ahead.
 #[derive(Clone, Copy, Debug, Default)]
 struct Deferred {
     delayed: usize,
-    /// For their consumer, or after they were given back.
+    /// Entries waiting for their consumer or in redelivery backoff.
     blocked: usize,
     any_in_backoff: bool,
-    /// Entries that may be there, too, and may be for anybody.
+    /// Unknown entries, which may be for any consumer.
     unknown: usize,
 }
 
 impl Backlog {
-    /// Says which entry could go to whom. `in_doubt`: publishes without a receipt.
+    /// Finds an entry that a consumer could receive now. `in_doubt` is the number of publishes
+    /// without a receipt.
     #[must_use]
     pub fn find_stalled(
         &self,
@@ -105,7 +106,8 @@ impl Backlog {
             {
                 let subscription = self.name.clone();
                 let text = format!(
-                    "{subscription}: {position} waits, and consumer {} of {} has {permits} permits",
+                    "{subscription}: {position} is undelivered although consumer {} of {} has \
+                     {permits} permits",
                     client_key.1, client_key.0
                 );
                 return Some(Stalled {
@@ -118,7 +120,8 @@ impl Backlog {
         None
     }
 
-    /// Whether a consumer can surely take something: it has permits, reads what it is sent, and is far from holding too many.
+    /// Whether the consumer certainly can receive: it has permits, reads from its connection and is
+    /// well below its unacked limit.
     fn can_receive(&self, candidate: &Candidate, check_ctx: &CheckContext<'_>) -> bool {
         let plan = check_ctx.plan;
         let max = plan.unblock_threshold(plan.unacked_per_consumer_max);
@@ -128,22 +131,22 @@ impl Backlog {
                 || self.unacked(|client_key| client_key == candidate.client_key) <= max)
     }
 
-    /// Messages that these hold.
+    /// Unacked messages of the matching consumers.
     fn unacked(&self, predicate: impl Fn(ClientKey) -> bool) -> u64 {
         let held = self.held.values().filter(|held| predicate(held.client_key));
         held.map(|held| held.messages()).sum()
     }
 
-    /// Whether the subscription as a whole may get nothing for now.
+    /// Whether dispatch may legitimately be paused for the whole subscription.
     fn may_be_paused(&self, check_ctx: &CheckContext<'_>) -> bool {
         if self.throttled_until > check_ctx.now.instant {
             return true;
         }
         if self.is_single_active() {
-            // Acks for the one before may still be on their way.
+            // Acks from the previous active consumer may still be in flight.
             return check_ctx.now.instant <= self.changed_at.after(FAILOVER_DELAY);
         }
-        // What is older may belong to another consumer by now, and chunks keep their keys from going there.
+        // Keys of older entries may have been reassigned, and chunks keep their keys from moving.
         let mut held = self.held.values();
         let is_draining = self.kind == SubscriptionType::KeyShared
             && held.any(|held| held.predates_change || held.entry.is_chunk);
@@ -154,7 +157,8 @@ impl Backlog {
         is_draining || (unacked > 0 && unacked >= max)
     }
 
-    /// Who could have an entry and has not. `all`: everybody can take something, and whoever an entry is for is here.
+    /// Returns a consumer that could receive the entry. `all` means that every consumer is ready
+    /// and every key has an owner.
     fn find_recipient(
         &self,
         waiting: &WaitingEntry,
@@ -164,10 +168,10 @@ impl Backlog {
         deferred: &mut Deferred,
     ) -> Option<Candidate> {
         let entry = &waiting.entry;
-        // Whatever else may keep it back, those of its key wait for it.
+        // Later entries with this key wait for it, whatever else defers it.
         deferred.any_in_backoff |= self.features.retries && waiting.is_redelivery;
         if check_ctx.may_be_expired(entry) {
-            // The house may not have noticed yet.
+            // The broker may not have expired it yet.
             deferred.blocked += 1;
             return None;
         }
@@ -177,21 +181,22 @@ impl Backlog {
                 .find(|candidate| Some(candidate.client_key) == self.active)
                 .copied();
         }
-        // The house wakes up a little after the time that the message names.
+        // The broker's timer fires shortly after the delivery time.
         let is_due = |due_ms: u64| !check_ctx.clock_was_set && due_ms < check_ctx.now.wall.0;
         if entry.due_ms.is_some_and(|due_ms| !is_due(due_ms)) {
             deferred.delayed += 1;
             return None;
         }
         let by_key = self.kind == SubscriptionType::KeyShared;
-        // Those whose time has come are new to their keys: none is taken up while as many as may wait for theirs, also behind it.
+        // Due delayed entries count as new for their keys. None is admitted while the look-ahead
+        // limit is reached, counting later entries too.
         let total_waiting = self.waiting.len() + deferred.unknown;
         let is_new = entry.due_ms.is_some() && by_key;
         if is_new && total_waiting >= check_ctx.plan.limits.look_ahead_per_consumer_max {
             deferred.blocked += 1;
             return None;
         }
-        // Nor while too many rest, also behind it.
+        // Nor is one admitted while too many entries are in backoff, counting later entries too.
         let in_backoff = |waiting: &&WaitingEntry| waiting.is_redelivery;
         let backoff_count = || self.waiting.values().filter(in_backoff).count();
         let retries = self.features.retries && entry.due_ms.is_some();
@@ -199,7 +204,7 @@ impl Backlog {
             deferred.blocked += 1;
             return None;
         }
-        // Others of its key, or of its message, rest with it.
+        // Entries with the same key, and chunks of the same message, share the backoff.
         let in_backoff =
             waiting.is_redelivery || (deferred.any_in_backoff && (by_key || entry.is_chunk));
         if self.features.retries && in_backoff {
@@ -222,9 +227,8 @@ impl Backlog {
     }
 }
 
-/// Whether each key is somebody's who is here. Those who name no slots share out all.
+/// Whether every key has an owner. Auto-split consumers always cover the whole range.
 fn covers_hash_range(candidates: &[Candidate]) -> bool {
-    /// That many there are.
     const HASH_RANGE_SIZE: i32 = 65_536;
     let named: Option<i32> = candidates
         .iter()

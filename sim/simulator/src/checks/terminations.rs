@@ -1,4 +1,5 @@
-//! A topic that is terminated keeps what it has and takes nothing more; a consumer is told of its end when nothing is left to get.
+//! Checks that a terminated topic keeps its entries and accepts no more, and that consumers get the
+//! end-of-topic notification only when their backlog is empty.
 
 use super::active_consumer::ClientKey;
 use crate::violation::Violation;
@@ -7,40 +8,40 @@ use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of this check.
-pub const CHECK: &str = "a terminated topic takes nothing more";
+pub const CHECK: &str = "topic termination";
 
-/// Topics that are at their end, over all lives of the house.
+/// Terminated topics, kept across broker restarts.
 #[derive(Debug, Default)]
 pub struct Terminations {
-    /// Somebody has asked for it. Whoever was not answered cannot tell.
+    /// Topics whose termination was requested; without a response the outcome is unknown.
     requested: BTreeSet<usize>,
-    /// It was said to be on disk: their last entries.
+    /// The last position of each topic whose termination was confirmed.
     last_positions: BTreeMap<usize, Position>,
-    /// Where each is.
+    /// The topic of each producer.
     producers: BTreeMap<ClientKey, usize>,
     notifications: u64,
 }
 
 impl Terminations {
-    /// The house has died.
+    /// Removes all producers.
     pub fn on_broker_exit(&mut self) {
         self.producers.clear();
     }
 
-    /// A producer comes to a topic.
+    /// Records a producer's topic.
     pub fn on_add_producer(&mut self, client_key: ClientKey, topic: usize) {
         self.producers.insert(client_key, topic);
     }
 
-    /// Somebody wants a topic to end here.
+    /// Records a termination request.
     pub fn requested(&mut self, topic: usize) {
         self.requested.insert(topic);
     }
 
-    /// It is on disk. `stored`: the last entry with a receipt.
+    /// Records a confirmed termination. `stored` is the last entry with a receipt.
     ///
     /// # Errors
-    /// The end is before that, or was elsewhere.
+    /// `last` precedes `stored` or differs from an earlier termination.
     pub fn on_terminated(
         &mut self,
         topic: usize,
@@ -51,14 +52,17 @@ impl Terminations {
         if before == last && stored.is_none_or(|stored| stored <= last) {
             return Ok(());
         }
-        let text = format!("topic {topic} ends at {last}, not at {before}; stored is {stored:?}");
+        let text = format!(
+            "topic {topic} was terminated at {last}; first terminated at {before}, last receipt {stored:?}"
+        );
         Err(Violation::new(CHECK, text))
     }
 
-    /// A letter comes out.
+    /// Checks an event from a topic.
     ///
     /// # Errors
-    /// The topic takes something, or turns producers away although nobody has ended it.
+    /// A terminated topic accepted an entry or producer, or a topic reported a termination that was
+    /// never requested.
     pub fn on_event(&mut self, event: &ToSession) -> Result<(), Violation> {
         let session = event.session;
         let (producer_id, outcome) = match &event.event {
@@ -89,36 +93,39 @@ impl Terminations {
         if is_valid {
             return Ok(());
         }
-        let text = format!("topic {topic}, which ends at {last:?}: {outcome:?} {producer_id}");
+        let text = format!(
+            "topic {topic}, terminated at {last:?}: {outcome:?} for producer {producer_id}"
+        );
         Err(Violation::new(CHECK, text))
     }
 
-    /// A consumer is told that its subscription has all that there will ever be. `is_behind`: it has not.
+    /// Checks an end-of-topic notification.
     ///
     /// # Errors
-    /// It has not, or more may come.
+    /// The subscription still has a backlog, or the topic is not terminated.
     pub fn on_end_of_topic(&mut self, topic: usize, is_lagging: bool) -> Result<(), Violation> {
         self.notifications += 1;
         if self.requested.contains(&topic) && !is_lagging {
             return Ok(());
         }
-        let text = format!("a consumer of topic {topic} hears of its end, and has more to get");
+        let text =
+            format!("a consumer of topic {topic} was notified of the end of the topic too early");
         Err(Violation::new(CHECK, text))
     }
 
-    /// Topics that have an end.
+    /// Indexes of the terminated topics.
     pub fn terminated_topics(&self) -> impl Iterator<Item = usize> {
         self.last_positions.keys().copied()
     }
 
-    /// How often a consumer was told.
+    /// Number of end-of-topic notifications.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.notifications
     }
 }
 
-/// What a producer hears.
+/// A response to a producer.
 #[derive(Clone, Copy, Debug)]
 enum ProducerOutcome {
     Stored(Position),

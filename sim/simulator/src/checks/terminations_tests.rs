@@ -9,7 +9,7 @@ fn at(entry: i64) -> Position {
     Position::new(1, entry)
 }
 
-/// A producer of topic 0 hears something.
+/// Sends an event to a producer of topic 0.
 fn send_event(topics: &mut Terminations, event: SessionEvent) -> Result<(), Violation> {
     topics.on_add_producer((SESSION, 7), 0);
     let session = SESSION;
@@ -51,14 +51,17 @@ fn terminated_topic_accepts_no_entries_or_producers() {
     assert!(send_event(topics, stored(5)).is_ok());
     assert!(
         send_event(topics, rejected()).is_err(),
-        "nobody has ended it"
+        "termination was not requested"
     );
     topics.requested(0);
     assert!(send_event(topics, rejected()).is_ok());
-    assert!(send_event(topics, stored(6)).is_ok(), "not yet");
+    assert!(
+        send_event(topics, stored(6)).is_ok(),
+        "termination is not confirmed yet"
+    );
     assert!(
         topics.on_terminated(0, at(5), Some(at(6))).is_err(),
-        "one is lost"
+        "an entry is lost"
     );
     let topics = &mut Terminations::default();
     topics.requested(0);
@@ -67,24 +70,27 @@ fn terminated_topic_accepts_no_entries_or_producers() {
         send_event(topics, stored(6)).is_ok(),
         "its receipt was late"
     );
-    // Also after the next start.
+    // Termination survives a restart.
     topics.on_broker_exit();
     assert!(send_event(topics, stored(7)).is_err());
     assert!(send_event(topics, accepted()).is_err());
     assert!(
         topics.on_terminated(0, at(7), Some(at(5))).is_err(),
-        "it has moved"
+        "the last position changed"
     );
 }
 
 #[test]
 fn end_of_topic_requires_termination_and_an_empty_backlog() {
     let topics = &mut Terminations::default();
-    assert!(topics.on_end_of_topic(0, false).is_err(), "more may come");
+    assert!(
+        topics.on_end_of_topic(0, false).is_err(),
+        "the topic is not terminated"
+    );
     topics.requested(0);
     assert!(
         topics.on_end_of_topic(0, true).is_err(),
-        "something is left"
+        "the backlog is not empty"
     );
     assert!(topics.on_end_of_topic(0, false).is_ok());
 }

@@ -1,5 +1,5 @@
-//! A subscription ends when whoever asks for it is alone, or insists. What is made under its name afterwards begins where it asks
-//! to, and nothing is kept for it of the old one.
+//! Checks that a subscription is deleted only if no other consumer uses it or by force, and that a
+//! recreated subscription starts at its initial position with no state from the old one.
 
 use super::SubscriptionName;
 use crate::violation::Violation;
@@ -10,13 +10,13 @@ use hulse_model::{Position, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The name of this check.
-pub const CHECK: &str = "a subscription begins anew";
+pub const CHECK: &str = "recreated subscription starts clean";
 
-/// Subscriptions that ended, and those that are to.
+/// Pending and completed subscription deletions.
 #[derive(Debug, Default)]
 pub struct Unsubscribes {
     requested: BTreeMap<(SessionId, RequestId), PendingUnsubscribe>,
-    /// Those that began anew, or will.
+    /// Deleted subscriptions that were or will be recreated.
     recreated: BTreeMap<SubscriptionName, Recreated>,
     options: BTreeMap<SubscriptionName, SubscribeOptions>,
     deleted: u64,
@@ -26,42 +26,42 @@ pub struct Unsubscribes {
 #[derive(Debug)]
 struct PendingUnsubscribe {
     subscription: SubscriptionName,
-    /// Others use it, and whoever asks does not insist.
+    /// Other consumers are connected and the request is not forced.
     must_fail: bool,
 }
 
 #[derive(Debug)]
 struct Recreated {
-    /// The last entry that was there when the old one ended.
+    /// The topic's last position when the old subscription was deleted.
     last: Position,
-    /// Its topic ended with it.
+    /// The topic was deleted too.
     is_topic_new: bool,
-    /// Entries that it has had.
+    /// Entries delivered to the new subscription.
     seen: BTreeSet<Position>,
 }
 
-/// What consumers of a subscription ask for, all of them alike.
+/// Options shared by all consumers of a subscription.
 #[derive(Clone, Copy, Debug, Default)]
 struct SubscribeOptions {
-    /// Nothing that was there before it.
+    /// The initial position is Latest.
     starts_at_latest: bool,
-    /// Some messages of an entry only.
+    /// A filter may select only part of a batch.
     filters: bool,
 }
 
-/// What became of a subscription that was to end.
+/// The outcome of deleting a subscription or topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeletionOutcome {
-    /// It is gone.
+    /// It was deleted.
     Deleted,
-    /// It goes on.
+    /// It still exists.
     Rejected,
-    /// Nobody can tell.
+    /// It may or may not have been deleted.
     Unknown,
 }
 
 impl Unsubscribes {
-    /// Somebody wants a subscription ended. `is_used`: by others.
+    /// Records an unsubscribe request. `is_used` means that other consumers are connected.
     pub fn requested(
         &mut self,
         request: (SessionId, RequestId),
@@ -76,10 +76,10 @@ impl Unsubscribes {
         self.requested.insert(request, requested);
     }
 
-    /// A letter comes out. Answers what it says of a subscription that was to end.
+    /// Checks an event and returns the outcome if it completes an unsubscribe.
     ///
     /// # Errors
-    /// It has ended though others use it.
+    /// A subscription in use was deleted without force.
     pub fn on_event(
         &mut self,
         event: &ToSession,
@@ -103,31 +103,31 @@ impl Unsubscribes {
             must_fail,
         } = requested;
         if must_fail && outcome == DeletionOutcome::Deleted {
-            let text = format!("{subscription} has ended, and others use it");
-            return Err(Violation::new("who is not alone does not end it", text));
+            let text = format!("{subscription} was deleted while other consumers were connected");
+            return Err(Violation::new("subscription in use deleted", text));
         }
         Ok(Some((subscription, outcome)))
     }
 
-    /// How many have ended, and how often one went on that was to end.
+    /// Numbers of completed and rejected unsubscribes.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
         (self.deleted, self.rejected)
     }
 
-    /// Whether somebody waits for its end.
+    /// Whether an unsubscribe is in progress.
     #[must_use]
     pub fn is_deleting(&self, subscription: &SubscriptionName) -> bool {
         let mut requested = self.requested.values();
         requested.any(|requested| requested.subscription == *subscription)
     }
 
-    /// It is gone. `last`: the last entry of its topic.
+    /// Records a deletion. `last` is the topic's last position.
     pub fn deleted(&mut self, subscription: SubscriptionName, last: Position) {
         self.expect_recreation(subscription, last, false);
     }
 
-    /// And so is its topic.
+    /// Records that the subscription was deleted along with its topic.
     pub fn deleted_with_topic(&mut self, subscription: SubscriptionName, last: Position) {
         self.expect_recreation(subscription, last, true);
     }
@@ -146,12 +146,12 @@ impl Unsubscribes {
         self.recreated.insert(subscription, recreated);
     }
 
-    /// Nobody knows whether it is the old one.
+    /// Stops checking a subscription that may or may not have been deleted.
     pub fn on_unknown_outcome(&mut self, subscription: &SubscriptionName) {
         self.recreated.remove(subscription);
     }
 
-    /// Somebody subscribes.
+    /// Records a subscription's options.
     pub fn on_subscribe(&mut self, subscription: &SubscriptionName, add: &AddConsumer) {
         let mut properties = add.properties.iter();
         let keeps_filter = properties.any(|(key, _)| key == "hulse.filter");
@@ -162,10 +162,10 @@ impl Unsubscribes {
         self.options.insert(subscription.clone(), options);
     }
 
-    /// An entry is on its way to a consumer of the subscription.
+    /// Checks a delivery to a recreated subscription.
     ///
     /// # Errors
-    /// It is one that the subscription did not ask for, or something is known of it from before.
+    /// The entry precedes its initial position, or carries state from the old subscription.
     pub fn on_delivery(
         &mut self,
         subscription: &SubscriptionName,
@@ -181,7 +181,7 @@ impl Unsubscribes {
         if (options.starts_at_latest || recreated.is_topic_new) && position <= recreated.last {
             let last = recreated.last;
             return violation(format!(
-                "{position} comes, which was there before it began, behind {last}"
+                "{position} was delivered, but the subscription starts after {last}"
             ));
         }
         if !recreated.seen.insert(position) {
@@ -190,26 +190,26 @@ impl Unsubscribes {
         if delivery.redelivery_count > 0 {
             let times = delivery.redelivery_count;
             return violation(format!(
-                "{position} comes for the first time, and is said to have come {times} times"
+                "the first delivery of {position} has redelivery count {times}"
             ));
         }
         match &delivery.ack_set {
             Some(left) if !options.filters => violation(format!(
-                "{position} comes for the first time, and only {left:?} of it"
+                "the first delivery of {position} has the partial ack set {left:?}"
             )),
             _ => Ok(()),
         }
     }
 
-    /// The house has died. Answers which subscriptions were about to end.
+    /// Clears pending requests and returns the subscriptions whose deletion was in progress.
     pub fn on_broker_exit(&mut self) -> Vec<SubscriptionName> {
         let requested = std::mem::take(&mut self.requested).into_values();
         requested.map(|requested| requested.subscription).collect()
     }
 }
 
-/// Who is refused at once has changed nothing; nor has an attempt that failed, as long as the topic is there. Of one that was cut
-/// off nobody hears how it went.
+/// A rejected or failed request changes nothing as long as the topic stays open. The outcome of an
+/// interrupted one is unknown.
 fn outcome_from_error(error: &BrokerError) -> DeletionOutcome {
     match error.code {
         ErrorCode::ServiceNotReady | ErrorCode::PersistenceError => DeletionOutcome::Unknown,

@@ -33,7 +33,7 @@ fn unsubscribe_with_other_consumers_requires_force() {
     request_unsubscribe(&mut fixture, 1, false);
     assert!(
         confirm_unsubscribe(&mut fixture, 1).is_err(),
-        "the other one uses it"
+        "another consumer is connected"
     );
     let mut fixture = Fixture::with_consumers(SHARED, &[1, 2]);
     request_unsubscribe(&mut fixture, 1, true);
@@ -46,7 +46,7 @@ fn unsubscribe_with_other_consumers_requires_force() {
     request_unsubscribe(&mut fixture, 1, false);
     assert!(
         confirm_unsubscribe(&mut fixture, 1).is_ok(),
-        "the other one was on its way out"
+        "the other consumer was closing"
     );
 }
 
@@ -75,7 +75,7 @@ fn acks_are_discarded_only_with_their_subscription() {
     };
     let mut fixture = acknowledged();
     assert!(confirm_unsubscribe(&mut fixture, 1).is_ok());
-    assert!(fixture.deliver(1, 0).is_err(), "nobody is there");
+    assert!(fixture.deliver(1, 0).is_err(), "no consumer is connected");
     fixture.subscribe(SHARED, 1);
     assert!(fixture.deliver(1, 0).is_ok());
     let rejected = |code| SessionEvent::RequestRejected {
@@ -88,8 +88,11 @@ fn acks_are_discarded_only_with_their_subscription() {
             .send_event(rejected(ErrorCode::MetadataError))
             .is_ok()
     );
-    assert!(fixture.deliver(1, 0).is_err(), "it goes on as it was");
-    // A crash, or the end of the topic's log, keeps anybody from hearing more.
+    assert!(
+        fixture.deliver(1, 0).is_err(),
+        "the subscription is unchanged"
+    );
+    // After a crash or the closing of the topic's log, the outcome is unknown.
     let mut fixture = acknowledged();
     assert!(
         fixture
@@ -131,7 +134,7 @@ fn recreated_subscription_starts_clean_at_its_initial_position() {
         redelivery_count: 1,
         ..delivery(5, Some(AckSet::full(2)))
     };
-    assert_eq!(deliver(unsubscribes, &again), Ok(()), "it had it before");
+    assert_eq!(deliver(unsubscribes, &again), Ok(()), "a real redelivery");
     assert_eq!(deliver(&mut recreated(false), &again), Err(true));
     let partial = delivery(5, Some(AckSet::full(2)));
     assert_eq!(deliver(&mut recreated(false), &partial), Err(true));
@@ -149,7 +152,7 @@ fn subscribe(fixture: &mut Fixture, id: u64, subscription: &str, from: InitialPo
     assert!(subscribed.is_ok());
 }
 
-/// Whether something waits for a subscription that ended and began anew, though others have all.
+/// Whether a recreated subscription must receive an entry that another subscription retains.
 fn has_backlog_after_recreation(from: InitialPosition) -> bool {
     let mut fixture = Fixture::with_consumers(SHARED, &[]);
     subscribe(&mut fixture, 1, "s", from);

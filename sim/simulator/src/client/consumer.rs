@@ -1,4 +1,4 @@
-//! A consumer's application: it subscribes, holds what comes until it acknowledges it, leaves and comes back.
+//! A simulated consumer: it subscribes, holds messages until it acks them, closes and resubscribes.
 
 use super::unacked::{Chunk, UnackedMessages, location};
 use super::{Context, SimClient};
@@ -23,33 +23,32 @@ pub(super) struct SimConsumer {
     topic: String,
     pub id: ConsumerId,
     pub state: State,
-    /// The broker has it, as far as the client knows.
+    /// Whether it is subscribed, as far as the client knows.
     pub is_open: bool,
-    /// It was told that it has everything, and that nothing more will come.
+    /// Whether it received the end-of-topic notification.
     reached_end: bool,
-    /// Received and not acknowledged.
     pub unacked: UnackedMessages,
-    /// Acks without the receipt that was asked for.
+    /// Acks awaiting a receipt, by token.
     pub pending_acks: BTreeMap<u64, PendingAck>,
     pub next_token: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// The client opens it, or has it open.
+    /// Opening or open.
     Open,
-    /// It has asked for the end of its subscription.
+    /// It has sent UNSUBSCRIBE.
     Unsubscribing,
     Closing,
     Closed,
 }
 
-/// What a receipt will be for.
+/// An ack awaiting its receipt.
 #[derive(Clone, Debug)]
 pub(super) struct PendingAck {
     pub locations: Vec<MessageLocation>,
     pub is_cumulative: bool,
-    /// The life of the house in which the ack was sent.
+    /// The broker generation in which the ack was sent.
     pub generation: u32,
 }
 
@@ -105,7 +104,7 @@ impl SimConsumer {
             && self.pending_acks.is_empty()
     }
 
-    /// Whether its topic is this one, and nobody told it that it has everything.
+    /// Whether it consumes this topic and has not received the end-of-topic notification.
     pub fn missed_termination(&self, topic: usize) -> bool {
         self.plan.subscription.topic == topic && self.is_open && !self.reached_end
     }
@@ -117,10 +116,12 @@ impl SimConsumer {
         )
     }
 
-    /// With which others a message keeps its order. Whoever shares gets delayed ones when their time has come.
+    /// The scope in which a message's order is guaranteed. With Key_Shared, delayed messages are
+    /// unordered.
     fn order_scope(&self, received: &Received, generation: u32) -> Option<OrderScope> {
         let is_delayed = received.metadata.deliver_at_time.is_some();
-        // Given up after a delivery that got lost, it holds up nobody, and a crash may bring it back.
+        // A message dead-lettered after one lost delivery stops blocking its key, and a crash may
+        // bring it back.
         let policy = self.plan.dead_letters.as_ref();
         let may_skip_order =
             generation > 1 && policy.is_some_and(|policy| policy.deliveries_max <= 1);
@@ -138,7 +139,7 @@ impl SimConsumer {
         }
     }
 
-    /// How much too early a message came. Whoever has everything to himself does not wait.
+    /// How early a delayed message arrived. Exclusive and Failover subscriptions ignore delays.
     fn early_ms(&self, received: &Received, now: Now) -> u64 {
         let due_ms = received.metadata.deliver_at_time.unwrap_or(0) as u64;
         match self.is_single_active() {
@@ -214,7 +215,7 @@ impl SimClient {
                     "consumers reopened"
                 });
                 if let Some(consumer) = self.consumer(consumer_id) {
-                    // Whatever it held comes again, to it or to others.
+                    // Its unacked messages will be redelivered, possibly to other consumers.
                     consumer.unacked.clear();
                     consumer.is_open = true;
                     consumer.reached_end = false;
@@ -224,20 +225,20 @@ impl SimClient {
                         confirmed.on_subscribed(consumer.subscription(), filter);
                     }
                     ctx.log(format_args!(
-                        "consumer {consumer_id} of {} is in",
+                        "consumer {consumer_id} subscribed to {}",
                         consumer.subscription()
                     ));
                 }
                 Ok(())
             }
             ClientEvent::SubscribeFailed { consumer_id, error } => {
-                ctx.counts.add("consumers refused");
-                ctx.log(format_args!("consumer {consumer_id} is refused: {error}"));
+                ctx.counts.add("consumers rejected");
+                ctx.log(format_args!("consumer {consumer_id} was rejected: {error}"));
                 self.on_consumer_closed(consumer_id);
                 Ok(())
             }
             ClientEvent::ConsumerClosed { consumer_id } => {
-                ctx.log(format_args!("consumer {consumer_id} has left"));
+                ctx.log(format_args!("consumer {consumer_id} closed"));
                 self.on_consumer_closed(consumer_id);
                 Ok(())
             }
@@ -247,7 +248,7 @@ impl SimClient {
                 position,
                 problem,
             } => Err(Violation::new(
-                "entry as sent",
+                "entry integrity",
                 format!("consumer {consumer_id} cannot read the entry at {position}: {problem}"),
             )),
             ClientEvent::AckConfirmed {
@@ -258,7 +259,7 @@ impl SimClient {
                 match &error {
                     None => ctx.counts.add("acks with receipts confirmed"),
                     Some(error) => {
-                        ctx.counts.add("acks with receipts refused or cut off");
+                        ctx.counts.add("acks with receipts rejected or interrupted");
                         ctx.log(format_args!(
                             "consumer {consumer_id}: ack {token} is not confirmed: {error}"
                         ));
@@ -268,7 +269,9 @@ impl SimClient {
                 Ok(())
             }
             ClientEvent::ReachedEndOfTopic { consumer_id } => {
-                ctx.log(format_args!("consumer {consumer_id} hears of the end"));
+                ctx.log(format_args!(
+                    "consumer {consumer_id} reached the end of the topic"
+                ));
                 if let Some(consumer) = self.consumer(consumer_id) {
                     consumer.reached_end = true;
                 }
@@ -279,9 +282,7 @@ impl SimClient {
                 is_active,
             } => {
                 ctx.counts.add("active consumer changes");
-                ctx.log(format_args!(
-                    "consumer {consumer_id} hears: active {is_active}"
-                ));
+                ctx.log(format_args!("consumer {consumer_id} active: {is_active}"));
                 Ok(())
             }
             _ => Ok(()),
@@ -310,8 +311,8 @@ impl SimClient {
             return Ok(());
         };
         let Some(message) = MessageName::from_payload(&received.payload) else {
-            let text = format!("the payload at {} is none of ours", received.id.position);
-            return Err(Violation::new("entry as sent", text));
+            let text = format!("unrecognized payload at {}", received.id.position);
+            return Err(Violation::new("entry integrity", text));
         };
         let observation = Observation {
             subscription: &consumer.plan.subscription,
@@ -330,18 +331,20 @@ impl SimClient {
         let is_open = consumer.state == State::Open;
         let history = &mut *ctx.history;
         if let Some(origin) = &consumer.plan.reads_dead_letters_of {
-            // It was sent to another topic; the door knows whether it was given up rightly.
+            // The message was published to another topic. The shard checker validates its
+            // dead-lettering.
             history.on_entry(&observation)?;
             history.confirmed.on_dead_letter(origin, message)?;
         } else if let Some(chunk) = chunk_of(received, message) {
             history.on_entry(&observation)?;
             ctx.counts.add("chunks received");
             if consumer.unacked.add_chunk(received.id, &chunk) {
-                ctx.counts.add("messages put together");
+                ctx.counts.add("chunked messages reassembled");
                 if observation.is_recreated {
                     history.reassembled.insert(message);
                 }
-                // Its first chunks may have been done before the last one came.
+                // The first chunks of an abandoned message may have been acked before the last one
+                // arrived.
                 let is_abandoned = history.confirmed.is_abandoned(message);
                 let order_scope = observation.order_scope.filter(|_| !is_abandoned);
                 history.on_message(&Observation {

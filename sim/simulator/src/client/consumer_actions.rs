@@ -1,4 +1,4 @@
-//! What a consumer's application does with the messages it holds.
+//! Random consumer actions: ack, redeliver, seek, close and unsubscribe.
 
 use super::consumer::{PendingAck, SimConsumer, State};
 use super::unacked::location;
@@ -10,10 +10,9 @@ use hulse_model::Position;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandSeek, CommandUnsubscribe, MessageIdData};
 
-/// No request of the client itself has such a number.
+/// Above any request id that the client generates itself.
 const SEEK_REQUEST_BASE: u64 = 1 << 40;
 
-/// Nor such a one.
 const UNSUBSCRIBE_REQUEST_BASE: u64 = 1 << 41;
 
 impl SimClient {
@@ -31,7 +30,7 @@ impl SimClient {
                 consumer
                     .unacked
                     .abandon_partial(|message, has_begun| match is_recreated {
-                        // It may have begun in the middle.
+                        // A recreated subscription may start in the middle of a chunked message.
                         true if !has_begun || reassembled.contains(&message) => true,
                         true => confirmed.is_abandoned(message),
                         false => confirmed.is_settled(name, message, has_begun),
@@ -73,7 +72,7 @@ impl SimClient {
         Ok(())
     }
 
-    /// Asks for the end of the subscription, which is refused as long as others use it, unless it insists.
+    /// Unless forced, the broker rejects this while other consumers are connected.
     fn unsubscribe(&mut self, index: usize, ctx: &mut Context<'_>) {
         let consumer = &mut self.consumers[index];
         if !consumer.is_open {
@@ -82,10 +81,8 @@ impl SimClient {
         consumer.state = State::Unsubscribing;
         let id = consumer.id;
         let force = ctx.rng.chance(1, 4);
-        ctx.counts.add("subscriptions asked to end");
-        ctx.log(format_args!(
-            "consumer {id} unsubscribes, by force: {force}"
-        ));
+        ctx.counts.add("unsubscribes requested");
+        ctx.log(format_args!("consumer {id} unsubscribes, force: {force}"));
         self.send_raw(Cmd::Unsubscribe(CommandUnsubscribe {
             consumer_id: Some(id),
             request_id: Some(UNSUBSCRIBE_REQUEST_BASE + id),
@@ -93,8 +90,8 @@ impl SimClient {
         }));
     }
 
-    /// Sends the subscription back to the first message that the consumer holds, while acks are under way. (Where several
-    /// share, others may not have seen what is before that.)
+    /// Seeks to the consumer's first unacked message while acks are in flight. Exclusive and
+    /// Failover only: otherwise other consumers may not have seen the earlier messages.
     fn seek_back(&mut self, index: usize, ctx: &mut Context<'_>) {
         let consumer = &self.consumers[index];
         let first = consumer.unacked.first();
@@ -104,7 +101,7 @@ impl SimClient {
         ctx.counts.add("seeks");
         let (id, subscription) = (consumer.id, &consumer.plan.subscription);
         ctx.history.receipts.on_seek(subscription);
-        ctx.log(format_args!("consumer {id} goes back to {first}"));
+        ctx.log(format_args!("consumer {id} seeks to {first}"));
         let (ledger, entry) = first.to_wire();
         self.send_raw(Cmd::Seek(CommandSeek {
             consumer_id: Some(id),
@@ -120,7 +117,7 @@ impl SimClient {
 }
 
 impl SimConsumer {
-    /// Gives some of it back: Shared names entries, the others everything.
+    /// Shared and Key_Shared consumers request specific entries; the others request everything.
     fn request_redelivery(&mut self, ctx: &mut Context<'_>) -> Option<ClientRequest> {
         let mut positions: Vec<Position> = Vec::new();
         if !self.is_single_active() {
@@ -128,15 +125,15 @@ impl SimConsumer {
             let some = self.unacked.take(|_| rng.chance(1, 2));
             positions = some.iter().map(|held| held.position).collect();
             positions.dedup();
-            // What is left of their batches goes with them.
+            // The rest of each batch is redelivered too.
             self.unacked.take(|held| positions.contains(&held.position));
         }
         if positions.is_empty() {
             self.unacked.clear_complete();
         }
-        ctx.counts.add("redeliveries asked for");
+        ctx.counts.add("redeliveries requested");
         ctx.log(format_args!(
-            "consumer {} asks for {} again",
+            "consumer {} requests redelivery of {}",
             self.id,
             format_positions(&positions)
         ));
@@ -146,7 +143,7 @@ impl SimConsumer {
         })
     }
 
-    /// Acknowledges some of what it holds, or all of it when all is to end.
+    /// Acks some unacked messages, or all of them while draining.
     fn acknowledge(&mut self, generation: u32, ctx: &mut Context<'_>) -> Option<ClientRequest> {
         let chosen = self.unacked.get(ctx.rng.below(self.unacked.len() as u64))?;
         let (ack, done) = match self.plan.acks {

@@ -1,4 +1,4 @@
-//! A producer's application: numbered messages, some of them in batches.
+//! A simulated producer: it sends numbered messages, some of them batched or chunked.
 
 use super::{Context, SimClient};
 use crate::checks::MessageName;
@@ -11,7 +11,7 @@ use hulse_pulsar_wire::proto::ServerError;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A delayed message waits at most so long.
+/// Maximum delivery delay.
 const DELAY_MAX_MS: u64 = 600;
 
 /// One producer.
@@ -22,14 +22,13 @@ pub(super) struct SimProducer {
     state: State,
     next_message: u64,
     next_token: u64,
-    /// Sends without an answer.
+    /// Pending sends, by token.
     pending: BTreeMap<u64, PendingSend>,
 }
 
-/// A send without an answer.
 #[derive(Debug)]
 struct PendingSend {
-    /// What its receipt confirms.
+    /// The messages that its receipt confirms.
     names: Vec<MessageName>,
     sent_at: WallTime,
 }
@@ -39,7 +38,7 @@ enum State {
     Open,
     Closing,
     Closed,
-    /// Its topic takes nothing more.
+    /// Its topic is terminated.
     Terminated,
 }
 
@@ -74,18 +73,18 @@ impl SimProducer {
         self.pending.is_empty()
     }
 
-    /// Whether its topic is this one, and it does not know that this takes nothing more.
+    /// Whether it publishes to this topic and has not seen the termination.
     pub fn missed_termination(&self, topic: usize) -> bool {
         self.plan.topic == topic && self.state != State::Terminated
     }
 
-    /// The next messages, and how they are sent.
+    /// Returns the next messages and the requests that send them.
     fn next_sends(
         &mut self,
         now: Now,
         rng: &mut dyn Rng,
     ) -> (Vec<MessageName>, Vec<ClientRequest>) {
-        // All of a batch have one key, or it would go by none.
+        // All messages of a batch must share a key, or the entry has none.
         let key = match self.plan.keys {
             0 => None,
             keys => Some(rng.below(keys).to_string()),
@@ -106,7 +105,8 @@ impl SimProducer {
         (names, vec![request])
     }
 
-    /// One message, too large for an entry. Now and then its last chunk is never sent: the application has died.
+    /// Builds one chunked message. Sometimes omits the last chunk, to simulate an application
+    /// crash.
     fn next_chunked(
         &mut self,
         key: Option<String>,
@@ -133,7 +133,7 @@ impl SimProducer {
                 chunk: Some(chunk),
                 ..message
             };
-            // The receipt for the last one is that for the message.
+            // The receipt for the last chunk confirms the message.
             let confirms = if index + 1 == count {
                 names.clone()
             } else {
@@ -228,7 +228,7 @@ impl SimClient {
                 ctx.history.confirmed.on_send(topic, *name);
                 if !is_complete {
                     ctx.history.confirmed.on_abandoned(*name);
-                    ctx.counts.add("messages left half sent");
+                    ctx.counts.add("chunked messages left incomplete");
                 }
             }
             ctx.counts.add_many("messages sent", names.len() as u64);
@@ -254,7 +254,7 @@ impl SimClient {
             ClientEvent::ProducerReopened { producer_id } => {
                 ctx.counts.add("producers reopened");
                 ctx.log(format_args!(
-                    "producer {producer_id} is back and has sent its pending sends again"
+                    "producer {producer_id} reopened and resent its pending messages"
                 ));
             }
             ClientEvent::ProducerClosed { producer_id } => {
@@ -262,13 +262,13 @@ impl SimClient {
             }
             ClientEvent::ProducerBlocked { .. } => ctx.counts.add("producers blocked"),
             ClientEvent::ProducerFailed { producer_id, error } => {
-                ctx.counts.add("producers refused");
-                ctx.log(format_args!("producer {producer_id} is refused: {error}"));
+                ctx.counts.add("producers rejected");
+                ctx.log(format_args!("producer {producer_id} was rejected: {error}"));
                 self.on_producer_closed(producer_id, ctx);
                 if error.code == Some(ServerError::TopicTerminatedError)
                     && let Some(producer) = self.producer(producer_id)
                 {
-                    ctx.counts.add("producers turned away at the end");
+                    ctx.counts.add("producers rejected by terminated topics");
                     producer.state = State::Terminated;
                 }
             }
@@ -319,7 +319,7 @@ impl SimClient {
         Ok(())
     }
 
-    /// What was pending then is neither confirmed nor refused.
+    /// The outcome of sends that are still pending is unknown.
     fn on_producer_closed(&mut self, id: ProducerId, ctx: &mut Context<'_>) {
         let Some(producer) = self.producer(id) else {
             return;

@@ -1,31 +1,31 @@
-//! What a consumer's application has and has not acknowledged. A message in chunks is put together here, and stays together.
+//! A consumer's unacked messages. Chunked messages are reassembled here and then treated as a unit.
 
 use crate::checks::{MessageLocation, MessageName};
 use hulse_client_core::MessageId;
 use hulse_model::Position;
 use std::collections::BTreeMap;
 
-/// Messages at hand, oldest first, and those of which some chunks are missing.
+/// Complete messages, oldest first, and incomplete chunked messages.
 #[derive(Debug, Default)]
 pub(super) struct UnackedMessages {
     messages: Vec<MessageId>,
-    /// Of chunks that were put together: the one that completed the message.
+    /// Maps each chunk of a reassembled message to the chunk that completed it.
     reassembled: BTreeMap<Position, Position>,
-    /// By the id that chunks of a message share.
+    /// By chunk uuid.
     partial: BTreeMap<String, PartialMessage>,
 }
 
-/// A message of which some chunks are missing.
+/// An incomplete chunked message.
 #[derive(Debug)]
 struct PartialMessage {
     message: MessageName,
-    /// The chunk that would go on with it.
+    /// The next expected chunk index.
     next: i32,
-    /// Every chunk that came, also those that came twice.
+    /// All received chunks, including duplicates.
     ids: Vec<MessageId>,
 }
 
-/// Which chunk of which message.
+/// One chunk of a message.
 #[derive(Clone, Debug)]
 pub(super) struct Chunk<'a> {
     pub uuid: &'a str,
@@ -44,7 +44,7 @@ impl UnackedMessages {
         self.messages.is_empty()
     }
 
-    /// Whether no chunk waits for others.
+    /// Whether no chunked message is incomplete.
     pub fn has_no_partial(&self) -> bool {
         self.partial.is_empty()
     }
@@ -53,23 +53,24 @@ impl UnackedMessages {
         *self = UnackedMessages::default();
     }
 
-    /// Everything comes again. What is on its way still comes before that, and may complete a message.
+    /// Clears the complete messages for redelivery. Partial ones are kept, because chunks in flight
+    /// may still complete them.
     pub fn clear_complete(&mut self) {
         self.messages.clear();
         self.reassembled.clear();
     }
 
-    /// A message came.
+    /// Adds a received message.
     pub fn add(&mut self, id: MessageId) {
-        // Delivered again while it was held: it is held once.
+        // Keep only one copy of a redelivered message.
         if self.messages.last().is_some_and(|last| *last >= id) {
             self.messages.retain(|held| *held != id);
         }
         self.messages.push(id);
     }
 
-    /// A chunk came. Answers whether its message is whole now. A client sends chunks again whose receipts it missed, so some
-    /// come twice, and some alone.
+    /// Adds a chunk and returns whether its message is now complete. Producers resend unconfirmed
+    /// chunks, so duplicates and stray chunks occur.
     pub fn add_chunk(&mut self, id: MessageId, chunk: &Chunk<'_>) -> bool {
         let uuid = chunk.uuid.to_owned();
         let partial = self.partial.entry(uuid).or_insert_with(|| PartialMessage {
@@ -97,7 +98,8 @@ impl UnackedMessages {
         true
     }
 
-    /// Chunks of messages that will never be whole are done one by one. `is_over` hears whether the first chunk is there.
+    /// Makes the chunks of messages that will never complete individually ackable. The second
+    /// argument of `is_settled` is whether the first chunk was received.
     pub fn abandon_partial(&mut self, is_settled: impl Fn(MessageName, bool) -> bool) {
         let is_settled = |partial: &PartialMessage| is_settled(partial.message, partial.next > 0);
         let settled = self
@@ -107,7 +109,7 @@ impl UnackedMessages {
         settled.into_iter().for_each(|id| self.add(id));
     }
 
-    /// The first entry of all.
+    /// The lowest position, including partial messages.
     pub fn first(&self) -> Option<Position> {
         let partial = self.partial.values().flat_map(|partial| &partial.ids);
         let all = self.messages.iter().chain(partial);
@@ -122,7 +124,8 @@ impl UnackedMessages {
         self.messages.iter().copied().max_by_key(|id| location(*id))
     }
 
-    /// Up to where all may be acknowledged, at most up to this one: no message is cut in two.
+    /// The highest id up to `wanted` that can be acked cumulatively without splitting a chunked
+    /// message.
     pub fn cumulative_ack_limit(&self, wanted: MessageId) -> Option<MessageId> {
         let mut limit = wanted;
         while let Some(first) = self.first_split_by(limit.position) {
@@ -140,7 +143,7 @@ impl UnackedMessages {
         all.filter(|position| *position <= cut).min()
     }
 
-    /// Takes some out, and with a chunk all of its message.
+    /// Removes the matching messages, along with the other chunks of each.
     pub fn take(&mut self, predicate: impl FnMut(&MessageId) -> bool) -> Vec<MessageId> {
         if self.reassembled.is_empty() {
             let mut predicate = predicate;
@@ -212,7 +215,7 @@ mod tests {
         assert_eq!(
             unacked.cumulative_ack_limit(id(3)),
             None,
-            "it would cut the message"
+            "the ack would split the message"
         );
         assert!(add_chunk(&mut unacked, 5, 2));
         assert!(unacked.has_no_partial());

@@ -1,57 +1,57 @@
-//! The command line: `city cuts --count N`, `city cuts --seed S [--trace] [--without SYNC]`, `city syncs [--seeds N]`, `city run --seeds N [--from S] [--threads N] [--state FILE] | --seed S [--trace]`.
+//! Command-line parsing; see `USAGE` for the syntax.
 
 use super::run::SeedRange;
 
-/// Threads, if nothing is said.
+/// Default number of threads.
 const THREADS: usize = 2;
 
-/// What is to be done.
+/// A parsed command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Cut the power so often, over seeds from 1.
+    /// Run power cuts over consecutive seeds, starting at 1.
     Cuts {
-        /// Power cuts in all.
+        /// Total number of power cuts.
         count: u64,
     },
-    /// Cut the power some times, from one seed.
+    /// Run the power cuts of one seed.
     CutsOne {
-        /// Which.
+        /// The seed.
         seed: u64,
         /// Print every event.
         trace: bool,
-        /// Leave out every sync of this name.
+        /// Skip every sync with this name.
         without: Option<String>,
     },
-    /// Leave out each sync in turn.
+    /// Skip each kind of sync in turn.
     Syncs {
         /// Seeds to try for each.
         seeds: u64,
     },
-    /// Live some seeds.
+    /// Run the full workload for a range of seeds.
     Run(SeedRange),
-    /// Live one seed.
+    /// Run the full workload for one seed.
     RunOne {
-        /// Which.
+        /// The seed.
         seed: u64,
         /// Print every event.
         trace: bool,
     },
 }
 
-/// How it is used.
-pub const USAGE: &str = "usage: city cuts --count N
-       city cuts --seed S [--trace] [--without SYNC]
-       city syncs [--seeds N]
-       city run --seeds N [--from S] [--threads N] [--state FILE]
-       city run --seed S [--trace]";
+/// The usage text.
+pub const USAGE: &str = "usage: hulse-simulator cuts --count N
+       hulse-simulator cuts --seed S [--trace] [--without SYNC]
+       hulse-simulator syncs [--seeds N]
+       hulse-simulator run --seeds N [--from S] [--threads N] [--state FILE]
+       hulse-simulator run --seed S [--trace]";
 
-/// Reads the arguments after the program's name.
+/// Parses the arguments after the program name.
 ///
 /// # Errors
-/// What is wrong with them, for people.
+/// Returns a message that describes the invalid argument.
 pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, String> {
     let mut arguments = arguments.into_iter();
-    let command = arguments.next().ok_or("say what to do")?;
+    let command = arguments.next().ok_or("missing command")?;
     let mut count = None;
     let mut seed = None;
     let mut seeds = None;
@@ -68,7 +68,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
             "--from" => &mut from,
             "--threads" => &mut threads,
             "--state" => {
-                state = Some(arguments.next().ok_or("--state wants a file")?.into());
+                state = Some(arguments.next().ok_or("--state requires a file")?.into());
                 continue;
             }
             "--trace" => {
@@ -79,19 +79,19 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
                 without = Some(
                     arguments
                         .next()
-                        .ok_or("--without wants the name of a sync")?,
+                        .ok_or("--without requires the name of a sync")?,
                 );
                 continue;
             }
-            other => return Err(format!("{other} is no option")),
+            other => return Err(format!("unknown option {other}")),
         };
         let value = arguments
             .next()
-            .ok_or_else(|| format!("{name} wants a number"))?;
+            .ok_or_else(|| format!("{name} requires a number"))?;
         *slot = Some(
             value
                 .parse::<u64>()
-                .map_err(|_| format!("{name} wants a number, not {value}"))?,
+                .map_err(|_| format!("{name} requires a number, got {value}"))?,
         );
     }
     match (command.as_str(), seed, seeds) {
@@ -113,8 +113,8 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
             threads: threads.map_or(THREADS, |threads| threads as usize),
             state,
         })),
-        ("run", ..) => Err("run wants --seeds N or --seed S".to_owned()),
-        (other, ..) => Err(format!("{other} is no command, or not with these options")),
+        ("run", ..) => Err("run requires either --seeds N or --seed S".to_owned()),
+        (other, ..) => Err(format!("unknown command or invalid options: {other}")),
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
             without: None,
         };
         assert_eq!(parse_words("cuts --seed 7 --trace"), Ok(item.clone()));
-        // As the runner of all checks says it.
+        // The form that xtask uses.
         assert_eq!(parse_words("cuts --count 20 --seed 7 --trace"), Ok(item));
         assert_eq!(parse_words("syncs"), Ok(Command::Syncs { seeds: 4000 }));
         let mut range = SeedRange {

@@ -1,4 +1,4 @@
-//! Many power cuts, over many seeds, on two threads.
+//! The `cuts` command: power cuts over many seeds, on two threads.
 
 use super::scenario::{CUTS_PER_SEED, Outcome, Scenario, run_scenario};
 use super::threads::run_parallel;
@@ -11,7 +11,7 @@ const THREADS: usize = 2;
 /// Seeds between two lines of progress.
 const SEEDS_PER_LINE: u64 = 200;
 
-/// Cuts the power some times, from one seed. Says whether every promise was kept.
+/// Runs the power cuts of one seed. Returns whether all invariants held.
 #[must_use]
 pub fn cuts_one(seed: u64, trace: bool, without: Option<String>) -> bool {
     let sink = trace.then(|| Box::new(|line: &str| println!("{line}")) as _);
@@ -24,7 +24,7 @@ pub fn cuts_one(seed: u64, trace: bool, without: Option<String>) -> bool {
     check_outcome(&outcome)
 }
 
-/// Cuts the power `count` times. Says whether every promise was kept.
+/// Runs `count` power cuts. Returns whether all invariants held.
 #[must_use]
 pub fn cuts(count: u64) -> bool {
     let started = Instant::now();
@@ -58,7 +58,10 @@ pub fn cuts(count: u64) -> bool {
 }
 
 fn check_outcome(outcome: &Outcome) -> bool {
-    match outcome.report(&format!("city cuts --seed {} --trace", outcome.seed)) {
+    match outcome.report(&format!(
+        "hulse-simulator cuts --seed {} --trace",
+        outcome.seed
+    )) {
         None => true,
         Some(report) => {
             println!("{report}");
@@ -73,21 +76,21 @@ fn print_totals(totals: &Counts, confirmed: (u64, u64), seeds: u64) {
         confirmed.0, confirmed.1
     );
     println!(
-        "openings: {}, of them cut while opening: {}",
-        totals.get("openings"),
-        totals.get("cuts while opening")
+        "broker starts: {}, cuts during startup: {}",
+        totals.get("broker starts"),
+        totals.get("cuts during startup")
     );
-    println!("the power went");
+    println!("power cuts by operation");
     for (name, count) in totals.iter() {
         if let Some(operation) = name.strip_prefix("cut at ") {
-            println!("{count:>8}  with {operation}");
+            println!("{count:>8}  at {operation}");
         }
     }
     println!(
         "{:>8}  between two operations",
         totals.get("cut between operations")
     );
-    println!("and besides");
+    println!("other events");
     for (name, count) in totals
         .iter()
         .filter(|(name, _)| !name.starts_with("cut ") && *name != "power cuts")
@@ -98,8 +101,8 @@ fn print_totals(totals: &Counts, confirmed: (u64, u64), seeds: u64) {
 
 fn result_text(passed: bool) -> &'static str {
     if passed {
-        "every promise kept"
+        "all invariants held"
     } else {
-        "A PROMISE IS BROKEN"
+        "INVARIANT VIOLATED"
     }
 }

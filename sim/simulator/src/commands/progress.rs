@@ -1,19 +1,19 @@
-//! How far a long run has come, in a small file, so that it can go on another day.
+//! A state file that lets a long run be resumed.
 
 use crate::counts::Counts;
 use std::path::Path;
 
-/// Seeds that were lived, and what they met.
+/// The position and event counts of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     /// The next seed.
     pub next: u64,
-    /// Of all seeds so far.
+    /// Counts over all completed seeds.
     pub totals: Counts,
 }
 
 impl Progress {
-    /// From the file, if there is one.
+    /// Loads the state file, if it exists.
     pub fn load(path: &Path) -> Result<Option<Progress>, String> {
         match std::fs::read_to_string(path) {
             Ok(text) => Progress::parse(&text).map(Some),
@@ -22,7 +22,7 @@ impl Progress {
         }
     }
 
-    /// Into the file; a run that is killed meanwhile leaves the old one.
+    /// Replaces the state file atomically.
     pub fn save(&self, path: &Path) -> Result<(), String> {
         let new = path.with_extension("new");
         std::fs::write(&new, self.to_string())
@@ -33,11 +33,14 @@ impl Progress {
     fn parse(text: &str) -> Result<Progress, String> {
         let mut progress = Progress::default();
         for line in text.lines() {
-            let number = |text: &str| text.parse().map_err(|_| format!("no number: {line}"));
+            let number = |text: &str| {
+                text.parse()
+                    .map_err(|_| format!("invalid number in state file: {line}"))
+            };
             match line.split_once(' ') {
                 Some(("next", seed)) => progress.next = number(seed)?,
                 Some((count, name)) => progress.totals.add_many(name, number(count)?),
-                None => return Err(format!("no progress: {line}")),
+                None => return Err(format!("invalid line in state file: {line}")),
             }
         }
         Ok(progress)

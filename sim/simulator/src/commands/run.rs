@@ -1,4 +1,4 @@
-//! The city's life, over many seeds.
+//! The `run` command: the full workload over many seeds.
 
 use super::coverage::{SEEDS_FOR_FULL_COVERAGE, uncovered};
 use super::progress::Progress;
@@ -9,26 +9,26 @@ use crate::trace::TraceMode;
 use std::path::PathBuf;
 use std::time::Instant;
 
-/// Every so many seeds, one is lived again, twice, with its transcript.
+/// One seed in this many is rerun twice with tracing, to check determinism.
 const DETERMINISM_CHECK_INTERVAL: u64 = 200;
 
 /// Seeds between two lines of progress.
 const SEEDS_PER_LINE: u64 = 200;
 
-/// Which seeds, and how.
+/// The seeds to run, and run options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeedRange {
-    /// The first.
+    /// The first seed.
     pub from: u64,
-    /// How many.
+    /// Number of seeds.
     pub seeds: u64,
-    /// Threads.
+    /// Number of threads.
     pub threads: usize,
-    /// Where it is written down how far it came; a run goes on from there.
+    /// File in which progress is saved, and from which a run resumes.
     pub state: Option<PathBuf>,
 }
 
-/// Lives these seeds. Says whether every promise was kept and everything met that has to be.
+/// Runs the seeds. Returns whether all invariants held and the required coverage was reached.
 #[must_use]
 pub fn run(range: &SeedRange) -> bool {
     match run_range(range) {
@@ -67,13 +67,13 @@ fn run_range(range: &SeedRange) -> Result<bool, String> {
     if let Some(save_error) = save_error {
         return Err(save_error);
     }
-    println!("\nin all");
+    println!("\ntotals");
     for (name, count) in progress.totals.iter() {
         println!("{count:>10}  {name}");
     }
     let completed = progress.next - first;
     println!(
-        "{completed} seeds in {:.1} s{}; go on with --from {}",
+        "{completed} seeds in {:.1} s{}; continue with --from {}",
         started.elapsed().as_secs_f64(),
         cpu_time(completed),
         progress.next
@@ -81,15 +81,15 @@ fn run_range(range: &SeedRange) -> Result<bool, String> {
     if !passed {
         return Ok(false);
     }
-    println!("every promise kept");
+    println!("all invariants held");
     let uncovered = uncovered(&progress.totals);
     if !uncovered.is_empty() {
-        println!("not met: {}", uncovered.join(", "));
+        println!("not covered: {}", uncovered.join(", "));
     }
     Ok(uncovered.is_empty() || range.seeds < SEEDS_FOR_FULL_COVERAGE)
 }
 
-/// Lives one seed.
+/// Runs one seed. Returns whether all invariants held.
 #[must_use]
 pub fn run_one(seed: u64, trace: bool) -> bool {
     let sink = trace.then(|| Box::new(|line: &str| println!("{line}")) as _);
@@ -110,18 +110,21 @@ fn run_seed(seed: u64) -> Outcome {
     if (first.trace_hash, first.lines) == (second.trace_hash, second.lines)
         && first.counts == outcome.counts
     {
-        outcome.counts.add("seeds lived twice with the same bytes");
+        outcome.counts.add("determinism checks passed");
         return outcome;
     }
     println!(
-        "seed {seed} lived twice gave two different transcripts: compare two `city run --seed {seed} --trace`"
+        "seed {seed} is not deterministic: compare two runs of `hulse-simulator run --seed {seed} --trace`"
     );
     outcome.is_nondeterministic = true;
     outcome
 }
 
 fn check_outcome(outcome: &Outcome) -> bool {
-    match outcome.report(&format!("city run --seed {} --trace", outcome.seed)) {
+    match outcome.report(&format!(
+        "hulse-simulator run --seed {} --trace",
+        outcome.seed
+    )) {
         None => !outcome.is_nondeterministic,
         Some(report) => {
             println!("{report}");
@@ -130,7 +133,7 @@ fn check_outcome(outcome: &Outcome) -> bool {
     }
 }
 
-/// For people: what a seed took of the processors, where the system says it.
+/// Formats the CPU time per seed, if the OS reports it.
 fn cpu_time(seeds: u64) -> String {
     /// `USER_HZ`, which Linux never changes.
     const TICKS_PER_SECOND: u64 = 100;
@@ -142,6 +145,6 @@ fn cpu_time(seeds: u64) -> String {
     });
     ticks.map_or_else(String::new, |ticks| {
         let each = ticks * 1000 / TICKS_PER_SECOND / seeds.max(1);
-        format!(", {each} ms of processor time each")
+        format!(", {each} ms of CPU time each")
     })
 }

@@ -1,4 +1,5 @@
-//! One seed from beginning to end, and what came of it. A panic is an outcome too: it is some room's own assertion.
+//! Runs one seed through a scenario. A panic is a failed assertion in a component, and is reported
+//! as a violation.
 
 use crate::counts::Counts;
 use crate::simulation::{FaultLevel, Simulation};
@@ -11,55 +12,55 @@ use std::time::Duration;
 /// Power cuts of one seed.
 pub const CUTS_PER_SEED: u64 = 10;
 
-/// How long life goes on at most until a power cut.
+/// How long an armed power cut waits for its disk operation.
 const CUT_TIMEOUT: Duration = Duration::from_millis(120);
 
-/// What a seed goes through.
+/// The kind of run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scenario {
-    /// So many power cuts, one after the other.
+    /// This many consecutive power cuts.
     Cuts(u64),
-    /// The same with every sync of this name left out.
+    /// Power cuts with every sync of this name skipped.
     CutsWithout(u64, String),
-    /// So many power cuts, and all names of syncs are counted.
+    /// Power cuts with syncs counted by name.
     ListSyncs(u64),
-    /// Everything that a network and a machine do to people.
+    /// The full workload with all faults.
     Full,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// How often what happened.
+    /// Event counts.
     pub counts: Counts,
     /// Messages and acks confirmed, as the checkers counted.
     pub confirmed: (u64, u64),
-    /// A number that depends on every line of the transcript.
+    /// Hash of all trace lines.
     pub trace_hash: u64,
-    /// Lines of the transcript.
+    /// Number of trace lines.
     pub lines: u64,
-    /// Lived again, it was another life.
+    /// Whether a rerun behaved differently.
     pub is_nondeterministic: bool,
-    /// What went wrong.
+    /// The failure, if any.
     pub failure: Option<Failure>,
 }
 
-/// A broken promise, with what led to it.
+/// A violation with its diagnostic context.
 #[derive(Debug)]
 pub struct Failure {
-    /// Which.
+    /// The violated invariant.
     pub violation: Violation,
-    /// The last lines of the transcript.
+    /// The last lines of the trace.
     pub tail: String,
-    /// What topics said of themselves then.
+    /// Topic stats at the time of the failure.
     pub stats_report: String,
 }
 
-/// Lets a seed go through a story.
+/// Runs a scenario for one seed.
 ///
-/// Without a sink no transcript is written, as long as all goes well.
+/// Without a sink, tracing is off, and a failed seed is rerun with tracing on.
 #[must_use]
 pub fn run_scenario(
     seed: u64,
@@ -77,7 +78,7 @@ pub fn run_scenario(
     }
 }
 
-/// The same, with just as much said.
+/// Runs a scenario once with the given trace mode.
 #[must_use]
 pub fn run_scenario_with(
     seed: u64,
@@ -95,7 +96,7 @@ pub fn run_scenario_with(
         Ok(Ok(())) => None,
         Ok(Err(violation)) => Some(violation),
         Err(panic) => Some(Violation::new(
-            "assertion in a room",
+            "assertion failed",
             panic_message(panic.as_ref()),
         )),
     };
@@ -138,12 +139,12 @@ fn execute(sim: &mut Simulation, scenario: &Scenario) -> Result<(), Violation> {
 }
 
 impl Outcome {
-    /// For people: what is broken, what led to it, how to see it again.
+    /// Formats the failure, if any, with the trace tail and the command that reproduces it.
     #[must_use]
     pub fn report(&self, repro_command: &str) -> Option<String> {
         let failure = self.failure.as_ref()?;
         Some(format!(
-            "{}\n\ntopics:\n{}\n\nseed {}: BROKEN PROMISE: {}\nsee it again: {repro_command}",
+            "{}\n\ntopics:\n{}\n\nseed {}: INVARIANT VIOLATED: {}\nto reproduce: {repro_command}",
             failure.tail, failure.stats_report, self.seed, failure.violation
         ))
     }
@@ -154,5 +155,5 @@ fn panic_message(panic: &(dyn Any + Send)) -> String {
         .downcast_ref::<String>()
         .map(String::as_str)
         .or_else(|| panic.downcast_ref::<&str>().copied());
-    text.unwrap_or("no text").to_owned()
+    text.unwrap_or("no panic message").to_owned()
 }

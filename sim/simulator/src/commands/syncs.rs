@@ -1,27 +1,28 @@
-//! Each sync is needed: left out, on its own, it breaks a promise within some seeds.
+//! The `syncs` command: shows that every sync is necessary, because skipping it violates an
+//! invariant for some seed.
 
 use super::scenario::{CUTS_PER_SEED, Failure, Scenario, run_scenario};
 use crate::counts::Counts;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-/// Seeds whose syncs are listed.
+/// Number of seeds used to discover the sync names.
 const LISTED_SEEDS: u64 = 30;
 
 /// Threads; each takes the next sync.
 const THREADS: usize = 2;
 
-/// Syncs that keep no promise, and why they are there all the same.
+/// Syncs that no invariant depends on, with their purpose.
 const PERFORMANCE_ONLY: [(&str, &str); 1] = [(
     "sync_all log/segments/*.prep",
     "keeps the first commit into a segment from waiting for the whole file; the header's sync covers it again",
 )];
 
-/// Seeds for those.
+/// Number of seeds to try for those syncs.
 const PERFORMANCE_ONLY_SEEDS: u64 = 50;
 
-/// Seeds that missed a sync which most do not miss: tried first, as the others take minutes. One that has changed its mind
-/// costs those minutes and no more; the table then shows the one to write here.
+/// Seeds known to detect a rarely needed sync. They are tried first, because a search takes
+/// minutes. A stale seed only costs that time, and the output shows its replacement.
 const KNOWN_SEEDS: [(&str, u64); 7] = [
     ("sync_dir log/segments while opening", 370),
     ("sync_data log/segments/*.seg (entries) while opening", 74),
@@ -41,20 +42,21 @@ const KNOWN_SEEDS: [(&str, u64); 7] = [
     ),
 ];
 
-/// How a sync was found to be needed.
+/// The failure caused by skipping a sync.
 struct Caught {
     seed: u64,
     failure: Failure,
 }
 
-/// Leaves out each sync, with up to so many seeds. Says whether each was missed.
+/// Skips each sync for up to `seeds` seeds. Returns whether every result was as expected.
 #[must_use]
 pub fn syncs(seeds: u64) -> bool {
-    // Rooms' assertions are among the checks that catch; their words would drown the table.
+    // Failed assertions are expected here, and their messages would clutter the table.
     std::panic::set_hook(Box::new(|_| {}));
     let names = list();
     println!(
-        "left out, the sync is missed by (city cuts --seed SEED --trace --without SYNC shows how)"
+        "failure caused by skipping each sync (reproduce with hulse-simulator cuts --seed SEED \
+         --trace --without SYNC)"
     );
     let next = AtomicUsize::new(0);
     let (sender, receiver) = mpsc::channel();
@@ -112,7 +114,7 @@ fn run_without_sync(name: &str, seeds: u64) -> Option<Caught> {
     })
 }
 
-/// Prints how the sync was missed; false if it should have been and was not.
+/// Prints the result for one sync. Returns whether it was as expected.
 fn print_row(name: &str, count: u64, caught: Option<Caught>, seeds: u64) -> bool {
     let exemption = PERFORMANCE_ONLY.iter().find(|(other, _)| *other == name);
     let (summary, passed) = match (caught, exemption) {
@@ -126,20 +128,20 @@ fn print_row(name: &str, count: u64, caught: Option<Caught>, seeds: u64) -> bool
         (Some(Caught { seed, failure }), Some(_)) => {
             let text = failure.violation.text;
             (
-                format!("seed {seed}, though it is said to be not for safety: {text}"),
+                format!("seed {seed}, although the sync is listed as performance-only: {text}"),
                 false,
             )
         }
-        (None, Some((_, reason))) => (format!("nobody, as expected: {reason}"), true),
+        (None, Some((_, reason))) => (format!("no failure, as expected: {reason}"), true),
         (None, None) => (
-            format!("NOBODY in {seeds} seeds: superfluous, or the test is too weak"),
+            format!("NO FAILURE in {seeds} seeds: the sync is unnecessary or the test is too weak"),
             false,
         ),
     };
     let known = KNOWN_SEEDS.iter().find(|(other, _)| *other == name);
     let stale_seed = known.filter(|(_, seed)| !summary.starts_with(&format!("seed {seed}:")));
-    let stale_seed =
-        stale_seed.map(|(_, seed)| format!("; seed {seed} misses it no more, see `KNOWN`"));
+    let stale_seed = stale_seed
+        .map(|(_, seed)| format!("; seed {seed} no longer detects it, update `KNOWN_SEEDS`"));
     let stale_seed = stale_seed.unwrap_or_default();
     println!("  {name:<64} ({count} calls)  {summary}{stale_seed}");
     passed

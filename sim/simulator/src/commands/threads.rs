@@ -1,14 +1,15 @@
-//! Seeds on all processors, their outcomes in order.
+//! Runs seeds in parallel and yields their outcomes in seed order.
 
 use super::scenario::Outcome;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 
-/// Outcomes that may wait for one before them.
+/// Outcomes that may be queued for the collecting thread.
 const CHANNEL_CAPACITY: usize = 256;
 
-/// Tells the stories of these seeds until `take` has enough, which is told of each in order. Says whether it took all.
+/// Runs the seeds and passes each outcome to `on_outcome`, in order, until it returns false.
+/// Returns whether all were accepted.
 pub(super) fn run_parallel(
     seeds: std::ops::Range<u64>,
     threads: usize,

@@ -1,28 +1,28 @@
-//! In some seeds somebody looks after topics while everybody works.
+//! Admin actions and exclusive producers, which some seeds add to the workload.
 
 use super::Plan;
 use hulse_io::Rng;
 use hulse_model::TopicName;
 use hulse_sim_io::SimDice;
 
-/// What an operator does again and again.
+/// An admin action that is repeated during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdminAction {
-    /// Has a topic closed. Everybody comes back.
+    /// Unloads a topic; its clients reconnect.
     Unload,
-    /// Sets policies of the namespace, and takes them away.
+    /// Sets or clears namespace policies.
     Policies,
-    /// Ends the fickle subscription, if nobody uses it, or whoever does.
+    /// Deletes the plan's `recreated_subscription`, with or without force.
     Unsubscribe,
-    /// Has nothing more published to the topic that the plan names.
+    /// Terminates the topic chosen by the plan.
     Terminate,
-    /// Deletes the topic that the plan names, if nobody uses it, or whoever does.
+    /// Deletes the plan's `recreated_topic`, with or without force.
     Delete,
 }
 
 impl Plan {
-    /// Whoever holds no more of this limit of unacknowledged messages surely gets others: one who held as many as he may gets
-    /// none before he has half of them. Policies may halve the limit.
+    /// The unacked count up to which dispatch is certainly not blocked. A blocked consumer resumes
+    /// at half the limit, and policies may halve the limit itself.
     #[must_use]
     pub fn unblock_threshold(&self, limit: u64) -> u64 {
         match self.admin_actions.contains(&AdminAction::Policies) {
@@ -31,7 +31,7 @@ impl Plan {
         }
     }
 
-    /// Decided by dice of its own, too.
+    /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn add_exclusive_producers(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x7269_7661_6c73_0000);
         let name = TopicName::parse("persistent://public/default/exclusive");
@@ -41,7 +41,7 @@ impl Plan {
         }
     }
 
-    /// Decided by dice of its own: what else a seed does stays as it was.
+    /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn choose_admin_actions(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x6f70_6572_6174_0000);
         let admin_actions = [AdminAction::Unload, AdminAction::Policies];

@@ -1,4 +1,5 @@
-//! In some seeds something ends while everybody works: a subscription, which then begins anew, a topic's growth, or a topic.
+//! Some seeds delete a subscription, terminate a topic or delete a topic during the workload. Each
+//! choice uses a separate RNG, so the rest of the plan is unaffected.
 
 use super::{AdminAction, Plan};
 use crate::checks::SubscriptionName;
@@ -6,7 +7,7 @@ use hulse_io::Rng;
 use hulse_sim_io::SimDice;
 
 impl Plan {
-    /// The same for a topic that is terminated. The first one goes on, so that a seed is worth its name.
+    /// Never picks the first topic, so that the run still reaches its message target.
     pub(super) fn choose_terminated_topic(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x0066_696e_616c_0000);
         let producers = self.clients.iter().flat_map(|client| &client.producers);
@@ -18,7 +19,7 @@ impl Plan {
         }
     }
 
-    /// The same for a topic that is deleted, and made anew by those who come back.
+    /// Picks a topic to delete repeatedly. Reconnecting clients recreate it.
     pub(super) fn choose_recreated_topic(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x7368_6f72_7400_0000);
         let producers = self.clients.iter().flat_map(|client| &client.producers);
@@ -46,7 +47,8 @@ impl Plan {
         self.admin_actions.push(AdminAction::Delete);
     }
 
-    /// Subscriptions of which clients cannot tell whether they have all: those that end, also with their topic.
+    /// Subscriptions that get deleted, alone or with their topic. Their clients cannot tell whether
+    /// they have caught up.
     pub fn recreated_subscriptions(&self) -> impl Iterator<Item = &SubscriptionName> {
         let all = self.subscriptions.iter();
         all.filter(|item| {
@@ -55,11 +57,11 @@ impl Plan {
         })
     }
 
-    /// Decided by dice of its own: what else a seed does stays as it was.
+    /// Picks a subscription to delete repeatedly.
     pub(super) fn choose_recreated_subscription(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x6669_636b_6c65_0000);
         let all = self.clients.iter().flat_map(|client| &client.consumers);
-        // Where dead letters go, nobody could tell any more what they come from.
+        // Exclude subscriptions involved in dead-lettering, where origins would become untraceable.
         let eligible =
             all.filter(|item| item.dead_letters.is_none() && item.reads_dead_letters_of.is_none());
         let mut names: Vec<_> = eligible.map(|item| item.subscription.clone()).collect();

@@ -1,4 +1,4 @@
-//! What only some seeds have: filters, dead letters, messages that live for a while, messages in chunks.
+//! Features that only some seeds enable: filters, dead-lettering, message TTL and chunking.
 
 use super::{AckMode, ConsumerPlan, KeySharedPolicy, Plan};
 use crate::checks::{MessageName, SubscriptionName};
@@ -8,29 +8,29 @@ use hulse_model::TopicName;
 use hulse_sim_io::SimDice;
 use std::time::Duration;
 
-/// Colors that messages have.
+/// Number of distinct values of the color property.
 const COLORS: u64 = 3;
 
 /// The subscription that reads dead letters.
 const READER: &str = "reader";
 
-/// Which messages a subscription wants.
+/// A subscription's message filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MessageFilter {
-    /// All.
+    /// Matches all messages.
     #[default]
     All,
-    /// Those of one color.
+    /// Matches messages of one color.
     Color {
-        /// Which.
+        /// The color to match.
         color: u64,
-        /// The subscription keeps the filter; otherwise its consumers bring it.
+        /// Whether the filter is a subscription property rather than a consumer property.
         on_subscription: bool,
     },
 }
 
 impl MessageFilter {
-    /// Whether that one is among them.
+    /// Whether the filter matches a message.
     #[must_use]
     pub fn matches(self, message: MessageName) -> bool {
         match self {
@@ -39,7 +39,7 @@ impl MessageFilter {
         }
     }
 
-    /// The filter that says it, if it is among the properties of the subscription, or of its consumers.
+    /// The filter as a subscription or consumer property, if it is set at that level.
     pub fn property(self, of_subscription: bool) -> Option<(String, String)> {
         match self {
             MessageFilter::Color {
@@ -60,19 +60,19 @@ pub fn color_of(message: MessageName) -> u64 {
     message.number % COLORS
 }
 
-/// What a subscription wants done with messages that are given back.
+/// A subscription's redelivery and dead-letter policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeadLetterPolicy {
-    /// After so many deliveries one is given up.
+    /// Deliveries after which a message is dead-lettered.
     pub deliveries_max: u32,
-    /// How long it rests before the second one, milliseconds; 0: not at all.
+    /// Backoff before the first redelivery; 0 disables it.
     pub backoff_ms: u64,
-    /// The subscription there is to be made before the first one comes.
+    /// Whether the broker creates an initial subscription on the dead-letter topic.
     pub creates_initial_subscription: bool,
 }
 
 impl DeadLetterPolicy {
-    /// As properties of the subscription.
+    /// The policy as subscription properties.
     #[must_use]
     pub fn properties(&self) -> Vec<(String, String)> {
         let mut pairs = vec![(
@@ -92,8 +92,8 @@ impl DeadLetterPolicy {
 }
 
 impl Plan {
-    /// Each in some seeds only, and dead letters and chunks together in others. Where messages come to an end by themselves,
-    /// nobody could say which of these is missing.
+    /// Picks the features. Dead-lettering and chunking may be combined. TTL excludes both, because
+    /// missing messages could not be detected.
     pub(super) fn add_features(&mut self, rng: &mut SimDice) {
         self.add_filters(rng);
         match rng.below(8) {
@@ -158,7 +158,6 @@ impl Plan {
         }
     }
 
-    /// Somebody reads the dead letters of a subscription.
     fn add_dead_letter_consumer(&mut self, origin: &SubscriptionName, rng: &mut SimDice) {
         let name = self.topics.get(origin.topic).map(TopicName::as_str);
         let name = name.map(|topic| TopicName::parse(&format!("{topic}-{}-DLQ", origin.name)));

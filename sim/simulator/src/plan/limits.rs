@@ -1,4 +1,4 @@
-//! Limits of topics. In most seeds some are so low that a few thousand messages meet them.
+//! Topic limits. Most seeds set some low enough to be reached with a few thousand messages.
 
 use hulse_events::Rate;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
@@ -6,31 +6,31 @@ use hulse_io::Rng;
 use hulse_sim_io::SimDice;
 use std::time::Duration;
 
-/// What a topic may keep, and how fast it may deliver; see `topic::TopicSettings`.
+/// Memory and rate limits of a topic; see `TopicSettings`.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Delayed messages in memory, before they go into a bucket on disk.
+    /// Delayed messages kept in memory before they are written to a bucket.
     pub delayed_bucket_entries: usize,
-    /// Buckets, before small ones are put together.
+    /// Number of buckets above which small ones are merged.
     pub delayed_buckets_max: usize,
-    /// Delayed messages of a subscription.
+    /// Maximum delayed messages per subscription.
     pub delayed_max: usize,
-    /// Entries that wait for their keys' consumers, for each consumer.
+    /// Key_Shared look-ahead limit per consumer, in entries.
     pub look_ahead_per_consumer_max: usize,
-    /// Of those, how many are not packed.
+    /// How many look-ahead entries are kept unpacked.
     pub unpacked_max: usize,
-    /// Entries that rest, or are on their way to another topic.
+    /// Maximum entries in redelivery backoff or being dead-lettered.
     pub backoff_entries_max: usize,
-    /// How fast each subscription delivers.
+    /// Dispatch rate limit per subscription.
     pub dispatch_rate: Rate,
-    /// Bytes that may wait for a consumer's connection to take them.
+    /// Maximum bytes dispatched to a consumer but not yet written to its connection.
     pub unwritten_bytes_max: u64,
-    /// Bytes that a connection takes before they have arrived.
+    /// Maximum bytes in flight on a connection.
     pub in_flight_bytes_max: usize,
 }
 
 impl Limits {
-    /// Decided by dice of its own: what else a seed does stays as it was.
+    /// Uses separate RNGs, so the rest of the plan is unaffected.
     pub(super) fn from_seed(seed: u64) -> Limits {
         let rng = &mut SimDice::new(seed ^ 0x6c69_6d69_7473_0000);
         let has_small_buffers = SimDice::new(seed ^ 0x6e61_7272_6f77_0000).chance(1, 4);
@@ -51,7 +51,7 @@ impl Limits {
                 },
                 false => Rate::UNLIMITED,
             },
-            // Of the low one, a few of the largest entries fill half.
+            // A few of the largest entries fill half of the low limit.
             unwritten_bytes_max: if has_small_buffers {
                 16 * 1024
             } else {

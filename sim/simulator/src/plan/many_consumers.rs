@@ -1,4 +1,4 @@
-//! In some seeds very many consumers share a subscription.
+//! Some seeds add dozens of consumers to one subscription.
 
 use super::{ClientPlan, KeySharedPolicy, Plan, hash_range};
 use hulse_events::SubscriptionType;
@@ -6,7 +6,7 @@ use hulse_io::Rng;
 use hulse_sim_io::SimDice;
 
 impl Plan {
-    /// Decided by dice of its own: what else a seed does stays as it was.
+    /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn add_many_consumers(&mut self, seed: u64) {
         let rng = &mut SimDice::new(seed ^ 0x0063_726f_7764_0000);
         let all = self.clients.iter().flat_map(|client| &client.consumers);
@@ -14,7 +14,7 @@ impl Plan {
             let kinds = [SubscriptionType::Shared, SubscriptionType::KeyShared];
             kinds.contains(&item.kind) && item.reads_dead_letters_of.is_none()
         });
-        // Some seeds have none.
+        // Some seeds have no Shared or Key_Shared subscription.
         let (true, Some(first)) = (rng.chance(1, 8), shared.next().cloned()) else {
             return;
         };
@@ -25,7 +25,7 @@ impl Plan {
             .map(|client| client.consumers.len())
             .sum();
         let added = 20 + rng.below(20) as usize;
-        // Over more connections, so that many return at once when all break.
+        // Add connections, so that many clients reconnect at once when all connections break.
         let connections = 8 + rng.below(9);
         self.clients
             .extend((0..connections).map(|_| ClientPlan::default()));

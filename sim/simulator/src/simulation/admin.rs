@@ -1,4 +1,5 @@
-//! An operator, who looks after topics while everybody works, and others who write to them over no connection.
+//! Drives the actors that have no connection: admin actions during the workload, and exclusive
+//! producers.
 
 use super::{Event, FaultLevel, Simulation};
 use crate::exclusive_producers::FIRST_SESSION;
@@ -8,7 +9,7 @@ use hulse_io::Rng;
 use hulse_model::SessionId;
 use std::time::Duration;
 
-/// Between two chores passes so much at most.
+/// Maximum time between two admin actions.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 impl Simulation {
@@ -19,7 +20,6 @@ impl Simulation {
         }
     }
 
-    /// Who wants a topic for himself does a little of his work.
     pub(super) fn step_exclusive_producer(&mut self, number: usize) {
         self.exclusive_sessions += 1;
         let session = SessionId(FIRST_SESSION.0 + self.exclusive_sessions);
@@ -35,7 +35,7 @@ impl Simulation {
             .schedule_after(pause, Event::ExclusiveProducerStep(number));
     }
 
-    /// One chore, at one topic.
+    /// Runs one random admin action on one topic.
     pub(super) fn step_admin(&mut self) {
         if self.draining {
             return;
@@ -48,7 +48,7 @@ impl Simulation {
         self.schedule_admin_step();
     }
 
-    /// Those that are set are taken away; otherwise producers are held to a quota, or consumers to less.
+    /// Clears the policies if any are set. Otherwise picks a backlog quota or lower unacked limits.
     fn random_policies(&mut self) -> Policies {
         if std::mem::replace(&mut self.has_policies, false) {
             return Policies::default();
@@ -66,7 +66,7 @@ impl Simulation {
                 }),
                 ..Policies::default()
             },
-            // The checks know of no lower ones (`Plan::half_of_unacked`).
+            // The checks assume that the limits are never lower (`Plan::unblock_threshold`).
             false => Policies {
                 unacked_per_consumer_max: Some(self.plan.unacked_per_consumer_max / 2 + 1),
                 unacked_per_subscription_max: Some(self.plan.unacked_per_subscription_max / 2 + 1),
@@ -75,19 +75,19 @@ impl Simulation {
         }
     }
 
-    /// Everybody lives by these from now on, until the house dies.
+    /// Applies namespace policies until the broker next exits.
     pub(super) fn set_policies(&mut self, policies: Policies) {
         if let Some(broker) = &mut self.broker {
             self.counts.add(match &policies {
                 Policies {
                     backlog_bytes: Some(_),
                     ..
-                } => "chore: a quota is set",
+                } => "admin: set backlog quota",
                 Policies {
                     unacked_per_consumer_max: Some(_),
                     ..
-                } => "chore: consumers may hold less",
-                _ => "chore: policies are taken away",
+                } => "admin: lower unacked limits",
+                _ => "admin: clear policies",
             });
             broker.set_policies(&policies);
             self.log(format_args!("policies: {policies:?}"));
@@ -96,7 +96,8 @@ impl Simulation {
 
     fn run_admin_action(&mut self, action: AdminAction, topic: usize) {
         match action {
-            // A topic that is closed tries once to store its acks. Who unloads one then has them come again.
+            // A closing topic tries only once to persist its acks, so unloading on a full disk
+            // causes redeliveries.
             AdminAction::Unload if self.disk_is_limited => {}
             AdminAction::Unload => {
                 let (Some(broker), Some(name)) = (&mut self.broker, self.plan.topics.get(topic))
@@ -104,7 +105,7 @@ impl Simulation {
                     return;
                 };
                 broker.send_admin_op(name, AdminOp::Unload);
-                self.counts.add("chore: a topic is unloaded");
+                self.counts.add("admin: unload topic");
                 self.log(format_args!("topic {topic} is unloaded"));
             }
             AdminAction::Policies => {
@@ -117,18 +118,19 @@ impl Simulation {
         }
     }
 
-    /// Not at once: it is to have some messages.
+    /// Usually does nothing, so that the topic receives some messages first.
     fn terminate(&mut self) {
         let topic = self.plan.terminated;
         let name = topic.and_then(|topic| self.plan.topics.get(topic));
         if let (Some(broker), Some(name), true) = (&mut self.broker, name, self.rng.chance(1, 4)) {
             broker.send_admin_op(name, AdminOp::Terminate);
-            self.counts.add("chore: a topic is terminated");
+            self.counts.add("admin: terminate topic");
             self.log(format_args!("topic {topic:?} is terminated"));
         }
     }
 
-    /// As `DELETE .../TOPIC` does: that it is being deleted is noted first, so that the next start finishes it.
+    /// Like `DELETE .../TOPIC`, writes a deletion marker first so that a restart completes the
+    /// deletion.
     fn delete_topic(&mut self) {
         let topic = self.plan.recreated_topic;
         let name = topic.and_then(|topic| self.plan.topics.get(topic));
@@ -140,13 +142,11 @@ impl Simulation {
             return;
         }
         broker.delete_topic(name, force);
-        self.counts.add("chore: a topic is deleted");
-        self.log(format_args!(
-            "topic {topic:?} is deleted, by force: {force}"
-        ));
+        self.counts.add("admin: delete topic");
+        self.log(format_args!("deleting topic {topic:?}, force: {force}"));
     }
 
-    /// Of some deletions it is known what became of them.
+    /// Removes the markers of deletions whose outcome is known.
     pub(super) fn clear_deletion_markers(&mut self) {
         for topic in self.checker.deletions.take_resolved() {
             let now = self.events.now();
@@ -156,7 +156,7 @@ impl Simulation {
         }
     }
 
-    /// That of the plan, as `DELETE .../subscription/NAME` does.
+    /// Deletes the subscription chosen by the plan, like `DELETE .../subscription/NAME`.
     fn delete_subscription(&mut self) {
         let Some(name) = &self.plan.recreated_subscription else {
             return;
@@ -172,8 +172,8 @@ impl Simulation {
             force,
         };
         broker.send_admin_op(topic, op);
-        self.counts.add("chore: a subscription is ended");
-        let text = format!("the operator ends {name}, by force: {force}");
+        self.counts.add("admin: delete subscription");
+        let text = format!("deleting subscription {name}, force: {force}");
         self.log(format_args!("{text}"));
     }
 }

@@ -1,4 +1,4 @@
-//! The house: its turns, what it wants done, what arrives at it.
+//! Drives the broker: runs its steps, applies its effects and delivers its network input.
 
 use super::{Event, Simulation};
 use crate::broker::{BrokerEffect, SimBroker};
@@ -104,7 +104,8 @@ impl Simulation {
                     .schedule_after(delay, Event::ReaderStep(generation));
             }
             BrokerEffect::MetadataStep => {
-                // Its commits cost the most here, as they do on a real disk: several requests share one.
+                // Metadata commits are the slowest, as on a real disk, so several requests share
+                // one.
                 let delay = Duration::from_millis(3) + self.random_delay(step_delay * 2);
                 self.schedule_write(delay, Event::MetadataStep(generation));
             }
@@ -117,9 +118,9 @@ impl Simulation {
                 .events
                 .schedule_at(instant, Event::SessionWake(generation, session)),
             BrokerEffect::Close(session, reason) => {
-                self.counts.add("connections closed by the house");
+                self.counts.add("connections closed by the broker");
                 self.log(format_args!(
-                    "the house closes connection {}: {reason}",
+                    "the broker closes connection {}: {reason}",
                     session.0
                 ));
                 self.end_down_stream(session.0);
@@ -131,7 +132,7 @@ impl Simulation {
         }
     }
 
-    /// Frames into streams, as far as these have room.
+    /// Writes pending frames to their streams, up to each stream's capacity.
     fn flush_frames(&mut self) {
         let now = self.events.now();
         let Some(broker) = &mut self.broker else {
@@ -157,7 +158,7 @@ impl Simulation {
         }
     }
 
-    /// Nothing more comes from the house on this connection. What it said before still arrives.
+    /// Closes the broker's side of a connection. Data already sent still arrives.
     fn end_down_stream(&mut self, id: u64) {
         self.flush_frames();
         let Some(link) = self.links.get_mut(&id) else {

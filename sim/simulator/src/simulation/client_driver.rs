@@ -1,4 +1,4 @@
-//! Clients: what they want done, what arrives at them.
+//! Drives the clients: runs their steps, applies their effects and delivers their network input.
 
 use super::{Event, Link, Simulation};
 use crate::client::SimClientEffect;
@@ -54,7 +54,7 @@ impl Simulation {
             self.with_client(number, |client, ctx| client.step(ctx))?;
             self.maybe_inject_fault(number);
         }
-        // Whoever has nothing more to do looks up now and then.
+        // Idle clients are polled less often.
         let is_idle = self.draining
             && self
                 .clients
@@ -112,14 +112,14 @@ impl Simulation {
                 SimClientEffect::WakeAt(instant) => {
                     self.events.schedule_at(instant, Event::ClientWake(number))
                 }
-                // It knocked while the house took leave of its clients, and comes again.
+                // The client connected during shutdown and will retry.
                 SimClientEffect::Close(reason) if reason.contains("shutting down") => {
                     self.counts.add("connections refused");
                     self.close_client_side(number);
                 }
                 SimClientEffect::Close(reason) => {
                     let text = format!("client {number} closes its connection: {reason}");
-                    return Err(Violation::new("the house speaks the protocol", text));
+                    return Err(Violation::new("protocol violation", text));
                 }
                 SimClientEffect::Connect(after) => self
                     .events
@@ -129,7 +129,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// The client hears no more; the house will, when it arrives there.
+    /// Closes the client's side. The broker sees the close after the network delay.
     fn close_client_side(&mut self, number: usize) {
         let Some(id) = self
             .clients
@@ -148,7 +148,7 @@ impl Simulation {
         }
     }
 
-    /// A connection breaks: both sides learn of it after some of what was under way.
+    /// Breaks a connection. Each side receives a prefix of the data in flight, then the close.
     pub(super) fn break_link(&mut self, id: u64) {
         let Some(link) = self.links.get_mut(&id) else {
             return;

@@ -1,14 +1,14 @@
-//! Others fill the disk: what is left is little or nothing, until they make room again.
+//! Fault injection: the disk is temporarily full or nearly full.
 
 use super::{Event, Simulation};
 use hulse_io::{Disk, Rng};
 use std::time::Duration;
 
-/// How often the house looks how much room there is.
+/// How often the broker checks free disk space.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Simulation {
-    /// Somebody leaves little of the disk, or nothing, for a while.
+    /// Limits free space to little or nothing for a random time.
     pub(super) fn fill_disk(&mut self) {
         let segment_bytes = u64::from(self.plan.segment_bytes);
         let free = match self.rng.below(3) {
@@ -20,7 +20,7 @@ impl Simulation {
             false => "fault: the disk is nearly full",
         });
         self.log(format_args!("the disk has {free} bytes left"));
-        // Of a batch some may be there when it turns out that others cannot be stored.
+        // A batch of dead letters may be stored only in part, so duplicates are possible.
         self.checker.dead_letters.expect_unique_since(None);
         self.checker.set_disk_low(true);
         self.disk.limit_bytes(Some(self.disk.used_bytes() + free));
@@ -40,7 +40,7 @@ impl Simulation {
         self.check_disk_space();
     }
 
-    /// The house looks, and looks again as long as there is a limit.
+    /// Reports free space to the broker, and repeats while space is limited.
     pub(super) fn check_disk_space(&mut self) {
         let free = self.disk.free_bytes().ok().flatten();
         let segment_bytes = u64::from(self.plan.segment_bytes);

@@ -1,13 +1,13 @@
-//! What a network, a machine and its people do to each other, besides what clients do of their own accord.
+//! Injection of network, clock, disk and client faults.
 
 use super::Simulation;
 use hulse_io::Rng;
 use std::time::Duration;
 
-/// Out of so many acts of a client, so many times.
+/// Fault weights are occurrences per this many client steps.
 const STEPS: u64 = 2000;
 
-/// What may go wrong, and how often.
+/// The faults and their weights.
 const FAULTS: [(Fault, u64); 7] = [
     (Fault::Disconnect, 6),
     (Fault::HalfOpen, 3),
@@ -20,25 +20,26 @@ const FAULTS: [(Fault, u64); 7] = [
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The last of them are for disks that stand still, in the seeds that have one; others stay as they were.
+/// Weight of disk stalls, in seeds with a slow disk. It uses the top of the random range, so other
+/// seeds are unaffected.
 const DISK_STALLS: u64 = 2;
 
 /// A kind of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// A connection breaks, and both sides learn of it.
+    /// A connection breaks and both sides notice.
     Disconnect,
-    /// It breaks, and the house learns of it much later.
+    /// A connection breaks and the broker notices much later.
     HalfOpen,
-    /// Nothing arrives for a while: a client that does not read, or a network that makes it wait.
+    /// A connection stalls, as with a client that stops reading or a congested network.
     Stall,
-    /// All connections break at once, and everybody comes back.
+    /// All connections break at once and all clients reconnect.
     DisconnectAll,
-    /// Somebody sets the wall clock.
+    /// The wall clock jumps.
     ClockJump,
-    /// Others fill the disk for a while, nearly or wholly.
+    /// The disk is temporarily full or nearly full.
     FullDisk,
-    /// A client gives back permits that it never had.
+    /// A client returns permits that it never used.
     ExcessPermits,
 }
 
@@ -47,7 +48,7 @@ impl Simulation {
         if self.draining || self.broker.is_none() || self.fault_level == FaultLevel::None {
             return;
         }
-        // Many clients act more often, and are to get something done all the same.
+        // More clients take more steps; scale the rate down so that they still make progress.
         let steps = STEPS * (self.clients.len() as u64 / 4).max(1);
         let mut draw = self.rng.below(steps);
         if draw >= steps - DISK_STALLS
@@ -79,9 +80,9 @@ impl Simulation {
             (Fault::HalfOpen, Some(id)) => {
                 self.counts.add("fault: a connection is half open");
                 self.log(format_args!(
-                    "connection {id} breaks, and the house does not notice"
+                    "connection {id} breaks without the broker noticing"
                 ));
-                // Soon enough to be noticed, and made good, before the end of a calm city's silence.
+                // Short enough to be detected and recovered from within the drain's quiet period.
                 let until = self.random_deadline(Duration::from_secs(1));
                 if let Some(link) = self.links.get_mut(&id) {
                     link.up.blackhole(until);
@@ -105,11 +106,12 @@ impl Simulation {
                 let all: Vec<u64> = self.clients.iter().filter_map(|slot| slot.link).collect();
                 all.into_iter().for_each(|id| self.break_link(id));
             }
-            // Nobody could say whose time is over.
+            // A clock jump would make expiry impossible to check.
             (Fault::ClockJump, _) if self.plan.has_ttl() => {}
             (Fault::ClockJump, _) => {
                 self.counts.add("fault: the wall clock jumps");
-                // Not far ahead: what is delayed meanwhile comes that much later in truth.
+                // Keep forward jumps small: messages delayed in the meantime are delivered that
+                // much later.
                 let (back_ms, ahead_ms) =
                     [(300, 300), (2 * DAY_MS, 0), (0, 5_000)][self.rng.below(3) as usize];
                 let ahead_ms = self.rng.below(back_ms + ahead_ms + 1) as i64 - back_ms as i64;
@@ -123,7 +125,7 @@ impl Simulation {
                 if let Some(slot) = self.clients.get_mut(number)
                     && slot.client.send_excess_permits(permits)
                 {
-                    self.counts.add("fault: permits given back wrongly");
+                    self.counts.add("fault: excess permits");
                 }
             }
             (_, None) => {}
@@ -136,13 +138,13 @@ impl Simulation {
     }
 }
 
-/// How much may go wrong.
+/// Which faults are injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultLevel {
-    /// Nothing.
+    /// No faults.
     None,
-    /// Connections break.
+    /// Only broken connections.
     BrokenLinks,
-    /// Everything that can.
+    /// All faults.
     All,
 }

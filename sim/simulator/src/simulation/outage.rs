@@ -1,4 +1,4 @@
-//! The house dies, by a power cut or a kill, and is opened again.
+//! Broker outages and restarts: power cuts, kills and graceful stops.
 
 use super::{Event, Simulation};
 use crate::broker::SimBroker;
@@ -9,15 +9,16 @@ use hulse_io::Rng;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long clients have to leave when the process stops.
+/// Time that clients get to disconnect during a graceful stop.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(10);
 
 impl Simulation {
-    /// Lets the power go once: with an operation that the dice choose, or, if nothing is written for so long, between two.
-    /// Before it, the process may be killed or stopped, so that the cut meets what that left behind.
+    /// Cuts the power once: at a random disk operation, or between operations if none matches in
+    /// time. The process may be killed or stopped first, so that the cut hits the state this leaves
+    /// behind.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn run_until_power_cut(&mut self, timeout: Duration) -> Result<(), Violation> {
         let before = self.power_cuts();
         let kills_of_three = if self.skipped_sync.is_some() { 2 } else { 1 };
@@ -31,7 +32,7 @@ impl Simulation {
         };
         let second = Cut::soon(rng);
         for cut in [first, second] {
-            self.log(format_args!("the power will go: {cut:?}"));
+            self.log(format_args!("power cut armed: {cut:?}"));
             cut.arm(&self.disk, &self.skips);
             let until = self.events.now().instant.after(timeout);
             if self.run_until(until, |sim| sim.power_cuts() > before)? {
@@ -42,7 +43,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// The process ends before the machine does, one way or another.
+    /// Kills or gracefully stops the process, without a power cut.
     pub(super) fn end_process(&mut self, timeout: Duration) -> Result<(), Violation> {
         let choice = self.rng.below(4);
         if choice < 2 {
@@ -68,22 +69,22 @@ impl Simulation {
         Ok(())
     }
 
-    /// How often the power went.
+    /// Number of power cuts so far.
     #[must_use]
     pub fn power_cuts(&self) -> u64 {
         self.counts.get("power cuts")
     }
 
-    /// The power goes now, between two operations.
+    /// Cuts the power between two disk operations.
     pub fn cut_power_now(&mut self) {
         self.counts.add("power cuts");
         self.counts.add("cut between operations");
-        self.log(format_args!("the power goes"));
+        self.log(format_args!("power cut"));
         self.drop_broker();
         self.disk.restart(&mut self.rng);
     }
 
-    /// The process is killed: what it has written is there, what it has in memory is not.
+    /// Kills the process. Written data survives; memory is lost.
     pub fn kill_broker(&mut self) {
         self.counts.add("kills");
         self.log(format_args!("the process is killed"));
@@ -91,24 +92,24 @@ impl Simulation {
         self.drop_broker();
     }
 
-    /// The process is told to stop: it takes leave of clients, saves everything, closes the log.
+    /// Starts a graceful stop: disconnect clients, persist all state and close the log.
     pub fn stop_broker(&mut self) {
         if self.broker.is_none() {
             return;
         }
         self.counts.add("stops begun");
-        self.log(format_args!("the process is told to stop"));
+        self.log(format_args!("graceful shutdown starts"));
         self.with_broker(SimBroker::begin_shutdown);
         self.events
             .schedule_after(SHUTDOWN_GRACE, Event::ShutDownShards(self.generation));
     }
 
-    /// Clients had their time to leave.
+    /// Called when the grace period ends.
     pub(super) fn shut_down_shards(&mut self) {
         self.with_broker(|broker, _| broker.shut_down_shards());
     }
 
-    /// If all desks have saved everything, the log is closed and the process ends.
+    /// Closes the log and exits once all shards have persisted their state.
     pub(super) fn poll_shutdown(&mut self) -> Result<(), Violation> {
         if !self.broker.as_ref().is_some_and(SimBroker::is_idle) {
             return Ok(());
@@ -118,10 +119,10 @@ impl Simulation {
             return self.poll_outage();
         }
         if let Some(Err(error)) = closed {
-            return Err(Violation::new("the log closes", error));
+            return Err(Violation::new("log close failed", error));
         }
         self.counts.add("stops");
-        self.log(format_args!("the process ends in good order"));
+        self.log(format_args!("the process exits cleanly"));
         self.disk.kill();
         self.drop_broker();
         Ok(())
@@ -142,15 +143,15 @@ impl Simulation {
                 let mut broker = broker;
                 let unfinished = broker.finish_deletions(now);
                 self.counts
-                    .add_many("deletions looked at after a start", unfinished);
+                    .add_many("deletions resumed at startup", unfinished);
                 self.broker = Some(broker);
-                // After a jump nobody could tell what was sent since then.
+                // After a clock jump, publish times no longer show what was sent since the restart.
                 let is_known = !self.history.clock_was_set;
                 let opened_at = is_known.then_some(now.wall);
                 self.checker.dead_letters.expect_unique_since(opened_at);
-                self.counts.add("openings");
+                self.counts.add("broker starts");
                 let generation = self.generation;
-                self.log(format_args!("the house is open: life {generation}"));
+                self.log(format_args!("broker started: generation {generation}"));
                 let pause = self.random_delay(Duration::from_millis(20));
                 self.events
                     .schedule_after(pause, Event::PrepareSegment(self.generation));
@@ -158,36 +159,35 @@ impl Simulation {
                 Ok(())
             }
             Err(_) if self.disk.is_off() => {
-                self.counts.add("cuts while opening");
+                self.counts.add("cuts during startup");
                 Ok(())
             }
-            Err(error) => Err(Violation::new("the house opens", error)),
+            Err(error) => Err(Violation::new("startup failed", error)),
         }
     }
 
-    /// A start reads through the last segment only, so that it stays quick. A process that was killed may have left one
-    /// more without a lasting footer, for as long as that segment is needed.
+    /// To stay fast, startup scans only the last segment. Each kill may leave one more segment
+    /// without a durable footer, until that segment is deleted.
     fn check_scanned(&self, broker: &SimBroker) -> Result<(), Violation> {
         let scanned = u64::from(broker.segments_scanned());
         let allowed = 1 + self.counts.get("kills at an operation");
         if scanned <= allowed {
             return Ok(());
         }
-        let text =
-            format!("{scanned} segments had to be read through, {allowed} at most were expected");
-        Err(Violation::new("a quick start", text))
+        let text = format!("{scanned} segments were scanned, expected at most {allowed}");
+        Err(Violation::new("startup scan too long", text))
     }
 
-    /// If the power went with the last operation, everything in memory is gone.
+    /// Drops the broker if the last disk operation triggered an outage.
     ///
     /// # Errors
-    /// A room gave up though the disk never failed.
+    /// A store is poisoned although the disk never failed.
     pub(super) fn poll_outage(&mut self) -> Result<(), Violation> {
         if !self.disk.is_off() {
             let Some(poison) = self.broker.as_ref().and_then(SimBroker::poison) else {
                 return Ok(());
             };
-            return Err(Violation::new("the house goes on", poison));
+            return Err(Violation::new("store poisoned", poison));
         }
         let operation = self
             .disk
@@ -198,7 +198,7 @@ impl Simulation {
         } else {
             "power"
         };
-        self.log(format_args!("the {what} goes with: {operation}"));
+        self.log(format_args!("{what} lost at: {operation}"));
         self.drop_broker();
         if self.outage_is_kill {
             self.counts.add("kills");
@@ -228,7 +228,7 @@ impl Simulation {
         for id in links {
             self.break_link(id);
         }
-        // On a slow one the end may still be on its way to the client.
+        // On a slow connection the client may not have seen the close yet.
         let is_in_use = |id: &u64| self.clients.iter().any(|client| client.link == Some(*id));
         self.links
             .retain(|id, link| link.generation + 3 > self.generation || is_in_use(id));

@@ -1,4 +1,4 @@
-//! A disk that stands still for a second now and then: nothing is written meanwhile, and whoever needs no write goes on.
+//! Fault injection: disk writes stall for a second, while work that needs no write continues.
 
 use super::{Event, Simulation};
 use hulse_model::Instant;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 const STALL_DURATION: Duration = Duration::from_secs(1);
 
-/// Whether the disk writes.
+/// The current or most recent disk stall.
 #[derive(Default)]
 pub(super) struct DiskStall {
-    /// Not before.
+    /// When writes resume.
     until: Instant,
-    /// Messages that had been received when it stopped.
+    /// Number of messages received when the stall began.
     received: u64,
 }
 
@@ -21,8 +21,8 @@ impl Simulation {
         if self.disk_stall.until > now {
             return;
         }
-        self.counts.add("fault: the disk stands still");
-        self.log(format_args!("the disk stands still"));
+        self.counts.add("fault: the disk stalls");
+        self.log(format_args!("the disk stalls"));
         self.disk_stall = DiskStall {
             until: now.after(STALL_DURATION),
             received: self.history.received,
@@ -33,11 +33,11 @@ impl Simulation {
 
     pub(super) fn end_disk_stall(&mut self) {
         let received = self.history.received - self.disk_stall.received;
-        let name = "messages received while the disk stood still";
+        let name = "messages received during disk stalls";
         self.counts.add_many(name, received);
     }
 
-    /// A turn that writes.
+    /// Schedules a step that writes, no earlier than the end of the stall.
     pub(super) fn schedule_write(&mut self, delay: Duration, event: Event) {
         let instant = self.events.now().instant.after(delay);
         self.events

@@ -1,4 +1,4 @@
-//! A seed's life: so many messages through so many crashes, and then everything has to come to an end.
+//! The full workload of a seed: publish messages across several crashes, then drain.
 
 use super::Simulation;
 use crate::broker::{FaultHistory, SimBroker};
@@ -10,23 +10,23 @@ use hulse_io::Rng;
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// Messages that a seed confirms before all mischief ends.
+/// Messages to confirm before fault injection stops.
 pub const MESSAGES: u64 = 10_000;
 
-/// Crashes of a seed, at least: power cuts and kills.
+/// Minimum number of crashes per seed, counting power cuts and kills.
 pub const CRASHES: u64 = 2;
 
-/// A part of life takes no longer, or something is wrong with it.
+/// Time limit for one phase of the workload.
 const PHASE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a cut waits for its operation.
+/// How long an armed power cut waits for its disk operation.
 const CUT_TIMEOUT: Duration = Duration::from_millis(120);
 
 impl Simulation {
-    /// Lives through everything that a network and a machine do to people.
+    /// Runs the workload with crashes and fault injection.
     ///
     /// # Errors
-    /// A promise is broken.
+    /// An invariant is violated.
     pub fn run_workload(&mut self) -> Result<(), Violation> {
         let crashes = CRASHES + self.rng.below(2);
         for at in 1..=crashes {
@@ -46,14 +46,14 @@ impl Simulation {
         self.check_workload_complete()
     }
 
-    /// A life cut short proves less than its seed says.
+    /// Fails a run that ended early, since it would test less than intended.
     fn check_workload_complete(&self) -> Result<(), Violation> {
         let (messages, crashes) = (self.history.confirmed.confirmed(), self.crashes());
         if messages >= MESSAGES && crashes >= CRASHES {
             return Ok(());
         }
         let text = format!("{messages} messages were confirmed, and there were {crashes} crashes");
-        Err(Violation::new("a whole life", text))
+        Err(Violation::new("incomplete workload", text))
     }
 
     fn run_until_confirmed(&mut self, messages: u64) -> Result<(), Violation> {
@@ -71,10 +71,10 @@ impl Simulation {
         self.power_cuts() + self.counts.get("kills")
     }
 
-    /// No more mischief: everything is sent, delivered and acknowledged.
+    /// Stops fault injection and runs until all messages are sent, delivered and acked.
     ///
     /// # Errors
-    /// A promise is broken: something confirmed never arrives, or something waits though somebody could have it.
+    /// An invariant is violated, for example a confirmed message is lost or dispatch stalls.
     pub fn drain(&mut self) -> Result<(), Violation> {
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
         const QUIET_PERIOD: Duration = Duration::from_millis(1500);
@@ -85,13 +85,13 @@ impl Simulation {
         if self.has_policies {
             self.set_policies(Policies::default());
         }
-        self.log(format_args!("all mischief ends"));
+        self.log(format_args!("fault injection stops"));
         let until = self.events.now().instant.after(DRAIN_TIMEOUT);
         let done = self.run_until_done(until)?;
         if done {
             self.run_for(QUIET_PERIOD)?;
         }
-        // Whoever reads dead letters may be slow: it is not over as long as some arrive.
+        // The dead-letter consumer may be slow: continue while dead letters keep arriving.
         let mut arrived = 0;
         while self.checker.dead_letters.finish().is_err()
             && arrived != self.checker.dead_letters.count()
@@ -100,10 +100,11 @@ impl Simulation {
             self.run_for(QUIET_PERIOD)?;
         }
         if self.checker.dead_letters.count() > 0 {
-            // Nor for as long as he acknowledges the last of them.
+            // Give it time to ack the last ones.
             self.run_for(QUIET_PERIOD)?;
         }
-        // The house may just be looking after a log that nobody has opened since the start (seed 5038 once did).
+        // The broker may be running maintenance on a log that no client has opened since the
+        // restart.
         let until = self.events.now().instant.after(QUIET_PERIOD);
         self.run_until(until, |sim| {
             sim.broker.as_ref().is_none_or(SimBroker::is_quiescent)
@@ -141,14 +142,16 @@ impl Simulation {
                 .map(|producer| format!("{producer:?}"));
             let pending = self.clients.iter().map(|at| at.client.describe_pending());
             let pending: Vec<String> = pending.chain(exclusive_producers).collect();
-            let text = format!("after {DRAIN_TIMEOUT:?} of calm: {}", pending.join("; "));
-            return Err(Violation::new("everything comes to an end", text));
+            let text = format!(
+                "still pending after draining for {DRAIN_TIMEOUT:?}: {}",
+                pending.join("; ")
+            );
+            return Err(Violation::new("drain timeout", text));
         }
         Ok(())
     }
 
     fn run_until_done(&mut self, until: Instant) -> Result<bool, Violation> {
-        /// How often somebody looks which messages came to an end by themselves.
         const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
         while self.events.now().instant < until {
             let next = until.min(self.events.now().instant.after(EXPIRY_CHECK_INTERVAL));
@@ -173,8 +176,7 @@ impl Simulation {
             && !self.has_deferred_messages()
     }
 
-    /// Whether messages wait for their time, also such as nobody has a receipt for, or are on their way to where dead letters
-    /// go.
+    /// Whether any messages are still delayed (including unconfirmed ones) or being dead-lettered.
     fn has_deferred_messages(&self) -> bool {
         let (broker, now) = (self.broker.as_ref(), self.events.now());
         broker.is_none_or(|broker| {
@@ -183,11 +185,12 @@ impl Simulation {
         })
     }
 
-    /// What the topics say of themselves, for a report.
+    /// Topic stats, for a failure report.
     #[must_use]
     pub fn stats_report(&self) -> String {
-        self.broker
-            .as_ref()
-            .map_or_else(|| "the house is closed".to_owned(), SimBroker::stats_report)
+        self.broker.as_ref().map_or_else(
+            || "the broker is not running".to_owned(),
+            SimBroker::stats_report,
+        )
     }
 }

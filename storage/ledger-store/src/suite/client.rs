@@ -1,22 +1,21 @@
-//! Asks a store and waits for the answers.
+//! A blocking client for the store under test.
 
 use std::collections::BTreeMap;
 
 use super::{OpIds, StoreUnderTest, body, length};
 use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest, OpId};
 
-/// A store that has not answered after this many turns never will.
+/// Steps to wait for a reply before failing the test.
 const STEPS_MAX: usize = 10_000;
 
-/// The entry of an append, and how it ended.
+/// The entry id and result of an append.
 pub(super) type AppendResult = (i64, Result<(), LedgerError>);
 
-/// One asker.
 pub(super) struct Client {
     store: Box<dyn StoreUnderTest>,
     op_ids: OpIds,
     replies: BTreeMap<OpId, LedgerReply>,
-    /// Answers to appends of each ledger, in the order they came.
+    /// The append replies of each ledger, in arrival order.
     pub(super) appended: BTreeMap<i64, Vec<AppendResult>>,
 }
 
@@ -82,23 +81,23 @@ impl Client {
             }
             self.step();
         }
-        panic!("request {op_id} was never answered");
+        panic!("no reply to request {op_id}");
     }
 
-    /// Waits until that many appends of a ledger were answered.
+    /// Waits for `count` append replies from a ledger.
     pub(super) fn wait_appended(&mut self, ledger: i64, count: usize) -> Vec<AppendResult> {
         for _ in 0..STEPS_MAX {
             let replies = self.appended.get(&ledger).map_or(0, Vec::len);
             assert!(
                 replies <= count,
-                "an append to ledger {ledger} was answered twice"
+                "duplicate append reply for ledger {ledger}"
             );
             if replies == count {
                 return self.appended.get(&ledger).cloned().unwrap_or_default();
             }
             self.step();
         }
-        panic!("appends to ledger {ledger} were never answered");
+        panic!("missing append replies for ledger {ledger}");
     }
 
     pub(super) fn try_create(&mut self) -> Result<i64, LedgerError> {
@@ -106,7 +105,7 @@ impl Client {
         let op_id = self.send(|op_id| LedgerRequest::Create { op_id, custom });
         match self.wait(op_id) {
             LedgerReply::Created { result, .. } => result,
-            other => panic!("{other:?} answers a Create"),
+            other => panic!("unexpected reply to Create: {other:?}"),
         }
     }
 
@@ -127,8 +126,8 @@ impl Client {
         let before = self.appended.get(&ledger).map_or(0, Vec::len);
         self.send_append(ledger, entry);
         let replies = self.wait_appended(ledger, before + 1);
-        let (replied_entry, result) = replies.last().cloned().expect("it was waited for");
-        assert_eq!(replied_entry, entry, "the answer belongs to another entry");
+        let (replied_entry, result) = replies.last().cloned().expect("the reply has arrived");
+        assert_eq!(replied_entry, entry, "the reply is for another entry");
         result
     }
 
@@ -153,7 +152,7 @@ impl Client {
                 result,
                 ..
             } if (of, from) == (ledger, first) => result,
-            other => panic!("{other:?} answers a Read of {ledger}:{first}"),
+            other => panic!("unexpected reply {other:?} to Read of {ledger}:{first}"),
         }
     }
 
@@ -163,7 +162,7 @@ impl Client {
             LedgerReply::Recovered {
                 ledger: of, result, ..
             } if of == ledger => result,
-            other => panic!("{other:?} answers a Recover of {ledger}"),
+            other => panic!("unexpected reply {other:?} to Recover of {ledger}"),
         }
     }
 
@@ -179,7 +178,7 @@ impl Client {
             LedgerReply::Sealed {
                 ledger: of, result, ..
             } if of == ledger => result,
-            other => panic!("{other:?} answers a Seal of {ledger}"),
+            other => panic!("unexpected reply {other:?} to Seal of {ledger}"),
         }
     }
 
@@ -189,7 +188,7 @@ impl Client {
             LedgerReply::Deleted {
                 ledger: of, result, ..
             } if of == ledger => result,
-            other => panic!("{other:?} answers a Delete of {ledger}"),
+            other => panic!("unexpected reply {other:?} to Delete of {ledger}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The contract, point by point, without trouble.
+//! One check for each rule of the interface, without injected errors.
 
 use super::client::Client;
 use super::{entries, length};
@@ -7,17 +7,26 @@ use crate::interface::{LedgerError, LedgerReply, LedgerRequest};
 type Check = (&'static str, fn(&mut Client));
 
 pub(super) const CHECKS: &[Check] = &[
-    ("ids are fresh and grow", ids_are_unique_and_increasing),
-    ("entries read back", entries_read_back),
-    ("a read keeps to its bytes", a_read_respects_its_byte_limit),
     (
-        "an entry out of turn is refused",
+        "ids are unique and increasing",
+        ids_are_unique_and_increasing,
+    ),
+    ("entries read back", entries_read_back),
+    (
+        "a read respects its byte limit",
+        a_read_respects_its_byte_limit,
+    ),
+    (
+        "an out-of-order entry is rejected",
         an_out_of_order_entry_is_rejected,
     ),
     ("ledgers do not mix", ledgers_do_not_mix),
-    ("an empty ledger has an end", an_empty_ledger_can_be_sealed),
     (
-        "a sealed ledger takes nothing",
+        "an empty ledger can be sealed",
+        an_empty_ledger_can_be_sealed,
+    ),
+    (
+        "a sealed ledger rejects writes",
         a_sealed_ledger_rejects_writes,
     ),
     (
@@ -26,12 +35,12 @@ pub(super) const CHECKS: &[Check] = &[
     ),
     ("a recovery fences the writer", a_recovery_fences_the_writer),
     (
-        "a recovery covers what was sent before",
+        "a recovery includes confirmed appends",
         a_recovery_includes_confirmed_appends,
     ),
     ("recoveries agree", recoveries_agree),
     (
-        "unknown ledgers are certainly unknown",
+        "unknown ledgers are reported missing",
         unknown_ledgers_are_reported_missing,
     ),
     ("a deleted ledger is gone", a_deleted_ledger_is_gone),
@@ -91,7 +100,7 @@ fn entries_read_back(client: &mut Client) {
     assert_eq!(
         to_the_end,
         Ok(entries(ledger, 48..50)),
-        "a read past the end gives what there is"
+        "a read past the end returns the existing entries"
     );
     assert_eq!(
         client.read(ledger, 50, 60, usize::MAX),
@@ -150,7 +159,7 @@ fn ledgers_do_not_mix(client: &mut Client) {
         assert_eq!(
             client.wait_appended(ledger, 25),
             expected,
-            "answers come in the order of entries"
+            "replies arrive in entry order"
         );
         assert_eq!(
             client.read(ledger, 0, 24, usize::MAX),
@@ -200,7 +209,7 @@ fn a_seal_must_name_the_last_entry(client: &mut Client) {
     assert_eq!(
         client.append(ledger, 4),
         Ok(()),
-        "a refused seal changes nothing"
+        "a rejected seal changes nothing"
     );
     assert_eq!(client.seal(ledger, 4), Ok(()));
 }
@@ -276,7 +285,7 @@ fn a_deleted_ledger_is_gone(client: &mut Client) {
         Err(LedgerError::NoSuchLedger(ledger))
     );
     assert!(client.append(ledger, 4).is_err());
-    assert_eq!(client.delete(ledger), Ok(()), "it is gone already");
+    assert_eq!(client.delete(ledger), Ok(()), "delete is idempotent");
     assert_eq!(
         client.read(neighbour, 0, 9, usize::MAX),
         Ok(entries(neighbour, 0..4))
@@ -308,10 +317,11 @@ fn a_restart_keeps_deleted_ledgers_deleted(client: &mut Client) {
     let gone = client.filled(4);
     client.delete(gone).unwrap();
     client.restart();
-    // Its entries may show until the store has found out that it is gone; it must find out by itself.
+    // The entries may stay readable until the store notices the deletion, which it must do on its
+    // own.
     let is_gone =
         (0..1000).any(|_| client.read(gone, 0, 3, 100) == Err(LedgerError::NoSuchLedger(gone)));
-    assert!(is_gone, "ledger {gone} came back from the dead");
+    assert!(is_gone, "deleted ledger {gone} reappeared");
     assert_eq!(client.recover(gone), Err(LedgerError::NoSuchLedger(gone)));
     assert_eq!(client.read(kept, 0, 9, usize::MAX), Ok(entries(kept, 0..4)));
 }

@@ -1,4 +1,4 @@
-//! Random work on a store that gives trouble.
+//! A random workload on a store with injected faults.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::interface::LedgerError;
 
 const ROUNDS: usize = 60;
 
-/// What the asker knows.
+/// The state that the client expects.
 #[derive(Default)]
 struct Model {
     /// Ledgers being written: the last entry sent.
     open: BTreeMap<i64, i64>,
-    /// Of every ledger that should exist: the last confirmed entry.
+    /// The last confirmed entry of every ledger that should exist.
     confirmed: BTreeMap<i64, i64>,
-    /// Of recovered or sealed ledgers: the end.
+    /// The last entry of each recovered or sealed ledger.
     ends: BTreeMap<i64, i64>,
 }
 
@@ -71,7 +71,7 @@ fn step(client: &mut Client, rng: &mut dyn Rng, model: &mut Model) {
     }
 }
 
-/// Until it works: a `Timeout` says nothing.
+/// Retries on `Timeout`, which leaves the outcome unknown.
 fn recover(client: &mut Client, model: &mut Model, ledger: i64) {
     let sent = model.open.remove(&ledger);
     let (last, sum) = loop {
@@ -91,7 +91,7 @@ fn recover(client: &mut Client, model: &mut Model, ledger: i64) {
         sent.is_none_or(|sent| last <= sent),
         "ledger {ledger} ends at {last}, {sent:?} was sent"
     );
-    assert_eq!(sum, length(ledger, last), "sum of ledger {ledger}");
+    assert_eq!(sum, length(ledger, last), "length of ledger {ledger}");
     let end = *model.ends.entry(ledger).or_insert(last);
     assert_eq!(end, last, "the end of ledger {ledger} moved");
 }
@@ -122,13 +122,13 @@ fn check_entries(client: &mut Client, model: &Model, ledger: i64) {
 }
 
 impl Model {
-    /// Answers to appends must come in order, and once one failed none may work.
+    /// Append replies must arrive in order, and none may succeed after a failure.
     fn record_replies(&mut self, client: &Client) {
         for (ledger, replies) in &client.appended {
             let numbers: Vec<i64> = replies.iter().map(|(entry, _)| *entry).collect();
             assert!(
                 numbers.is_sorted(),
-                "answers of ledger {ledger} came as {numbers:?}"
+                "replies for ledger {ledger} arrived as {numbers:?}"
             );
             let good = replies
                 .iter()
@@ -136,7 +136,7 @@ impl Model {
                 .count();
             assert!(
                 replies[good..].iter().all(|(_, result)| result.is_err()),
-                "ledger {ledger} took entries behind one that failed: {replies:?}"
+                "ledger {ledger} accepted entries after a failed one: {replies:?}"
             );
             if let Some((entry, _)) = replies[..good].last()
                 && let Some(confirmed) = self.confirmed.get_mut(ledger)

@@ -1,4 +1,4 @@
-//! One log at a time: it is told something, and what it says is carried out.
+//! Feeds an input to one managed ledger and processes its effects.
 
 use super::reads::fail_reads;
 use super::{Effect, Log, TopicLogs, Writers, pack_op_id};
@@ -9,7 +9,7 @@ use hulse_model::Instant;
 use std::collections::BTreeSet;
 
 impl TopicLogs {
-    /// Looks the log up once: of many logs, most of what one visit costs is finding it and its parts in memory.
+    /// Looks the log up only once: with many logs, finding it in memory dominates the cost.
     pub(super) fn drive(
         &mut self,
         number: u32,
@@ -69,7 +69,7 @@ impl TopicLogs {
 }
 
 impl Log {
-    /// Who writes to a ledger is asked with each of its answers.
+    /// Tracks which log writes each ledger, to route append replies.
     fn track_writer(&mut self, number: u32, call: &StorageCall, writers: &mut Writers) {
         match call {
             StorageCall::Append {

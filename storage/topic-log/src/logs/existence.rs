@@ -1,4 +1,4 @@
-//! Whether a topic is there, asked before its log is opened.
+//! Handles `Find`: checks whether a topic exists before its log is opened.
 
 use super::{Effect, TopicLogs, pack_op_id};
 use crate::find::{self, Find};

@@ -1,18 +1,18 @@
-//! Logs that will be needed soon; see [`shelving::prefetch()`]. Each step is taken for all of them before the next, so that the
-//! processor waits for them side by side.
+//! Prefetches logs that will be needed soon; see [`shelving::prefetch()`]. Each stage runs for all
+//! logs before the next, so that CPU cache misses overlap.
 
 use super::{Log, TopicLogs};
 use hulse_collections::prefetch;
 use hulse_model::TopicName;
 
 impl TopicLogs {
-    /// These topics will append soon. Says to which ledgers.
+    /// Prefetches the logs of topics about to append. Returns their current ledgers.
     pub fn prefetch_for_appends(&self, topics: &[&TopicName]) -> impl Iterator<Item = i64> {
         let logs = self.prefetch(topics.iter().filter_map(|topic| self.numbers.get(topic)));
         logs.into_iter().filter_map(|log| log.machine.open_ledger())
     }
 
-    /// Appends to these ledgers will be answered soon. Says which topics will hear of it.
+    /// Prefetches the logs about to get append replies from these ledgers. Returns their topics.
     pub fn prefetch_for_replies(&self, ledgers: &[i64]) -> impl Iterator<Item = &TopicName> {
         let logs = self.prefetch(ledgers.iter().filter_map(|ledger| self.writers.get(ledger)));
         for (log, ledger) in logs.iter().zip(ledgers) {

@@ -1,4 +1,4 @@
-//! Reads, which ask for one run of entries after another until they have enough.
+//! Drives reads, one range of entries at a time.
 
 use super::{Effect, Log, READ_BIT, TopicLogs, not_open, pack_op_id};
 use crate::read::{Next, Read};
@@ -45,7 +45,7 @@ impl TopicLogs {
     }
 }
 
-/// The log has ended, and with it what was read.
+/// Fails the pending reads of a log that was closed, deleted or lost.
 pub(super) fn fail_reads(log: &mut Log, reply: &LogReply, effects: &mut Vec<Effect>) {
     let error = match reply {
         LogReply::Lost { error } => error.clone(),

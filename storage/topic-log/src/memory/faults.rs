@@ -1,24 +1,24 @@
-//! What may go wrong.
+//! Fault injection settings for in-memory logs.
 
-/// How much trouble it makes; all numbers are chances out of 1000.
+/// Fault probabilities, per thousand.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// A topic's requests, or its answers, wait one more turn. More than 900 counts as 900.
+    /// A topic's requests or replies wait one more step. Capped at 900.
     pub delay: u64,
-    /// An append fails, and with it all that wait behind it.
+    /// An append fails, along with all queued after it.
     pub not_stored: u64,
-    /// A cursor record fails; it may be there or not.
+    /// Saving a cursor record fails with an unknown outcome.
     pub not_saved: u64,
     /// A read fails.
     pub not_read: u64,
     /// An entry goes to a new ledger.
     pub rollover: u64,
-    /// The log is lost, per turn in which it is asked something.
+    /// The log is fenced; drawn for each request.
     pub lost: u64,
 }
 
 impl Faults {
-    /// Late, with many ledgers, but every answer is a straight one.
+    /// Delays and frequent rollovers, but no errors.
     #[must_use]
     pub fn delays_only() -> Faults {
         Faults {
@@ -28,7 +28,7 @@ impl Faults {
         }
     }
 
-    /// All of it.
+    /// Every kind of fault.
     #[must_use]
     pub fn all() -> Faults {
         Faults {

@@ -1,4 +1,4 @@
-//! What a log that is open answers.
+//! Serves requests on an open in-memory log.
 
 use super::MemoryLogs;
 use hulse_events::log::{CursorRecord, OpId};
@@ -181,7 +181,6 @@ impl MemoryLogs {
         }
     }
 
-    /// Properties and buckets.
     fn serve_properties_and_buckets(
         &mut self,
         topic: &TopicName,
@@ -242,7 +241,7 @@ impl MemoryLogs {
         }
     }
 
-    /// What ends a part of the log, or all of it.
+    /// Handles trim, terminate, delete and close.
     fn serve_lifecycle(&mut self, topic: &TopicName, request: LogRequest) {
         let Some(log) = self.logs.get_mut(topic) else {
             return;
@@ -286,5 +285,5 @@ impl MemoryLogs {
 }
 
 fn injected_timeout() -> LogError {
-    LogError::Timeout("made to fail".to_owned())
+    LogError::Timeout("injected fault".to_owned())
 }

@@ -1,4 +1,4 @@
-//! What lasts of one topic.
+//! The durable state of an in-memory log.
 
 use bytes::Bytes;
 use hulse_events::log::{BucketId, CursorRecord, SavedBucket, SavedCursor};
@@ -7,7 +7,7 @@ use hulse_io::Rng;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What lasts of one topic.
+/// The state of one topic that survives a crash.
 #[derive(Debug, Default)]
 pub(super) struct StoredLog {
     pub(super) entries: BTreeMap<Position, Bytes>,
@@ -16,11 +16,12 @@ pub(super) struct StoredLog {
     pub(super) properties: BTreeMap<String, String>,
     pub(super) buckets: BTreeMap<BucketId, Vec<Bytes>>,
     pub(super) terminated: Option<Position>,
-    /// Cursors of which a record was lost.
+    /// Cursors that lost a record.
     pub(super) needs_snapshot: BTreeSet<String>,
-    /// The ledger that takes entries, if there is one.
+    /// The current ledger, if any.
     pub(super) ledger: Option<i64>,
-    /// Entries said not to be stored, behind the last one that is: a crash may bring them back.
+    /// Entries after the last stored one that were reported as not stored. They may reappear after
+    /// a crash.
     pub(super) unconfirmed: Vec<Bytes>,
 }
 
@@ -130,7 +131,7 @@ impl StoredLog {
 
     pub(super) fn create_cursor(&mut self, name: &str, snapshot: Bytes) -> Result<(), LogError> {
         if self.cursors.contains_key(name) {
-            return Err(LogError::Io(format!("cursor {name} exists already")));
+            return Err(LogError::Io(format!("cursor {name} already exists")));
         }
         let cursor = SavedCursor {
             name: name.to_owned(),
@@ -156,7 +157,7 @@ impl StoredLog {
             }
             CursorRecord::Delta(_) if self.needs_snapshot.contains(name) => {
                 return Err(LogError::Io(
-                    "a record before this one was not stored: the next one must be a snapshot"
+                    "an earlier cursor record was not stored: the next one must be a snapshot"
                         .to_owned(),
                 ));
             }
@@ -165,13 +166,13 @@ impl StoredLog {
         Ok(())
     }
 
-    /// A record of which nobody is told whether it is kept. Once one is not, none behind it is.
+    /// Randomly stores or loses an unconfirmed record. After a loss, later deltas are lost too.
     pub(super) fn maybe_save(&mut self, name: String, record: CursorRecord, rng: &mut dyn Rng) {
         if self.needs_snapshot.contains(&name) && matches!(record, CursorRecord::Delta(_)) {
             return;
         }
         if rng.chance(500, 1000) {
-            // A failure is an answer nobody gets.
+            // There is no caller to report a failure to.
             let _ = self.save(&name, record);
         } else {
             self.needs_snapshot.insert(name);

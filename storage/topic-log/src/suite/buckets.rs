@@ -1,4 +1,4 @@
-//! Keeping buckets.
+//! Bucket persistence.
 
 use super::fixture::Fixture;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ fn write(fixture: &mut Fixture<'_>, blocks: &[&'static str]) -> BucketId {
             op_id: reply_id,
             result: Ok(bucket),
         } if reply_id == op_id => bucket,
-        other => panic!("a bucket is kept: {other:?}"),
+        other => panic!("a bucket is stored: {other:?}"),
     }
 }
 
@@ -32,7 +32,7 @@ fn read(fixture: &mut Fixture<'_>, bucket: BucketId, block: u32) -> Option<Bytes
             op_id: reply_id,
             result,
         } if reply_id == op_id => result.ok(),
-        other => panic!("a read of a block is answered: {other:?}"),
+        other => panic!("unexpected reply to a block read: {other:?}"),
     }
 }
 
@@ -43,7 +43,7 @@ fn reopen_buckets(fixture: &mut Fixture<'_>) -> Vec<SavedBucket> {
             properties,
             ..
         } => {
-            assert_eq!(properties, [], "they are no properties of the topic");
+            assert_eq!(properties, [], "buckets do not appear as topic properties");
             buckets
         }
         other => panic!("the log opens again: {other:?}"),
@@ -75,7 +75,11 @@ pub(super) fn buckets_survive_close_and_crash(fixture: &mut Fixture<'_>) {
         }
         assert_eq!(reopen_buckets(fixture), expected);
     }
-    assert_eq!(fixture.read_all().len(), 1, "they are no entries either");
+    assert_eq!(
+        fixture.read_all().len(),
+        1,
+        "buckets do not appear as entries"
+    );
 }
 
 pub(super) fn a_deleted_bucket_is_not_recovered(fixture: &mut Fixture<'_>) {

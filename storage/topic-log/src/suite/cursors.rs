@@ -1,4 +1,4 @@
-//! Keeping cursors.
+//! Cursor persistence.
 
 use super::fixture::{Fixture, cursor_text, delta, snapshot};
 use bytes::Bytes;
@@ -87,7 +87,7 @@ pub(super) fn a_large_snapshot_is_recovered(fixture: &mut Fixture<'_>) {
     let (_, cursors) = fixture.reopen();
     assert!(
         cursors.iter().all(|cursor| cursor.snapshot == large),
-        "both are whole"
+        "both snapshots are complete"
     );
     assert_eq!(
         cursors

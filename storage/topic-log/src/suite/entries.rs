@@ -31,12 +31,12 @@ pub(super) fn reads_respect_their_limits(fixture: &mut Fixture<'_>) {
     assert_eq!(
         texts(&fixture.read(at[0], at[3], 3, 1000)),
         ["aaaa", "bbbb", "cccc"],
-        "so many entries"
+        "entry limit"
     );
     assert_eq!(
         texts(&fixture.read(at[0], at[3], 10, 9)),
         ["aaaa", "bbbb"],
-        "so many bytes"
+        "byte limit"
     );
     assert_eq!(
         texts(&fixture.read(at[0], at[3], 10, 1)),
@@ -46,7 +46,7 @@ pub(super) fn reads_respect_their_limits(fixture: &mut Fixture<'_>) {
     assert_eq!(
         texts(&fixture.read(at[3].after(), Position::LATEST, 10, 1000)),
         Vec::<String>::new(),
-        "nothing there"
+        "past the end"
     );
     assert_eq!(
         texts(&fixture.read(at[2], at[1], 10, 1000)),
@@ -108,21 +108,21 @@ pub(super) fn trimming_removes_only_what_is_consumed(fixture: &mut Fixture<'_>) 
     let at = fixture.append_in_ledgers(&["a", "b", "c"]);
     assert!(
         at[1].ledger > at[0].ledger,
-        "an opened log goes on in a new ledger"
+        "a reopened log starts a new ledger"
     );
     let reply = fixture.request(LogRequest::Trim {
         up_to: at[0],
         no_subscription: false,
     });
     let LogReply::Trimmed { first } = reply else {
-        panic!("something went: {reply:?}")
+        panic!("expected Trimmed: {reply:?}")
     };
     assert!(first > at[0] && first <= at[1], "{first}");
     assert_eq!(fixture.read_all().len(), 2);
     assert_eq!(
         texts(&fixture.read_at(at.clone())),
         ["b", "c"],
-        "what was trimmed is left out"
+        "trimmed entries are skipped"
     );
     fixture.logs.crash();
     let (entry_ranges, _) = fixture.reopen();

@@ -1,4 +1,5 @@
-//! Two topics under logs that make trouble, with crashes at any point, held against what was confirmed.
+//! A random workload on two topics with faults and crashes, checked against a model of the
+//! confirmed data.
 
 use super::LogsUnderTest;
 use super::fixture::{namespace, topic};
@@ -11,21 +12,21 @@ use std::collections::{BTreeMap, VecDeque};
 
 const CURSOR: &str = "sub";
 const STEPS: usize = 300;
-/// Turns in which a log must come to rest.
+/// Steps within which a log must become idle.
 const STEPS_MAX: usize = 5_000;
 
-/// What happened in a storm, so that a test can see that it was one.
+/// Counts from one run, so that a test can check that faults and progress both occurred.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunStats {
     /// Entries stored.
     pub stored: u64,
     /// Appends that failed.
     pub not_stored: u64,
-    /// Cursor records kept.
+    /// Cursor records stored.
     pub saved: u64,
     /// Entries read and compared.
     pub read: u64,
-    /// Crashes, losses of the log, failed openings.
+    /// Crashes, lost logs and failed opens.
     pub interruptions: u64,
 }
 
@@ -37,7 +38,7 @@ struct TopicModel {
     confirmed: BTreeMap<Position, Bytes>,
     trimmed: Option<Position>,
     cursor: Option<Vec<u64>>,
-    /// Every record ever asked for, with whether it was a snapshot.
+    /// Every submitted record, and whether it was a snapshot.
     records: BTreeMap<u64, bool>,
     cursor_created: bool,
     needs_snapshot: bool,
@@ -59,7 +60,7 @@ struct Scenario<'a> {
     stats: RunStats,
 }
 
-/// Runs one storm. The dice decide what is asked and when it crashes; the logs bring their own trouble.
+/// Runs one random workload. `rng` chooses requests and crashes; the logs inject their own faults.
 pub fn run_with_faults(logs: &mut dyn LogsUnderTest, rng: &mut dyn Rng) -> RunStats {
     logs.create_namespace(&namespace("public/default"));
     let names = [
@@ -253,13 +254,13 @@ impl Scenario<'_> {
     fn handle_replies(&mut self) {
         for (name, reply) in self.logs.step() {
             let Some(topic) = self.topics.get_mut(&name) else {
-                panic!("a reply to nobody: {name}")
+                panic!("reply to an unknown topic: {name}")
             };
             topic.handle_reply(reply, &mut self.stats);
         }
     }
 
-    /// With every log open and nothing under way, everything confirmed can be read.
+    /// Waits until every log is open and idle, then checks that all confirmed entries are readable.
     fn drain_and_verify(&mut self) {
         let names: Vec<TopicName> = self.topics.keys().cloned().collect();
         for name in &names {
@@ -288,7 +289,7 @@ impl Scenario<'_> {
             }
             self.handle_replies();
         }
-        panic!("{name} does not open, or an append is never answered");
+        panic!("{name} does not open, or an append gets no reply");
     }
 
     fn read_all(&mut self, name: &TopicName) -> BTreeMap<Position, Bytes> {
@@ -342,7 +343,7 @@ impl Scenario<'_> {
                 return outcome;
             }
         }
-        panic!("read {read_id} is never answered");
+        panic!("no reply to read {read_id}");
     }
 }
 
@@ -370,14 +371,17 @@ impl TopicModel {
                     error,
                     LogError::Timeout(_) | LogError::Io(_) | LogError::Fenced(_)
                 );
-                assert!(is_transient, "opening may fail, but not like this: {error}");
+                assert!(
+                    is_transient,
+                    "open failed with a non-transient error: {error}"
+                );
                 self.on_interrupted(stats);
             }
             LogReply::Stored { op_id, position } => {
                 assert_eq!(
                     self.pending.pop_front(),
                     Some(op_id),
-                    "answers come in the order of the appends"
+                    "replies arrive in append order"
                 );
                 let last = self.confirmed.last_key_value().map(|(last, _)| *last);
                 assert!(Some(position) > last, "{position} comes after {last:?}");
@@ -389,7 +393,7 @@ impl TopicModel {
                 assert_eq!(
                     self.pending.pop_front(),
                     Some(op_id),
-                    "answers come in the order of the appends"
+                    "replies arrive in append order"
                 );
                 stats.not_stored += 1;
             }
@@ -435,7 +439,7 @@ impl TopicModel {
             LogReply::Closed { .. } => {
                 assert!(
                     self.pending.is_empty(),
-                    "every append is answered before the log is closed"
+                    "every append gets a reply before the log closes"
                 );
                 self.state = LogState::Closed;
             }
@@ -477,8 +481,8 @@ impl TopicModel {
         }
     }
 
-    /// What is found holds every confirmed record since the newest confirmed snapshot, or begins with a
-    /// snapshot asked for after them; and nothing that was never asked for.
+    /// The recovered cursor holds every confirmed record since the newest confirmed snapshot, or
+    /// starts with a later snapshot, and holds only submitted records.
     fn check_cursor(&mut self, found: Option<Vec<u64>>) {
         if let Some(confirmed) = &self.cursor {
             let found = found.as_deref().unwrap_or_default();
@@ -486,11 +490,11 @@ impl TopicModel {
             let holds_all = confirmed.iter().all(|record| found.contains(record));
             assert!(
                 newer || holds_all,
-                "records {confirmed:?} were kept, but the cursor is {found:?}"
+                "records {confirmed:?} were confirmed, but the cursor is {found:?}"
             );
             assert!(
                 found.iter().all(|record| self.records.contains_key(record)),
-                "{found:?} was never asked for"
+                "{found:?} was never submitted"
             );
             assert!(
                 found.is_sorted_by(|a, b| a < b),

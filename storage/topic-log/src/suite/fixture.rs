@@ -1,4 +1,4 @@
-//! Asking logs one thing at a time.
+//! A blocking client for the logs under test.
 
 use super::LogsUnderTest;
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use hulse_events::log::{CursorRecord, SavedCursor};
 use hulse_events::{LogError, LogReply, LogRequest, StoredEntry};
 use hulse_model::{NamespaceName, Position, TopicName};
 
-/// Turns after which an answer is said never to come.
+/// Steps to wait for a reply before failing the test.
 const STEPS_MAX: usize = 10_000;
 
 pub(super) struct Fixture<'a> {
@@ -24,7 +24,7 @@ impl Fixture<'_> {
         }
     }
 
-    /// With the namespace made and the log open.
+    /// Creates the namespace and opens the log.
     pub(super) fn create_log(&mut self) {
         let namespace = self.topic.namespace().clone();
         self.logs.create_namespace(&namespace);
@@ -40,20 +40,20 @@ impl Fixture<'_> {
         self.next_op_id
     }
 
-    /// Waits for so many replies to this bench's topic.
+    /// Waits for `count` replies to the fixture's topic.
     pub(super) fn replies(&mut self, count: usize) -> Vec<LogReply> {
         let mut found = Vec::new();
         for _ in 0..STEPS_MAX {
             for (topic, reply) in self.logs.step() {
-                assert_eq!(topic, self.topic, "a reply goes to the topic that asked");
+                assert_eq!(topic, self.topic, "a reply goes to the requesting topic");
                 found.push(reply);
             }
             if found.len() >= count {
-                assert_eq!(found.len(), count, "one answer for each request: {found:?}");
+                assert_eq!(found.len(), count, "one reply per request: {found:?}");
                 return found;
             }
         }
-        panic!("{count} answers were to come, these came: {found:?}");
+        panic!("expected {count} replies, got {found:?}");
     }
 
     pub(super) fn request(&mut self, request: LogRequest) -> LogReply {
@@ -66,7 +66,7 @@ impl Fixture<'_> {
         self.request(LogRequest::Open { create })
     }
 
-    /// Opens it again; what it holds.
+    /// Reopens the log and returns its entry ranges and cursors.
     pub(super) fn reopen(&mut self) -> (Vec<(i64, i64)>, Vec<SavedCursor>) {
         match self.open(false) {
             LogReply::Opened {
@@ -78,7 +78,7 @@ impl Fixture<'_> {
         }
     }
 
-    /// Opens it again; its properties, sorted.
+    /// Reopens the log and returns its properties, sorted.
     pub(super) fn properties_when_opened(&mut self) -> Vec<(String, String)> {
         match self.open(false) {
             LogReply::Opened { mut properties, .. } => {
@@ -105,7 +105,7 @@ impl Fixture<'_> {
         );
     }
 
-    /// Appends these at once.
+    /// Submits all appends, then waits for their replies.
     pub(super) fn append(&mut self, bodies: &[&str]) -> Vec<Position> {
         let topic = self.topic.clone();
         let mut op_ids = Vec::new();
@@ -129,12 +129,12 @@ impl Fixture<'_> {
                 .zip(op_ids)
                 .map(|(reply, expected_id)| match reply {
                     LogReply::Stored { op_id, position } if op_id == expected_id => position,
-                    other => panic!("append {expected_id} is stored in its turn: {other:?}"),
+                    other => panic!("append {expected_id} is stored in order: {other:?}"),
                 });
         stored.collect()
     }
 
-    /// Appends one after another, each in a ledger of its own if the provider can be made to.
+    /// Appends one at a time, reopening in between so that each entry starts a new ledger.
     pub(super) fn append_in_ledgers(&mut self, bodies: &[&str]) -> Vec<Position> {
         let mut positions = Vec::new();
         for body in bodies {
@@ -232,11 +232,11 @@ impl Fixture<'_> {
 }
 
 pub(super) fn topic(name: &str) -> TopicName {
-    TopicName::parse(name).expect("Invariant: the suite's names are names")
+    TopicName::parse(name).expect("Invariant: the suite's names are valid")
 }
 
 pub(super) fn namespace(name: &str) -> NamespaceName {
-    NamespaceName::parse(name).expect("Invariant: the suite's names are names")
+    NamespaceName::parse(name).expect("Invariant: the suite's names are valid")
 }
 
 pub(super) fn text(body: &[u8]) -> String {
@@ -251,7 +251,7 @@ pub(super) fn snapshot(text: &str) -> CursorRecord {
     CursorRecord::Snapshot(Bytes::copy_from_slice(text.as_bytes()))
 }
 
-/// A cursor as one text: the snapshot, then a `+` before each delta.
+/// Formats a cursor as its snapshot followed by `+delta` for each delta.
 pub(super) fn cursor_text(cursor: &SavedCursor) -> String {
     let deltas = cursor
         .deltas
@@ -270,7 +270,7 @@ fn entries_of(reply: LogReply, expected_id: u64) -> Vec<StoredEntry> {
             assert!(damaged.is_empty(), "nothing is damaged: {damaged:?}");
             entries
         }
-        other => panic!("read {expected_id} is answered with entries: {other:?}"),
+        other => panic!("read {expected_id} returns entries: {other:?}"),
     }
 }
 
@@ -281,6 +281,6 @@ fn saved(reply: LogReply, expected_id: u64, cursor_name: &str) -> Result<(), Log
             name,
             result,
         } if op_id == expected_id && name == cursor_name => result,
-        other => panic!("saving {expected_id} of {cursor_name} is answered: {other:?}"),
+        other => panic!("unexpected reply to save {expected_id} of {cursor_name}: {other:?}"),
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture
     };
     assert_eq!(fixture.open(true), empty);
     fixture.close();
-    assert_eq!(fixture.open(false), empty, "once made it is there");
+    assert_eq!(fixture.open(false), empty, "a created log exists");
 }
 
 pub(super) fn find_reports_existence(fixture: &mut Fixture<'_>) {
@@ -207,7 +207,7 @@ pub(super) fn an_unopened_log_can_be_deleted(fixture: &mut Fixture<'_>) {
     let rejected = fixture.request(LogRequest::DeleteUnopened);
     assert!(
         matches!(&rejected, LogReply::Deleted { result: Err(_) }),
-        "one that is open: {rejected:?}"
+        "rejected while the log is open: {rejected:?}"
     );
     fixture.logs.crash();
     let gone = LogReply::Deleted { result: Ok(()) };
@@ -236,7 +236,7 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
     let rejected = fixture.request(LogRequest::Delete);
     assert!(
         matches!(&rejected, LogReply::Deleted { result: Err(_) }),
-        "one that is not open: {rejected:?}"
+        "rejected while the log is not open: {rejected:?}"
     );
     let missing = LogReply::OpenFailed {
         error: LogError::NoSuchTopic(fixture.topic.to_string()),
@@ -255,7 +255,7 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
         properties: vec![],
         terminated: None,
     };
-    assert_eq!(fixture.open(true), empty, "made anew");
+    assert_eq!(fixture.open(true), empty, "a recreated log is empty");
 }
 
 pub(super) fn a_terminated_log_rejects_appends(fixture: &mut Fixture<'_>) {

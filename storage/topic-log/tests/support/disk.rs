@@ -1,4 +1,4 @@
-//! Both stores on one simulated disk, as a single machine has them.
+//! Both stores on one simulated disk, as in a standalone broker.
 
 use super::Stores;
 use bytes::Bytes;
@@ -104,7 +104,7 @@ impl Stores for OnDisk {
         );
     }
 
-    /// The power goes.
+    /// Simulates a power failure.
     fn crash(&mut self) {
         self.disk.restart(&mut self.rng);
         self.bookie = open_bookie(&self.disk);

@@ -73,7 +73,7 @@ impl Stores for InMemory {
         let value = Bytes::copy_from_slice(value.as_bytes());
         self.metadata
             .interfere(path, Some(value))
-            .expect("the path is one");
+            .expect("the path is valid");
     }
 
     fn crash(&mut self) {

@@ -1,4 +1,4 @@
-//! Topic logs over two stores, driven turn by turn.
+//! Drives topic logs over a ledger store and a metadata store, step by step.
 
 pub mod disk;
 pub mod memory;
@@ -14,16 +14,16 @@ use std::time::Duration;
 
 /// The two stores.
 pub trait Stores {
-    /// Takes requests, lets a little time pass, answers some.
+    /// Submits requests, advances one step and returns the available replies.
     fn step(
         &mut self,
         now: Now,
         ledgers: Vec<LedgerRequest>,
         metadata: Vec<MetadataRequest>,
     ) -> (Vec<LedgerReply>, Vec<MetadataReply>);
-    /// Writes a node, right now.
+    /// Writes a metadata node immediately.
     fn put(&mut self, path: &str, value: &str);
-    /// The process that asks dies. No answer to what it asked comes any more.
+    /// Crashes the calling process. Pending requests never get a reply.
     fn crash(&mut self);
 }
 
@@ -38,7 +38,7 @@ pub struct Fixture<S> {
     replies: Vec<(TopicName, LogReply)>,
 }
 
-/// Small ledgers, so that much happens to the list.
+/// Settings that cause frequent rollovers.
 pub fn small_ledgers() -> Settings {
     let managed_ledger = hulse_managed_ledger::Settings {
         ledger_entries_max: 5,

@@ -1,4 +1,5 @@
-//! Messages made from the original descriptors by reflection: whole ones, and each without one of its required fields.
+//! Builds messages from the original descriptors by reflection, either complete or missing one
+//! required field.
 
 use bytes::{BufMut, BytesMut};
 use hulse_pulsar_wire::Message;
@@ -7,14 +8,14 @@ use prost_reflect::{
     ReflectMessage, Value,
 };
 
-/// How deep messages that may hold their own kind are filled.
+/// Maximum depth to which recursive messages are filled.
 pub const DEPTH: usize = 3;
 
 fn descriptors() -> DescriptorPool {
     DescriptorPool::decode(hulse_pulsar_wire::proto::DESCRIPTORS).unwrap()
 }
 
-/// The message of that name.
+/// The descriptor of the named message.
 pub fn descriptor(name: &str) -> MessageDescriptor {
     descriptors()
         .get_message_by_name(&format!("pulsar.proto.{name}"))
@@ -24,7 +25,7 @@ pub fn descriptor(name: &str) -> MessageDescriptor {
 fn some_value(field: &FieldDescriptor, depth: usize) -> Value {
     match field.kind() {
         Kind::Message(inner) => Value::Message(filled(&inner, depth - 1)),
-        // The last value: defaults are the first.
+        // Use the last value, because the first is the default.
         Kind::Enum(kind) => Value::EnumNumber(kind.values().last().unwrap().number()),
         Kind::String => Value::String("text".into()),
         Kind::Bytes => Value::Bytes("bytes".into()),
@@ -58,15 +59,15 @@ pub fn filled(descriptor: &MessageDescriptor, depth: usize) -> DynamicMessage {
 
 /// A message without a required field.
 pub struct IncompleteMessage {
-    /// Which message lacks it, maybe one inside.
+    /// The name of the message, possibly nested, that lacks the field.
     pub message: String,
-    /// Which field.
+    /// The name of the missing field.
     pub field: String,
-    /// The whole.
+    /// The outermost message.
     pub bytes: DynamicMessage,
 }
 
-/// The message once for each required field in it or inside it, without that field.
+/// One copy of the message per required field, including nested ones, with that field removed.
 pub fn omit_each_required_field(complete: &DynamicMessage) -> Vec<IncompleteMessage> {
     let mut out = Vec::new();
     for field in complete
@@ -109,7 +110,7 @@ pub fn omit_each_required_field(complete: &DynamicMessage) -> Vec<IncompleteMess
     out
 }
 
-/// A frame of a command given by reflection.
+/// Encodes a dynamic command as a frame.
 pub fn frame_of(command: &DynamicMessage, payload: &[u8]) -> BytesMut {
     let command = command.encode_to_vec();
     let mut out = BytesMut::new();

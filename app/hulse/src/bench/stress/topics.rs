@@ -1,4 +1,4 @@
-//! Very many topics, made in a burst and deleted again.
+//! Stress scenario: creates many topics in a burst, then deletes them.
 
 use super::{run_with_probe, sum};
 use crate::bench::BenchError;
@@ -10,15 +10,15 @@ use tokio::task::JoinSet;
 
 const TOPICS: u64 = 100_000;
 
-/// Pages that delete topics at the same time.
+/// Concurrent HTTP connections that delete topics.
 const DELETERS: u64 = 16;
 
-/// A turn of a desk shall take no longer, seconds.
+/// Shard event loop iterations longer than this are reported.
 const ITERATION_SECONDS_MAX: f64 = 0.001;
 
 pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), BenchError> {
     let web = &broker.web;
-    report.heading("100 000 topics, made in a burst and deleted again");
+    report.heading("100 000 topics, created in a burst and then deleted");
     let creating = crate::bench::topic_setup::create_topics(&broker.url, TOPICS);
     run_with_probe(broker, "making topics", report, creating).await?;
     let before = IterationHistogram::fetch(web).await?;
@@ -48,7 +48,7 @@ pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), B
     Ok(())
 }
 
-/// Deletes every so many-th topic.
+/// Deletes every `DELETERS`-th topic, starting at `first`.
 async fn delete(web: String, first: u64) -> Result<u64, BenchError> {
     let mut client = HttpClient::open(&web).await?;
     let mut count = 0;
@@ -60,10 +60,10 @@ async fn delete(web: String, first: u64) -> Result<u64, BenchError> {
     Ok(count)
 }
 
-/// How long the turns of desks took so far.
+/// The histogram of shard event loop iteration times.
 struct IterationHistogram {
     count: f64,
-    /// How many took no longer than so many seconds.
+    /// Upper bounds in seconds with their cumulative counts.
     buckets: Vec<(f64, f64)>,
 }
 
@@ -98,7 +98,7 @@ impl IterationHistogram {
     }
 }
 
-/// A connection to the pages.
+/// A connection to the broker's HTTP port.
 struct HttpClient {
     socket: TcpStream,
 }
@@ -111,7 +111,7 @@ impl HttpClient {
         Ok(HttpClient { socket })
     }
 
-    /// The body of an answer that says yes.
+    /// Sends a request and returns the body of a 2xx response.
     async fn request(&mut self, method: &str, path: &str) -> Result<String, BenchError> {
         let request =
             format!("{method} {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: 0\r\n\r\n");

@@ -1,4 +1,4 @@
-//! A subscription in which every other message is done.
+//! Workload `acks`: a subscription with a million acknowledgement holes.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -12,18 +12,19 @@ use tokio::time::{Instant, timeout};
 
 const HOLES: usize = 1_000_000;
 
-/// Acks in one command.
+/// Message ids per acknowledgement command.
 const ACK_GROUP_SIZE: usize = 1000;
 
-/// Acks with a receipt, one at a time, of each turn; and how many turns each of the two has.
+/// Sequential acks with receipt per round and subscription.
 const ACKS_PER_ROUND: usize = 3000;
 const ROUNDS: usize = 2;
 
-/// When nothing came for so long, nothing more comes.
+/// Delivery counts as finished after this long without a message.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Bench {
-    /// Two million messages, of which a million are acknowledged; a kill; then acks with a receipt.
+    /// Acknowledges every other one of two million messages, kills the broker, then measures acks
+    /// with receipts.
     pub(super) fn acks(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..
@@ -50,7 +51,7 @@ impl Bench {
         let unacked: Vec<MessageId> = all.iter().copied().step_by(2).collect();
         let broker = self.broker("acks")?;
         runtime.block_on(async {
-            // What any first subscription takes is not the holes' fault.
+            // Warm up, so that the cost of the first subscription is not attributed to the holes.
             drop(open(&broker, &broker.topic("other"), "other", 1).await?);
             let started = Instant::now();
             let mut connection = open(&broker, &small.topic, "holes", 1000).await?;
@@ -107,7 +108,7 @@ fn send_ack(connection: &mut Connection, ids: &[MessageId], receipt: Option<u64>
     });
 }
 
-/// With a receipt, and waits for it.
+/// Acknowledges and waits for the receipt.
 async fn ack(connection: &mut Connection, ids: &[MessageId]) -> Result<(), BenchError> {
     send_ack(connection, ids, Some(1));
     loop {
@@ -118,7 +119,7 @@ async fn ack(connection: &mut Connection, ids: &[MessageId]) -> Result<(), Bench
     }
 }
 
-/// Takes everything and acknowledges every other message; all of them, in order.
+/// Receives all messages and acknowledges every other one. Returns all ids in order.
 async fn ack_every_other(connection: &mut Connection) -> Result<Vec<MessageId>, BenchError> {
     let mut all = Vec::with_capacity(2 * HOLES);
     while all.len() < 2 * HOLES {
@@ -131,12 +132,13 @@ async fn ack_every_other(connection: &mut Connection) -> Result<Vec<MessageId>, 
     for some in done.chunks(ACK_GROUP_SIZE) {
         send_ack(connection, some, None);
     }
-    // The broker takes them in order.
+    // Acks are processed in order, so this receipt covers the earlier ones.
     ack(connection, &done[done.len() - 1..]).await?;
     Ok(all)
 }
 
-/// How many messages come, and how many of them are not among those that were `left`, which is in order.
+/// Returns the number of messages received and how many of them are not in `unacked`, which must be
+/// sorted.
 async fn count_redelivered(
     connection: &mut Connection,
     unacked: &[MessageId],
@@ -154,15 +156,15 @@ async fn count_redelivered(
     Ok((received, wrong))
 }
 
-/// Microseconds of the broker's processor and bytes to the disk for an ack: of a subscription without holes, and of the
-/// one with a million.
+/// Returns broker CPU microseconds and disk bytes per ack, without holes and with a million.
 async fn measure_ack_cost(
     broker: &Broker,
     topic: &str,
     all: &[MessageId],
     unacked: &[MessageId],
 ) -> Result<[(f64, f64); 2], BenchError> {
-    // All over the holes: to close the first one would only move the mark.
+    // Spread the acks over the holes: filling the first hole would only advance the mark-delete
+    // position.
     let stride = unacked.len() / ((ROUNDS + 1) * ACKS_PER_ROUND);
     let scattered: Vec<MessageId> = unacked.iter().copied().step_by(stride).collect();
     let mut links = [
@@ -176,7 +178,7 @@ async fn measure_ack_cost(
             for id in ids.iter().skip(round * ACKS_PER_ROUND).take(ACKS_PER_ROUND) {
                 ack(connection, std::slice::from_ref(id)).await?;
             }
-            // The first turn also pays for what a start leaves to do.
+            // Discard the first round, which includes deferred startup work.
             if round == 0 {
                 continue;
             }

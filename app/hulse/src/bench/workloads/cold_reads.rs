@@ -1,4 +1,4 @@
-//! Receipts while others read what is long gone from memory.
+//! Workload `cold`: publish latency while consumers read uncached backlogs.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -16,20 +16,21 @@ use tokio::time::Instant;
 
 const READERS: usize = 4;
 
-/// For each reader; more than it can take while receipts are measured.
+/// Backlog per reader; more than it can consume during the measurement.
 const BACKLOG_BYTES: u64 = 1 << 30;
 
-/// A single message each.
+/// Time between unbatched messages.
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// Longer than a disk should need for what is old.
+/// Time limit for writing one backlog.
 const FILL_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Bench {
-    /// A thousand single messages a second, without readers and with four.
+    /// Publishes 1,000 unbatched messages per second, without readers and with four.
     pub(super) fn cold(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
-        ctx.report
-            .heading("receipts of 1 000 single messages a second, beside four readers of old data");
+        ctx.report.heading(
+            "publish latency at 1 000 unbatched messages/s, with four readers of uncached data",
+        );
         let broker = self.broker("cold")?;
         ctx.runtime.block_on(async {
             for number in 0..READERS {
@@ -66,18 +67,18 @@ impl Bench {
         Latencies::with_steal_time(|| Ok(runtime.block_on(sent)?.receipts))
     }
 
-    /// Also what the readers took, MiB a second.
+    /// Returns the publish latencies and the readers' throughput in MiB/s.
     fn with_readers(
         &self,
         broker: &Broker,
         runtime: &Runtime,
     ) -> Result<(Latencies, f64), BenchError> {
-        // A thread of their own: they are not to stand before the one that measures.
+        // Run the readers on their own thread so that they do not delay the measuring client.
         let reader_runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()
-            .map_err(|error| BenchError::File("the readers' thread".to_owned(), error))?;
+            .map_err(|error| BenchError::File("reader runtime".to_owned(), error))?;
         let stop = Arc::new(AtomicBool::new(false));
         let readers: Vec<_> = (0..READERS)
             .map(|number| {

@@ -1,4 +1,4 @@
-//! A backlog that is consumed.
+//! Workload `consume`: backlog drain rate.
 
 use super::super::BenchError;
 use super::super::clients::{Consumer, Producer};
@@ -8,7 +8,7 @@ use super::{
 use tokio::time::Instant;
 
 impl Bench {
-    /// A backlog that one consumer takes and acknowledges.
+    /// One consumer receives and acknowledges a backlog.
     pub(super) fn consume(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..
@@ -21,7 +21,7 @@ impl Bench {
             let config = producer_config(&broker, &topic, BATCH, WINDOW);
             let until = Instant::now() + self.duration;
             let (count, elapsed, used) = runtime.block_on(async {
-                // The subscription is there first: what nobody has subscribed to need not be kept.
+                // Subscribe first, because messages without a subscription need not be retained.
                 drop(Consumer::open(&config.url, &config.topic).await?);
                 let sent = Producer::open(&config)
                     .await?

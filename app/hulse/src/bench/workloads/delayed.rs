@@ -1,4 +1,5 @@
-//! Millions of delayed messages, a kill, and the first one that is due after it.
+//! Workload `delayed`: millions of delayed messages, and the time to the first delivery after a
+//! kill.
 
 use super::super::BenchError;
 use super::super::clients::ensure_no_failure;
@@ -10,16 +11,16 @@ use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::{Instant, timeout};
 
-/// Delayed messages come alone: small ones, and many of them without a receipt.
+/// Delayed messages are not batched, so use small messages and a large window.
 const MESSAGE_BYTES: usize = 64;
 const WINDOW: u64 = 1000;
 
-/// They are due at random times of this span, the first ones soon.
+/// Delivery times are spread randomly over this span.
 const SPAN_MS: i64 = 6 * 60 * 60 * 1000;
 const DELAY_MIN_MS: i64 = 10_000;
 
 impl Bench {
-    /// As many as were asked for, on a topic with a Shared subscription.
+    /// Publishes `--messages` delayed messages to a topic with a Shared subscription.
     pub(super) fn delayed(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..
@@ -94,7 +95,7 @@ async fn subscribe(url: &str, topic: &str) -> Result<Connection, BenchError> {
     }
 }
 
-/// Takes what is due meanwhile, and acknowledges it.
+/// Receives and acknowledges messages as they become due.
 async fn consume_due(mut connection: Connection) -> Result<(), BenchError> {
     let mut done = Vec::new();
     loop {
@@ -125,7 +126,7 @@ async fn publish(url: &str, topic: &str, number: u64, messages: u64) -> Result<(
     let mut is_open = false;
     while confirmed < messages {
         while is_open && submitted < messages && submitted - confirmed < WINDOW {
-            // Knuth's generator: any even spread will do.
+            // Knuth's linear congruential generator; any uniform distribution will do.
             random = random
                 .wrapping_mul(6_364_136_223_846_793_005)
                 .wrapping_add(1_442_695_040_888_963_407);

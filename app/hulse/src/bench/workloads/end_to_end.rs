@@ -1,4 +1,4 @@
-//! From producer to consumer.
+//! Workload `through`: end-to-end latency from producer to consumer.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -9,12 +9,12 @@ use super::{Bench, Context, MESSAGE_BYTES, producer_config, single_thread_runtim
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Between two messages.
+/// Time between messages.
 const INTERVAL: Duration = Duration::from_micros(200);
 
-/// 60 ms of messages, then 40 ms of rest. A virtual machine often has so much processor time in each tenth of a second, in which
-/// its host's own work for it counts too, and where both processors wake each other up all the time that is used up before the tenth of
-/// a second is over: everything stands still for the rest of it, whatever the broker does.
+/// 60 ms of messages, then a 40 ms pause. A virtual machine often has a CPU quota per 100 ms period
+/// that includes the host's work for it. Constant wakeups between two CPUs exhaust the quota, and
+/// the machine is then throttled for the rest of the period regardless of the broker.
 const WITH_PAUSES: Schedule = Schedule {
     interval: INTERVAL,
     burst: 300,
@@ -22,14 +22,16 @@ const WITH_PAUSES: Schedule = Schedule {
 };
 
 impl Bench {
-    /// Single messages, one each 0.2 ms: without an end, then with rests; then both without a broker.
+    /// Sends an unbatched message every 0.2 ms, continuously and with pauses, through the broker
+    /// and through a bare relay.
     pub(super) fn end_to_end(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context { report, probe, .. } = ctx;
         let runtime = single_thread_runtime()?;
         report.heading("from producer to consumer, 5 000 single messages a second");
         let broker = self.broker("through")?;
         runtime.block_on(async {
-            // A broker that has just started writes its first file before its first receipt: that is `start`'s figure.
+            // Warm up: a new broker creates its first segment before its first receipt, which the
+            // `start` workload measures.
             let first = Producer::open(&producer_config(&broker, "first", 1, 1)).await?;
             first
                 .send_unthrottled(Instant::now() + self.duration, 1)
@@ -58,7 +60,7 @@ impl Bench {
         Ok(())
     }
 
-    /// How long after it was due each message came to a consumer.
+    /// Time from each message's scheduled send to its arrival at the consumer.
     async fn delivery_latencies(
         &self,
         broker: &Broker,

@@ -1,4 +1,5 @@
-//! Old messages of one topic that lie among those of a thousand others.
+//! Workload `interleaved`: uncached reads of a topic whose entries are interleaved on disk with a
+//! thousand other topics.
 
 use super::super::BenchError;
 use super::super::clients::Consumer;
@@ -8,17 +9,16 @@ use super::{Bench, Context};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Messages of an entry: producers with a thousand topics fill smaller batches.
+/// Messages per entry. Producers with a thousand topics fill smaller batches.
 const BATCH: usize = 16;
-/// Entries of each topic.
+/// Entries per topic.
 const ENTRIES: usize = 512;
-/// Topics that lie together.
 const INTERLEAVED_TOPICS: usize = 1000;
 /// Topics that are read, one after another.
 const TOPICS_READ: usize = 24;
 
 impl Bench {
-    /// Reads topics that were written alone, then others that were written together; nothing is cached.
+    /// Compares uncached reads of contiguous and interleaved topics.
     pub(super) fn interleaved(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         ctx.report
             .heading("old messages of one topic, in entries of 16 KiB, nothing cached");
@@ -43,7 +43,7 @@ impl Bench {
         Ok(())
     }
 
-    /// Messages a second, from the first that comes.
+    /// Returns messages per second, excluding the time to subscribe.
     fn read_uncached(
         &self,
         prefix: &str,
@@ -54,7 +54,8 @@ impl Bench {
         let messages = (ENTRIES * BATCH) as u64;
         let elapsed = ctx.runtime.block_on(async {
             let mut elapsed = Duration::ZERO;
-            // Neighbours share pages, here and in whatever lies below this disk.
+            // Skip adjacent topics: they share pages, both in the page cache and in the storage
+            // below.
             for number in (0..topic_count)
                 .step_by(topic_count / TOPICS_READ)
                 .take(TOPICS_READ)

@@ -1,4 +1,4 @@
-//! How long a receipt takes.
+//! Workload `latency`: publish latency.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -9,7 +9,7 @@ use super::{BATCH, Bench, Context, MESSAGE_BYTES, producer_config, single_thread
 use tokio::time::Instant;
 
 impl Bench {
-    /// One message at a time; then a steady stream at half of what goes at most.
+    /// Measures one message at a time, then a steady stream at half the maximum rate.
     pub(super) fn latency(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let broker = self.broker("latency")?;
         self.one_at_a_time(&broker, ctx)?;
@@ -44,7 +44,7 @@ impl Bench {
             report,
         } = ctx;
         let runtime = single_thread_runtime()?;
-        report.heading("half of the highest rate, batches, from when they were due to the receipt");
+        report.heading("batches at half the maximum rate, from scheduled send to receipt");
         let highest = multi_thread.block_on(self.publish_unthrottled(broker, 0))?;
         let entries = highest / BATCH as u64;
         let interval = self.duration * 2 / u32::try_from(entries.max(1)).unwrap_or(u32::MAX);
@@ -59,7 +59,7 @@ impl Bench {
         report.add("steady rate", rate, "messages/s");
         report.add_latency("raw disk at that rate", &mut raw);
         report.add_latency("steady, to the receipt", &mut receipts);
-        // The bar: three times as long as the disk alone, and a millisecond for the way there and back.
+        // The target is three times the raw disk latency plus 1 ms for the network round trip.
         let target = 3.0 * report.get("raw disk at that rate, p99") + 1.0;
         let ratio = report.get("steady, to the receipt, p99") / target;
         report.add("steady p99, beside 3 x the raw disk + 1 ms", ratio, "");

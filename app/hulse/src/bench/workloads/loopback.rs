@@ -1,4 +1,4 @@
-//! What the machine's own network does between two threads, without a broker: the best that any client can see.
+//! Workload `loopback`: TCP between two threads without a broker, the upper bound for any client.
 
 use super::super::BenchError;
 use super::super::report::Latencies;
@@ -7,17 +7,17 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-/// How long each of the two is tried.
+/// Duration of each measurement.
 const PROBE_TIME: Duration = Duration::from_millis(300);
 
-/// Bytes of a write when it is about the rate: an entry of many messages.
+/// Write size for the throughput measurement, matching one batched entry.
 const CHUNK_BYTES: usize = 128 * 1024;
 
 impl Bench {
-    /// A message there and back, and as many bytes as go.
+    /// Measures round-trip latency and one-way throughput.
     pub(super) fn loopback(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let report = &mut *ctx.report;
-        report.heading("the machine's own network, between two threads");
+        report.heading("loopback TCP between two threads");
         let failed = |error| BenchError::File("127.0.0.1".to_owned(), error);
         let mut round_trip = round_trip().map_err(failed)?;
         report.add_latency("loopback, 1 KiB there and back", &mut round_trip);
@@ -48,7 +48,7 @@ fn round_trip() -> io::Result<Latencies> {
     Ok(latencies)
 }
 
-/// Bytes a second.
+/// Bytes per second.
 fn throughput() -> io::Result<f64> {
     let mut socket =
         connect_to_thread(|mut other| io::copy(&mut other, &mut io::sink()).map(drop))?;
@@ -61,7 +61,7 @@ fn throughput() -> io::Result<f64> {
     Ok(bytes as f64 / started.elapsed().as_secs_f64())
 }
 
-/// A connection to a thread that does this with its end until the other is closed.
+/// Returns a socket connected to a new thread that runs `serve` on the other end.
 fn connect_to_thread(
     serve: impl FnOnce(TcpStream) -> io::Result<()> + Send + 'static,
 ) -> io::Result<TcpStream> {

@@ -1,4 +1,4 @@
-//! Four producers as fast as they can.
+//! Workload `publish`: maximum publish throughput.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 impl Bench {
-    /// Four producers with batches, beside the raw disk.
+    /// Compares four batching producers with the raw disk.
     pub(super) fn publish(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime,
@@ -52,7 +52,8 @@ impl Bench {
         let label = "raw disk, the same past the system's cache";
         report.add(label, direct_rate / MIB, "MiB/s");
         let fastest = fastest(raw).max(direct_rate);
-        // Far below one, others used the disk: then what is beside it says little.
+        // A ratio far below one means other processes used the disk, so the comparison is
+        // unreliable.
         report.add(
             "raw disk, worst turn beside the best",
             slowest / fastest,
@@ -76,7 +77,7 @@ impl Bench {
         Ok(())
     }
 
-    /// How many messages all producers together have stored.
+    /// Returns the total number of messages stored.
     pub(super) async fn publish_unthrottled(
         &self,
         broker: &Broker,

@@ -1,4 +1,4 @@
-//! A start with much stored, after a kill.
+//! Workload `stored`: startup after a kill with a large backlog.
 
 use super::super::BenchError;
 use super::super::clients::{Consumer, Producer};
@@ -8,11 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const STORED_BYTES: u64 = 20 << 30;
-/// A disk that needs longer than this for them is measured with less.
+/// Time limit for writing the backlog. A slower disk is measured with less data.
 const FILL_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Bench {
-    /// 20 GiB that a subscription keeps.
+    /// Measures recovery with a backlog of 20 GiB.
     pub(super) fn stored(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..

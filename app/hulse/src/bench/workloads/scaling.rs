@@ -1,4 +1,4 @@
-//! What a message costs among very many topics, and among very many consumers.
+//! Workload `crowd`: CPU cost per message with many topics and with many consumers.
 
 use super::super::BenchError;
 use super::super::broker::Broker;
@@ -14,34 +14,33 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Connections that 10 000 topics are spread over; one topic has as many.
+/// Connections for the 10,000 topics, and also for the single-topic baseline.
 const TOPIC_CONNECTIONS: usize = 50;
 const TOPICS_PER_CONNECTION: usize = 200;
 
-/// Connections that consumers of one subscription are spread over.
+/// Connections for the consumers of one subscription.
 const CONSUMER_CONNECTIONS: usize = 10;
 const CONSUMERS_PER_CONNECTION: usize = 100;
 
-/// Messages of one turn.
+/// Messages per round.
 const MESSAGES: u64 = 200_000;
 
-/// Turns that count, after one that does not.
+/// Measured rounds, after one warm-up round.
 const ROUNDS: usize = 3;
 
-/// Messages on their way to the broker, of all connections.
+/// Maximum in-flight messages across all connections.
 const WINDOW: u64 = 5000;
 
-/// How often a connection on which nothing comes looks whether all is done.
+/// How often an idle connection checks whether the round is finished.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Messages that a consumer takes ahead.
 const RECEIVER_QUEUE_SIZE: u32 = 1000;
 
 impl Bench {
-    /// Single messages, published and acknowledged one by one; what the broker's processor needs for each.
+    /// Measures broker CPU time per unbatched, individually acknowledged message.
     pub(super) fn scaling(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         ctx.report
-            .heading("a message that is published, consumed and acknowledged");
+            .heading("CPU cost of publishing, consuming and acknowledging a message");
         let broker = self.broker("crowd")?;
         let one = vec![vec![broker.topic("alone")]; TOPIC_CONNECTIONS];
         let topic = |connection, number| broker.topic(&format!("topic-{connection}-{number}"));
@@ -68,8 +67,8 @@ impl Bench {
     }
 }
 
-/// The same messages through two sets of connections, one after the other. A connection has a consumer and a producer for
-/// each name in its list, of which so many publish.
+/// Alternates the same load between two sets of connections. A connection has a consumer and a
+/// producer for each topic in its list; the first `publishing` producers send.
 fn measure_alternately(
     broker: &Broker,
     ctx: &Context<'_>,
@@ -94,7 +93,7 @@ fn measure_alternately(
             for (workers, used) in workers.iter_mut().zip(&mut used) {
                 let before = broker.usage().cpu;
                 *workers = run_round(std::mem::take(workers)).await?;
-                // Acks are kept within half a second; that belongs to their price.
+                // Acks are persisted within half a second; include that cost.
                 sleep(Duration::from_secs(1)).await;
                 if round > 0 {
                     *used += broker.usage().cpu.saturating_sub(before);
@@ -105,7 +104,7 @@ fn measure_alternately(
     })
 }
 
-/// All connections of a set at once, until every message has come to somebody.
+/// Runs all connections of a set concurrently until every message is received.
 async fn run_round(workers: Vec<Worker>) -> Result<Vec<Worker>, BenchError> {
     let received = Arc::new(AtomicU64::new(0));
     let count = workers.len() as u64;
@@ -123,12 +122,12 @@ async fn run_round(workers: Vec<Worker>) -> Result<Vec<Worker>, BenchError> {
 /// One connection.
 struct Worker {
     connection: Connection,
-    /// Those with the ids below this publish.
+    /// Producers with an id below this publish.
     producers: u64,
 }
 
 impl Worker {
-    /// Its producers take turns; each message is acknowledged when it comes.
+    /// Publishes round-robin over the producers and acknowledges each message on arrival.
     async fn run(
         mut self,
         messages: u64,

@@ -1,4 +1,4 @@
-//! A start with nothing stored, and rest.
+//! Workload `start`: startup with an empty data directory, and idle resource usage.
 
 use super::super::BenchError;
 use super::super::clients::Producer;
@@ -6,7 +6,7 @@ use super::{Bench, Context, MIB, millis, producer_config};
 use tokio::time::Instant;
 
 impl Bench {
-    /// From nothing to the first receipt, and what the process holds at rest.
+    /// Measures the time from spawn to the first receipt, then idle CPU and memory.
     pub(super) fn start(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..
@@ -24,7 +24,7 @@ impl Bench {
             millis(broker.started.elapsed()),
             "ms",
         );
-        // The system counts in hundredths of a second, and there is little to count.
+        // CPU time has a resolution of 10 ms and idle usage is tiny, so measure for longer.
         let idle_time = self.duration * 10;
         report.add(
             "processor at rest",

@@ -1,11 +1,11 @@
-//! What a broker has to bear now and then.
+//! The `storm` workloads: stress scenarios.
 
 use super::super::BenchError;
 use super::super::stress::{self, Scenario};
 use super::{Bench, Context};
 
 impl Bench {
-    /// One storm, or all of them, against one broker.
+    /// Runs one stress scenario, or all of them, against one broker.
     pub(super) fn stress(&self, name: &str, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let broker = self.broker("storm")?;
         let scenarios = Scenario::from_name(name);

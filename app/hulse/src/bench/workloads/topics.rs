@@ -1,4 +1,4 @@
-//! Very many topics.
+//! Workload `topics`: 100,000 topics.
 
 use super::super::BenchError;
 use super::super::clients::Producer;
@@ -7,13 +7,13 @@ use super::{Bench, Context, MIB, SETTLE_TIME, micros_per_item, millis, producer_
 use tokio::time::Instant;
 
 impl Bench {
-    /// Very many topics at rest, and a start with them after a kill.
+    /// Measures topic creation, idle memory, and startup after a kill.
     pub(super) fn topics(&self, ctx: &mut Context<'_>) -> Result<(), BenchError> {
         let Context {
             runtime, report, ..
         } = ctx;
         const TOPICS: u64 = 100_000;
-        report.heading("100 000 topics, each with one message that waits");
+        report.heading("100 000 topics, each with a backlog of one message");
         let broker = self.broker("topics")?;
         let started = Instant::now();
         runtime.block_on(create_topics(&broker.url, TOPICS))?;

@@ -1,4 +1,4 @@
-//! A log (or two that fight over one) on a storage, driven until a condition or until quiet.
+//! Drives one log, or several competing owners of it, on simulated storage.
 
 use super::{OwnerId, Rng, Storage};
 use bytes::Bytes;
@@ -73,13 +73,13 @@ impl Fixture {
         self.execute(owner, effects);
     }
 
-    /// The process of this owner dies: what it asked and storage did not get to is lost.
+    /// Crashes an owner. Its unexecuted storage calls are lost.
     pub fn crash(&mut self, owner: OwnerId) {
         self.owners.remove(&owner);
         self.storage.drop_calls_of(owner);
     }
 
-    /// One answer of storage, if there is one to give.
+    /// Delivers one storage reply; `false` if no call is pending.
     pub fn step(&mut self) -> bool {
         let mut rng = self.rng.clone();
         let completed = self.storage.step(&mut rng);
@@ -115,7 +115,7 @@ impl Fixture {
                 return;
             }
         }
-        panic!("storage never gets quiet");
+        panic!("storage never becomes idle");
     }
 
     pub fn take_replies(&mut self) -> Vec<(OwnerId, LogReply)> {
@@ -146,7 +146,7 @@ impl Fixture {
                 let body = ledger
                     .entries
                     .get(entry as usize)
-                    .expect("an entry that counts is there");
+                    .expect("a confirmed entry exists");
                 found.push((Position::new(range.ledger, entry), body.clone()));
             }
             from = Position::new(range.ledger, range.last).after();

@@ -1,5 +1,5 @@
-//! A storage for tests: ledgers and metadata nodes in memory, that answers in any order, fails, and
-//! says "no answer in time" of calls that happened.
+//! In-memory ledgers and metadata nodes for tests. Replies are reordered, and calls can fail or
+//! time out after being applied.
 
 pub mod fixture;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Numbers from a seed (splitmix64).
+/// A seeded random number generator (splitmix64).
 #[derive(Clone, Debug)]
 pub struct Rng(pub u64);
 
@@ -29,7 +29,7 @@ impl Rng {
     }
 }
 
-/// How bad it is; chances out of 1000.
+/// Fault probabilities, per thousand calls.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
     pub timeouts: u64,
@@ -43,7 +43,7 @@ pub struct Ledger {
     fenced: bool,
 }
 
-/// Who asked. Answers are delivered to it.
+/// Identifies the log instance that made a call and receives its reply.
 pub type OwnerId = u64;
 
 #[derive(Debug, Default)]
@@ -51,19 +51,19 @@ pub struct Storage {
     pub ledgers: BTreeMap<i64, Ledger>,
     pub nodes: BTreeMap<String, (Bytes, i64)>,
     pub faults: Faults,
-    /// The next write of a node is not answered in time; whether it happens.
+    /// Makes the next node write time out; `true` if it is still applied.
     pub next_put_timeout: Option<bool>,
-    /// What somebody else does right before the next node is written: a path and what is there then.
+    /// Another writer's change (path and value), applied just before the next node write.
     pub concurrent_write: Option<(String, Option<Bytes>)>,
-    /// The next writes and removals of nodes are not answered in time; whether each happens.
+    /// Makes the next node writes and deletes time out; `true` for each that is still applied.
     pub write_timeouts: VecDeque<bool>,
-    /// No ledger can be deleted now.
+    /// Makes all ledger deletes fail.
     pub undeletable: bool,
-    /// Ledgers whose entries cannot be read.
+    /// Ledgers whose reads fail with a checksum error.
     pub damaged: Vec<i64>,
-    /// Ledgers that the disk cannot read.
+    /// Ledgers whose reads fail with an I/O error.
     pub unreadable: Vec<i64>,
-    /// The id given last.
+    /// The last allocated ledger id.
     pub next_ledger: i64,
     lanes: BTreeMap<String, VecDeque<(OwnerId, StorageCall)>>,
     pub deleted: Vec<i64>,
@@ -77,7 +77,7 @@ impl Storage {
             .push_back((owner, call));
     }
 
-    /// Calls that were not carried out yet are lost with the process that made them.
+    /// Drops the unexecuted calls of a crashed owner.
     pub fn drop_calls_of(&mut self, owner: OwnerId) {
         for lane in self.lanes.values_mut() {
             lane.retain(|(of, _)| *of != owner);
@@ -85,7 +85,7 @@ impl Storage {
         self.lanes.retain(|_, lane| !lane.is_empty());
     }
 
-    /// Carries out one call, chosen at random among the oldest of each lane.
+    /// Executes the oldest call of a random lane.
     pub fn step(&mut self, rng: &mut Rng) -> Option<(OwnerId, StorageReply)> {
         let keys: Vec<String> = self.lanes.keys().cloned().collect();
         let key = keys.get(rng.below(keys.len() as u64) as usize)?.clone();
@@ -320,7 +320,7 @@ impl Ledger {
     }
 }
 
-/// Calls of one lane are carried out in order.
+/// Calls in the same lane are executed in order.
 fn lane(call: &StorageCall) -> String {
     match call {
         StorageCall::CreateLedger { .. } => "create".to_owned(),

@@ -1,11 +1,12 @@
-//! Which entries are the chunks of one message. Clients give back the last one and mean all of them, and one chunk alone is
-//! worth nothing to anybody: so they come again together, and go to the dead-letter topic together.
+//! Groups entries into chunked messages. Clients request redelivery of the last chunk to mean the
+//! whole message, and a single chunk is useless, so chunks are redelivered and dead-lettered
+//! together.
 
 use super::Chunk;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Chunked messages of which somebody was sent a chunk that is not acknowledged.
+/// Chunked messages with at least one delivered, unacknowledged chunk.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkedMessages {
     messages: BTreeMap<MessageKey, Message>,
@@ -13,35 +14,35 @@ pub(crate) struct ChunkedMessages {
     by_position: BTreeMap<Position, MessageKey>,
 }
 
-/// [`Chunk::message`], and the first entry of it that was delivered: a producer that comes again without its sequence ids
-/// gives the same uuids again.
+/// [`Chunk::message`] plus the first delivered position. The position is needed because a producer
+/// that restarts without its sequence ids reuses uuids.
 type MessageKey = (u64, Position);
 
 #[derive(Debug, Default)]
 struct Message {
     chunks: BTreeSet<Position>,
-    /// All of them were delivered.
+    /// All chunks have been delivered at least once.
     is_complete: bool,
-    /// The last that was delivered was not the end of it: the rest is to come, be it for the second time.
+    /// The most recently delivered chunk was not the last one. Also applies during a redelivery.
     is_in_progress: bool,
-    /// How often one of them was given back, at most.
+    /// The highest redelivery count among the chunks.
     redelivery_count: u32,
-    /// Its chunks go to the dead-letter topic one after the other, since one of them was refused there.
+    /// The dead-letter topic rejected a chunk, so the chunks are now sent one at a time.
     is_sequential: bool,
 }
 
 impl ChunkedMessages {
-    /// How many entries are known.
+    /// Number of tracked entries.
     pub fn len(&self) -> usize {
         self.by_position.len()
     }
 
-    /// Whether somebody was sent this chunk.
+    /// Whether this chunk has been delivered.
     pub fn contains(&self, position: Position) -> bool {
         self.by_position.contains_key(&position)
     }
 
-    /// A chunk was delivered, not for the first time perhaps.
+    /// Records a delivery or redelivery of a chunk.
     pub fn on_delivered(&mut self, chunk: &Chunk, position: Position) {
         let known = self.by_position.get(&position).copied();
         let key = known.unwrap_or_else(|| self.key_for(chunk, position));
@@ -52,8 +53,9 @@ impl ChunkedMessages {
         self.by_position.insert(position, key);
     }
 
-    /// Of the message that this chunk belongs to, which is delivered for the first time. The first chunk begins one, unless
-    /// the last one with its uuid is not whole yet: then its producer sent that again.
+    /// The message key for a chunk on its first delivery. A first chunk starts a new message,
+    /// unless the previous message with its uuid is incomplete, which means that the producer
+    /// resent it.
     fn key_for(&self, chunk: &Chunk, position: Position) -> MessageKey {
         let before = (chunk.message, Position::EARLIEST)..(chunk.message, position);
         let last = self.messages.range(before).next_back();
@@ -61,7 +63,7 @@ impl ChunkedMessages {
         last.map_or((chunk.message, position), |(key, _)| *key)
     }
 
-    /// Entries that somebody gives back, and the other chunks of their messages.
+    /// Extends a redelivery request with the other chunks of each message.
     pub fn with_siblings(&self, positions: Vec<Position>) -> Vec<Position> {
         if self.by_position.is_empty() {
             return positions;
@@ -79,21 +81,21 @@ impl ChunkedMessages {
         unchunked.chain(others).collect()
     }
 
-    /// An entry was given back so many times.
+    /// Records the redelivery count of an entry.
     pub fn record_redelivery(&mut self, position: Position, count: u32) {
         if let Some(message) = self.message_of(position) {
             message.redelivery_count = message.redelivery_count.max(count);
         }
     }
 
-    /// How often a chunk of its message was given back, at most. `None`: it is no chunk.
+    /// The highest redelivery count in the entry's message. `None` if it is not a chunk.
     pub fn max_redelivery_count(&self, position: Position) -> Option<u32> {
         let message = self.messages.get(self.by_position.get(&position)?)?;
         Some(message.redelivery_count)
     }
 
-    /// How often the message of this chunk was given back, as far as it matters: one that nobody has seen whole was not.
-    /// `None`: it is no chunk.
+    /// The redelivery count for dead-lettering: 0 until the message has been delivered completely.
+    /// `None` if the entry is not a chunk.
     pub fn effective_redelivery_count(&self, position: Position) -> Option<u32> {
         let message = self.messages.get(self.by_position.get(&position)?)?;
         Some(match message.is_complete {
@@ -102,14 +104,15 @@ impl ChunkedMessages {
         })
     }
 
-    /// All known chunks of the message that one belongs to that is about to be delivered, perhaps for the first time.
+    /// All known chunks of the message of a chunk that is about to be delivered, possibly for the
+    /// first time.
     pub fn chunks_of(&self, chunk: &Chunk, position: Position) -> Option<&BTreeSet<Position>> {
         let known = self.by_position.get(&position).copied();
         let key = known.unwrap_or_else(|| self.key_for(chunk, position));
         Some(&self.messages.get(&key)?.chunks)
     }
 
-    /// All chunks of the message of this one that are not acknowledged. `None`: it is no chunk.
+    /// All unacknowledged chunks of the entry's message. `None` if it is not a chunk.
     pub fn unacked_chunks(&self, position: Position) -> Option<&BTreeSet<Position>> {
         Some(&self.messages.get(self.by_position.get(&position)?)?.chunks)
     }
@@ -126,8 +129,9 @@ impl ChunkedMessages {
         }
     }
 
-    /// It was acknowledged. Answers [`Chunk::message`] if that was the last one known of it: nobody will get more. Also one that
-    /// was whole once may have been half delivered again since then.
+    /// Removes an acknowledged chunk. Returns [`Chunk::message`] if it was the last known one, so
+    /// that no more are expected. This includes complete messages, which may since have been partly
+    /// redelivered.
     pub fn on_acked(&mut self, position: Position) -> Option<u64> {
         let key = self.by_position.remove(&position)?;
         let message = self.messages.get_mut(&key)?;
@@ -143,7 +147,8 @@ impl ChunkedMessages {
             .then_some(key.0)
     }
 
-    /// Everything up to here was acknowledged. Answers as [`ChunkedMessages::on_acked`].
+    /// Applies [`ChunkedMessages::on_acked`] to all chunks up to `mark_delete` and collects the
+    /// results.
     pub fn on_mark_delete(&mut self, mark_delete: Position) -> Vec<u64> {
         let mut removed = Vec::new();
         while let Some((position, _)) = self.by_position.first_key_value()
@@ -155,7 +160,7 @@ impl ChunkedMessages {
         removed
     }
 
-    /// Forgets messages of which no entry is wanted: they will be met again.
+    /// Drops messages with no wanted entry. They are tracked again when redelivered.
     pub fn retain(&mut self, is_wanted: impl Fn(Position) -> bool) {
         let all: Vec<Position> = self.by_position.keys().copied().collect();
         let wanted: BTreeSet<MessageKey> = all

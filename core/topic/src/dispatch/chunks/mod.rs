@@ -1,8 +1,9 @@
-//! All chunks of one message go to one Shared consumer, or no client could put the message together. Key_Shared ones that
-//! need no order get theirs the same way; where keys are kept in order, that is enough.
+//! Routes all chunks of a message to the same Shared consumer, so that it can reassemble them. The
+//! same applies to Key_Shared with out-of-order delivery; otherwise key ordering already ensures
+//! it.
 //!
-//! Who got the first chunk seen is its owner until the last chunk, or until it leaves. A chunk whose owner cannot
-//! take it now is parked; it is replayed when the owner can.
+//! The consumer that receives the first chunk seen owns the message until the last chunk or until
+//! it disconnects. A chunk that its owner cannot receive now is parked and replayed later.
 
 pub(crate) mod messages;
 
@@ -12,27 +13,26 @@ use crate::subscription::Subscription;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Messages in the middle of their chunks that are remembered; beyond, the one seen first is forgotten: its
-/// remaining chunks may go elsewhere, and come again when they are not acknowledged.
+/// Maximum number of partly delivered messages tracked. Beyond it the oldest is evicted: its
+/// remaining chunks may go to another consumer, and are redelivered if left unacknowledged.
 const MESSAGES_MAX: usize = 1000;
 
-/// What an entry says of its place in a chunked message.
+/// The chunk metadata of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Chunk {
-    /// Same for all chunks of a message: a hash of their uuid, which may be as long as its client likes.
+    /// Identifies the message. A hash of the uuid, whose length is unbounded.
     pub message: u64,
     pub is_first: bool,
-    /// Whether it is the last one.
     pub is_last: bool,
 }
 
-/// Who owns which chunked message, and what waits for its owner.
+/// The owner of each chunked message, and the chunks waiting for their owner.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkOwners {
     owners: BTreeMap<u64, (u64, ClientKey)>,
     seen: u64,
     parked: BTreeMap<Position, (ClientKey, u32)>,
-    /// The same by owner, so that nobody looks at what waits for others.
+    /// `parked` indexed by owner, to avoid scanning other consumers' chunks.
     by_owner: BTreeSet<(ClientKey, Position)>,
 }
 
@@ -43,7 +43,6 @@ impl ChunkOwners {
             .map(|(_, client_key)| *client_key)
     }
 
-    /// A chunk was delivered.
     pub fn on_delivered(&mut self, chunk: Chunk, client_key: ClientKey) {
         if chunk.is_last {
             self.owners.remove(&chunk.message);
@@ -63,38 +62,37 @@ impl ChunkOwners {
         self.owners.insert(chunk.message, (self.seen, client_key));
     }
 
-    /// A chunk's owner cannot take it now.
+    /// Parks a chunk that its owner cannot receive now.
     pub fn park(&mut self, position: Position, owner: ClientKey, bytes: u32) {
         self.unpark(position);
         self.parked.insert(position, (owner, bytes));
         self.by_owner.insert((owner, position));
     }
 
-    /// It is parked no longer. Answers its size, if it was.
+    /// Returns the chunk's size if it was parked.
     fn unpark(&mut self, position: Position) -> Option<u32> {
         let (owner, bytes) = self.parked.remove(&position)?;
         self.by_owner.remove(&(owner, position));
         Some(bytes)
     }
 
-    /// It was acknowledged.
     pub fn on_acked(&mut self, position: Position) {
         self.unpark(position);
     }
 
-    /// Everything up to here was acknowledged.
+    /// Removes parked chunks up to `mark_delete`.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         self.parked.retain(|position, _| *position > mark_delete);
         self.by_owner
             .retain(|(_, position)| *position > mark_delete);
     }
 
-    /// Who has the other chunks of a parked one.
+    /// The consumer that a parked chunk is waiting for.
     pub fn parked_owner(&self, position: Position) -> Option<ClientKey> {
         self.parked.get(&position).map(|(owner, _)| *owner)
     }
 
-    /// The first chunk that is parked for this consumer, if it comes before this one.
+    /// The first chunk parked for `owner`, if it is before `position`.
     pub fn first_before(&self, owner: ClientKey, position: Position) -> Option<Position> {
         let mut earlier = self
             .by_owner
@@ -124,7 +122,7 @@ impl ChunkOwners {
 }
 
 impl Subscription {
-    /// Parked chunks whose owner can take them now are replayed, as many as it has permits for.
+    /// Replays the parked chunks that their owners can now receive, up to their permits.
     pub(crate) fn unpark_chunks(&mut self) {
         if self.chunks.parked.is_empty() {
             return;
@@ -150,8 +148,9 @@ impl Subscription {
         }
     }
 
-    /// Whether an earlier chunk of the same message was given back, or was parked and can be taken now, after this one was
-    /// read again. Nobody can begin in the middle of a message, so this one is read once more, behind the other.
+    /// Whether an earlier chunk of the same message was queued for replay after this one was
+    /// re-read. A client cannot start in the middle of a message, so this chunk must be read again
+    /// after the earlier one.
     pub(in crate::dispatch) fn overtakes_earlier_chunk(
         &self,
         position: Position,
@@ -161,7 +160,8 @@ impl Subscription {
         let (Some(first), Some(chunk)) = (first.filter(|at| *at < position), &cost.chunk) else {
             return false;
         };
-        // Of one that nobody was sent yet the others may not be known either. (Where keys are kept in order, nobody owns chunks.)
+        // The siblings of a chunk that was never delivered may be unknown. (With key ordering,
+        // chunks have no owner.)
         if self.chunks.owner(chunk).is_some() && !self.chunked_messages.contains(position) {
             return true;
         }
@@ -172,7 +172,8 @@ impl Subscription {
         before.any(|one| self.replay.is_unread(*one))
     }
 
-    /// The owners are gone: their chunked messages begin anew with somebody else.
+    /// Releases the chunked messages of disconnected consumers, to be restarted on another
+    /// consumer.
     pub(crate) fn release_chunks(&mut self, client_keys: &BTreeSet<ClientKey>) {
         let owners = &mut self.chunks.owners;
         owners.retain(|_, (_, owner)| !client_keys.contains(owner));

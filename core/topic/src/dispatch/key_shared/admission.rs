@@ -1,21 +1,22 @@
-//! Whether a consumer may take part in sharing out keys, in Pulsar's words.
+//! Admission checks for a consumer's Key_Shared policy and hash ranges, with Pulsar's error
+//! messages.
 
 use super::sticky::validate_ranges;
 use crate::context::ClientKey;
 use crate::subscription::Subscription;
 use hulse_events::{AddConsumer, ErrorCode, KeySharedPolicy, SubscriptionType};
 
-/// Why it may not.
+/// Why a consumer is not admitted.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum KeySharingError {
-    /// Whatever the others do.
+    /// Final: no liveness probe is needed.
     Rejected(ErrorCode, String),
-    /// This consumer has some of the slots that the newcomer names.
+    /// This existing consumer owns some of the requested hashes.
     RangeConflict(ClientKey),
 }
 
 impl Subscription {
-    /// `add` is of the subscription's type, if that has one.
+    /// `add` must match the subscription's type, if it has one.
     pub(crate) fn check_key_sharing(&self, add: &AddConsumer) -> Result<(), KeySharingError> {
         let assign = |text| KeySharingError::Rejected(ErrorCode::ConsumerAssignError, text);
         let has_hash_ranges = match add.subscription_type {
@@ -46,7 +47,7 @@ impl Subscription {
         }
     }
 
-    /// What a newcomer is told whose slots are taken.
+    /// The error for a consumer whose hash ranges overlap those of `by`.
     pub(crate) fn range_conflict_error(&self, by: ClientKey) -> (ErrorCode, String) {
         let owner = self
             .consumers

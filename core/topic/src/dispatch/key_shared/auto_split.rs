@@ -1,20 +1,21 @@
-//! `subscriptionKeySharedUseConsistentHashing=false`: each newcomer is given the lower half of the widest range.
+//! The selector for `subscriptionKeySharedUseConsistentHashing=false`: each new consumer gets the
+//! lower half of the widest range.
 
 use super::selector::HashRange;
 use crate::context::ClientKey;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where the last range ends: one beyond the last slot, as in Pulsar.
+/// End of the last range: one past the highest hash, as in Pulsar.
 const END: i32 = 65_536;
 
-/// The ranges, by their last slots; each begins after the one before.
+/// Contiguous ranges, keyed by their last hash.
 #[derive(Debug, Default)]
 pub(crate) struct AutoSplitSelector {
     ends: BTreeMap<i32, ClientKey>,
 }
 
 impl AutoSplitSelector {
-    /// The widest range, the first of several: where it ends, and how wide it is.
+    /// The end and width of the widest range. The first one wins a tie.
     fn widest(&self) -> (i32, i32) {
         let (mut widest, mut before) = ((END, 0), 0);
         for end in self.ends.keys() {
@@ -47,7 +48,7 @@ impl AutoSplitSelector {
         self.ends.insert(end, client_key);
     }
 
-    /// The range of each goes to the one after it; that of the last to the one before.
+    /// A removed range merges into the next one, or into the previous one if it was the last.
     pub fn remove(&mut self, client_keys: &BTreeSet<ClientKey>) {
         self.ends
             .retain(|_, client_key| !client_keys.contains(client_key));

@@ -1,7 +1,7 @@
-//! Consistent hashing, Pulsar's default: each consumer has points on a ring of slots, and all slots up to a point belong
-//! to whose point it is. Who comes or goes moves only the slots before its own points.
+//! The consistent hashing selector, Pulsar's default. Each consumer has points on a hash ring and
+//! owns the hashes leading up to them. Adding or removing a consumer moves only those hashes.
 //!
-//! The points come from the consumers' names, so that consumers that come back are given the same keys.
+//! Points are derived from consumer names, so a reconnecting consumer gets the same keys.
 
 use super::selector::HashRange;
 use crate::context::ClientKey;
@@ -16,18 +16,18 @@ const HASH_MAX: i32 = 65_535;
 pub(crate) struct ConsistentHashSelector {
     points_per_consumer: u32,
     members: Vec<Member>,
-    /// Slot and member, in order. Of several at one slot, who came first has it.
+    /// (hash, member id), sorted. The earliest member wins a collision.
     points: Vec<(u16, u64)>,
     next_id: u64,
 }
 
 #[derive(Debug)]
 struct Member {
-    /// Counts arrivals.
+    /// Increases in join order.
     id: u64,
     client_key: ClientKey,
     name: String,
-    /// The first number free among consumers of the same name: their points differ.
+    /// The lowest index unused among consumers with the same name. Gives them distinct points.
     name_index: u32,
 }
 
@@ -51,10 +51,10 @@ impl ConsistentHashSelector {
         for point in 0..self.points_per_consumer {
             let hash =
                 consistent_sticky_key_hash(format!("{name}\0{name_index}\0{point}").as_bytes());
-            // Slots stay below 2^16.
+            // Hashes are below 2^16.
             self.points.push((hash as u16, id));
         }
-        // Stable, since that takes little time where most of it is sorted.
+        // The stable sort is fast on mostly sorted input.
         self.points.sort();
         self.members.push(Member {
             id,
@@ -71,7 +71,8 @@ impl ConsistentHashSelector {
         self.points.retain(|(_, member)| !removed.contains(member));
     }
 
-    /// Neighbours of one consumer are one span; what lies after the last point belongs to the first.
+    /// Adjacent ranges of one consumer are merged. Hashes after the last point wrap around to the
+    /// first.
     pub fn ranges(&self) -> Vec<HashRange> {
         let mut ranges: Vec<HashRange> = Vec::new();
         let mut first = HASH_MIN;

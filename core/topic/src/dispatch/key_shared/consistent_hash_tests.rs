@@ -2,7 +2,7 @@ use super::ConsistentHashSelector;
 use hulse_model::SessionId;
 use std::collections::BTreeSet;
 
-/// Where each newcomer compares all namesakes with all others, this takes minutes.
+/// Takes minutes if adding a consumer is quadratic in the number of consumers with that name.
 #[test]
 fn consumers_with_the_same_name_get_distinct_points() {
     let mut ring = ConsistentHashSelector::new(1);
@@ -14,7 +14,7 @@ fn consumers_with_the_same_name_get_distinct_points() {
         .map(|member| member.name_index)
         .collect();
     assert_eq!(name_indexes.len(), ring.members.len());
-    // The first free number is used again, and with it the same points.
+    // The lowest free name index is reused, which yields the same points.
     let before = ring.points.clone();
     let second = (SessionId(1), 1);
     ring.remove(&BTreeSet::from([second]));

@@ -1,4 +1,4 @@
-//! Delivering by key: to whom an entry goes, and what is read next.
+//! Key_Shared dispatch: routes entries to consumers and decides what to read next.
 
 use super::KeyShared;
 use super::selector::KeyHasher;
@@ -15,7 +15,7 @@ use hulse_model::Position;
 use std::collections::BTreeSet;
 
 impl Subscription {
-    /// How keys become slots here, if anybody asks.
+    /// The key hasher, if this subscription needs hashes.
     pub(crate) fn key_hasher(&self) -> Option<KeyHasher> {
         if let Some(keys) = &self.key_shared {
             return Some(keys.hasher());
@@ -29,7 +29,8 @@ impl Subscription {
         filters.then_some(KeyHasher::Range)
     }
 
-    /// Whether the only consumer wants other slots than this one. The entry is passed over, and stays unacknowledged.
+    /// Whether the hash is outside the Exclusive consumer's ranges. Such an entry is skipped and
+    /// stays unacknowledged.
     pub(crate) fn is_outside_hash_ranges(&self, hash: u16) -> bool {
         let hash = i32::from(hash);
         self.key_shared.is_none()
@@ -39,8 +40,8 @@ impl Subscription {
             })
     }
 
-    /// To whom an entry goes that is at hand. It never overtakes one of its slot that waits; where that is allowed, a chunk
-    /// does not.
+    /// Routes an entry. It never overtakes a waiting entry with the same hash; with out-of-order
+    /// delivery this applies only to chunks.
     pub(in crate::dispatch) fn route_by_key(
         &mut self,
         position: Position,
@@ -67,7 +68,7 @@ impl Subscription {
         }
     }
 
-    /// The entry waits until its consumer can take it.
+    /// Defers the entry until its consumer can receive it.
     pub(crate) fn defer_by_key(&mut self, position: Position, cost: &PermitCost, bytes: usize) {
         let size = EntrySize {
             bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
@@ -78,7 +79,7 @@ impl Subscription {
         }
     }
 
-    /// One step of delivery, when nothing is at hand that was read again.
+    /// One dispatch step, for when no replayed entry is buffered.
     pub(in crate::dispatch) fn step_by_key(
         &mut self,
         view: &TopicView<'_>,
@@ -97,7 +98,7 @@ impl Subscription {
         false
     }
 
-    /// What waited and what is new are read in turns: whoever is busy with the one does not keep the other waiting.
+    /// Alternates between reading waiting and new entries, so that neither starves.
     fn read_by_key(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.replay.has_unread() {
             return self.read_replay(view, ctx);
@@ -124,7 +125,8 @@ impl Subscription {
         self.read_waiting(chosen, ctx);
     }
 
-    /// Whether anything new may be read. What waits is bounded: a consumer that takes nothing holds up the others in the end.
+    /// Whether new entries may be read. The look-ahead is bounded, so a stuck consumer eventually
+    /// blocks the others.
     pub(crate) fn may_read_ahead(&self, settings: &TopicSettings) -> bool {
         let is_full = self.delayed.is_full(settings) || self.has_too_many_deferred(settings);
         if self.unacked_limit_reached || is_full {
@@ -138,7 +140,7 @@ impl Subscription {
         self.look_ahead_remaining(settings) > 0
     }
 
-    /// How many entries more may wait.
+    /// How many more entries may wait.
     pub(crate) fn look_ahead_remaining(&self, settings: &TopicSettings) -> usize {
         let Some(keys) = &self.key_shared else {
             return usize::MAX;
@@ -147,7 +149,7 @@ impl Subscription {
         max.saturating_sub(keys.waiting.weight() + self.replay.len())
     }
 
-    /// A consumer gives up an entry that it holds.
+    /// Removes an entry from the pending acks of the consumer at index `at`.
     pub(crate) fn release_pending_ack(
         &mut self,
         at: usize,
@@ -164,7 +166,7 @@ impl Subscription {
         Some(pending)
     }
 
-    /// An entry that was given up is to be delivered again.
+    /// Queues a released entry for redelivery.
     pub(crate) fn requeue(&mut self, position: Position, pending: PendingAck) {
         match &mut self.key_shared {
             Some(keys) => keys.defer(pending.hash, position, entry_size(pending), &self.consumers),
@@ -178,7 +180,7 @@ impl Subscription {
         }
     }
 
-    /// Consumers are gone, and what they held waits for whoever has their slots now.
+    /// Removes consumers and queues their pending acks for the new owners of their hashes.
     pub(crate) fn remove_key_shared_consumers(
         &mut self,
         removed: Vec<Consumer>,
@@ -208,7 +210,8 @@ fn entry_size(pending: PendingAck) -> EntrySize {
     }
 }
 
-/// Whether a consumer has room for an entry, given the messages before it and the bytes with it.
+/// Returns a predicate for whether a consumer can receive an entry, given the messages before it
+/// and the bytes including it.
 pub(super) fn capacity_check(consumers: &ConsumerList) -> impl Fn(usize, EntrySize) -> bool {
     |at, size| {
         let consumer = consumers.get(at);

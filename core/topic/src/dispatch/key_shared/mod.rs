@@ -1,8 +1,9 @@
-//! Key_Shared: all messages of a key go to one consumer, in their order.
+//! Key_Shared subscriptions: all messages of a key go to one consumer, in order.
 //!
-//! Keys fall into slots, consumers have slots. An entry that its consumer cannot take now waits by itself and with those
-//! of its slot that come after it; everybody else is served. When a slot goes to another consumer, what waits of it does
-//! so until the former one has acknowledged, or lost, what it holds: a slot is never at two consumers at a time.
+//! Keys map to hashes, and hashes to consumers. An entry that its consumer cannot receive waits,
+//! along with later entries of the same hash, while other hashes proceed. Entries of a reassigned
+//! hash wait until the previous consumer has acknowledged or released its own, so a hash is never
+//! pending at two consumers.
 
 pub(crate) mod admission;
 mod auto_split;
@@ -29,18 +30,18 @@ use selector::{ConsumerSelector, HashRange, KeyHasher};
 use std::collections::{BTreeMap, BTreeSet};
 use waiting::{EntrySize, WaitingEntries};
 
-/// Who gets which keys, who holds some, and what waits. Lives from the first consumer to the last.
+/// Hash assignment, pending hashes and waiting entries. Exists while consumers are connected.
 #[derive(Debug)]
 pub(crate) struct KeyShared {
-    /// What all consumers want; slots aside.
+    /// The policy shared by all consumers, apart from their hash ranges.
     pub sharing: KeySharedPolicy,
     selector: ConsumerSelector,
-    /// What the assignment comes to.
+    /// Lookup table derived from `selector`.
     owners: HashOwners,
-    /// Empty where messages may overtake each other.
+    /// Empty if out-of-order delivery is allowed.
     pub pending_hashes: PendingHashes,
     pub waiting: WaitingEntries,
-    /// The last read was of entries that had waited: the next one is of new ones, if there are any.
+    /// If set, the next read prefers new entries.
     pub last_read_was_replay: bool,
 }
 
@@ -60,12 +61,13 @@ impl KeyShared {
         self.selector.hasher()
     }
 
-    /// First and last slots, and the index of the consumer that has them.
+    /// The ranges as (first hash, last hash, consumer index).
     pub fn owners(&self) -> impl Iterator<Item = (i32, i32, usize)> {
         self.owners.iter()
     }
 
-    /// Slots that have to be given up, with the index of the consumer that holds them. Looks at all that are held.
+    /// The draining hashes, with the index of the consumer that holds each. Scans all pending
+    /// hashes.
     pub fn draining(&self, consumers: &ConsumerList) -> Vec<(usize, DrainingHash)> {
         let convert = |(hash, held): (u16, &PendingHash)| {
             let draining = DrainingHash {
@@ -84,7 +86,7 @@ impl KeyShared {
         draining
     }
 
-    /// A consumer came. `consumers`: with it, in their new order.
+    /// `consumers` must already include the new consumer.
     pub fn add_consumer(&mut self, consumer: &Consumer, consumers: &ConsumerList) {
         let sharing = KeySharedPolicy {
             hash_ranges: consumer.hash_ranges.clone(),
@@ -95,7 +97,7 @@ impl KeyShared {
         self.assign(consumers);
     }
 
-    /// Consumers left, and what they held was put back. `consumers`: those who stay.
+    /// Call after requeuing the removed consumers' pending acks. `consumers` are those that remain.
     pub fn remove_consumers(
         &mut self,
         client_keys: &BTreeSet<ClientKey>,
@@ -123,27 +125,27 @@ impl KeyShared {
         waiting.reassign_all(|hash| recipient(owners, pending_hashes, hash, consumers));
     }
 
-    /// The index of the consumer that has a slot.
+    /// Index of the consumer that a hash is assigned to.
     pub fn owner(&self, hash: u16) -> Option<usize> {
         self.owners.get(hash)
     }
 
-    /// The index of the consumer that may get entries of a slot now.
+    /// Index of the consumer that may receive entries of a hash now.
     pub fn recipient(&self, hash: u16, consumers: &ConsumerList) -> Option<usize> {
         recipient(&self.owners, &self.pending_hashes, hash, consumers)
     }
 
-    /// Why nobody more can be given slots, in Pulsar's words.
+    /// Pulsar's error message if no range is left for another consumer.
     pub fn capacity_error(&self) -> Option<String> {
         self.selector.capacity_error()
     }
 
-    /// Who has one of these slots, which a newcomer wants for itself.
+    /// An existing consumer whose ranges overlap `ranges`.
     pub fn conflict(&self, ranges: &[(i32, i32)]) -> Option<ClientKey> {
         self.selector.conflict(ranges)
     }
 
-    /// An entry was delivered, where messages may not overtake each other.
+    /// Records a delivery. Only called with key ordering.
     pub fn on_delivered(
         &mut self,
         hash: u16,
@@ -161,7 +163,8 @@ impl KeyShared {
         }
     }
 
-    /// All chunks of a message that were delivered are acknowledged, and more were to come: whoever got them wants no others.
+    /// The consumer acknowledged all delivered chunks of an incomplete message, so it does not
+    /// expect the rest.
     pub fn on_chunks_abandoned(&mut self, message: u64, consumers: &ConsumerList) {
         if let Some(hash) = self.pending_hashes.on_chunks_abandoned(message) {
             let held = self
@@ -176,7 +179,7 @@ impl KeyShared {
         }
     }
 
-    /// An entry was given up by its consumer. Answers whether a slot is drained by that.
+    /// Records a released pending ack. Returns whether its hash has finished draining.
     pub fn on_released(&mut self, hash: u16, consumers: &ConsumerList) -> bool {
         if self.sharing.out_of_order {
             return false;
@@ -193,17 +196,17 @@ impl KeyShared {
         owner.is_some()
     }
 
-    /// Asserts what must hold between two inputs. Costs as much as there is.
+    /// Asserts the invariants that hold between inputs. Scans all state.
     pub fn check(&self, consumers: &ConsumerList) {
         let mut held: BTreeMap<u16, (ClientKey, u32)> = BTreeMap::new();
         for consumer in consumers.iter().filter(|_| !self.sharing.out_of_order) {
             for pending in consumer.pending_acks.values() {
                 let (client_key, entries) =
                     held.entry(pending.hash).or_insert((consumer.client_key, 0));
-                // Invariant: messages of one key are never at two consumers at a time.
+                // Invariant: a key never has unacknowledged messages at two consumers.
                 assert!(
                     *client_key == consumer.client_key,
-                    "slot {} is split",
+                    "hash {} is pending at two consumers",
                     pending.hash
                 );
                 *entries += 1;
@@ -211,25 +214,29 @@ impl KeyShared {
         }
         let known = self.pending_hashes.iter();
         let known = known.map(|(hash, held)| (hash, (held.client_key, held.entries)));
-        // Invariant: who holds what is known.
-        assert!(known.collect::<BTreeMap<_, _>>() == held, "holders differ");
+        // Invariant: the pending hashes match the consumers' pending acks.
+        assert!(
+            known.collect::<BTreeMap<_, _>>() == held,
+            "pending hashes do not match the pending acks"
+        );
         for (hash, held) in self.pending_hashes.iter() {
             let owner = self.owner(hash).and_then(|at| consumers.get(at));
             let is_draining = owner.is_none_or(|owner| owner.client_key != held.client_key);
-            // Invariant: a slot drains where it is held by another than its owner, and only there.
+            // Invariant: a hash is draining exactly if it is pending at a consumer other than its
+            // owner.
             assert!(
                 held.is_draining == is_draining,
-                "slot {hash} drains or does not"
+                "hash {hash} has the wrong draining state"
             );
         }
         let is_consistent = self
             .waiting
             .is_consistent(|hash| self.recipient(hash, consumers));
-        // Invariant: what waits is found by whoever may get it.
+        // Invariant: each waiting entry is indexed under its recipient.
         assert!(is_consistent, "entries wait for the wrong consumer");
     }
 
-    /// An entry cannot be delivered now.
+    /// Defers an entry that cannot be delivered now.
     pub fn defer(
         &mut self,
         hash: u16,
@@ -241,35 +248,36 @@ impl KeyShared {
         self.waiting.add(hash, position, size, recipient);
     }
 
-    /// An entry was acknowledged that nobody held.
+    /// Records an ack of an entry that no consumer held.
     pub fn on_untracked_ack(&mut self, cursor: &Cursor, consumers: &ConsumerList) {
         let (owners, pending_hashes) = (&self.owners, &self.pending_hashes);
         let recipient = |hash| recipient(owners, pending_hashes, hash, consumers);
         self.waiting.on_untracked_ack(cursor, recipient);
     }
 
-    /// Many were.
+    /// Removes all acknowledged waiting entries.
     pub fn remove_acked(&mut self, cursor: &Cursor, consumers: &ConsumerList) {
         let (owners, pending_hashes) = (&self.owners, &self.pending_hashes);
         let recipient = |hash| recipient(owners, pending_hashes, hash, consumers);
         self.waiting.remove_acked(cursor, recipient);
     }
 
-    /// An entry was acknowledged: if it waited, it does no more.
+    /// Removes an acknowledged entry if it was waiting.
     pub fn on_acked(&mut self, position: Position, consumers: &ConsumerList) {
         if let Some(hash) = self.waiting.hash_of(position) {
             self.remove_waiting(hash, position, consumers);
         }
     }
 
-    /// An entry that waited is at hand again, or lost.
+    /// Removes a waiting entry that was re-read or is lost.
     pub fn remove_waiting(&mut self, hash: u16, position: Position, consumers: &ConsumerList) {
         let recipient = self.recipient(hash, consumers);
         self.waiting.remove(hash, position, recipient);
     }
 }
 
-/// Who holds some of a slot keeps getting it while it has a chunked message half: nobody else could put that together.
+/// A draining hash stays with its previous consumer while a chunked message is partly delivered,
+/// because no other consumer could reassemble it.
 fn recipient(
     owners: &HashOwners,
     pending_hashes: &PendingHashes,

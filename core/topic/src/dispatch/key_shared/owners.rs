@@ -1,19 +1,19 @@
-//! Which consumer has a slot: asked for every message.
+//! The lookup from hash to consumer, performed for every message.
 
-/// Slots that are found together.
+/// Hashes per page of the lookup table.
 const PAGE_SIZE: u16 = 256;
 
-/// What an assignment comes to, with consumers as their indexes.
+/// A selector's assignment, resolved to consumer indexes.
 #[derive(Debug, Default)]
 pub(crate) struct HashOwners {
-    /// First slot, last slot, index of the consumer; in order and apart from each other.
+    /// (first hash, last hash, consumer index), sorted and disjoint.
     ranges: Vec<(i32, i32, usize)>,
-    /// For each page of slots the first span that does not end before it.
+    /// For each page, the first range that does not end before it.
     pages: Vec<usize>,
 }
 
 impl HashOwners {
-    /// `spans`: in order.
+    /// `ranges` must be sorted.
     pub fn new(ranges: Vec<(i32, i32, usize)>) -> HashOwners {
         let first = |page: u16| {
             let hash = i32::from(page * PAGE_SIZE);
@@ -23,12 +23,12 @@ impl HashOwners {
         HashOwners { ranges, pages }
     }
 
-    /// The index of the consumer that has a slot.
+    /// Index of the consumer that owns a hash.
     pub fn get(&self, hash: u16) -> Option<usize> {
         let from = *self.pages.get(usize::from(hash / PAGE_SIZE))?;
         let hash = i32::from(hash);
         let mut ranges = self.ranges.get(from..)?.iter();
-        // No more than a page has slots.
+        // Scans at most `PAGE_SIZE` ranges.
         let (first, _, at) = ranges.find(|(_, last, _)| *last >= hash)?;
         (*first <= hash).then_some(*at)
     }

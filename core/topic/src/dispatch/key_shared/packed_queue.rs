@@ -1,16 +1,16 @@
-//! Entries of one slot that wait far behind its first ones, packed: about six bytes each, where those at hand take a hundred.
-//! So a key whose consumer is stuck holds up the others much later.
+//! A compact queue for the tail of the waiting entries of one hash: about six bytes per entry
+//! instead of a hundred. A stuck key therefore blocks other keys much later.
 
 use super::waiting::EntrySize;
 use hulse_model::{Position, varint};
 use std::collections::VecDeque;
 
-/// In the order of the topic: put in at the end, taken out at the beginning.
+/// A FIFO queue in position order.
 #[derive(Debug)]
 pub(in crate::dispatch) struct PackedQueue {
-    /// Of each entry: how far its ledger and its entry are from those of the one before, its bytes and its messages.
+    /// Four varints per entry: ledger and entry id relative to the previous entry, bytes, messages.
     packed: VecDeque<u8>,
-    /// The one before the first.
+    /// The delta base of the first entry.
     previous: Position,
     last: Position,
     len: usize,
@@ -42,12 +42,12 @@ impl PackedQueue {
         self.iter().next().map(|(position, _)| position)
     }
 
-    /// Whether this one comes after all others.
+    /// Whether `position` is after all queued entries.
     pub fn ends_before(&self, position: Position) -> bool {
         self.last < position
     }
 
-    /// It comes after all others.
+    /// `position` must be after all queued entries.
     pub fn push(&mut self, position: Position, size: EntrySize) {
         let entry = match position.ledger == self.last.ledger {
             true => position.entry - self.last.entry,

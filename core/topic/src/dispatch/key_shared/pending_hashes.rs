@@ -1,26 +1,26 @@
-//! Which consumer holds messages of which slot. Where order is kept there is one per slot at most: a slot that was
-//! assigned to somebody else drains first (PIP-379).
+//! Tracks which consumer has unacknowledged messages for each hash. With key ordering there is at
+//! most one: a reassigned hash drains first (PIP-379).
 
 use crate::context::ClientKey;
 use crate::dispatch::chunks::Chunk;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// Chunked messages under way that are remembered.
+/// Maximum number of partly delivered chunked messages tracked.
 const CHUNKED_MAX: usize = 1000;
 
-/// By slot. Bounded by the number of slots.
+/// Hashes with unacknowledged entries. Bounded by the size of the hash space.
 #[derive(Debug, Default)]
 pub(crate) struct PendingHashes {
     by_hash: HashMap<u16, PendingHash, BuildHasherDefault<FibonacciHasher>>,
-    /// Chunked messages whose last chunk was not delivered yet, with their slots.
+    /// The hash of each chunked message whose last chunk is undelivered.
     chunked: BTreeMap<u64, u16>,
 }
 
-/// After a rush the room is given back that was needed for more slots than this.
+/// An empty map with a larger capacity is freed.
 const RETAINED_CAPACITY_MAX: usize = 1024;
 
-/// Slots are hashes already, and so few that nobody can make many of them fall together here.
+/// The keys are already hashes, and too few for an attacker to cause many collisions.
 #[derive(Debug, Default)]
 struct FibonacciHasher(u64);
 
@@ -41,17 +41,17 @@ impl Hasher for FibonacciHasher {
     }
 }
 
-/// What is held of a slot.
+/// The unacknowledged state of one hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PendingHash {
     pub client_key: ClientKey,
-    /// The slot was given to somebody else meanwhile, who waits for this to be acknowledged.
+    /// The hash was reassigned, and its new owner is waiting for these acks.
     pub is_draining: bool,
     /// Entries delivered and not acknowledged; never 0.
     pub entries: u32,
-    /// Chunked messages that it has a part of.
+    /// Number of partly delivered chunked messages.
     pub chunked: u32,
-    /// Times that an entry had to wait because the slot is draining.
+    /// How often an entry was deferred because the hash is draining.
     pub blocked_attempts: u32,
 }
 
@@ -60,19 +60,19 @@ impl PendingHashes {
         self.by_hash.get(&hash)
     }
 
-    /// In no order.
+    /// Iterates in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (u16, &PendingHash)> {
         self.by_hash.iter().map(|(hash, pending)| (*hash, pending))
     }
 
-    /// Slots were assigned anew. `owner`: who has which.
+    /// Updates the draining flags after a reassignment. `owner` maps a hash to its new consumer.
     pub fn reassign_all(&mut self, owner: impl Fn(u16) -> Option<ClientKey>) {
         for (hash, pending) in &mut self.by_hash {
             pending.is_draining = owner(*hash) != Some(pending.client_key);
         }
     }
 
-    /// An entry was delivered.
+    /// Records a delivered entry.
     pub fn hold(&mut self, hash: u16, client_key: ClientKey) {
         let pending = self.by_hash.entry(hash).or_insert(PendingHash {
             client_key,
@@ -81,16 +81,16 @@ impl PendingHashes {
             chunked: 0,
             blocked_attempts: 0,
         });
-        // Invariant: messages of one key are never at two consumers at a time.
+        // Invariant: a key never has unacknowledged messages at two consumers.
         assert!(
             pending.client_key == client_key,
-            "slot {hash} is held by {:?} and was delivered to {client_key:?}",
+            "hash {hash} is held by {:?} and was delivered to {client_key:?}",
             pending.client_key
         );
         pending.entries += 1;
     }
 
-    /// An entry was given up. If it was the last one of its slot, answers how that was held.
+    /// Releases one entry. If it was the last of its hash, returns the removed state.
     pub fn release(&mut self, hash: u16) -> Option<PendingHash> {
         let pending = self.by_hash.get_mut(&hash)?;
         pending.entries -= 1;
@@ -99,7 +99,7 @@ impl PendingHashes {
         }
         let pending = self.by_hash.remove(&hash);
         if pending.is_some_and(|pending| pending.chunked > 0) {
-            // Whoever gets the slot next gets these messages from their first chunk on.
+            // The next owner receives these messages from their first chunk.
             self.chunked.retain(|_, other| *other != hash);
         }
         if self.by_hash.is_empty() && self.by_hash.capacity() > RETAINED_CAPACITY_MAX {
@@ -114,7 +114,8 @@ impl PendingHashes {
         }
     }
 
-    /// Nobody holds any chunk of this message, and it was not whole. Answers its slot if that is free to go elsewhere since then.
+    /// Stops tracking an incomplete message with no pending chunks. Returns its hash if chunks no
+    /// longer pin that to the consumer.
     pub fn on_chunks_abandoned(&mut self, message: u64) -> Option<u16> {
         let hash = self.chunked.remove(&message)?;
         let pending = self.by_hash.get_mut(&hash)?;
@@ -122,7 +123,7 @@ impl PendingHashes {
         (pending.chunked == 0).then_some(hash)
     }
 
-    /// A chunk was delivered. Answers whether its slot is free to go elsewhere since then.
+    /// Records a delivered chunk. Returns whether this unpins the hash from the consumer.
     pub fn on_chunk_delivered(&mut self, hash: u16, chunk: &Chunk) -> bool {
         let Some(pending) = self.by_hash.get_mut(&hash) else {
             return false;
@@ -142,7 +143,8 @@ impl PendingHashes {
                 };
                 self.chunked.retain(|_, hash| is_in_progress(hash));
             }
-            // Beyond the limit its end goes unnoticed: the slot moves when everything of it is acknowledged.
+            // Beyond the limit the last chunk goes unnoticed, and the hash moves only once it is
+            // fully acknowledged.
             if self.chunked.len() < CHUNKED_MAX {
                 self.chunked.insert(chunk.message, hash);
             }

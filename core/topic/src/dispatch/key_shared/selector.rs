@@ -1,4 +1,5 @@
-//! Which consumer of a Key_Shared subscription gets which slots: three ways, chosen by configuration and consumers.
+//! Assigns sticky key hashes to Key_Shared consumers. The configuration and the consumers' policy
+//! choose one of three selectors.
 
 use super::auto_split::AutoSplitSelector;
 use super::consistent_hash::ConsistentHashSelector;
@@ -9,7 +10,7 @@ use hulse_events::KeySharedPolicy;
 use hulse_model::hash::{consistent_sticky_key_hash, sticky_key_hash};
 use std::collections::BTreeSet;
 
-/// Slots of one consumer, both ends included. In one list they are in order and apart from each other.
+/// An inclusive range of hashes owned by one consumer. Lists of ranges are sorted and disjoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HashRange {
     pub first: i32,
@@ -17,12 +18,12 @@ pub(crate) struct HashRange {
     pub client_key: ClientKey,
 }
 
-/// How keys become slots. 0 is none.
+/// Maps keys to sticky key hashes. No key has hash 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KeyHasher {
-    /// For the ring.
+    /// For the consistent hashing selector.
     ConsistentHash,
-    /// For ranges.
+    /// For the range selectors.
     Range,
 }
 
@@ -37,7 +38,7 @@ impl KeyHasher {
     }
 }
 
-/// Who has which slots.
+/// Maps hashes to consumers, like Pulsar's `StickyKeyConsumerSelector`.
 #[derive(Debug)]
 pub(crate) enum ConsumerSelector {
     ConsistentHash(ConsistentHashSelector),
@@ -63,7 +64,7 @@ impl ConsumerSelector {
         }
     }
 
-    /// Why one more consumer cannot be given anything, in Pulsar's words.
+    /// Pulsar's error message if no range is left for another consumer.
     pub fn capacity_error(&self) -> Option<String> {
         match self {
             ConsumerSelector::AutoSplit(auto_split) => auto_split.capacity_error(),
@@ -71,7 +72,7 @@ impl ConsumerSelector {
         }
     }
 
-    /// Whose slots a newcomer names, too.
+    /// An existing consumer whose ranges overlap `ranges`.
     pub fn conflict(&self, ranges: &[(i32, i32)]) -> Option<ClientKey> {
         match self {
             ConsumerSelector::Sticky(sticky) => sticky.conflict(ranges),

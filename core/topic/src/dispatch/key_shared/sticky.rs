@@ -1,13 +1,14 @@
-//! STICKY: each consumer says which slots it takes. Messages of slots that nobody takes wait.
+//! The STICKY selector: each consumer declares its hash ranges. Messages with unassigned hashes
+//! wait.
 
 use super::selector::HashRange;
 use crate::context::ClientKey;
 use std::collections::BTreeSet;
 
-/// More cannot be apart from each other.
+/// The hash space cannot hold more disjoint ranges.
 const RANGES_MAX: usize = 65_536;
 
-/// What was taken, in order.
+/// The declared ranges, sorted.
 #[derive(Debug, Default)]
 pub(crate) struct StickySelector {
     ranges: Vec<HashRange>,
@@ -45,7 +46,7 @@ impl StickySelector {
     }
 }
 
-/// What is wrong with the slots that a consumer names, whoever else is there; in Pulsar's words.
+/// Validates one consumer's ranges in isolation, with Pulsar's error messages.
 pub(crate) fn validate_ranges(ranges: &[(i32, i32)]) -> Result<(), String> {
     if ranges.is_empty() {
         return Err("Ranges for KeyShared policy must not be empty.".to_owned());

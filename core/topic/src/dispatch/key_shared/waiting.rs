@@ -1,45 +1,48 @@
-//! Entries that were read, or came back, and could not be delivered: by slot, and by the consumer that may get them now.
+//! Key_Shared entries that could not be delivered yet, indexed by hash and by the consumer that may
+//! receive them.
 //!
-//! Only places and sizes are kept. Whoever has permits is read what waits for it, and nothing else is looked at. Where many
-//! wait, of each slot the first ones are at hand, and the others are packed behind them ([`PackedQueue`]).
+//! Only positions and sizes are kept. When a consumer has permits, only its own entries are
+//! examined and read. When many entries wait, the first of each hash are fully indexed ("unpacked")
+//! and the rest are kept in a [`PackedQueue`].
 
 use super::packed_queue::PackedQueue;
 use hulse_cursor::Cursor;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// When the last one at hand of a slot goes, this part of what may be at hand is unpacked.
+/// When a hash has no unpacked entries left, `unpacked_max / UNPACK_DIVISOR` more are unpacked.
 const UNPACK_DIVISOR: usize = 10;
 
-/// So many that are packed take the memory of one at hand. Tests count less.
+/// Number of packed entries that use the memory of one unpacked entry. Lower in tests.
 pub(in crate::dispatch) const PACKING_RATIO: usize = if cfg!(test) { 2 } else { 15 };
 
-/// What an entry will cost.
+/// The bytes and permits that an entry will cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EntrySize {
     pub bytes: u32,
     pub messages: u32,
 }
 
-/// Bounded by what was delivered and not acknowledged, and by how far may be read ahead.
+/// Bounded by the unacknowledged deliveries plus the look-ahead limit.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingEntries {
     by_hash: BTreeMap<(u16, Position), EntrySize>,
-    /// The slot of each.
+    /// The hash of each entry that is not packed.
     by_position: BTreeMap<Position, u16>,
-    /// Those that a consumer may get now, by its index. In the order of the topic, so each key's in order, too.
+    /// Deliverable entries by consumer index. Sorted by position, which preserves key order.
     ready: BTreeMap<usize, BTreeSet<(Position, u16)>>,
-    /// `Invariant:` a slot that has entries here has one in `slots`, and it comes before all of them.
+    /// `Invariant:` a hash with packed entries also has an entry in `by_hash` that precedes them
+    /// all.
     packed: BTreeMap<u16, PackedQueue>,
     packed_len: usize,
-    /// Those that came later than their place among the packed ones: they had to wait for their time, or were given back.
-    /// `Invariant:` each comes after the first packed one of its slot.
+    /// Delayed or redelivered entries that belong in the middle of a packed queue. `Invariant:`
+    /// each is after the first packed entry of its hash.
     late: BTreeMap<(u16, Position), EntrySize>,
-    /// At most so many of those were acknowledged since.
+    /// Upper bound on the packed entries that have been acknowledged.
     packed_acked: usize,
-    /// The consumer that was read for last.
+    /// The consumer that the last read ended with.
     last_served: usize,
-    /// Entries at hand after which others of the same slots are packed.
+    /// Beyond this many unpacked entries, further entries of the same hashes are packed.
     unpacked_max: usize,
 }
 
@@ -55,29 +58,29 @@ impl WaitingEntries {
         self.by_hash.len() + self.late.len() + self.packed_len
     }
 
-    /// How many are packed, and how many came later than their place among those.
+    /// The number of packed entries and of late entries.
     pub fn packed_counts(&self) -> (usize, usize) {
         (self.packed_len, self.late.len())
     }
 
-    /// How much room they take, in entries at hand.
+    /// Memory usage, in units of one unpacked entry.
     pub fn weight(&self) -> usize {
         self.by_hash.len() + self.late.len() + self.packed_len / PACKING_RATIO
     }
 
-    /// Where it waits, if it is at hand.
+    /// The hash of a waiting entry that is not packed.
     pub fn hash_of(&self, position: Position) -> Option<u16> {
         self.by_position.get(&position).copied()
     }
 
-    /// Whether one of a slot waits.
+    /// Whether this entry is waiting.
     pub fn contains(&self, hash: u16, position: Position) -> bool {
         let packed = self.packed.get(&hash);
         self.by_position.contains_key(&position)
             || packed.is_some_and(|packed| packed.contains(position))
     }
 
-    /// Where it waits. May look at all.
+    /// The hash of any waiting entry. May scan all entries.
     pub fn find(&self, position: Position) -> Option<u16> {
         let find_packed = || {
             let mut packed = self.packed.iter();
@@ -87,7 +90,8 @@ impl WaitingEntries {
         self.hash_of(position).or_else(find_packed)
     }
 
-    /// Whether each waits for whom it should, and nobody waits for anything else. Looks at all of them.
+    /// Whether `ready` indexes exactly the deliverable entries under the right consumers. Scans all
+    /// entries.
     pub fn is_consistent(&self, recipient: impl Fn(u16) -> Option<usize>) -> bool {
         let ready = |(hash, position): &(u16, Position)| {
             let recipient = recipient(*hash)?;
@@ -101,7 +105,7 @@ impl WaitingEntries {
         actual.collect::<BTreeSet<_>>() == expected
     }
 
-    /// The first one of a slot.
+    /// The first waiting entry of a hash.
     pub fn first_of(&self, hash: u16) -> Option<Position> {
         if self.by_hash.is_empty() {
             return None;
@@ -115,7 +119,7 @@ impl WaitingEntries {
         range.map(|((_, position), size)| (*position, *size))
     }
 
-    /// `taker`: who may get it now.
+    /// `recipient` is the consumer that may receive the entry now, if any.
     pub fn add(
         &mut self,
         hash: u16,
@@ -146,7 +150,7 @@ impl WaitingEntries {
         self.insert_unpacked(hash, position, size, recipient);
     }
 
-    /// The next ones of a slot are at hand from now on. That they are acknowledged is seen when they are read.
+    /// Unpacks the next entries of a hash. Acknowledged ones are detected when they are read.
     fn unpack(&mut self, hash: u16, recipient: Option<usize>) {
         let Some(mut packed) = self.packed.remove(&hash) else {
             return;
@@ -209,7 +213,7 @@ impl WaitingEntries {
         }
     }
 
-    /// Somebody else may get a slot's entries from now on.
+    /// Moves the entries of a hash to another recipient.
     pub fn reassign(&mut self, hash: u16, before: Option<usize>, after: Option<usize>) {
         if before == after || self.first_of(hash).is_none() {
             return;
@@ -224,7 +228,7 @@ impl WaitingEntries {
         }
     }
 
-    /// Everything was assigned anew.
+    /// Rebuilds `ready` after the assignment has changed.
     pub fn reassign_all(&mut self, recipient: impl Fn(u16) -> Option<usize>) {
         self.ready.clear();
         let mut last = None;
@@ -243,8 +247,8 @@ impl WaitingEntries {
         }
     }
 
-    /// One was acknowledged that is not at hand and that nobody held. What is packed is looked through only when that may free
-    /// half of it, so that an ack costs the same however many wait.
+    /// Records an ack that may be for a packed entry. Scans only when half of them could be freed,
+    /// which keeps acks amortized constant time.
     pub fn on_untracked_ack(&mut self, cursor: &Cursor, recipient: impl Fn(u16) -> Option<usize>) {
         self.packed_acked += 1;
         if self.packed_len > 0 && self.packed_acked > self.packed_len / 2 {
@@ -252,7 +256,8 @@ impl WaitingEntries {
         }
     }
 
-    /// Many were acknowledged at once. `taker`: who may get the entries of a slot now.
+    /// Removes all acknowledged entries. `recipient` maps a hash to the consumer that may receive
+    /// it.
     pub fn remove_acked(&mut self, cursor: &Cursor, recipient: impl Fn(u16) -> Option<usize>) {
         self.by_position
             .retain(|position, _| !cursor.is_acked(*position));
@@ -281,14 +286,14 @@ impl WaitingEntries {
         }
     }
 
-    /// The first one that this consumer may get, and its bytes.
+    /// The position and size of the first entry that this consumer may receive.
     pub fn first_for(&self, recipient: usize) -> Option<(Position, u32)> {
         let (position, hash) = self.ready.get(&recipient)?.first()?;
         let size = self.by_hash.get(&(*hash, *position))?;
         Some((*position, size.bytes))
     }
 
-    /// Whether something is there for a consumer that `room` says has some for it.
+    /// Whether any consumer has capacity for its first waiting entry.
     pub fn has_any_for(&self, has_capacity: impl Fn(usize, EntrySize) -> bool) -> bool {
         self.ready.iter().any(|(recipient, ready)| {
             let first = ready.first();
@@ -303,8 +308,9 @@ impl WaitingEntries {
         })
     }
 
-    /// Up to so many entries and bytes (one in any case) for consumers that `room` says have some for an entry, given the
-    /// messages before it and the bytes with it; each consumer in its turn. Sorted by position.
+    /// Selects entries to read, visiting consumers round-robin, up to `entries_max` and `bytes_max`
+    /// (a single entry may exceed the latter). `has_capacity` gets the messages before an entry and
+    /// the bytes including it. The result is sorted by position.
     pub fn select_round_robin(
         &mut self,
         entries_max: usize,

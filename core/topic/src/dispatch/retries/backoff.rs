@@ -1,38 +1,40 @@
-//! Entries that wait for a moment before their turn may come again. Only places and sizes are kept.
+//! Entries that wait for a deadline before they are dispatched again. Only positions and sizes are
+//! kept.
 
 use super::blocked::BlockedEntries;
 use crate::consumer::PendingAck;
 use hulse_model::{Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// So many packed ones go on in one turn.
+/// Maximum number of packed entries released per timeout.
 const RELEASE_BATCH_MAX: usize = if cfg!(test) { 3 } else { 1000 };
 
-/// How an entry comes back.
+/// Why an entry is waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BackoffKind {
-    /// As a consumer gave it back. What comes after it by its key waits, too.
+    /// A consumer requested its redelivery. Later entries with the same key wait too.
     Redelivery(PendingAck),
-    /// The same, but only as it comes after such a one: once that is acknowledged, it waits for nothing.
+    /// It follows a `Redelivery` entry, and is released early if that one is acknowledged.
     Blocked(PendingAck),
-    /// To be moved, so many bytes. Nobody waits for it.
+    /// It awaits a dead-letter transfer and blocks nothing. Holds its size in bytes.
     DeadLetter(u32),
 }
 
-/// Until when each rests.
+/// The entries in backoff and their deadlines.
 #[derive(Debug, Default)]
 pub(crate) struct BackoffQueue {
     entries: BTreeMap<Position, (Instant, BackoffKind)>,
     by_time: BTreeSet<(Instant, Position)>,
     by_hash: BTreeSet<(u16, Position)>,
-    /// `Invariant:` those of a slot that come after none of `entries` that is [`BackoffKind::Redelivery`] are about to go on.
+    /// `Invariant:` blocked entries not preceded by a [`BackoffKind::Redelivery`] entry of their
+    /// hash are about to be released.
     pub blocked: BlockedEntries,
-    /// Slots of which packed ones go on, a part in each turn.
+    /// Hashes whose packed entries are being released in batches.
     releasing: BTreeSet<u16>,
 }
 
 impl BackoffKind {
-    /// Of an entry that keeps its place among those of its key.
+    /// The hash, if the entry takes part in key ordering.
     fn key_hash(self) -> Option<u16> {
         match self {
             BackoffKind::Redelivery(pending) | BackoffKind::Blocked(pending) => Some(pending.hash),
@@ -46,38 +48,39 @@ impl BackoffQueue {
         self.entries.len() + self.blocked.len()
     }
 
-    /// Those that rest on their own account, nearly.
+    /// The entries that are not packed, mostly those with a backoff of their own.
     pub fn unpacked(&self) -> impl ExactSizeIterator<Item = Position> + '_ {
         self.entries.keys().copied()
     }
 
-    /// How much room they take, in entries that are not packed.
+    /// Memory usage, in units of one unpacked entry.
     pub fn weight(&self) -> usize {
         self.entries.len() + self.blocked.weight()
     }
 
-    /// Those that wait.
+    /// All waiting entries.
     pub fn positions(&self) -> impl Iterator<Item = Position> + '_ {
         self.entries.keys().copied().chain(self.blocked.positions())
     }
 
-    /// Until when it rests, if it is not packed.
+    /// The deadline of an entry that is not packed.
     pub fn until_unpacked(&self, position: Position) -> Option<Instant> {
         self.entries.get(&position).map(|(until, _)| *until)
     }
 
-    /// May look at all.
+    /// The deadline of any entry. May scan all entries.
     pub fn until(&self, position: Position) -> Option<Instant> {
         let packed = || Some(self.blocked_until(self.blocked.hash_of(position)?));
         self.until_unpacked(position).or_else(packed)
     }
 
-    /// Whether one of a slot rests.
+    /// Whether this entry is waiting.
     pub fn contains(&self, hash: u16, position: Position) -> bool {
         self.entries.contains_key(&position) || self.blocked.contains(hash, position)
     }
 
-    /// Until when those wait that rest behind the first one of a slot. If that is gone, they are on their way.
+    /// The deadline of the packed entries of a hash. Immediate if the entry that blocked them is
+    /// gone.
     fn blocked_until(&self, hash: u16) -> Instant {
         let first = self.first_redelivery(hash);
         let packed = self.blocked.first(hash).unwrap_or(Position::LATEST);
@@ -93,21 +96,20 @@ impl BackoffQueue {
         })
     }
 
-    /// When the first one is to go on.
     pub fn next_deadline(&self) -> Option<Instant> {
         let immediate = self.releasing.first().map(|_| Instant(0));
         immediate.or_else(|| self.by_time.first().map(|(until, _)| *until))
     }
 
-    /// It rests as long as one of its slot before it.
+    /// Adds an entry that waits as long as an earlier entry of its hash.
     pub fn add_blocked(&mut self, position: Position, until: Instant, pending: PendingAck) {
         if !self.blocked.push(position, pending) {
             self.add(position, until, BackoffKind::Blocked(pending));
         }
     }
 
-    /// Packed ones of a slot that come before all that rest on their own account, no more than `most`. The others follow with
-    /// the next turns.
+    /// Releases up to `max` packed entries that precede all `Redelivery` entries of the hash. The
+    /// rest follow on later timeouts.
     fn release_packed(&mut self, hash: u16, max: usize) -> Vec<(Position, PendingAck)> {
         let first = self.first_redelivery(hash);
         let until = first.map_or(Position::LATEST, |(first, _)| first);
@@ -137,7 +139,7 @@ impl BackoffQueue {
         Some(kind)
     }
 
-    /// One that is to be moved waits no longer. Answers its size.
+    /// Removes an entry that awaits a dead-letter transfer and returns its size.
     pub fn take_dead_letter(&mut self, position: Position) -> Option<u32> {
         let Some((_, BackoffKind::DeadLetter(bytes))) = self.entries.get(&position).copied() else {
             return None;
@@ -146,7 +148,7 @@ impl BackoffQueue {
         Some(bytes)
     }
 
-    /// Those whose time has come.
+    /// Removes the entries whose deadline has passed.
     pub fn take_due(&mut self, now: Instant) -> Vec<(Position, BackoffKind)> {
         let due = self.by_time.iter().take_while(|(until, _)| *until <= now);
         let due: Vec<Position> = due.map(|(_, position)| *position).collect();
@@ -158,7 +160,7 @@ impl BackoffQueue {
         let hashes: BTreeSet<u16> = in_order.chain(self.releasing.iter().copied()).collect();
         let mut left = RELEASE_BATCH_MAX;
         for hash in hashes {
-            // They rested as long as one before them that may have been acknowledged since.
+            // Their deadline came from an earlier entry that may since have been acknowledged.
             let freed = self.take_unblocked(hash);
             taken.extend(
                 (freed.into_iter()).map(|(at, pending)| (at, BackoffKind::Blocked(pending))),
@@ -172,13 +174,13 @@ impl BackoffQueue {
         taken
     }
 
-    /// It was acknowledged. Answers those that waited only for that.
+    /// Removes an acknowledged entry. Returns the entries that this unblocks.
     pub fn on_acked(&mut self, position: Position) -> Vec<(Position, PendingAck)> {
         let hash = self.remove(position).and_then(BackoffKind::key_hash);
         hash.map_or_else(Vec::new, |hash| self.take_unblocked(hash))
     }
 
-    /// Everything up to here was acknowledged. Answers those that waited only for that.
+    /// Removes entries up to `mark_delete`. Returns the entries that this unblocks.
     pub fn on_mark_delete(&mut self, mark_delete: Position) -> Vec<(Position, PendingAck)> {
         let mut hashes = BTreeSet::new();
         self.blocked.on_mark_delete(mark_delete);
@@ -192,7 +194,7 @@ impl BackoffQueue {
         freed.flat_map(|hash| self.take_unblocked(hash)).collect()
     }
 
-    /// Entries of a slot that come before all that rest on their own account.
+    /// Removes the blocked entries that precede all `Redelivery` entries of the hash.
     fn take_unblocked(&mut self, hash: u16) -> Vec<(Position, PendingAck)> {
         let all = self
             .by_hash
@@ -209,7 +211,7 @@ impl BackoffQueue {
         freed
     }
 
-    /// Until when the first one of a slot rests, if it comes before this entry.
+    /// The deadline of the first waiting entry of a hash, if it is before `position`.
     pub fn blocking_deadline(&self, hash: u16, position: Position) -> Option<Instant> {
         let earlier = (hash, Position::EARLIEST)..(hash, position);
         if let Some((_, first)) = self.by_hash.range(earlier).next() {

@@ -17,13 +17,13 @@ fn pending(hash: u16) -> PendingAck {
     }
 }
 
-/// The first entry of a slot rests, and those up to `last` behind it.
+/// Puts the first of `entries` into backoff and adds the rest as blocked by it.
 fn back_off(queue: &mut BackoffQueue, hash: u16, entries: std::ops::RangeInclusive<i64>) {
     let first = at(*entries.start());
     queue.add(first, DUE, BackoffKind::Redelivery(pending(hash)));
     for entry in entries.skip(1) {
         let until = queue.blocking_deadline(hash, at(entry));
-        queue.add_blocked(at(entry), until.expect("a rest"), pending(hash));
+        queue.add_blocked(at(entry), until.expect("a backoff deadline"), pending(hash));
     }
 }
 
@@ -40,10 +40,10 @@ fn release_batch_is_limited_across_hashes() {
     assert_eq!(queue.next_deadline(), Some(DUE));
     let first = release_due(&mut queue);
     assert_eq!(first.len(), 2 + RELEASE_BATCH_MAX, "{first:?}");
-    assert_eq!(queue.next_deadline(), Some(Instant(0)), "at once");
+    assert_eq!(queue.next_deadline(), Some(Instant(0)), "due immediately");
     assert!(
         queue.blocking_deadline(2, at(30)).is_some(),
-        "nobody overtakes them"
+        "later entries are still blocked"
     );
     let mut all = first;
     while queue.next_deadline().is_some() {
@@ -62,7 +62,7 @@ fn released_entries_are_repacked_in_order() {
     back_off(&mut queue, 1, 0..=9);
     let mut released = release_due(&mut queue);
     released.sort_unstable();
-    // The first one is refused again, and the others that had gone on meet it.
+    // The first entry is nacked again and blocks the others that were already released.
     back_off(&mut queue, 1, 0..=*released.last().expect("some"));
     assert_eq!(queue.unpacked().len(), 1);
     assert_eq!((queue.len(), queue.blocked.messages()), (10, Some(18)));
@@ -81,7 +81,11 @@ fn acknowledged_entries_are_not_counted() {
     let mut queue = BackoffQueue::default();
     back_off(&mut queue, 1, 0..=9);
     queue.blocked.on_untracked_ack();
-    assert_eq!(queue.blocked.messages(), None, "one of them may be gone");
+    assert_eq!(
+        queue.blocked.messages(),
+        None,
+        "one of them may be acknowledged"
+    );
     assert!(queue.on_mark_delete(at(6)).is_empty());
     assert_eq!(
         release_due(&mut queue),
@@ -91,7 +95,7 @@ fn acknowledged_entries_are_not_counted() {
     assert_eq!(queue.blocked.messages(), Some(0));
 }
 
-/// A consumer reads what it had and what is new in turns.
+/// Dispatch alternates between redelivered and new entries.
 #[test]
 fn interleaved_old_and_new_entries_are_packed() {
     let mut queue = BackoffQueue::default();
@@ -117,13 +121,15 @@ fn acknowledged_entry_no_longer_blocks_others() {
     // Too many runs: the last ones are not packed.
     let entries: Vec<i64> = (2..30).rev().collect();
     for entry in &entries {
-        let until = queue.blocking_deadline(1, at(*entry)).expect("a rest");
+        let until = queue
+            .blocking_deadline(1, at(*entry))
+            .expect("a backoff deadline");
         queue.add_blocked(at(*entry), until, pending(1));
     }
     assert!(queue.unpacked().len() > 10);
     assert!(
         queue.on_acked(at(0)).is_empty(),
-        "the second one still rests"
+        "the second entry is still in backoff"
     );
     let mut all = Vec::new();
     while queue.next_deadline().is_some_and(|due| due <= soon) {

@@ -1,5 +1,5 @@
-//! Entries that rest only because one of their slot before them does. A key whose message rests for minutes may have very many of
-//! them, and they hold up nobody else: so they are packed, as those are that wait for a stuck consumer.
+//! Entries blocked by an earlier entry of the same hash that is in redelivery backoff. A long
+//! backoff can accumulate very many, and they should not block other keys, so they are packed.
 
 use crate::consumer::PendingAck;
 use crate::dispatch::key_shared::packed_queue::PackedQueue;
@@ -7,22 +7,23 @@ use crate::dispatch::key_shared::waiting::{EntrySize, PACKING_RATIO};
 use hulse_model::Position;
 use std::collections::BTreeMap;
 
-/// More than it takes when thousands come back among new ones in turns. What fits into none is not packed.
+/// Enough for thousands of redelivered entries interleaved with new ones. An entry that fits no run
+/// is not packed.
 const RUNS_MAX: usize = 8;
 
-/// By slot, in the order of the topic.
+/// Blocked entries by hash, in position order.
 #[derive(Debug, Default)]
 pub(super) struct BlockedEntries {
     by_hash: BTreeMap<u16, HashQueue>,
     len: usize,
-    /// Of all of them, as they came.
+    /// Total number of messages, as of insertion.
     messages: u64,
-    /// Some may be acknowledged.
     may_have_acked: bool,
 }
 
-/// Of one slot. Most came in the order of the topic. Those that had gone on, or were with a consumer, come back among newer ones:
-/// so there are several runs, each in order, none of them empty. `Invariant:` an earlier run ends after a later one.
+/// The blocked entries of one hash. Most arrive in position order, but released or redelivered ones
+/// return among newer ones, so there are several sorted, non-empty runs. `Invariant:` an earlier
+/// run ends after a later one.
 #[derive(Debug, Default)]
 struct HashQueue {
     runs: Vec<PackedQueue>,
@@ -66,12 +67,12 @@ impl BlockedEntries {
         self.len
     }
 
-    /// How much room they take, in entries that are not packed.
+    /// Memory usage, in units of one unpacked entry.
     pub fn weight(&self) -> usize {
         self.len / PACKING_RATIO
     }
 
-    /// False: it comes before others that are here, and has to wait elsewhere.
+    /// Returns false if the entry fits no run and must be stored elsewhere.
     pub fn push(&mut self, position: Position, pending: PendingAck) -> bool {
         let size = EntrySize {
             bytes: pending.bytes,
@@ -89,17 +90,18 @@ impl BlockedEntries {
         fits
     }
 
-    /// One was acknowledged that nobody held: it may have been here, and its turn will show it.
+    /// Records an ack of an entry that no consumer held. If it is here, that is detected when it is
+    /// released.
     pub fn on_untracked_ack(&mut self) {
         self.may_have_acked |= self.len > 0;
     }
 
-    /// Messages of all that are here, if none of them can be acknowledged.
+    /// The total number of messages, unless some may have been acknowledged.
     pub fn messages(&self) -> Option<u64> {
         (!self.may_have_acked).then_some(self.messages)
     }
 
-    /// The first one of a slot.
+    /// The first blocked entry of a hash.
     pub fn first(&self, hash: u16) -> Option<Position> {
         self.by_hash.get(&hash)?.first()
     }
@@ -109,7 +111,7 @@ impl BlockedEntries {
         queue.is_some_and(|queue| queue.contains(position))
     }
 
-    /// Where it rests. May look at all.
+    /// The hash of a blocked entry. May scan all entries.
     pub fn hash_of(&self, position: Position) -> Option<u16> {
         let mut hashes = self.by_hash.iter();
         let found = hashes.find(|(_, queue)| queue.contains(position))?;
@@ -122,7 +124,7 @@ impl BlockedEntries {
         all.map(|(position, _)| position)
     }
 
-    /// Takes out those of a slot before this position, no more than `most`.
+    /// Removes up to `max` entries of a hash that precede `before`.
     pub fn take(&mut self, hash: u16, before: Position, max: usize) -> Vec<(Position, PendingAck)> {
         let mut taken = Vec::new();
         let Some(queue) = self.by_hash.get_mut(&hash) else {
@@ -133,7 +135,8 @@ impl BlockedEntries {
             && let Some((position, size)) = queue.pop()
         {
             self.messages -= u64::from(size.messages);
-            // What comes back is asked for its bytes and what is left of it, no more.
+            // Requeuing uses only the bytes and remaining messages, so the true batch size is not
+            // needed.
             let pending = PendingAck {
                 batch_size: size.messages,
                 remaining: size.messages,
@@ -150,7 +153,7 @@ impl BlockedEntries {
         taken
     }
 
-    /// Everything up to here was acknowledged.
+    /// Removes entries up to `mark_delete`.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         let hashes: Vec<u16> = self.by_hash.keys().copied().collect();
         for hash in hashes {

@@ -1,5 +1,6 @@
-//! Messages that are given up: the courier carries them to the dead-letter topic. They are acknowledged when they are on
-//! disk there, so a crash in between leaves one twice and none lost. Whatever cannot be moved stays, and is tried again.
+//! Transfers messages that reached their delivery limit to the dead-letter topic. The original is
+//! acknowledged once the copy is on disk, so a crash can duplicate a message but not lose it.
+//! Failed transfers are retried.
 
 use super::Retries;
 use super::backoff::BackoffKind;
@@ -13,43 +14,44 @@ use hulse_model::{AckSet, Instant, Position, TopicName};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Entries of a topic that may be on their way at a time.
+/// Maximum number of transfers in flight per topic.
 const IN_FLIGHT_MAX: usize = 64;
-/// How soon one looks again that found too many before it.
+/// Retry delay when too many transfers are in flight.
 const BUSY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// How long a chunk waits at most without asking for the one before it.
+/// How long a chunk waits before rechecking the chunk before it.
 const CHUNK_WAIT: Duration = Duration::from_secs(10);
 
-/// How long a log that is to be closed waits for receipts of what was sent. Who sent it may be gone, or held back by a rate.
+/// How long closing the log waits for outstanding receipts. The dead-letter producer may be gone or
+/// rate limited.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_AFTER_MIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// What is on its way to the dead-letter topic.
+/// The dead-letter transfers of one subscription.
 #[derive(Debug, Default)]
 pub(crate) struct Transfers {
     in_flight: BTreeMap<Position, Transfer>,
-    /// One after the other; all that fail before the next one may be tried are one.
+    /// Consecutive failures. All failures within one pause count as one.
     failures: u32,
-    /// Nothing is tried before.
+    /// Failed transfers are not retried before this instant.
     pause_until: Instant,
-    /// Why the last one came to nothing.
     last_error: Option<String>,
-    /// Entries that arrived.
+    /// Number of entries transferred.
     completed: u64,
 }
 
-/// One entry on its way.
+/// The transfer of one entry.
 #[derive(Clone, Copy, Debug)]
 struct Transfer {
     op_id: u64,
     bytes: u32,
-    /// It was taken out of the queues, and comes again only if it is put back. Not so since delivery began anew: until its
-    /// turn has come again.
+    /// The entry has left the dispatch queues and must be requeued on failure. False from a rewind
+    /// until the entry is read again.
     is_dequeued: bool,
-    /// It is there, and waits for the other chunks of its message: they are acknowledged together.
+    /// The copy is stored and waits for the other chunks of its message, which are acknowledged
+    /// together.
     is_stored: bool,
 }
 
@@ -74,14 +76,15 @@ impl Transfers {
         self.completed
     }
 
-    /// Delivery starts again after the mark: what is on its way will be met again.
+    /// Delivery restarts after the mark-delete position, so entries in flight will be read again.
     pub fn rewind(&mut self) {
         self.in_flight
             .values_mut()
             .for_each(|transfer| transfer.is_dequeued = false);
     }
 
-    /// Its turn has come; whether that is for nobody, as it is on its way.
+    /// Called when dispatch reaches an entry. Returns whether it is being transferred and must be
+    /// skipped.
     pub fn mark_dequeued(&mut self, position: Position) -> bool {
         let transfer = self.in_flight.get_mut(&position);
         transfer.is_some_and(|transfer| {
@@ -103,7 +106,8 @@ impl Transfers {
         transfer.is_some_and(|transfer| transfer.is_stored)
     }
 
-    /// The first chunk of its message that has to go before this one: a client that finds them in another order drops them.
+    /// The first chunk that must be sent before this one. Clients drop chunks that arrive out of
+    /// order.
     fn chunk_before(&self, position: Position, messages: &ChunkedMessages) -> Option<Position> {
         let is_sequential = messages.is_sequential(position);
         let is_sent = |chunk: Position| match is_sequential {
@@ -114,14 +118,14 @@ impl Transfers {
         before.find(|chunk| !is_sent(**chunk)).copied()
     }
 
-    /// It was acknowledged. What is still on its way is answered.
+    /// Removes an acknowledged entry. A transfer still in flight stays until its response arrives.
     pub fn on_acked(&mut self, position: Position) {
         if self.is_stored(position) {
             self.in_flight.remove(&position);
         }
     }
 
-    /// Everything up to here was acknowledged.
+    /// Removes stored transfers up to `mark_delete`.
     pub fn on_mark_delete(&mut self, mark_delete: Position) {
         let is_kept = |position: &Position, transfer: &mut Transfer| {
             *position > mark_delete || !transfer.is_stored
@@ -129,12 +133,12 @@ impl Transfers {
         self.in_flight.retain(is_kept);
     }
 
-    /// Answers to what is on its way mean nothing any more.
+    /// Responses to transfers in flight will be ignored.
     pub fn clear(&mut self) {
         self.in_flight.clear();
     }
 
-    /// One could not be moved. Until when to leave it alone.
+    /// Records a failure and returns when to retry.
     fn on_failure(&mut self, reason: String, now: Instant) -> Instant {
         self.last_error = Some(reason);
         if now >= self.pause_until {
@@ -147,7 +151,8 @@ impl Transfers {
 }
 
 impl Retries {
-    /// Too many are on their way. Whoever waits already has its turn before, so that each is read about once more.
+    /// Defers an entry while too many are in flight. The delay grows with the queue, so that each
+    /// entry is re-read about once.
     fn defer_while_busy(&mut self, position: Position, bytes: u32, now: Instant) {
         let before = self.backoff.unpacked().len() / IN_FLIGHT_MAX;
         let rounds = u32::try_from(before).unwrap_or(u32::MAX).saturating_add(1);
@@ -158,7 +163,7 @@ impl Retries {
 }
 
 impl Topic {
-    /// The courier answered.
+    /// Handles a response from the dead-letter producer.
     pub(crate) fn on_dead_letter_response(
         &mut self,
         response: DeadLetterResponse,
@@ -172,8 +177,8 @@ impl Topic {
         });
     }
 
-    /// The log is about to be closed. What arrives after that is never acknowledged and would be moved twice: so whatever was
-    /// not sent yet stays here, and the receipts of the rest are waited for.
+    /// Prepares for closing the log. A transfer that completes afterwards is never acknowledged and
+    /// would be repeated, so unsent ones are cancelled and the receipts of the rest are awaited.
     pub(crate) fn cancel_unsent_dead_letters(&self, ctx: &mut Context<'_>) {
         if ctx.shared.dead_letters.is_empty() || ctx.shared.dead_letters_until.is_some() {
             return;
@@ -182,13 +187,13 @@ impl Topic {
         ctx.effects.push(TopicEffect::CancelDeadLetters);
     }
 
-    /// Messages whose receipts did not come in time; the log is closed without them.
+    /// Reports transfers whose receipts did not arrive before the log closed.
     pub(crate) fn report_unconfirmed_dead_letters(&self, ctx: &mut Context<'_>) {
         let count = ctx.shared.dead_letters.len();
         if count > 0 {
             ctx.report(format!(
-                "{}: it is closed while {count} messages are on their way to a dead-letter topic, which did not answer \
-                 in {} s; they may come there twice",
+                "{}: closing with {count} messages in flight to a dead-letter topic that did not \
+                 respond within {} s; they may be duplicated there",
                 self.name,
                 CLOSE_TIMEOUT.as_secs()
             ));
@@ -197,7 +202,7 @@ impl Topic {
 }
 
 impl SharedState {
-    /// Until when the log stays open for messages that were sent to dead-letter topics.
+    /// How long the log stays open for outstanding dead-letter receipts.
     pub(crate) fn dead_letter_deadline(&self, now: Instant) -> Option<Instant> {
         let until = self.dead_letters_until.filter(|until| *until > now);
         until.filter(|_| !self.dead_letters.is_empty())
@@ -205,7 +210,7 @@ impl SharedState {
 }
 
 impl Subscription {
-    /// An entry is given up.
+    /// Starts the transfer of an entry that reached its delivery limit.
     pub(super) fn send_to_dead_letter_topic(
         &mut self,
         entry: StoredEntry,
@@ -225,7 +230,8 @@ impl Subscription {
             .chunk_before(position, &self.chunked_messages)
         {
             let until = retries.backoff.until(before);
-            // It goes on when that one has arrived; this is for one that is acknowledged on its way.
+            // The chunk normally resumes when the earlier one is stored. The timeout covers that
+            // one being acknowledged meanwhile.
             let until = until.unwrap_or_else(|| now.after(CHUNK_WAIT));
             return retries
                 .backoff
@@ -262,7 +268,7 @@ impl Subscription {
     pub(crate) fn dead_letter_topic(&self, topic: &TopicName) -> Result<TopicName, String> {
         match &self.retries {
             Some(retries) => retries.policy.target(topic, &self.name),
-            None => Err("it has none".to_owned()),
+            None => Err("no dead-letter policy is set".to_owned()),
         }
     }
 
@@ -311,8 +317,8 @@ impl Subscription {
         }
     }
 
-    /// A chunk came to nothing, and some after it are on their way or there: all go once more from the first one on, this time
-    /// one after the other.
+    /// If a chunk failed after later chunks were sent, resends the whole message one chunk at a
+    /// time.
     fn restart_chunked_transfer(&mut self, position: Position) {
         let (Some(retries), Some(chunks)) = (
             &mut self.retries,
@@ -341,7 +347,7 @@ impl Subscription {
         self.chunked_messages.set_sequential(position);
     }
 
-    /// A chunk has arrived: the next one of its message waits no longer.
+    /// Releases the next chunk of a message once this one is stored.
     fn send_chunk_after(&mut self, position: Position) {
         let chunks = self.chunked_messages.unacked_chunks(position);
         let mut after = chunks.into_iter().flat_map(|all| all.range(position..));
@@ -354,7 +360,7 @@ impl Subscription {
         }
     }
 
-    /// Chunks that were moved, or are on their way, while others of their message were not.
+    /// Requeues the transferred or in-flight chunks of messages that were only partly sent.
     pub(super) fn cancel_partial_transfers(&mut self) {
         let Some(retries) = &mut self.retries else {
             return;
@@ -375,8 +381,8 @@ impl Subscription {
         }
     }
 
-    /// Acknowledges what has arrived and waits for no other chunk of its message any more: the last one arrived, or was
-    /// acknowledged otherwise.
+    /// Acknowledges stored entries once all other chunks of their message are stored or
+    /// acknowledged.
     pub(crate) fn ack_completed_transfers(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         while let Some(completed) = self.next_completed_transfer() {
             self.ack_by_broker(completed, view, ctx);
@@ -389,13 +395,13 @@ impl Subscription {
             return None;
         }
         transfers.stored().find(|position| {
-            // They arrive nearly in order, so the last one says it soonest.
+            // Chunks complete roughly in order, so checking from the end fails fastest.
             let all = self.chunked_messages.unacked_chunks(*position);
             all.is_none_or(|all| all.iter().rev().all(|chunk| transfers.is_stored(*chunk)))
         })
     }
 
-    /// It could not be moved, and is tried again later.
+    /// Reports a failed transfer and schedules a retry.
     fn on_transfer_failed(
         &mut self,
         position: Position,
@@ -410,8 +416,9 @@ impl Subscription {
         };
         if retries.transfers.last_error.is_none() {
             ctx.report(format!(
-                "{}: subscription '{}': {position} was given up and cannot be moved to the dead-letter topic: {reason}; \
-                 it stays, as do others after it, and is tried again",
+                "{}: subscription '{}': {position} reached the delivery limit but cannot be \
+                 moved to the dead-letter topic: {reason}; it and later messages stay in the \
+                 backlog and will be retried",
                 view.topic, self.name
             ));
         }
@@ -422,7 +429,8 @@ impl Subscription {
         }
     }
 
-    /// When a message that waits here goes on, and why it was not moved, if it should have been.
+    /// When an entry's backoff ends, and the last transfer error if it should have been
+    /// dead-lettered.
     pub(crate) fn backoff_status(&self, position: Position) -> Option<(Instant, Option<&str>)> {
         let retries = self.retries.as_ref()?;
         let until = retries.backoff.until(position)?;
@@ -435,13 +443,12 @@ impl Subscription {
         ))
     }
 
-    /// Whether it is on its way to the dead-letter topic.
     pub(crate) fn is_being_dead_lettered(&self, position: Position) -> bool {
         let mut retries = self.retries.iter();
         retries.any(|retries| retries.transfers.is_in_flight(position))
     }
 
-    /// Entries that went to the dead-letter topic.
+    /// Number of entries transferred to the dead-letter topic.
     pub(crate) fn dead_letters(&self) -> u64 {
         self.retries
             .as_ref()

@@ -1,10 +1,11 @@
-//! A policy that does nothing where it is: whoever gave it is to know.
+//! Warns about a retry policy that has no effect for the subscription type.
 
 use crate::context::Context;
 use crate::subscription::{Subscription, TopicView};
 
 impl Subscription {
-    /// Exclusive and Failover consumers give back everything at once, and nobody counts how often an entry was delivered to them.
+    /// Exclusive and Failover consumers redeliver everything at once, and their deliveries are not
+    /// counted.
     pub(crate) fn inactive_policy_warning(&self) -> Option<String> {
         let retries = self.retries.as_ref()?;
         let is_inactive = self.is_single_active() && !self.consumers.is_empty();
@@ -12,13 +13,13 @@ impl Subscription {
             .kind
             .filter(|_| is_inactive && !retries.policy.is_empty())?;
         Some(format!(
-            "its properties hulse.dead-letter.* and hulse.redelivery.* do nothing while its consumers are {}: deliveries \
-             are counted for Shared and Key_Shared ones",
+            "the properties hulse.dead-letter.* and hulse.redelivery.* have no effect while the \
+             consumers are {}: deliveries are counted only for Shared and Key_Shared",
             kind.name()
         ))
     }
 
-    /// Once for each policy.
+    /// Reports the warning once per policy.
     pub(crate) fn report_inactive_policy(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         let Some(text) = self.inactive_policy_warning() else {
             return;

@@ -1,9 +1,9 @@
-//! Messages that are given back: how long each rests before it comes again, and how often. One that was delivered as often
-//! as its subscription allows goes to the dead-letter topic instead.
+//! Broker-side redelivery backoff and dead-lettering. A message that reaches its subscription's
+//! delivery limit goes to the dead-letter topic instead of being redelivered.
 //!
-//! This is decided where an entry's turn comes, so whatever brings it there (a replay, a new beginning after the mark) ends
-//! here. Where keys are kept in order, entries that come after a resting one of their slot rest as long; what is given up holds
-//! up nobody.
+//! The policy is applied when an entry is dispatched, so it covers both replays and rewinds. With
+//! key ordering, an entry in backoff also delays later entries of its hash. Entries that have
+//! reached the limit block nothing.
 
 mod backoff;
 mod blocked;
@@ -26,18 +26,18 @@ use hulse_cursor::Cursor;
 use hulse_model::{Instant, Position};
 use policy::RetryPolicy;
 
-/// Of a subscription that has a policy, or had one and is not done with it.
+/// The retry state of a subscription that has, or had, a retry policy.
 #[derive(Debug, Default)]
 pub(crate) struct Retries {
     policy: RetryPolicy,
     backoff: BackoffQueue,
     transfers: Transfers,
-    /// It was said that the policy does nothing.
+    /// The warning that the policy has no effect has been reported.
     inactive_reported: bool,
 }
 
 impl Retries {
-    /// What the properties of a subscription ask for; mostly nothing.
+    /// Returns `None` if the subscription properties define no policy, which is the usual case.
     pub fn from_cursor(cursor: &Cursor) -> Option<Box<Retries>> {
         let policy = RetryPolicy::from_cursor(cursor);
         (!policy.is_empty()).then(|| {
@@ -48,13 +48,13 @@ impl Retries {
         })
     }
 
-    /// Whether an entry waits here. May look at all.
+    /// Whether an entry is in backoff or being dead-lettered. May scan all entries.
     pub fn contains(&self, position: Position) -> bool {
         self.backoff.until(position).is_some() || self.transfers.is_in_flight(position)
     }
 
-    /// Entries that nobody gets now: they rest, or are being moved. Those that are packed only if any of them may be
-    /// acknowledged; else the second is what they have of messages.
+    /// The entries in backoff or being dead-lettered. Packed entries are listed only if some may be
+    /// acknowledged; otherwise the second value is their message count.
     pub fn positions(&self) -> (Box<dyn Iterator<Item = Position> + '_>, u64) {
         let transferring = self.transfers.positions();
         match self.backoff.blocked.messages() {
@@ -66,17 +66,17 @@ impl Retries {
         }
     }
 
-    /// Which ways those take that were given back.
+    /// The retry paths in use, for test coverage.
     pub(in crate::dispatch) fn active_paths(&self) -> [PathStatus; 3] {
         let packed = self.backoff.blocked.len() > 0;
         [
-            ("resting", self.backoff.unpacked().len() > 0),
-            ("packed behind a resting one", packed),
-            ("on their way to dead letters", self.transfers.len() > 0),
+            ("in backoff", self.backoff.unpacked().len() > 0),
+            ("packed after an entry in backoff", packed),
+            ("dead letters in flight", self.transfers.len() > 0),
         ]
     }
 
-    /// An entry was acknowledged that nobody held.
+    /// Records an ack of an entry that no consumer held.
     pub fn on_untracked_ack(&mut self) {
         self.backoff.blocked.on_untracked_ack();
     }
@@ -85,32 +85,33 @@ impl Retries {
         self.backoff.next_deadline()
     }
 
-    /// Whether it is on its way to the dead-letter topic, or waits there for the other chunks of its message.
+    /// Whether the entry is being sent to the dead-letter topic, or is stored there and waiting for
+    /// its other chunks.
     pub fn is_transferring(&self, position: Position) -> bool {
         self.transfers.is_in_flight(position)
     }
 
-    /// It was acknowledged. Answers entries that rested only because of it.
+    /// Removes an acknowledged entry. Returns the entries that this unblocks.
     #[must_use]
     pub fn on_acked(&mut self, position: Position) -> Vec<(Position, PendingAck)> {
         self.transfers.on_acked(position);
         self.backoff.on_acked(position)
     }
 
-    /// Everything up to here was acknowledged. Answers entries that rested only because of that.
+    /// Removes entries up to `mark_delete`. Returns the entries that this unblocks.
     #[must_use]
     pub fn on_mark_delete(&mut self, mark_delete: Position) -> Vec<(Position, PendingAck)> {
         self.transfers.on_mark_delete(mark_delete);
         self.backoff.on_mark_delete(mark_delete)
     }
 
-    /// Delivery starts again after the mark. What is on its way goes on.
+    /// Delivery restarts after the mark-delete position. Transfers in flight continue.
     pub fn rewind(&mut self) {
         self.transfers.rewind();
         self.backoff.clear();
     }
 
-    /// What was acknowledged counts no more: nothing that is on its way may be acknowledged when it has arrived.
+    /// Clears all state after a seek, so that transfers in flight do not acknowledge their entries.
     pub fn reset(&mut self) {
         self.backoff.clear();
         self.transfers.clear();
@@ -118,8 +119,8 @@ impl Retries {
 }
 
 impl Subscription {
-    /// The connection of a consumer broke. A message may have ended the process that got it, and each one that gets it next: where
-    /// its policy says so, that counts as if everything had been given back.
+    /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
+    /// the policy can count this as a redelivery request for all pending acks.
     pub(crate) fn on_connection_lost(
         &mut self,
         client_key: ClientKey,
@@ -134,15 +135,15 @@ impl Subscription {
         }
     }
 
-    /// Whether it counts how often something was delivered, for a policy: who gets it next may come late, and the counts go with the
-    /// topic's sleep.
+    /// Whether a policy depends on redelivery counts, which would be lost if the topic were
+    /// unloaded before the next consumer connects.
     pub(crate) fn has_redelivery_counts(&self) -> bool {
         let has_policy = |retries: &Retries| !retries.policy.is_empty();
         self.retries.as_deref().is_some_and(has_policy) && self.replay.counts() > 0
     }
 
-    /// Its properties are others now. Whatever rests goes on, and a message of which some chunks were moved begins anew: the
-    /// others may stay, or go elsewhere.
+    /// Applies changed subscription properties. All backoffs end, and partly transferred chunked
+    /// messages restart, because their remaining chunks may now stay or go to another topic.
     pub(crate) fn reload_retry_policy(&mut self) {
         let policy = RetryPolicy::from_cursor(&self.cursor);
         if self.retries.is_none() && policy.is_empty() {
@@ -155,14 +156,14 @@ impl Subscription {
         self.release_due_backoffs(Instant(u64::MAX));
     }
 
-    /// Entries that rest, or are on their way to the dead-letter topic.
+    /// Number of entries in backoff or being dead-lettered.
     pub(crate) fn retried_entries(&self) -> usize {
         let retries = self.retries.as_ref();
         retries.map_or(0, |retries| retries.backoff.len() + retries.transfers.len())
     }
 
-    /// Whether nothing new is read until some of what waits by itself goes on: what was given back, and chunks whose
-    /// consumer cannot take them.
+    /// Whether reading is paused because too many entries are in backoff, being dead-lettered or
+    /// parked as chunks.
     pub(crate) fn has_too_many_deferred(&self, settings: &TopicSettings) -> bool {
         let retries = self.retries.as_ref();
         let retried = retries.map_or(0, |retries| {
@@ -171,8 +172,8 @@ impl Subscription {
         self.chunks.parked_count() + retried >= settings.deferred_max.max(1)
     }
 
-    /// A consumer gave an entry back, which was counted. The chunks of a message rest as long as the one that was given back
-    /// most often: they come again together.
+    /// Schedules a redelivery that has already been counted. All chunks of a message use their
+    /// highest count, so that they are redelivered together.
     pub(crate) fn retry(&mut self, position: Position, pending: PendingAck, now: Instant) {
         let count = self.chunked_messages.max_redelivery_count(position);
         let count = count.unwrap_or_else(|| self.replay.redelivery_count(position));
@@ -189,13 +190,13 @@ impl Subscription {
         self.requeue(position, pending);
     }
 
-    /// Those that have rested enough wait for consumers.
+    /// Requeues the entries whose backoff has elapsed.
     pub(crate) fn release_due_backoffs(&mut self, now: Instant) {
         let Some(retries) = &mut self.retries else {
             return;
         };
         for (position, kind) in retries.backoff.take_due(now) {
-            // That a packed one was acknowledged is seen now.
+            // Acks of packed entries are only detected here.
             if self.cursor.is_acked(position) {
                 continue;
             }
@@ -208,7 +209,7 @@ impl Subscription {
         }
     }
 
-    /// Whether the entry at the head of a queue is not for a consumer now. It is taken out then.
+    /// Removes the head entry and returns true if backoff or dead-lettering prevents its delivery.
     pub(in crate::dispatch) fn apply_retry_policy(
         &mut self,
         source: Source,
@@ -239,7 +240,7 @@ impl Subscription {
         let mut keys = self.key_shared.iter();
         let keeps_order = keys.any(|keys| !keys.sharing.out_of_order);
         let before = retries.backoff.blocking_deadline(cost.hash, position);
-        // The chunks of a message come in their order, whatever else may overtake.
+        // Chunks of a message stay in order even with out-of-order delivery.
         let chunk = cost.chunk.as_ref();
         let chunks = chunk.and_then(|chunk| self.chunked_messages.chunks_of(chunk, position));
         let mut chunks = chunks.into_iter().flat_map(|all| all.range(..position));

@@ -1,4 +1,4 @@
-//! What a subscription's properties say of messages that are given back again and again.
+//! The redelivery backoff and dead-letter policy, parsed from subscription properties.
 
 use crate::consumers::is_reserved;
 use hulse_cursor::Cursor;
@@ -6,31 +6,31 @@ use hulse_events::DEAD_LETTER_TOPIC as TARGET;
 use hulse_model::{Domain, TopicName};
 use std::time::Duration;
 
-/// After how many deliveries a message is given up.
+/// Number of deliveries after which a message is dead-lettered.
 const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
-/// `true`: what a consumer had whose connection broke counts as given back.
+/// If `true`, a broken connection counts as a redelivery request for the consumer's pending acks.
 const COUNT_LOST: &str = "hulse.dead-letter.count-lost-connections";
-/// A subscription that is made there before the first one comes.
+/// A subscription to create on the dead-letter topic before the first message.
 const INITIAL_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscription";
-/// How long a message rests that was given back for the first time, milliseconds; twice as long each time after.
+/// The backoff before the first redelivery, in milliseconds. It doubles each time.
 const BACKOFF: &str = "hulse.redelivery.backoff-ms";
-/// And never longer than this.
+/// The maximum backoff, in milliseconds.
 const BACKOFF_MAX: &str = "hulse.redelivery.backoff-max-ms";
 
-/// All that begin so are ours: one that we do not know is a slip of the pen.
+/// An unknown property with one of these prefixes is rejected as a typo.
 const RESERVED_PREFIXES: [&str; 2] = ["hulse.dead-letter.", "hulse.redelivery."];
 
 const DELIVERIES_MAX: u64 = 1_000_000;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const BACKOFF_MAX_DEFAULT_MS: u64 = 10 * 60 * 1000;
 
-/// What all properties of a subscription may weigh together, bytes: they are written with each snapshot of its cursor.
+/// Maximum total size of a subscription's properties. They are written with every cursor snapshot.
 const BYTES_MAX: usize = 256 * 1024;
 
 /// The policy of one subscription. Only Shared and Key_Shared subscriptions count deliveries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RetryPolicy {
-    /// A message that was delivered so often and is given back is not delivered again; `None`: no end.
+    /// The delivery limit; `None` means unlimited.
     deliveries_max: Option<u32>,
     pub counts_lost_connections: bool,
     target: Option<TopicName>,
@@ -40,14 +40,14 @@ pub(crate) struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// Of a subscription whose properties were checked when they were given.
+    /// Reads the policy from properties that were validated when they were set.
     pub fn from_cursor(cursor: &Cursor) -> RetryPolicy {
         let pairs = cursor.string_properties().iter();
         RetryPolicy::parse(pairs.map(|(key, value)| (key.as_str(), value.as_str())))
             .unwrap_or_default()
     }
 
-    /// The first mistake, in words for who made it.
+    /// Returns a user-facing message for the first invalid property.
     fn parse<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Result<RetryPolicy, String> {
         let mut policy = RetryPolicy::default();
         let mut backoff_max = None;
@@ -59,8 +59,9 @@ impl RetryPolicy {
                 }
                 COUNT_LOST => {
                     let counts = value.parse();
-                    policy.counts_lost_connections = counts
-                        .map_err(|_| format!("{COUNT_LOST} is true or false, not '{value}'"))?;
+                    policy.counts_lost_connections = counts.map_err(|_| {
+                        format!("{COUNT_LOST} must be true or false, not '{value}'")
+                    })?;
                 }
                 TARGET => policy.target = Some(target(value)?),
                 INITIAL_SUBSCRIPTION if value.is_empty() || is_reserved(value) => {
@@ -74,8 +75,8 @@ impl RetryPolicy {
                     .any(|prefix| key.starts_with(prefix)) =>
                 {
                     return Err(format!(
-                        "There is no property {key}; there are {DELIVERIES}, {COUNT_LOST}, {TARGET}, {INITIAL_SUBSCRIPTION}, \
-                         {BACKOFF} and {BACKOFF_MAX}"
+                        "Unknown property {key}; valid properties are {DELIVERIES}, \
+                         {COUNT_LOST}, {TARGET}, {INITIAL_SUBSCRIPTION}, {BACKOFF} and {BACKOFF_MAX}"
                     ));
                 }
                 _ => {}
@@ -92,7 +93,7 @@ impl RetryPolicy {
         let min = policy.backoff;
         if backoff_max.is_some_and(|max| min.is_zero() || Duration::from_millis(max) < min) {
             return Err(format!(
-                "{BACKOFF_MAX} needs {BACKOFF}, and to be no less than that"
+                "{BACKOFF_MAX} needs {BACKOFF} and must be no less than that"
             ));
         }
         let max = Duration::from_millis(backoff_max.unwrap_or(BACKOFF_MAX_DEFAULT_MS));
@@ -100,18 +101,18 @@ impl RetryPolicy {
         Ok(policy)
     }
 
-    /// Whether it says anything.
+    /// Whether neither a delivery limit nor a backoff is set.
     pub fn is_empty(&self) -> bool {
         self.deliveries_max.is_none() && self.backoff.is_zero()
     }
 
-    /// Whether a message that was given back so often is given up.
+    /// Whether a message with this redelivery count must be dead-lettered.
     pub fn is_exhausted(&self, redelivery_count: u32) -> bool {
         self.deliveries_max
             .is_some_and(|max| redelivery_count >= max)
     }
 
-    /// How long a message rests that was given back so often. One that is given up does not.
+    /// The backoff for this redelivery count. Zero once the delivery limit is reached.
     pub fn backoff_for(&self, redelivery_count: u32) -> Duration {
         if self.is_exhausted(redelivery_count) {
             return Duration::ZERO;
@@ -120,18 +121,19 @@ impl RetryPolicy {
         self.backoff.saturating_mul(doubled).min(self.backoff_max)
     }
 
-    /// Where a message goes that is given up: where its subscription says, or else the topic that clients would choose.
-    /// The partitions of a topic share one.
+    /// The configured dead-letter topic, or the default that Pulsar clients use. All partitions of
+    /// a topic share it.
     pub fn target(&self, topic: &TopicName, subscription: &str) -> Result<TopicName, String> {
         if let Some(target) = &self.target {
             return Ok(target.clone());
         }
         let name = format!("{}-{subscription}-DLQ", topic.base());
-        TopicName::parse(&name).map_err(|error| format!("{error}; name one with {TARGET}"))
+        TopicName::parse(&name)
+            .map_err(|error| format!("{error}; set a dead-letter topic with {TARGET}"))
     }
 }
 
-/// Whether a subscription may have these properties; otherwise why not.
+/// Validates subscription properties.
 pub(crate) fn check_properties(
     topic: &TopicName,
     subscription: &str,
@@ -143,7 +145,7 @@ pub(crate) fn check_properties(
         .sum();
     if bytes > BYTES_MAX {
         return Err(format!(
-            "The properties of a subscription may have {BYTES_MAX} bytes together"
+            "Subscription properties must not exceed {BYTES_MAX} bytes in total"
         ));
     }
     let pairs = properties.iter();
@@ -153,7 +155,7 @@ pub(crate) fn check_properties(
     }
     let target = policy.target(topic, subscription)?;
     match target.base() == topic.base() {
-        true => Err(format!("{TARGET} is the topic itself")),
+        true => Err(format!("{TARGET} must not be the topic itself")),
         false => Ok(()),
     }
 }
@@ -163,7 +165,7 @@ fn number(key: &str, value: &str, max: u64) -> Result<u64, String> {
         .parse()
         .ok()
         .filter(|number| (1..=max).contains(number));
-    number.ok_or_else(|| format!("{key} is a number from 1 to {max}, not '{value}'"))
+    number.ok_or_else(|| format!("{key} must be a number from 1 to {max}, not '{value}'"))
 }
 
 fn target(value: &str) -> Result<TopicName, String> {
@@ -171,7 +173,7 @@ fn target(value: &str) -> Result<TopicName, String> {
     match name.domain() {
         Domain::Persistent => Ok(name),
         Domain::NonPersistent => Err(format!(
-            "{TARGET} is '{value}', which keeps nothing: a persistent topic is wanted"
+            "{TARGET} must be a persistent topic, not '{value}'"
         )),
     }
 }

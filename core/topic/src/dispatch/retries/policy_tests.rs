@@ -34,7 +34,7 @@ fn invalid_properties_are_rejected_with_a_reason() {
             ],
         ),
         (
-            "keeps nothing",
+            "must be a persistent topic",
             vec![(max, "3"), (target, "non-persistent://a/b/c")],
         ),
         ("the topic itself", vec![(max, "3"), (target, "t")]),
@@ -48,7 +48,7 @@ fn invalid_properties_are_rejected_with_a_reason() {
             vec![(backoff_max, "99")],
         ),
         (
-            "no property hulse.dead-letter.max-delivery",
+            "Unknown property hulse.dead-letter.max-delivery",
             vec![("hulse.dead-letter.max-delivery", "3")],
         ),
     ] {
@@ -72,7 +72,7 @@ fn invalid_default_topic_name_requires_an_explicit_one() {
     )];
     let error = check_properties(&topic, "a/b", &pairs).unwrap_err();
     assert!(
-        error.contains("name one with hulse.dead-letter.topic"),
+        error.contains("set a dead-letter topic with hulse.dead-letter.topic"),
         "{error}"
     );
 }
@@ -88,7 +88,11 @@ fn backoff_doubles_up_to_the_maximum() {
     let backoffs: Vec<u128> = (1..=5)
         .map(|count| policy.backoff_for(count).as_millis())
         .collect();
-    assert_eq!(backoffs, [100, 200, 350, 350, 0], "given up at once");
+    assert_eq!(
+        backoffs,
+        [100, 200, 350, 350, 0],
+        "no backoff at the delivery limit"
+    );
     let unlimited =
         RetryPolicy::parse([("hulse.redelivery.backoff-ms", "100")].into_iter()).unwrap();
     assert_eq!(unlimited.backoff_for(u32::MAX), Duration::from_secs(600));

@@ -1,4 +1,4 @@
-//! What must be true of the real topic, as the model knows it.
+//! Invariants of the real topic, checked against the model.
 
 use super::{CONSUMERS, Model, due_ms, is_chunk};
 use hulse_events::SubscriptionType;
@@ -40,7 +40,7 @@ impl Model {
         }
     }
 
-    /// The same question asked of the model.
+    /// Checks for stalls using the model's own state.
     fn check_not_stalled(&self) {
         let stats = self.fixture.topic.stats();
         let subscription = &stats.subscriptions[0];
@@ -64,7 +64,8 @@ impl Model {
             if self.kind == SubscriptionType::KeyShared {
                 self.check_key_not_stalled(*position, body, subscription, &can_receive);
             } else if self.kind == SubscriptionType::Shared {
-                // A chunk may wait for its consumer; when all of them are able nothing waits.
+                // A chunk may wait for its own consumer, so it is only checked when all consumers
+                // can receive.
                 let can_receive = any && (all || !is_chunk(body));
                 let can_receive = can_receive && due_ms(body) <= self.fixture.now().wall.0;
                 let held = self
@@ -73,7 +74,7 @@ impl Model {
                     .any(|expected| expected.held.contains_key(position));
                 assert!(
                     held || !can_receive,
-                    "{position} waits though somebody has permits"
+                    "{position} waits although a consumer has permits"
                 );
             } else if let Some(active) = active
                 && self.is_settled()
@@ -88,7 +89,7 @@ impl Model {
         }
     }
 
-    /// Whether the active consumer was told so, and no change is under way.
+    /// Whether the active consumer has been notified and no handover is pending.
     fn is_settled(&self) -> bool {
         let stats = self.fixture.topic.stats();
         let chosen = stats.subscriptions[0].active.map(|(session, _)| session.0);
@@ -96,7 +97,7 @@ impl Model {
         chosen == self.active && !self.fixture.next_deadline.is_some_and(changes)
     }
 
-    /// Trouble ends; whatever was confirmed to a producer and not acknowledged must come.
+    /// Stops injecting faults and checks that every confirmed, unacknowledged message is delivered.
     pub fn finish(mut self) {
         self.fixture.log.saves_to_fail = 0;
         self.fixture.log.reads_to_fail = 0;
@@ -134,7 +135,7 @@ impl Model {
         {
             assert!(
                 !self.is_unacked(*position) || self.delivered.contains(position),
-                "{position} was confirmed to its producer and never came"
+                "{position} was confirmed to its producer but never delivered"
             );
         }
         let left = self.fixture.topic.stats().subscriptions[0].backlog_entries;

@@ -1,11 +1,11 @@
-//! The subscription goes elsewhere, or ends and begins anew.
+//! Seek and unsubscribe in the model.
 
 use super::Model;
 use hulse_events::{SeekTarget, TopicCommand};
 use hulse_model::{AckSet, Position};
 
 impl Model {
-    /// Until it is answered: what a crash in between leaves is for the transcripts.
+    /// Runs a seek to completion. Scripted tests cover crashes during a seek.
     pub(super) fn seek(&mut self, session: u64, pick: u8) {
         if !self.consumers.contains_key(&session) || self.stored.is_empty() {
             return;
@@ -15,11 +15,12 @@ impl Model {
             Some(at) => self.stored.keys().nth(at).copied(),
             None => [Position::EARLIEST, Position::LATEST].get(at).copied(),
         };
-        // Whatever waits for the log is answered first, so that nothing is stored while the end is meant.
+        // Complete pending log requests first, so that the end of the topic does not move during
+        // the seek.
         self.run_until_idle();
         self.seeking = target;
         if let (Some(target), true) = (target, self.consumers.contains_key(&session)) {
-            // A seek that fails forgets them, too.
+            // A failed seek also resets the redelivery state.
             self.reset_retries();
             self.fixture.send(
                 session,
@@ -34,9 +35,9 @@ impl Model {
         self.seeking = None;
     }
 
-    /// The seek is done: what is before its target is acknowledged, everything from there on is wanted again.
+    /// Entries before the target become acknowledged, all others unacknowledged.
     pub(super) fn on_seek_done(&mut self) {
-        let target = self.seeking.expect("a seek that was asked for");
+        let target = self.seeking.expect("a pending seek");
         self.reset_to(target);
     }
 
@@ -53,7 +54,7 @@ impl Model {
         }
     }
 
-    /// Who is alone ends the subscription; the next one begins at the first entry.
+    /// Unsubscribes if this is the only consumer. The next subscription starts at the first entry.
     pub(super) fn unsubscribe(&mut self, session: u64) {
         if self.consumers.len() == 1 && self.consumers.contains_key(&session) {
             let command = TopicCommand::Unsubscribe {

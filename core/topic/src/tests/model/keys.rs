@@ -1,4 +1,4 @@
-//! Keys: which message has which, and what must be true of a Key_Shared subscription.
+//! Message keys and Key_Shared invariants in the model.
 
 use super::{LOOK_AHEAD_MAX, Model, due_ms};
 use crate::SubscriptionStats;
@@ -11,11 +11,11 @@ use hulse_pulsar_wire::entry::{EntryHeaders, encode_entry};
 use hulse_pulsar_wire::peek::peek;
 use hulse_pulsar_wire::proto::MessageMetadata;
 
-/// Few, so that messages of one key often meet.
+/// Kept small so that messages often share a key.
 const KEYS: u8 = 6;
 
 impl Model {
-    /// The same entry with one of a few keys, if that matters.
+    /// Adds a key to the entry if the subscription is Key_Shared.
     pub(super) fn with_key(&self, body: Bytes, pick: u8) -> Bytes {
         let headers = EntryHeaders::parse(&body).unwrap();
         if self.kind != SubscriptionType::KeyShared {
@@ -26,8 +26,8 @@ impl Model {
         encode_entry(&metadata, b"keyed")
     }
 
-    /// A message comes after all of its key that came before it, except for those that had to wait for their time; and
-    /// nobody else has any of them.
+    /// Checks per-key order (except for delayed messages) and that no other consumer holds a
+    /// message with this key.
     pub(super) fn check_key(&self, session: u64, delivery: &Delivery) {
         if self.kind != SubscriptionType::KeyShared {
             return;
@@ -55,8 +55,8 @@ impl Model {
         }
     }
 
-    /// Asked of an entry that is wanted. It may wait for the consumer of its key, and for another one that still has some
-    /// of that key; or for everybody, when many wait.
+    /// An unacknowledged entry may only wait for its key's owner, its delivery time, a draining
+    /// consumer or the look-ahead limit.
     pub(super) fn check_key_not_stalled(
         &self,
         position: Position,
@@ -74,7 +74,7 @@ impl Model {
             }
         }
         let Some((owner, is_able)) = owner else {
-            assert!(subscription.consumers.is_empty(), "a key belongs to nobody");
+            assert!(subscription.consumers.is_empty(), "a key has no owner");
             return;
         };
         let has_key = |other: &Position| {

@@ -1,4 +1,4 @@
-//! The subscription has a policy for messages that are given back, and the courier carries what it gives up, or fails to.
+//! Redelivery backoff and dead-lettering in the model, including dead-letter producer failures.
 
 use super::{Model, is_chunk, uuid_of};
 use hulse_events::Delivery;
@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 const DELIVERIES_MAX: u32 = 2;
 
-/// What the model knows of messages that were given up.
+/// The model's dead-letter state.
 #[derive(Default)]
 pub(super) struct Retries {
     pub is_enabled: bool,
-    /// Those whose turn to be moved came, since what was acknowledged counts.
+    /// Entries selected for dead-lettering since the last reset.
     pub dead_lettered: BTreeSet<Position>,
-    /// Answers to these mean nothing any more.
+    /// Operation ids whose responses no longer have an effect.
     pub stale: BTreeSet<u64>,
 }
 
@@ -33,7 +33,7 @@ impl Retries {
 }
 
 impl Model {
-    /// What such a subscription has to meet more often than others, or nothing would be given up.
+    /// Extra steps that make redeliveries frequent enough to reach the dead-letter limit.
     pub(super) fn retry_step(&mut self, session: u64, action: u8, variant: u8) {
         match action {
             160..176 => {
@@ -47,7 +47,7 @@ impl Model {
         }
     }
 
-    /// What was acknowledged counts no more.
+    /// Called on a crash, seek or unsubscribe.
     pub(super) fn reset_retries(&mut self) {
         let in_flight = self.fixture.dead_letter_requests.iter();
         self.retries.stale = in_flight.map(|request| request.op_id).collect();
@@ -59,7 +59,7 @@ impl Model {
         let live = in_flight.filter(|request| !self.retries.stale.contains(&request.op_id));
         for request in live {
             self.retries.dead_lettered.insert(request.entry.position);
-            // The chunks of a message are sent one after the other, and are given up together.
+            // The chunks of a message are sent one at a time but dead-lettered together.
             if let Some(uuid) = uuid_of(&request.entry.body) {
                 let all = self.fixture.log.entries.iter();
                 let others = all.filter(|(_, body)| uuid_of(body).as_ref() == Some(&uuid));
@@ -69,7 +69,7 @@ impl Model {
         }
     }
 
-    /// The courier answers what it was given first; false if it has nothing.
+    /// Completes the oldest dead-letter request. Returns false if there is none.
     pub(super) fn complete_dead_letter(&mut self, succeeds: bool) -> bool {
         let Some(request) = self.fixture.dead_letter_requests.first() else {
             return false;
@@ -85,29 +85,34 @@ impl Model {
         true
     }
 
-    /// Nobody gets a message more often than allowed, nor one that is on its way elsewhere.
+    /// Checks that a message is not delivered more often than allowed, or while it is being
+    /// dead-lettered.
     pub(super) fn check_retried(&self, delivery: &Delivery) {
         if !self.retries.is_enabled {
             return;
         }
         let position = delivery.position;
-        // Chunks come until somebody has seen the whole message: `tests::retrying` has that.
+        // Chunks are redelivered until a consumer has seen the whole message; see
+        // `tests::redelivery_policy`.
         assert!(
             delivery.redelivery_count < DELIVERIES_MAX || is_chunk(&delivery.entry),
-            "{position} came too often"
+            "{position} was delivered too often"
         );
         let is_in_flight = self.fixture.dead_letter_requests.iter().any(|request| {
             request.entry.position == position && !self.retries.stale.contains(&request.op_id)
         });
-        assert!(!is_in_flight, "{position} was delivered and is being moved");
+        assert!(
+            !is_in_flight,
+            "{position} was delivered while being dead-lettered"
+        );
     }
 
-    /// Whether others of its key need not wait for it.
+    /// A dead-lettered message does not block later messages with its key.
     pub(super) fn is_dead_lettered(&self, position: Position) -> bool {
         self.retries.dead_lettered.contains(&position)
     }
 
-    /// Whether a message that nobody has waits for a moment, or for the courier.
+    /// Whether an undelivered message is waiting for a backoff timer or the dead-letter producer.
     pub(super) fn is_retried(&self, position: Position) -> bool {
         if !self.retries.is_enabled {
             return false;

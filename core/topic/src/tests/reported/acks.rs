@@ -1,4 +1,4 @@
-//! Acknowledged messages that came again, and unacknowledged ones that did not.
+//! Reports of acknowledged messages being redelivered and unacknowledged ones being lost.
 
 use super::super::fixture::{Fixture, at, bits, entry};
 use super::{backlog, consume, entries};
@@ -15,7 +15,7 @@ fn consumer(entries: u64, kind: hulse_events::SubscriptionType) -> Fixture {
     fixture
 }
 
-/// The process dies, and this is what comes then.
+/// Crashes, resubscribes and returns the delivered entry ids.
 fn after_a_crash(fixture: &mut Fixture, kind: hulse_events::SubscriptionType) -> Vec<i64> {
     fixture.crash();
     fixture.consumer(1, 1, kind);
@@ -23,7 +23,8 @@ fn after_a_crash(fixture: &mut Fixture, kind: hulse_events::SubscriptionType) ->
     fixture.take_entry_ids(1)
 }
 
-/// apache/pulsar#4849: a hundred messages, each acknowledged as it came; after a broker failed the last of them came again.
+/// apache/pulsar#4849: after a broker failure, the last of 100 promptly acknowledged messages were
+/// redelivered.
 #[test]
 fn recent_acks_survive_crash() {
     let mut fixture = consumer(100, Exclusive);
@@ -32,7 +33,8 @@ fn recent_acks_survive_crash() {
     assert_eq!(after_a_crash(&mut fixture, Exclusive), NOTHING);
 }
 
-/// apache/pulsar#742: one message was not acknowledged, and when the topic was loaded again everything since came with it.
+/// apache/pulsar#742: one unacknowledged message caused all later ones to be redelivered after a
+/// topic reload.
 #[test]
 fn one_unacked_message_does_not_redeliver_later_ones() {
     let mut fixture = consumer(200, Shared);
@@ -42,7 +44,8 @@ fn one_unacked_message_does_not_redeliver_later_ones() {
     assert_eq!(after_a_crash(&mut fixture, Shared), [0]);
 }
 
-/// apache/pulsar#22709: disk and broker restarted: some acks were lost, and some messages never came.
+/// apache/pulsar#22709: after storage and broker restarted, some acks were lost and some messages
+/// were never delivered.
 #[test]
 fn only_unconfirmed_acks_are_lost_after_disk_failure_and_crash() {
     let mut fixture = consumer(6, Shared);
@@ -56,7 +59,8 @@ fn only_unconfirmed_acks_are_lost_after_disk_failure_and_crash() {
     assert_eq!(after_a_crash(&mut fixture, Shared), [1, 2, 4, 5]);
 }
 
-/// apache/pulsar#26485: while no new ledger for acks could be made, those of subscriptions with a backlog were saved nowhere.
+/// apache/pulsar#26485: while no cursor ledger could be created, acks of subscriptions with a
+/// backlog were not persisted.
 #[test]
 fn failed_ack_saves_are_retried_regardless_of_backlog() {
     let mut fixture = consumer(10, Shared);
@@ -70,7 +74,7 @@ fn failed_ack_saves_are_retried_regardless_of_backlog() {
     assert_eq!(after_a_crash(&mut fixture, Shared), [2, 3, 4, 6, 7, 9]);
 }
 
-/// apache/pulsar#5969: of a batch one message was refused, and those that were acknowledged came again with it.
+/// apache/pulsar#5969: a negative ack of one batch message also redelivered the acknowledged ones.
 #[test]
 fn only_nacked_batch_message_is_redelivered() {
     let mut fixture = consumer(0, Shared);
@@ -85,7 +89,7 @@ fn only_nacked_batch_message_is_redelivered() {
     assert_eq!((got[0].permits, &got[0].ack_set), (1, &Some(bits(&[1]))));
 }
 
-/// apache/pulsar#23436: messages came again although they had been acknowledged, beside others that were asked for again.
+/// apache/pulsar#23436: acknowledged messages were redelivered along with requested redeliveries.
 #[test]
 fn ack_cancels_pending_redelivery() {
     let mut fixture = consumer(3, Shared);

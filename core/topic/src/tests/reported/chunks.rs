@@ -1,4 +1,4 @@
-//! Large messages in chunks of which some are missing.
+//! Reports about chunked messages with missing chunks.
 
 use super::super::fixture::{Fixture, at, chunk_entry};
 use super::backlog;
@@ -6,7 +6,7 @@ use hulse_events::AckKind::Individual;
 use hulse_events::SubscriptionType::{KeyShared, Shared};
 use hulse_events::TopicCommand;
 
-/// Chunks 0 to 2 of a message, of which these are published, and an ordinary message.
+/// Publishes the given chunks of a three-chunk message, then an ordinary message.
 fn fixture_with(chunks: &[i32]) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.publish_many(0);
@@ -17,8 +17,8 @@ fn fixture_with(chunks: &[i32]) -> Fixture {
     fixture
 }
 
-/// apache/pulsar#26395: a subscription stood still for good at the last chunk of a message whose first ones were
-/// acknowledged before a restart.
+/// apache/pulsar#26395: a subscription stalled permanently at the last chunk of a message whose
+/// earlier chunks were acknowledged before a restart.
 #[test]
 fn last_chunk_is_delivered_after_restart_when_earlier_ones_are_acked() {
     for kind in [Shared, KeyShared] {
@@ -41,7 +41,8 @@ fn last_chunk_is_delivered_after_restart_when_earlier_ones_are_acked() {
     }
 }
 
-/// apache/pulsar#25120: chunks without a first one were read again for ever, and everything behind them waited.
+/// apache/pulsar#25120: chunks without a first chunk were reread forever and blocked all later
+/// messages.
 #[test]
 fn orphan_chunks_do_not_block_delivery() {
     for is_damaged in [false, true] {
@@ -62,7 +63,7 @@ fn orphan_chunks_do_not_block_delivery() {
     }
 }
 
-/// apache/pulsar#14319: chunks of messages that were never complete could be acknowledged without anybody's word.
+/// apache/pulsar#14319: chunks of incomplete messages could be acknowledged silently.
 #[test]
 fn broker_never_acks_incomplete_chunked_message() {
     let mut fixture = fixture_with(&[0, 1]);

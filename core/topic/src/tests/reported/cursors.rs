@@ -1,4 +1,4 @@
-//! Positions of subscriptions that moved by themselves, or did not move.
+//! Reports of cursors that moved unexpectedly or failed to move.
 
 use super::super::fixture::{Fixture, at, delayed_entry, entry, subscribe};
 use super::{backlog, consume, entries};
@@ -7,7 +7,8 @@ use hulse_events::SubscriptionType::{Exclusive, Failover, KeyShared, Shared};
 use hulse_events::{AdminOp, SeekTarget, SessionEvent, TopicCommand};
 use hulse_model::Position;
 
-/// apache/pulsar#26304: a seek was answered with success and had no effect, because an ack came while it waited for a read.
+/// apache/pulsar#26304: a seek succeeded but had no effect, because an ack arrived while it waited
+/// for a read.
 #[test]
 fn seek_survives_concurrent_cumulative_ack_and_read() {
     let mut fixture = Fixture::new();
@@ -22,9 +23,9 @@ fn seek_survives_concurrent_cumulative_ack_and_read() {
     fixture.take_events();
     fixture.auto_complete_log = false;
     fixture.flow(1, 1, 10);
-    assert_eq!(fixture.pending_requests().len(), 1, "a read is under way");
+    assert_eq!(fixture.pending_requests().len(), 1, "a read is pending");
     fixture.seek(1, SeekTarget::Id(at(1), None));
-    // Its neighbour stays connected.
+    // The other consumer stays connected.
     fixture.ack_with(2, 1, Some(4), Cumulative, at(6), None);
     fixture.complete_all();
     let done = SessionEvent::SeekDone {
@@ -42,8 +43,8 @@ fn seek_survives_concurrent_cumulative_ack_and_read() {
     assert_eq!(fixture.take_entry_ids(3), Vec::from_iter(1..8));
 }
 
-/// The same with acks one by one, from the first moment of the seek to its last, and with a seek to a time, which is looked
-/// for while consumers go on.
+/// The same with individual acks throughout the seek, and with a seek by time, whose search runs
+/// while consumers stay active.
 #[test]
 fn seek_survives_concurrent_individual_acks() {
     let targets = [SeekTarget::Id(at(1), None), SeekTarget::Time(20)];
@@ -67,7 +68,7 @@ fn seek_survives_concurrent_individual_acks() {
                 }
                 assert!(
                     !fixture.pending_requests().is_empty(),
-                    "{kind:?}: nothing is under way"
+                    "{kind:?}: no request is pending"
                 );
                 fixture.complete(0);
             }
@@ -98,8 +99,8 @@ fn is_seek_done(fixture: &Fixture) -> bool {
     fixture.events.iter().any(|(_, event)| is_done(event))
 }
 
-/// apache/pulsar#18236: a subscription was made at the end of an empty topic, a message published and the broker killed: the
-/// message never came.
+/// apache/pulsar#18236: a subscription was created at the end of an empty topic, a message was
+/// published and the broker was killed. The message was never delivered.
 #[test]
 fn the_first_message_after_a_subscription_was_made_survives_a_crash() {
     let mut fixture = Fixture::new();
@@ -119,8 +120,8 @@ fn the_first_message_after_a_subscription_was_made_survives_a_crash() {
     assert_eq!(fixture.take_entry_ids(1), [0]);
 }
 
-/// apache/pulsar#18620: a ledger was lost. Where that is to be passed over, consumers went on, but the mark stayed before it
-/// for ever, and nothing behind was ever trimmed.
+/// apache/pulsar#18620: consumers skipped a lost ledger as configured, but the mark-delete position
+/// never passed it, so later ledgers were never trimmed.
 #[test]
 fn mark_delete_passes_partly_acked_lost_ledger() {
     let mut fixture = Fixture::with(|settings| settings.skip_unreadable_entries = true);
@@ -155,8 +156,8 @@ fn clear_backlog(fixture: &mut Fixture) {
     fixture.send(7, TopicCommand::Admin { request_id, op });
 }
 
-/// apache/pulsar#12075: a consumer had put messages off until later, and clearing the backlog left some of it until the topic
-/// was unloaded.
+/// apache/pulsar#12075: after a consumer had postponed messages, clearing the backlog left some of
+/// it until the topic was unloaded.
 #[test]
 fn clear_backlog_removes_delivered_and_delayed_messages() {
     for kind in [Shared, KeyShared] {
@@ -185,7 +186,8 @@ fn clear_backlog_removes_delivered_and_delayed_messages() {
     }
 }
 
-/// apache/pulsar#21045, as far as its neighbours tell: the backlog that is shown is not what comes.
+/// apache/pulsar#21045, inferred from related issues: the reported backlog differs from the
+/// messages delivered.
 #[test]
 fn backlog_matches_deliveries_with_mixed_ack_types() {
     let mut fixture = Fixture::new();

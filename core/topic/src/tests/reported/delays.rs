@@ -1,4 +1,4 @@
-//! Delayed messages: what remembering them costs, and that none is forgotten.
+//! Reports about the cost of tracking delayed messages, and about lost ones.
 
 use super::super::fixture::{Fixture, delayed_entry};
 use super::consume;
@@ -18,7 +18,7 @@ fn waiting(fixture: &Fixture) -> u64 {
     fixture.topic.stats().subscriptions[0].delayed_entries
 }
 
-/// apache/pulsar#15146: every delayed message took memory until there was none left.
+/// apache/pulsar#15146: delayed messages used unbounded memory.
 #[test]
 fn delay_tracking_is_bounded_and_delivery_stays_on_time() {
     let mut fixture = Fixture::with(|settings| settings.delayed_max = 50);
@@ -38,7 +38,7 @@ fn delay_tracking_is_bounded_and_delivery_stays_on_time() {
     assert_eq!(delivered, Vec::from_iter(0..200));
 }
 
-/// apache/pulsar#23912: delayed messages were read from storage again and again while they waited.
+/// apache/pulsar#23912: delayed messages were repeatedly read from storage before they were due.
 #[test]
 fn delayed_message_is_read_only_on_arrival_and_when_due() {
     let mut fixture = Fixture::new();
@@ -66,12 +66,12 @@ fn delayed_message_is_read_only_on_arrival_and_when_due() {
     assert_eq!(positions.len(), 10);
 }
 
-/// apache/pulsar#26240: when the index of delayed messages was trimmed together with ledgers, some of later ledgers went with
-/// it and never came.
+/// apache/pulsar#26240: trimming the delayed message index also removed messages of later ledgers,
+/// which were then never delivered.
 #[test]
 fn trimming_keeps_delayed_messages_of_remaining_ledgers() {
     for crashes in [false, true] {
-        // A part of the index has entries of the first two ledgers.
+        // One bucket holds entries of the first two ledgers.
         let mut fixture = Fixture::with(|settings| settings.delayed_bucket_entries = 5);
         fixture.log.entries_per_ledger = 3;
         fixture.publish_many(0);

@@ -1,4 +1,4 @@
-//! Key_Shared: keys that stopped when consumers came, went or were slow.
+//! Reports of Key_Shared stalls when consumers joined, left or were slow.
 
 use super::super::fixture::{Fixture, at, keyed_entry, subscribe};
 use super::{backlog, consume, entries};
@@ -11,7 +11,7 @@ use hulse_pulsar_wire::proto::MessageMetadata;
 
 const NOTHING: [i64; 0] = [];
 
-/// Consumers are named c1, c2 ...; with two of them each has one of these keys.
+/// With consumers c1 and c2 connected, each owns one of these keys.
 const KEY_OF_C1: &str = "c";
 const KEY_OF_C2: &str = "b";
 
@@ -21,7 +21,7 @@ fn fixture_with(change: impl FnOnce(&mut TopicSettings)) -> Fixture {
     fixture
 }
 
-/// Sessions are numbered as the names of their consumers.
+/// Consumer `cN` uses session N.
 fn join(fixture: &mut Fixture, number: u64, permits: u32) {
     let mut add = subscribe(1, KeyShared);
     add.name = format!("c{number}");
@@ -37,7 +37,7 @@ fn publish(fixture: &mut Fixture, keys: &[&str]) {
     }
 }
 
-/// A process ends with everything that it was given.
+/// Simulates a client process exiting and losing its deliveries.
 fn restart(fixture: &mut Fixture, number: u64) {
     fixture.send(number, TopicCommand::SessionClosed);
     fixture.take_events_for(number);
@@ -55,7 +55,7 @@ fn delayed_keyed_entry(key: &str, due_ms: i64) -> Bytes {
     encode_entry(&metadata, b"later")
 }
 
-/// apache/pulsar#8115: one of twelve consumers lost its connection and came back, and a whole partition stood still.
+/// apache/pulsar#8115: one of twelve consumers reconnected, and a whole partition stalled.
 #[test]
 fn reconnecting_consumer_does_not_stall_others() {
     let mut fixture = fixture_with(|_| {});
@@ -71,12 +71,12 @@ fn reconnecting_consumer_does_not_stall_others() {
         join(&mut fixture, *number, 5);
     }
     let delivered = consume(&mut fixture, &all);
-    assert_eq!(backlog(&fixture), 0, "{} given", delivered.len());
+    assert_eq!(backlog(&fixture), 0, "{} delivered", delivered.len());
     assert_eq!(fixture.topic.find_stalled(), None);
 }
 
-/// apache/pulsar#10167: a consumer was added while another had a few messages that it never acknowledged: neither got
-/// anything any more.
+/// apache/pulsar#10167: a consumer joined while another held messages that it never acknowledged,
+/// and both stopped receiving.
 #[test]
 fn unacked_messages_block_only_their_key() {
     let mut fixture = fixture_with(|_| {});
@@ -92,7 +92,7 @@ fn unacked_messages_block_only_their_key() {
     let of_new_consumer = fixture.take_entry_ids(2);
     assert!(
         !of_new_consumer.is_empty(),
-        "the newcomer has keys of its own"
+        "the new consumer owns some keys"
     );
     of_others.extend(of_new_consumer);
     of_others.sort_unstable();
@@ -101,7 +101,7 @@ fn unacked_messages_block_only_their_key() {
     assert_eq!(fixture.take_entry_ids(2), [13]);
 }
 
-/// apache/pulsar#10284: a consumer that came back and had not granted anything yet stopped the others.
+/// apache/pulsar#10284: a reconnected consumer that had not sent permits yet blocked the others.
 #[test]
 fn consumer_with_late_flow_does_not_block_others() {
     let mut fixture = fixture_with(|_| {});
@@ -118,7 +118,8 @@ fn consumer_with_late_flow_does_not_block_others() {
     assert_eq!(fixture.take_entry_ids(2), [0, 1, 3]);
 }
 
-/// apache/pulsar#14902: with ranges that are halved for newcomers, adding consumers sometimes stopped a subscription.
+/// apache/pulsar#14902: with auto-split hash ranges, adding consumers sometimes stalled a
+/// subscription.
 #[test]
 fn repeated_range_splitting_does_not_stall() {
     let mut fixture = fixture_with(|settings| settings.key_shared.use_consistent_hashing = false);
@@ -162,8 +163,8 @@ fn delayed_messages_of_all_keys_come_after_all_consumers_were_restarted() {
     assert_eq!(backlog(&fixture), 0);
 }
 
-/// apache/pulsar#26236: delayed messages fell due at the end of a topic, the first of them for a consumer with a full queue:
-/// the others' waited for the next message that somebody would publish.
+/// apache/pulsar#26236: delayed messages became due at the end of a topic. The first were for a
+/// consumer with a full queue, and the rest waited until the next publish.
 #[test]
 fn due_messages_for_full_consumer_do_not_block_others() {
     let mut fixture = fixture_with(|settings| settings.read_entries_max = 2);
@@ -179,9 +180,9 @@ fn due_messages_for_full_consumer_do_not_block_others() {
     assert_eq!(fixture.take_entry_ids(1), [0, 1, 2, 3, 4, 5]);
 }
 
-/// apache/pulsar#25706: one key whose consumer was stuck was read again and again, filled what may be read ahead, and in the
-/// end stopped all keys. Here it costs no reads; what may be read ahead still has its end
-/// (`reading_ahead_ends_where_the_operator_says_and_goes_on_when_something_is_taken`).
+/// apache/pulsar#25706: a stuck consumer's key was reread repeatedly, filled the look-ahead window
+/// and eventually blocked all keys. Here it causes no extra reads, but look-ahead is still limited
+/// (`look_ahead_stops_at_limit_and_resumes_after_delivery`).
 #[test]
 fn a_stuck_key_costs_the_others_neither_messages_nor_reads() {
     let mut fixture = fixture_with(|_| {});
@@ -209,7 +210,7 @@ fn a_stuck_key_costs_the_others_neither_messages_nor_reads() {
     assert_eq!(fixture.take_entry_ids(2), [300]);
 }
 
-/// apache/pulsar#10734: on non-persistent topics consumers were sent more than they had granted.
+/// apache/pulsar#10734: non-persistent topics sent more messages than consumers had permits for.
 #[test]
 fn non_persistent_key_shared_respects_permits() {
     let mut fixture = Fixture::named("non-persistent://public/default/t", |_| {});
@@ -227,8 +228,8 @@ fn non_persistent_key_shared_respects_permits() {
     );
 }
 
-/// apache/pulsar#23480: after a negative acknowledgement later messages of the key came first. What was delivered already
-/// cannot be taken back; what was not waits.
+/// apache/pulsar#23480: after a negative ack, later messages with the same key arrived first.
+/// Delivered messages cannot be recalled, but undelivered ones must wait.
 #[test]
 fn redeliveries_are_ordered_before_newer_messages_of_their_key() {
     let mut fixture = fixture_with(|_| {});

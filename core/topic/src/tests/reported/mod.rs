@@ -1,5 +1,5 @@
-//! What people reported against Apache Pulsar and its clients: none of it is to happen here. `docs/reported.md` lists the
-//! reports, with those that tests elsewhere cover.
+//! Regression tests for issues reported against Apache Pulsar and its clients. `docs/reported.md`
+//! lists all reports, including those covered by other tests.
 
 mod acks;
 mod chunks;
@@ -11,8 +11,8 @@ mod stalls;
 
 use super::fixture::Fixture;
 
-/// What good clients do: each session's consumer 1 acknowledges all it is given and grants again what that cost, until
-/// nothing more comes. Answers who was given which entry, in that order.
+/// Acts as well-behaved clients: consumer 1 of each session acks every delivery and returns its
+/// permits until deliveries stop. Returns `(session, entry id)` in delivery order.
 fn consume(fixture: &mut Fixture, sessions: &[u64]) -> Vec<(u64, i64)> {
     let mut all = Vec::new();
     loop {
@@ -30,7 +30,7 @@ fn consume(fixture: &mut Fixture, sessions: &[u64]) -> Vec<(u64, i64)> {
     }
 }
 
-/// Each entry once, in order, whoever was given it and however often.
+/// The distinct delivered entry ids, sorted.
 fn entries(delivered: Vec<(u64, i64)>) -> Vec<i64> {
     let mut entries: Vec<i64> = delivered.into_iter().map(|(_, entry)| entry).collect();
     entries.sort_unstable();
@@ -42,7 +42,7 @@ fn backlog(fixture: &Fixture) -> u64 {
     fixture.topic.stats().subscriptions[0].backlog_entries
 }
 
-/// Those that have to be there: numbers of apache/pulsar, and one of each of two clients.
+/// The apache/pulsar issues that must be listed, followed by two client issues.
 const REPORTS: [u32; 42] = [
     6054, 26416, 26675, 26336, 3131, 12370, 22657, 21082, 14082, 16511, 9789, 8115, 10167, 10284,
     14902, 12208, 26236, 25706, 26395, 25120, 14319, 25540, 25985, 19966, 22709, 4849, 742, 26304,

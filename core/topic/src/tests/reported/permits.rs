@@ -1,4 +1,4 @@
-//! Permits: what a consumer may still get, and that nobody else's trouble takes it away.
+//! Reports of lost or miscounted permits.
 
 use super::super::fixture::{Fixture, at, bits, chunk_entry, entry, subscribe};
 use super::{backlog, consume, entries};
@@ -8,7 +8,7 @@ use hulse_events::{LogError, LogReply, LogRequest, SessionEvent};
 
 const NOTHING: [i64; 0] = [];
 
-/// A topic and Shared consumers, one a session, that have no permits yet.
+/// A topic with one Shared consumer per session, all without permits.
 fn shared(sessions: std::ops::RangeInclusive<u64>) -> Fixture {
     let mut fixture = Fixture::new();
     fixture.publish_many(0);
@@ -23,7 +23,8 @@ fn permits(fixture: &Fixture, consumer: usize) -> i64 {
     fixture.topic.stats().subscriptions[0].consumers[consumer].permits
 }
 
-/// apache/pulsar#6054: busy subscriptions froze, with consumers that had permits beside some far below zero.
+/// apache/pulsar#6054: busy subscriptions froze while some consumers had permits and others were
+/// far below zero.
 #[test]
 fn negative_permits_do_not_block_other_consumers() {
     let mut fixture = shared(1..=2);
@@ -37,13 +38,17 @@ fn negative_permits_do_not_block_other_consumers() {
     }
     assert_eq!(fixture.take_entry_ids(2), [1, 2, 3]);
     fixture.flow(1, 1, 49);
-    assert_eq!(fixture.take_entry_ids(1), NOTHING, "it has paid, no more");
+    assert_eq!(
+        fixture.take_entry_ids(1),
+        NOTHING,
+        "permits are only back at zero"
+    );
     fixture.flow(1, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [4]);
 }
 
-/// apache/pulsar#26416: each consumer that left while it was granting took more from the others than it had brought, until
-/// a subscription stood at minus 177300.
+/// apache/pulsar#26416: consumers that closed during a flow removed more permits than they had
+/// added, until a subscription was at -177300.
 #[test]
 fn closing_consumer_removes_only_its_own_permits() {
     let mut fixture = shared(1..=1);
@@ -68,8 +73,8 @@ fn closing_consumer_removes_only_its_own_permits() {
     assert_eq!(fixture.take_entry_ids(1), Vec::from_iter(0..10));
 }
 
-/// apache/pulsar#26675: a client that gave up a chunked message forgot the permit of its last chunk, and after enough of
-/// them got nothing more.
+/// apache/pulsar#26675: a client that discarded a chunked message leaked the permit of its last
+/// chunk and eventually stopped receiving.
 #[test]
 fn chunks_report_permit_cost_and_why_reports_leaked_permits() {
     let mut fixture = shared(1..=1);
@@ -81,7 +86,7 @@ fn chunks_report_permit_cost_and_why_reports_leaked_permits() {
     }
     assert_eq!(entries(consume(&mut fixture, &[1])), Vec::from_iter(0..50));
     assert_eq!(permits(&fixture, 0), 4);
-    // This client returns nothing.
+    // The client now stops returning permits.
     for sequence_id in 0..5 {
         fixture.publish(900, 1, sequence_id);
     }
@@ -93,7 +98,8 @@ fn chunks_report_permit_cost_and_why_reports_leaked_permits() {
     assert_eq!(why.reason, "no-permits", "{}", why.text);
 }
 
-/// apache/pulsar#26336: broker and client reckoned apart what a batch costs of which a part is acknowledged.
+/// apache/pulsar#26336: broker and client computed the permit cost of a partially acknowledged
+/// batch independently.
 #[test]
 fn partially_acked_batch_costs_its_reported_permits() {
     let mut fixture = shared(1..=1);
@@ -112,8 +118,8 @@ fn partially_acked_batch_costs_its_reported_permits() {
     assert_eq!((permits(&fixture, 0), backlog(&fixture)), (10, 0));
 }
 
-/// apache/pulsar#3131: what a consumer granted while it held too much was lost when it asked for redelivery, and it got
-/// nothing any more.
+/// apache/pulsar#3131: permits sent while blocked on unacked messages were lost on a redelivery
+/// request, which stalled the consumer.
 #[test]
 fn permits_granted_while_blocked_count_afterwards() {
     let mut fixture = Fixture::with(|settings| {
@@ -162,7 +168,7 @@ fn batch_larger_than_receiver_queue_is_delivered() {
     assert_eq!(permits(&fixture, 0), 4);
 }
 
-/// apache/pulsar#22657: consumers stayed blocked for messages that were acknowledged long ago.
+/// apache/pulsar#22657: consumers stayed blocked on messages that were acknowledged long ago.
 #[test]
 fn acks_always_unblock_consumers() {
     for (per_consumer, per_subscription) in [(1, 1), (2, 1), (1, 2), (3, 5)] {
@@ -198,7 +204,7 @@ fn acks_always_unblock_consumers() {
     }
 }
 
-/// What one of a session's consumers was given; all else that the session heard is forgotten.
+/// The number of entries delivered to one consumer. Discards the session's other events.
 fn delivery_count(fixture: &mut Fixture, session: u64, consumer: u64) -> usize {
     let events = fixture.take_events_for(session).into_iter();
     let counts = events.map(|event| match event {
@@ -239,7 +245,8 @@ fn reconnecting_consumer_does_not_affect_others_on_its_connection() {
     );
 }
 
-/// streamnative/pulsar-rs#189: after servers had restarted a consumer was connected and got nothing for good.
+/// streamnative/pulsar-rs#189: after a server restart, a connected consumer never received messages
+/// again.
 #[test]
 fn consumer_closed_by_broker_resumes_after_reconnect() {
     let mut fixture = Fixture::new();

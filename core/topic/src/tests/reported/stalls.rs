@@ -1,4 +1,4 @@
-//! Messages that were there and did not come, for no reason that anybody found.
+//! Reports of stalled delivery with no identified cause.
 
 use super::super::fixture::{Fixture, at, bits, delayed_entry, entry, sized_entry, subscribe};
 use super::{backlog, consume, entries};
@@ -8,8 +8,8 @@ use hulse_events::{AdminOp, Expiry, TopicCommand, to_topic::UNWRITTEN_BYTES_MAX}
 
 const NOTHING: [i64; 0] = [];
 
-/// apache/pulsar#21082: one topic of many could not be consumed any more. One suspicion was that acks which several threads
-/// had made of one batch had overwritten each other.
+/// apache/pulsar#21082: one of many topics could no longer be consumed. One suspected cause was
+/// concurrent acks of one batch overwriting each other.
 #[test]
 fn independent_batch_index_acks_accumulate() {
     let mut fixture = Fixture::with(|settings| settings.unacked_per_consumer_max = 10);
@@ -45,7 +45,7 @@ fn message_is_delivered_immediately_after_long_idle() {
     fixture.advance(10 * 3_600_000);
     fixture.publish(900, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [1]);
-    // And what a process took with it comes to the next one.
+    // Messages held by a disconnected consumer go to the next one.
     fixture.consumer(2, 1, Shared);
     fixture.flow(2, 1, 100);
     fixture.send(1, TopicCommand::SessionClosed);
@@ -77,8 +77,8 @@ fn delayed_messages_are_delivered_on_idle_topic_after_consumer_change() {
     assert_eq!(backlog(&fixture), 0);
 }
 
-/// apache/pulsar#9789: subscriptions with permits read nothing any more, perhaps since messages had expired during a read;
-/// a check was added that looks for such ones and wakes them.
+/// apache/pulsar#9789: subscriptions with permits stopped reading, possibly because messages
+/// expired during a read. Pulsar added a check that unblocks stuck subscriptions.
 #[test]
 fn expiry_during_read_and_read_failures_do_not_stall() {
     for failures in [0, 1, 3] {
@@ -105,8 +105,8 @@ fn expiry_during_read_and_read_failures_do_not_stall() {
     }
 }
 
-/// apache/pulsar#5896: with thousands of consumers the broker ran out of memory, as when it writes to connections that
-/// nobody reads.
+/// apache/pulsar#5896: the broker ran out of memory with thousands of consumers, as happens when
+/// clients do not read their connections.
 #[test]
 fn unread_connections_buffer_bounded_bytes() {
     let mut fixture = Fixture::new();

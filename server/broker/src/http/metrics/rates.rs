@@ -1,22 +1,22 @@
-//! Rates per second, from the totals of two looks at the page. Pulsar takes them every minute; here they span the time
-//! since the look before, so that nothing has to wake up for a page that nobody reads.
+//! Per-second rates computed from the totals of two scrapes. Pulsar updates rates every minute;
+//! computing them on demand avoids a timer when metrics are not scraped.
 //!
-//! What was seen is kept until the next look, of a hundred thousand sleeping topics too: their names are shared with those who
-//! know them anyway, their totals take a few bytes.
+//! Totals are kept until the next scrape, even for 100,000 unloaded topics: names are shared and
+//! totals take a few bytes each.
 
 use super::varint_vec::VarintVec;
 use hulse_model::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Looks closer together than this see the rates of the look before.
+/// A scrape within this interval of the previous one reuses its rates.
 const INTERVAL_MIN: Duration = Duration::from_secs(10);
 
-/// What was seen of some things at the look before, `N` totals of each.
+/// The previous scrape's state, with `N` totals per key.
 pub struct Rates<K, const N: usize> {
     at: Option<Instant>,
     snapshot: Snapshot<K>,
-    /// Those that are not 0.
+    /// Non-zero rates only.
     rates: BTreeMap<K, [f64; N]>,
 }
 
@@ -26,13 +26,13 @@ struct Snapshot<K> {
     totals: VarintVec,
 }
 
-/// A look at all of them, in the order of their keys. One that does not come to its end changes nothing.
+/// A scrape in progress. Keys must be visited in order. An unfinished scrape has no effect.
 pub struct Scrape<'a, K, const N: usize> {
     previous: &'a mut Rates<K, N>,
     now: Instant,
-    /// Since the look before; `None`: that was just now, and its rates hold.
+    /// Time since the previous scrape, or `None` if its rates are reused.
     seconds: Option<f64>,
-    /// The first key of the look before that is not passed yet, and where its totals are.
+    /// Index of the next key in the previous snapshot and the offset of its totals.
     next: (usize, usize),
     snapshot: Snapshot<K>,
     rates: BTreeMap<K, [f64; N]>,
@@ -58,7 +58,7 @@ impl<K, const N: usize> Default for Rates<K, N> {
 }
 
 impl<K: Ord + Clone, const N: usize> Rates<K, N> {
-    /// Begins a look.
+    /// Starts a scrape.
     pub fn begin_scrape(&mut self, now: Instant) -> Scrape<'_, K, N> {
         let seconds = match self.at.map(|at| now.since(at)) {
             Some(span) if span < INTERVAL_MIN => None,
@@ -76,8 +76,8 @@ impl<K: Ord + Clone, const N: usize> Rates<K, N> {
 }
 
 impl<K: Ord + Clone, const N: usize> Scrape<'_, K, N> {
-    /// The rates of the next one; 0 until there were two looks. `began` is where its totals did if it was not there at the
-    /// last one.
+    /// The rates for the next key; 0 on the first scrape. `baseline` replaces the previous totals
+    /// if the key is new.
     pub fn rates_of(&mut self, key: &K, totals: [u64; N], baseline: [u64; N]) -> [f64; N] {
         let Some(seconds) = self.seconds else {
             return self.previous.rates.get(key).copied().unwrap_or([0.0; N]);
@@ -115,7 +115,7 @@ impl<K: Ord + Clone, const N: usize> Scrape<'_, K, N> {
         }
     }
 
-    /// All were there: the next look is compared with this one.
+    /// Makes this scrape the reference for the next one.
     pub fn finish(mut self) {
         if self.seconds.is_none() {
             return;
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(scrape(20, [300, 3000, 20, 0]), [10.0, 100.0, 1.0, 0.0]);
         let too_close = scrape(25, [900, 9000, 90, 0]);
         assert_eq!(too_close, [10.0, 100.0, 1.0, 0.0], "too close");
-        assert_eq!(scrape(30, [10, 0, 0, 0]), [0.0; 4], "begun anew");
+        assert_eq!(scrape(30, [10, 0, 0, 0]), [0.0; 4], "counters were reset");
     }
 
     #[test]
@@ -189,6 +189,10 @@ mod tests {
             }
         }
         let mut scrape = rates.begin_scrape(second(20));
-        assert_eq!(scrape.rates_of(&1, [120], [0]), [1.0], "not 6, as if new");
+        assert_eq!(
+            scrape.rates_of(&1, [120], [0]),
+            [1.0],
+            "the key must not be treated as new"
+        );
     }
 }

@@ -1,9 +1,9 @@
-//! What the metrics page says, before it is text.
+//! Compact storage for the samples of one scrape.
 //!
-//! In Prometheus' text format samples of one name stand together, but topics come one after the other, each with samples of many
-//! names, and with a hundred thousand of them the page has more than a hundred megabytes. So numbers are kept until all have
-//! come, by name, a few bytes for each, and whom they are about; the text is made while it is read (`text`). To ask
-//! the desks again for each name would take their time instead, and samples of a name would be of another moment than the next.
+//! The Prometheus text format groups samples by metric, but they are collected topic by topic, and
+//! the text for 100,000 topics exceeds 100 MB. Samples are therefore buffered per metric at a few
+//! bytes each, and `text` renders them while the response is sent. Querying the shards once per
+//! metric would cost shard time and sample each metric at a different instant.
 
 use super::text::{Length, MetricsText, write_sample, write_type};
 use super::varint_vec::VarintVec;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::ops::Range;
 
-/// What kind of number it is.
+/// The Prometheus metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetricType {
     /// Goes up and down.
@@ -21,55 +21,56 @@ pub enum MetricType {
     Counter,
 }
 
-/// A number on the page.
+/// A sample value.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Value {
-    /// Most are.
+    /// A non-negative integer, the common case.
     Integer(u64),
-    /// Any other.
+    /// Any other value.
     Float(f64),
 }
 
-/// A label that tells samples of one name apart which are about the same: `("state", "delayed")`.
+/// A label that distinguishes samples with the same metric and label set, such as `("state",
+/// "delayed")`.
 pub type ExtraLabel = Option<(&'static str, &'static str)>;
 
-/// A page in the making. Every sample has the label `cluster`.
+/// Collects the samples of a scrape. Every sample has the `cluster` label.
 pub struct Samples {
     label_sets: LabelSets,
     /// Samples that are 0 are left out.
     omits_zeros: bool,
     columns: BTreeMap<(&'static str, ExtraLabel), Column>,
-    /// Of the page.
+    /// Length of the rendered text.
     length: Length,
 }
 
-/// All samples of a name, or of a part of it.
+/// All samples with one metric name and extra label.
 pub struct Column {
     pub kind: MetricType,
-    /// Of each sample: how many subjects after the one before and whether it is a fraction, then its value.
+    /// Two numbers per sample: `label set index delta << 1 | is_float`, then the value.
     pub numbers: VarintVec,
     last_label_set: usize,
 }
 
-/// Whom samples are about, in the order in which they came.
+/// The label sets of a scrape, in insertion order.
 pub struct LabelSets {
-    /// Escaped.
+    /// The escaped cluster name.
     pub cluster: String,
     all: Vec<LabelSet>,
-    /// Labels of theirs, as they are on the page.
+    /// Rendered labels, concatenated.
     labels: String,
-    /// Those that were needed last.
+    /// The most recently used range of `labels`.
     last_labels: Range<u32>,
 }
 
-/// The broker itself where there is nothing in it.
+/// An empty set denotes the broker.
 struct LabelSet {
     topic: Option<TopicName>,
     more_labels: Range<u32>,
 }
 
 impl Samples {
-    /// An empty page. What is added is about the broker itself.
+    /// Creates an empty collection, with the broker as the current scope.
     pub fn new(cluster: &str) -> Samples {
         let mut escaped = String::new();
         // Writing to a string cannot fail.
@@ -89,33 +90,33 @@ impl Samples {
         samples
     }
 
-    /// From now on it is about the broker itself.
+    /// Subsequent samples describe the broker.
     pub fn begin_broker(&mut self) {
         self.omits_zeros = false;
         self.label_sets.add(None, None);
     }
 
-    /// From now on it is about one of the broker's shards.
+    /// Subsequent samples describe this shard.
     pub fn begin_shard(&mut self, number: usize) {
         self.omits_zeros = false;
         self.label_sets
             .add(None, Some(("shard", &number.to_string())));
     }
 
-    /// From now on it is about a namespace.
+    /// Subsequent samples describe this namespace.
     pub fn begin_namespace(&mut self, name: &str) {
         self.omits_zeros = false;
         self.label_sets.add(None, Some(("namespace", name)));
     }
 
-    /// From now on it is about this topic. A hundred thousand may sleep, so of one that does only what says something has
-    /// a line: what is not 0, and that nobody consumes, which alerts ask for beside a backlog.
+    /// Subsequent samples describe this topic. There may be 100,000 unloaded topics, so their zero
+    /// values are omitted, except for the subscription consumer count, which backlog alerts need.
     pub fn begin_topic(&mut self, topic: &TopicName, is_loaded: bool) {
         self.omits_zeros = !is_loaded;
         self.label_sets.add(Some(topic.clone()), None);
     }
 
-    /// From now on it is about a subscription of the same topic.
+    /// Subsequent samples describe this subscription of the current topic.
     pub fn begin_subscription(&mut self, name: &str) {
         let topic = self
             .label_sets
@@ -130,7 +131,7 @@ impl Samples {
         self.add_labeled(name, None, kind, value);
     }
 
-    /// The same of a name that has several samples about the same.
+    /// Adds a sample with an optional extra label.
     pub fn add_labeled(
         &mut self,
         name: &'static str,
@@ -168,12 +169,12 @@ impl Samples {
         );
     }
 
-    /// The labels that every sample has, as they stand between the braces.
+    /// The labels shared by all samples, without braces.
     pub fn common_labels(&self) -> String {
         format!("cluster=\"{}\"", self.label_sets.cluster)
     }
 
-    /// The page, with this after all samples.
+    /// Returns the response body, with `trailer` after the samples.
     pub fn finish(self, trailer: String) -> MetricsText {
         MetricsText::new(self.label_sets, self.columns, trailer, self.length)
     }
@@ -195,8 +196,8 @@ impl Column {
         }
     }
 
-    /// The sample that begins at byte `at`, which is moved behind it. `subject`: whom the one before was about, and then whom
-    /// this one is.
+    /// Decodes the sample at `offset` and advances past it. Updates `label_set` from the previous
+    /// sample's index to this one's.
     pub fn next(&self, offset: &mut usize, label_set: &mut usize) -> Option<Value> {
         let step = self.numbers.next(offset)?;
         let number = self.numbers.next(offset)?;
@@ -215,7 +216,7 @@ impl LabelSets {
             let _ = write_label(label, text, &mut self.labels);
         }
         let mut more_labels = begin..self.labels.len() as u32;
-        // Subscriptions of many topics have the same name.
+        // Many topics use the same subscription name.
         if more.is_some() && self.labels_at(&self.last_labels) == self.labels_at(&more_labels) {
             self.labels.truncate(begin as usize);
             more_labels = self.last_labels.clone();
@@ -231,7 +232,7 @@ impl LabelSets {
         labels.unwrap_or_default()
     }
 
-    /// The labels of one of them, each after a comma.
+    /// Writes a label set, with a comma before each label.
     pub fn write_labels(&self, label_set: usize, into: &mut impl fmt::Write) -> fmt::Result {
         let Some(label_set) = self.all.get(label_set) else {
             return Ok(());
@@ -244,7 +245,7 @@ impl LabelSets {
     }
 }
 
-/// A label after a comma.
+/// Writes a comma and one label.
 pub fn write_label(label: &str, text: &str, into: &mut impl fmt::Write) -> fmt::Result {
     into.write_str(",")?;
     into.write_str(label)?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 const TRAILER: &str = "# TYPE turns histogram\n";
 
-/// All of it; its length is as promised.
+/// Collects the body and checks its declared length.
 fn text(body: MetricsText) -> String {
     let declared = HttpBody::size_hint(&body).exact();
     let all: Vec<u8> = body.flatten().collect();
@@ -49,7 +49,7 @@ fn samples_are_grouped_by_metric_and_labels_are_escaped() {
     assert_eq!(text(collected.finish(TRAILER.to_owned())), expected);
 }
 
-/// A topic with one message that nobody has consumed.
+/// A topic with a backlog of one message.
 fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
     let topic = TopicName::parse(&format!("orders-of-customer-{number}")).unwrap();
     let lag = Lag {
@@ -144,11 +144,11 @@ fn each_metric_appears_once_with_valid_samples() {
     assert!(body.contains(backlog), "{body}");
 }
 
-/// The promise for a hundred thousand topics leaves some twenty megabytes for those who look at them: two at a time.
+/// The memory target for 100,000 topics leaves about 20 MB for two concurrent scrapes.
 #[test]
 fn scraping_many_unloaded_topics_uses_little_memory() {
     const TOPICS: usize = 20_000;
-    // Names are shared with the desk.
+    // Names are shared with the shard.
     let names: Vec<TopicStatsEntry> = (0..TOPICS)
         .map(|number| with_a_backlog(100_000 + number, false))
         .collect();
@@ -161,11 +161,11 @@ fn scraping_many_unloaded_topics_uses_little_memory() {
             length = body.map(|piece| piece.len()).sum();
         });
         let each = used.bytes_max as usize / TOPICS;
-        assert!(each < 125, "look {scrape}: {each} bytes for each topic");
+        assert!(each < 125, "scrape {scrape}: {each} bytes per topic");
         let kept = used.bytes_current.max(0) as usize / TOPICS;
         assert!(
             kept < 20,
-            "look {scrape}: {kept} bytes for each topic are kept"
+            "scrape {scrape}: {kept} bytes retained per topic"
         );
     }
     assert!(length / TOPICS > 1000, "{length}");

@@ -1,5 +1,5 @@
-//! The metrics page as text, piece by piece: the next piece is made when the one before is on its way, so a reader who is slow
-//! or gone costs nothing but the numbers. Its length is known before, as that of any other page.
+//! Renders metrics lazily, one chunk at a time, so that a slow or disconnected client holds only
+//! the compact samples. The content length is known in advance.
 
 use super::samples::{Column, ExtraLabel, LabelSets, MetricType, Value, write_label};
 use axum::body::Bytes;
@@ -11,27 +11,26 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::sync::OwnedSemaphorePermit;
 
-/// A piece ends after the line that makes it as long as this.
+/// A chunk ends with the line that reaches this size.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// What a line may take beyond that before a piece has to grow.
+/// Extra capacity for a chunk's last line.
 const LINE_BYTES: usize = 1024;
 
-/// Counts what would be written.
+/// A writer that only counts bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Length(u64);
 
-/// A page on its way out.
+/// The streaming body of a metrics response.
 pub struct MetricsText {
     label_sets: LabelSets,
-    /// Those that are not begun; one that is done is dropped.
+    /// Columns not yet started. Finished columns are dropped.
     columns: btree_map::IntoIter<(&'static str, ExtraLabel), Column>,
     current: Option<ColumnCursor>,
-    /// What stands after all samples.
+    /// Text that follows the samples.
     trailer: Option<String>,
-    /// What is still to be read.
     remaining_bytes: u64,
-    /// Somebody else may read a page when it is dropped.
+    /// Dropping this admits another scrape.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -44,7 +43,7 @@ struct ColumnCursor {
 }
 
 impl MetricsText {
-    /// The page of these samples; `length` is what the samples take as text.
+    /// Creates the body. `length` is the rendered size of the samples.
     pub fn new(
         label_sets: LabelSets,
         columns: BTreeMap<(&'static str, ExtraLabel), Column>,
@@ -61,7 +60,7 @@ impl MetricsText {
         }
     }
 
-    /// Keeps this until everything is read, or nobody wants to.
+    /// Holds `permit` until the body is sent or dropped.
     pub fn with_permit(self, permit: OwnedSemaphorePermit) -> MetricsText {
         MetricsText {
             _permit: Some(permit),
@@ -69,7 +68,8 @@ impl MetricsText {
         }
     }
 
-    /// Writes a line, or two where another name begins; `false`: there is none.
+    /// Writes the next sample, preceded by a type line if it starts a metric. Returns false at the
+    /// end.
     fn write_next(&mut self, chunk: &mut String) -> bool {
         loop {
             if let Some(current) = &mut self.current
@@ -136,17 +136,17 @@ impl http_body::Body for MetricsText {
     }
 }
 
-/// The line before the samples of a name.
+/// Writes a metric's `# TYPE` line.
 pub fn write_type(name: &str, kind: MetricType, into: &mut impl Write) {
     let kind = match kind {
         MetricType::Gauge => "gauge",
         MetricType::Counter => "counter",
     };
-    // Neither a string nor a length refuses anything.
+    // Writing to a `String` or `Length` cannot fail.
     let _ = writeln!(into, "# TYPE {name} {kind}");
 }
 
-/// The line of a sample.
+/// Writes one sample line.
 pub fn write_sample(
     label_sets: &LabelSets,
     (name, extra_label): (&str, ExtraLabel),

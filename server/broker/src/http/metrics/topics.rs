@@ -1,5 +1,5 @@
-//! The part of the metrics page that tells of topics. They are asked for a few at a time: a desk has others to serve, and a
-//! hundred thousand topics may sleep.
+//! Topic and subscription metrics. Stats are fetched in small batches so that a shard with 100,000
+//! unloaded topics stays responsive.
 
 use super::rates::{Rates, Scrape};
 use super::samples::{MetricType, Samples};
@@ -11,27 +11,26 @@ use hulse_topic::{SubscriptionStats, TopicStats};
 use hulse_topic_log::Stats as LogStats;
 use std::collections::BTreeMap;
 
-/// What was seen of the topics of a desk at the look before.
+/// One shard's totals from the previous scrape.
 #[derive(Default)]
 pub struct ShardRates {
     /// Messages and bytes, in and out, and entries stored.
     topics: Rates<TopicName, 5>,
-    /// Of subscriptions: messages that came, and that were acknowledged; messages and bytes out. Only of topics that were
-    /// awake.
+    /// Messages published, messages acknowledged, messages out and bytes out. Loaded topics only.
     subscriptions: Rates<(TopicName, String), 4>,
 }
 
-/// A look at the topics of a desk.
+/// A scrape of one shard's topics.
 pub(super) struct ShardScrape<'a> {
     topics: Scrape<'a, TopicName, 5>,
     subscriptions: Scrape<'a, (TopicName, String), 4>,
 }
 
 impl HttpApi {
-    /// Figures of all topics that are awake, or sleep and have something to say. A desk that does not answer is left out; the
-    /// health page tells of it.
+    /// Adds metrics for loaded topics and for unloaded topics with retained stats. Unresponsive
+    /// shards are skipped; the health check reports them.
     pub(crate) async fn add_topic_metrics(&self, samples: &mut Samples) {
-        // One at a time: desks would have to describe everything to each.
+        // Collect one scrape at a time to limit the load on the shards.
         let mut shard_rates = self.metrics.shard_rates.lock().await;
         shard_rates.resize_with(self.broker.inboxes.len(), ShardRates::default);
         let now = self.broker.now();
@@ -105,7 +104,7 @@ impl ShardScrape<'_> {
             "pulsar_throughput_out",
             "pulsar_storage_write_rate",
         ];
-        // Those that sleep too: who is new to the rates began at 0.
+        // Track unloaded topics too, because an unknown key is assumed to start at 0.
         let rates = self.topics.rates_of(topic, totals, [0; 5]);
         for (name, rate) in names.into_iter().zip(rates) {
             samples.add(name, MetricType::Gauge, rate);
@@ -148,7 +147,6 @@ impl ShardScrape<'_> {
 #[derive(Default)]
 struct Totals {
     topics: u64,
-    /// By namespace.
     topics_by_namespace: BTreeMap<NamespaceName, u64>,
     producers: u64,
     consumers: u64,
@@ -221,7 +219,7 @@ fn add_log_samples(logs: &LogStats, samples: &mut Samples) {
     }
 }
 
-/// Where there is no quota, there is no line about it.
+/// Unset quotas produce no samples.
 fn add_quota_samples(backlog: &hulse_topic::BacklogStats, samples: &mut Samples) {
     for (name, value) in [
         ("pulsar_storage_backlog_quota_limit", backlog.bytes_limit),
@@ -382,7 +380,8 @@ fn add_subscription_samples(subscription: &SubscriptionStats, samples: &mut Samp
             MetricType::Counter,
             subscription.filtered.rejected,
         ),
-        // An expression says yes or no; Pulsar's classes can also say "not to this consumer".
+        // Filter expressions only accept or reject, whereas Pulsar's filter classes can also
+        // reschedule.
         (
             "pulsar_subscription_filter_rescheduled_msg_count",
             MetricType::Counter,

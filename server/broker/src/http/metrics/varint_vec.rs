@@ -1,20 +1,20 @@
-//! Many numbers in little room: most of what is counted is small.
+//! Compact storage for counters, most of which are small.
 
 use hulse_model::varint;
 
-/// Numbers one after the other.
+/// A sequence of varint-encoded integers.
 #[derive(Default)]
 pub struct VarintVec {
     bytes: Vec<u8>,
 }
 
 impl VarintVec {
-    /// Adds one.
+    /// Appends a number.
     pub fn push(&mut self, number: u64) {
         self.bytes.extend(varint::encode(number));
     }
 
-    /// The one that begins at byte `at`, which is moved behind it; `None` after the last.
+    /// Decodes the number at `offset` and advances past it. Returns `None` at the end.
     pub fn next(&self, offset: &mut usize) -> Option<u64> {
         varint::decode(|| {
             let byte = self.bytes.get(*offset).copied();
@@ -23,7 +23,7 @@ impl VarintVec {
         })
     }
 
-    /// Nothing more will come: room that was taken for more is given back.
+    /// Releases unused capacity.
     pub fn shrink_to_fit(&mut self) {
         self.bytes.shrink_to_fit();
     }

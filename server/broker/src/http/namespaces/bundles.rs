@@ -1,4 +1,5 @@
-//! Bundles of a namespace: ranges of the hash of topic names. One broker serves them all; here they only name topics.
+//! Namespace bundles: hash ranges of topic names. One broker serves all of them, so they only
+//! select groups of topics.
 
 use crate::context::BrokerContext;
 use crate::http::HttpApi;
@@ -8,11 +9,11 @@ use hulse_model::{NamespaceName, TopicName};
 use hulse_resources::{ResourceError, ResourceRequest};
 use serde_json::Value;
 
-/// The range of everything, as Pulsar writes it.
+/// The full hash range in Pulsar's format.
 const FULL_RANGE: &str = "0x00000000_0xffffffff";
 
 impl HttpApi {
-    /// The bundle of a topic. That of a namespace that is not there is the whole range, as in Pulsar.
+    /// A topic's bundle. For a missing namespace this is the full range, as in Pulsar.
     pub(crate) async fn bundle_of(&self, topic: &TopicName) -> HttpResponse {
         let bundles = bundles_of(&self.broker, topic.namespace()).await;
         HttpResponse::text(bundles.name(bundles.index_of(topic)))
@@ -44,7 +45,7 @@ impl HttpApi {
         }
     }
 
-    /// Refuses a bundle that the namespace does not have.
+    /// Rejects a bundle that the namespace does not have.
     pub(super) async fn validate_bundle(
         &self,
         namespace: &NamespaceName,
@@ -55,7 +56,7 @@ impl HttpApi {
         found.map_err(|text| HttpResponse::error(412, &text))
     }
 
-    /// Those of these topics that lie in a bundle; in one that is not there lies none, as in Pulsar.
+    /// Filters topics by bundle. An unknown bundle matches nothing, as in Pulsar.
     pub(super) async fn topics_in_bundle(
         &self,
         namespace: &NamespaceName,
@@ -82,21 +83,21 @@ impl HttpApi {
 /// The bundles of a namespace.
 pub(crate) struct Bundles(Vec<Range>);
 
-/// The bundles of a namespace. One that is not there has one, as in Pulsar.
+/// Loads a namespace's bundles. A missing namespace has a single bundle, as in Pulsar.
 pub(crate) async fn bundles_of(broker: &BrokerContext, namespace: &NamespaceName) -> Bundles {
     let boundaries = boundaries_of(broker, namespace).await.unwrap_or_default();
     Bundles(ranges(&boundaries))
 }
 
 impl Bundles {
-    /// In which of them a topic lies.
+    /// The index of the bundle that contains a topic.
     pub(crate) fn index_of(&self, topic: &TopicName) -> usize {
         let hash = hash(topic.as_str());
         let found = self.0.iter().position(|range| range.contains(hash));
         found.unwrap_or_default()
     }
 
-    /// How Pulsar names it.
+    /// The bundle's name in Pulsar's format.
     pub(crate) fn name(&self, bundle: usize) -> String {
         let range = self.0.get(bundle);
         range.map_or(FULL_RANGE.to_owned(), |range| range.name())
@@ -117,7 +118,7 @@ async fn boundaries_of(
     Ok(all.filter_map(parse_boundary).collect())
 }
 
-/// From the first hash on, up to but not including the second; the last range has its end too.
+/// A half-open hash range. The last range also includes its upper bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
     from: u32,
@@ -151,7 +152,7 @@ fn filter_by_bundle(boundaries: &[u32], bundle: &str, mut topics: Vec<String>) -
     topics
 }
 
-/// A bundle by its name, or what is wrong with it in Pulsar's words.
+/// Finds a bundle by name, or returns Pulsar's error message.
 fn find(boundaries: &[u32], namespace: &NamespaceName, bundle: &str) -> Result<Range, String> {
     let parts = bundle.split_once('_');
     let numbers = parts.and_then(|(from, to)| Some((parse_boundary(from)?, parse_boundary(to)?)));
@@ -177,7 +178,7 @@ fn parse_boundary(text: &str) -> Option<u32> {
     u32::from_str_radix(text.strip_prefix("0x")?, 16).ok()
 }
 
-/// Where a topic's name lies: CRC-32 (IEEE 802.3) of it, as in Pulsar.
+/// CRC-32 (IEEE 802.3) of the topic name, as in Pulsar.
 fn hash(topic: &str) -> u32 {
     let crc = topic.bytes().fold(u32::MAX, |crc, byte| {
         (0..8).fold(crc ^ u32::from(byte), |crc, _| {
@@ -194,7 +195,7 @@ mod tests {
 
     const FOUR: [u32; 5] = [0, 0x4000_0000, 0x8000_0000, 0xc000_0000, u32::MAX];
 
-    /// The bundles that a Pulsar 4.0.8 named.
+    /// The expected values come from Pulsar 4.0.8.
     #[test]
     fn bundle_assignment_matches_pulsar() {
         let bundle = |name: &str| {

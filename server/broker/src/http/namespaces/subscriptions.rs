@@ -1,4 +1,4 @@
-//! What is done to subscriptions of all topics of a namespace, or of one of its bundles.
+//! Clear-backlog and unsubscribe for all topics of a namespace or bundle.
 
 use crate::http::HttpApi;
 use crate::http::response::HttpResponse;
@@ -7,7 +7,7 @@ use hulse_model::name::url_decode;
 use hulse_model::{NamespaceName, TopicName};
 
 impl HttpApi {
-    /// The answer to a path below a namespace; `None`: it is none of these.
+    /// Routes a path under a namespace. Returns `None` if nothing matches.
     pub(super) async fn route_namespace_subscriptions(
         &self,
         method: &str,
@@ -29,7 +29,7 @@ impl HttpApi {
             Err(response) => return Some(response),
         };
         let mut first_error = None;
-        // One that cannot keeps no other from it.
+        // A failure on one topic does not stop the others.
         for topic in topics {
             let result = match &name {
                 Some(name) if is_unsubscribe => self.unsubscribe_if_exists(&topic, name).await,
@@ -54,7 +54,6 @@ impl HttpApi {
         Ok(topics.collect())
     }
 
-    /// The subscription ends, if the topic has it.
     async fn unsubscribe_if_exists(
         &self,
         topic: &TopicName,
@@ -72,7 +71,7 @@ impl HttpApi {
         }
     }
 
-    /// All subscriptions of a topic go to its end, or only one, if the topic has it.
+    /// Clears the backlog of all subscriptions, or of `only` if it exists.
     pub(crate) async fn skip_all(
         &self,
         topic: &TopicName,
@@ -93,7 +92,7 @@ impl HttpApi {
                 entries,
             };
             match self.topic_admin.execute(topic, op).await {
-                // It may be gone meanwhile.
+                // The subscription or topic may have been deleted concurrently.
                 Err(error) if !is_missing(error.code) => {
                     return Err(HttpResponse::from_topic_error(topic, &error));
                 }

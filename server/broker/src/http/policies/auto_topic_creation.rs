@@ -1,16 +1,16 @@
-//! What a namespace may say of the topics that are made on use.
+//! Validation of the `autoTopicCreation` namespace policy.
 
 use super::table::coerce;
 use crate::http::response::HttpResponse;
 use serde_json::{Value, json};
 
-/// The policy if Pulsar would take it too, otherwise what is wrong with it in Pulsar's words. `most`: partitions that a
-/// topic may have; 0: any number.
+/// Validates and normalizes the policy using Pulsar's rules and error messages. `max` is the
+/// configured partition limit, or 0 for none.
 pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
     let bad_request = |reason: String| HttpResponse::error(400, &reason);
     if !value.is_object() && !value.is_null() {
         return Err(bad_request(format!(
-            "{value} says nothing of topics made on use"
+            "invalid autoTopicCreation policy: {value}"
         )));
     }
     for (field, template) in [
@@ -23,7 +23,7 @@ pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
         }
     }
     if let Some(fields) = value.as_object_mut() {
-        // What is not allowed in words is not, as Java reads it.
+        // A missing flag is false, as in Java.
         let allows = fields
             .entry("allowAutoTopicCreation")
             .or_insert(json!(false));

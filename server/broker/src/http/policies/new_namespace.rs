@@ -1,4 +1,5 @@
-//! The policies that a namespace is made with: each is held to what is asked of it where it is set alone.
+//! Validates the policies supplied when a namespace is created, with the same rules as their
+//! individual endpoints.
 
 use super::auto_topic_creation;
 use super::table::Policy;
@@ -9,12 +10,12 @@ use crate::http::response::HttpResponse;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value};
 
-/// Shown among the policies, and worked out each time.
+/// Returned with the policies but never stored.
 const COMPUTED_FIELD: &str = "clusterThatCanDeleteNamespace";
 
 impl HttpApi {
-    /// All of them in the form in which they are kept, or what is wrong with the first that cannot be. What a policies' page
-    /// shows can be given to another namespace.
+    /// Converts all policies to the stored format, or returns the first error. The policies
+    /// returned for one namespace are valid input for another.
     pub(crate) fn normalize_initial_policies(
         &self,
         namespace: &NamespaceName,
@@ -24,7 +25,7 @@ impl HttpApi {
         let Value::Object(fields) = given else {
             return Ok(given);
         };
-        // Expectation: the Go client says "" where it says nothing.
+        // Expectation: the Go client sends "" for unset values.
         let is_set = |value: &Value| !value.is_null() && value != "";
         let fields = fields
             .into_iter()
@@ -53,7 +54,7 @@ fn normalize_field(
             try_map_fields(quotas, |_, value| normalize_quota(namespace, value))
         }
         ("properties", _, value) => parse_string_map(value).map(Value::Object),
-        // It is in this cluster.
+        // An empty list means the local cluster.
         ("replication_clusters", _, Value::Array(names)) if names.is_empty() => {
             Ok(Value::Array(names))
         }
@@ -69,7 +70,7 @@ fn normalize_value(policy: &Policy, value: Value) -> Result<Value, HttpResponse>
     let value = policy
         .coerce(value)
         .map_err(|reason| HttpResponse::error(400, &reason))?;
-    // Other numbers below 0 say nothing: older brokers show them where nothing is set.
+    // Other negative values mean unset, which is how older brokers report them.
     if policy.field == "message_ttl_in_seconds"
         && let Some(text) = policy.negative_error(&value, true)
     {

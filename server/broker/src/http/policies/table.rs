@@ -1,14 +1,15 @@
-//! The policies of namespaces and topics, from `policies.tsv`: a line each, so that both are asked, checked and kept alike.
+//! The policy table, loaded from `policies.tsv`. One row per policy drives routing, validation and
+//! storage for both namespaces and topics.
 //!
-//! | column | what it says |
+//! | column | meaning |
 //! | --- | --- |
-//! | `field` | where it is kept in the policies of a namespace, and in those of a topic; `.*`: by cluster |
-//! | `namespace`, `topic` | the last part of its path there; empty: it has none |
-//! | `looks` | JSON of the same form; what a body leaves out is taken from here, a text lists what may stand there |
-//! | `empty` | a POST without a body to a topic `removes` it, `keeps` it, or is `refused` |
-//! | `unset` | what a topic shows that has none: a body; `204`; empty: nothing |
-//! | `below 0` | what is said of a topic's number below 0, where Pulsar has words of its own |
-//! | `broker` | what holds where nobody says anything: JSON with the names of keys; empty: `?applied=true` does nothing |
+//! | `field` | field in the stored policies; a `.*` suffix means keyed by cluster |
+//! | `namespace`, `topic` | last path segment at that level; empty if there is no endpoint |
+//! | `template` | JSON of the expected shape, with defaults; a string lists allowed values |
+//! | `empty` | an empty POST to a topic `removes` the policy, `keeps` it, or is `refused` |
+//! | `unset` | response for a topic without the policy: a body, `204`, or empty |
+//! | `below 0` | Pulsar's specific error for a negative topic-level value, if any |
+//! | `broker` | default, as JSON of configuration keys; if empty, `?applied=true` is ignored |
 
 use serde_json::{Map, Number, Value};
 use std::sync::LazyLock;
@@ -18,7 +19,7 @@ static TABLE: LazyLock<Vec<Policy>> = LazyLock::new(|| {
     lines.map(Policy::from_line).collect()
 });
 
-/// One of them.
+/// One row of the table.
 #[derive(Debug)]
 pub struct Policy {
     pub field: &'static str,
@@ -33,19 +34,19 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// By the last part of its path below a namespace.
+    /// Finds a policy by the last segment of its namespace path.
     pub fn by_namespace_path(path: &str) -> Option<&'static Policy> {
         let mut all = TABLE.iter().filter(|policy| !policy.namespace.is_empty());
         all.find(|policy| policy.namespace == path)
     }
 
-    /// By where it is kept in the policies of a namespace.
+    /// Finds a namespace policy by its stored field name.
     pub fn by_field(field: &str) -> Option<&'static Policy> {
         let mut all = TABLE.iter().filter(|policy| !policy.namespace.is_empty());
         all.find(|policy| policy.field == field)
     }
 
-    /// By the last part of its path below a topic.
+    /// Finds a policy by the last segment of its topic path.
     pub fn by_topic_path(path: &str) -> Option<&'static Policy> {
         let mut all = TABLE.iter().filter(|policy| !policy.topic.is_empty());
         all.find(|policy| policy.topic == path)
@@ -55,7 +56,7 @@ impl Policy {
         let mut cells = line.split('\t');
         let mut next = || cells.next().unwrap_or_default();
         let field = next();
-        // A test reads every cell.
+        // A test checks that every cell parses.
         let json = |text: &str| serde_json::from_str(text).unwrap_or_default();
         Policy {
             field: field.trim_end_matches(".*"),
@@ -70,12 +71,12 @@ impl Policy {
         }
     }
 
-    /// A value in the form in which it is kept and shown, or what is wrong with it.
+    /// Validates a value and converts it to the stored format.
     pub fn coerce(&self, value: Value) -> Result<Value, String> {
         check_range(self.field, coerce(&self.template, value)?)
     }
 
-    /// What is wrong with a number below 0.
+    /// The error message if the value is a negative count.
     pub fn negative_error(&self, value: &Value, on_topic: bool) -> Option<String> {
         let is_count = self.template.as_i64() == Some(0);
         if !is_count || value.as_i64().is_none_or(|number| number >= 0) {
@@ -89,14 +90,18 @@ impl Policy {
     }
 }
 
-/// A value in the form of `looks`, or what is wrong with it.
+/// Converts a value to the shape of `template`, or describes the mismatch.
 pub fn coerce(template: &Value, value: Value) -> Result<Value, String> {
-    let mismatch = |value: &Value| Err(format!("{value} is not of the form {template}"));
+    let mismatch = |value: &Value| {
+        Err(format!(
+            "{value} does not match the expected format {template}"
+        ))
+    };
     match (template, value) {
         (Value::Null, value) => Ok(value),
         (Value::Bool(_), Value::Bool(value)) => Ok(Value::Bool(value)),
         (Value::Number(template), Value::Number(value)) => Ok(number(template, value)),
-        // Expectation: scripts write numbers and switches as texts, which Pulsar takes.
+        // Expectation: scripts send numbers and booleans as strings, which Pulsar accepts.
         (Value::Number(_) | Value::Bool(_), Value::String(text)) => {
             match serde_json::from_str(&text) {
                 Ok(value @ (Value::Number(_) | Value::Bool(_))) => coerce(template, value),
@@ -123,7 +128,8 @@ pub fn coerce(template: &Value, value: Value) -> Result<Value, String> {
     }
 }
 
-/// Numbers of 64 bits in Pulsar; all others have 32, and its tools could not read a larger one back.
+/// Fields that are 64-bit in Pulsar. All others are 32-bit, and Pulsar's tools could not read
+/// larger values back.
 const LONG_FIELDS: [&str; 8] = [
     "compaction_threshold",
     "dispatchThrottlingRateInByte",
@@ -142,13 +148,13 @@ fn check_range(name: &str, value: Value) -> Result<Value, String> {
     match is_small || (value.is_i64() && LONG_FIELDS.contains(&name)) {
         true => Ok(value),
         false => Err(format!(
-            "{name} cannot be {value}: the largest is {}",
+            "{name} is out of range: {value} (maximum {})",
             i32::MAX
         )),
     }
 }
 
-/// All fields, with what was left out. A text that was left out stays so.
+/// Coerces each field and fills in defaults. Missing string fields stay absent.
 fn coerce_fields(
     template: &Map<String, Value>,
     mut given: Map<String, Value>,
@@ -166,7 +172,7 @@ fn coerce_fields(
     Ok(all)
 }
 
-/// Fractions where there are some, whole numbers everywhere else, as Pulsar reads them.
+/// Converts to a float or an integer according to the template, as Pulsar does.
 fn number(template: &Number, value: Number) -> Value {
     match value.as_f64() {
         Some(exact) if template.is_f64() => Value::from(exact),

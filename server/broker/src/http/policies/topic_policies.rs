@@ -1,5 +1,6 @@
-//! Pages about the policies of single topics. They go before those of the namespace, which go before the broker's settings;
-//! `?applied=true` asks what comes of that. A partitioned topic has them for all its partitions.
+//! Topic-level policy endpoints. Topic policies override namespace policies, which override broker
+//! settings; `?applied=true` returns the effective value. A partitioned topic's policies apply to
+//! all its partitions.
 
 use super::table::Policy;
 use super::validation::{check, quota_json};
@@ -14,7 +15,7 @@ use hulse_resources::ResourceRequest;
 use hulse_resources::enforced::{is_enforced, is_relative};
 use serde_json::{Map, Value, json};
 
-/// What a path is about: a policy, or one entry of a policy that is a map.
+/// The policy, or entry of a map-valued policy, that a path addresses.
 pub(crate) struct PolicyTarget {
     pub policy: &'static Policy,
     pub field: &'static str,
@@ -22,7 +23,7 @@ pub(crate) struct PolicyTarget {
 }
 
 impl HttpApi {
-    /// The answer to a path below a topic that is about a policy of its own; `None`: it is none of these.
+    /// Routes a topic policy path. Returns `None` if nothing matches.
     pub(crate) async fn route_topic_policy(
         &self,
         method: &str,
@@ -78,7 +79,7 @@ impl HttpApi {
         }
     }
 
-    /// Whether a topic can have policies of its own.
+    /// Fails unless topic-level policies are enabled and the topic exists and is not a partition.
     async fn ensure_policies_allowed(&self, topic: &TopicName) -> Result<(), HttpResponse> {
         if !self.broker.settings.topic_policies_enabled {
             let text =
@@ -114,14 +115,14 @@ impl HttpApi {
         let applied = self.applied_policy(topic, target, &stored).await?;
         let is_unenforced = !is_enforced(target.policy.field);
         let warning =
-            is_unenforced.then(|| format!("not acting in this version: {}", target.policy.field));
+            is_unenforced.then(|| format!("not enforced in this version: {}", target.policy.field));
         Ok(match applied.is_null() {
             true => HttpResponse::empty(200),
             false => HttpResponse::json(&applied).with_warning(warning),
         })
     }
 
-    /// What comes of all who have a say.
+    /// Resolves the effective value across the topic, namespace and broker levels.
     async fn applied_policy(
         &self,
         topic: &TopicName,
@@ -136,14 +137,14 @@ impl HttpApi {
             return Ok(own);
         }
         let policy = match target.field == SUBSCRIPTION_RATES {
-            // A subscription has what all of its topic have.
+            // A subscription inherits the topic's subscription dispatch rate.
             true => Policy::by_topic_path("subscriptionDispatchRate").unwrap_or(target.policy),
             false => target.policy,
         };
         let topic_wide = self.policy_target(policy, None);
         let inherited = self.namespace_policies(topic).await?;
         let inherited = topic_wide.read(&inherited).filter(is_set);
-        // A namespace shows these where it says nothing.
+        // At namespace level these values mean unset.
         let inherited = inherited.filter(|value| *value != json!([]) && *value != "UNDEFINED");
         let unset: Value = serde_json::from_str(policy.unset).unwrap_or_default();
         let inherited = inherited.filter(|value| *value != unset);
@@ -201,8 +202,9 @@ impl HttpApi {
         Ok(self.update_resource(request).await.with_warning(warning))
     }
 
-    /// Nothing is replicated: what shall be in other clusters too is here alone. The broker's own entry filter may be the only
-    /// one (`allowOverrideEntryFilters`). And rates beyond what is published are not built.
+    /// Whether an otherwise enforced policy ignores this value. That applies to remote clusters
+    /// (there is no replication), entry filters without `allowOverrideEntryFilters`, and dispatch
+    /// rates relative to the publish rate.
     pub(super) fn has_no_effect(&self, field: &str, value: &Value) -> bool {
         if is_relative(value) {
             return true;
@@ -237,7 +239,7 @@ impl HttpApi {
         policies.map_err(|error| resource_error(&error))
     }
 
-    /// What may wait where nobody says anything, in bytes and in time.
+    /// The broker's default backlog quota, by size and by age.
     pub(crate) fn default_backlog_quota(&self) -> Value {
         let settings = &self.broker.settings.backlog_quota;
         let bytes = settings.size_quota().limit;
@@ -246,7 +248,8 @@ impl HttpApi {
         quota_json(bytes, settings.seconds, policy.as_str().unwrap_or_default())
     }
 
-    /// A form with the values of the keys that it names; `one|other`: the first that has any.
+    /// Replaces configuration keys in a template with their values. `one|other` takes the first
+    /// non-empty value.
     fn resolve_config(&self, template: &Value) -> Value {
         match template {
             Value::String(keys) => {
@@ -272,10 +275,10 @@ impl HttpApi {
     }
 }
 
-/// The field for rates of single subscriptions, by their names.
+/// The field that holds dispatch rates by subscription name.
 const SUBSCRIPTION_RATES: &str = "subscriptionDispatchRates";
 
-/// The field for quotas, by their kinds.
+/// The field that holds backlog quotas by type.
 pub(super) const QUOTAS: &str = "backlog_quota_map";
 
 impl PolicyTarget {
@@ -305,7 +308,7 @@ fn unset(spec: &str, has_policies: bool) -> HttpResponse {
     }
 }
 
-/// Whom a call is about: this cluster, or all that have the topic.
+/// Whether a request addresses the local or the global (all clusters) policies.
 pub(crate) fn policy_scope(call: &AdminCall<'_>) -> &'static str {
     if is_true(call.query, "isGlobal") {
         "global"

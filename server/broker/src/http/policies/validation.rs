@@ -1,4 +1,4 @@
-//! What a policy must not say, wherever it is said, with Pulsar's words and statuses.
+//! Validation of namespace and topic policies, with Pulsar's error messages and statuses.
 
 use super::normalize_quota;
 use super::topic_policies::{PolicyTarget, QUOTAS, policy_scope};
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const QUOTA_KINDS: [&str; 2] = ["destination_storage", "message_age"];
 
 impl HttpApi {
-    /// A value in the form in which it is kept, if it can be.
+    /// Validates a value and returns it in the stored format.
     pub(super) async fn validate_topic_policy(
         &self,
         topic: &TopicName,
@@ -45,7 +45,7 @@ impl HttpApi {
             "retention_policies" => self.check_retention(topic, &value, call).await?,
             _ => {}
         }
-        // To say that nothing is said.
+        // `UNDEFINED` means unset.
         Ok(Some(value)
             .filter(|value| value != "UNDEFINED")
             .unwrap_or_default())
@@ -60,7 +60,9 @@ impl HttpApi {
     ) -> Result<Value, HttpResponse> {
         let kind = target.key.as_deref().unwrap_or_default();
         if !QUOTA_KINDS.contains(&kind) {
-            let text = format!("{kind} is no backlogQuotaType: destination_storage or message_age");
+            let text = format!(
+                "invalid backlogQuotaType {kind}: expected destination_storage or message_age"
+            );
             return Err(HttpResponse::error(412, &text));
         }
         let quota = normalize_quota(topic.namespace(), value)?;
@@ -115,7 +117,7 @@ impl HttpApi {
         self.ensure_clusters_exist(names).await
     }
 
-    /// Refuses names of clusters that nobody has made known.
+    /// Rejects unknown cluster names.
     pub(super) async fn ensure_clusters_exist(&self, names: &Value) -> Result<(), HttpResponse> {
         let known = self
             .broker
@@ -151,7 +153,7 @@ impl HttpApi {
     }
 }
 
-/// Whether a value can be; null: the body was empty, and that removes nothing.
+/// Validates a policy value. Null stands for an empty body and is rejected.
 pub fn check(field: &str, value: &Value) -> Result<(), HttpResponse> {
     let number = |name: &str| value.get(name).and_then(Value::as_i64).unwrap_or(0);
     let (status, text) = match field {
@@ -231,7 +233,7 @@ fn is_empty(names: &Value) -> bool {
     names.as_array().is_none_or(Vec::is_empty)
 }
 
-/// A backlog quota as Pulsar shows it; below 0: no limit.
+/// A backlog quota in Pulsar's format. A negative limit means unlimited.
 pub fn quota_json(bytes: i64, seconds: i64, policy: &str) -> Value {
     json!({"limit": bytes, "limitSize": bytes, "limitTime": seconds, "policy": policy})
 }

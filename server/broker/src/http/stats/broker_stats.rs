@@ -1,8 +1,8 @@
-//! `GET /admin/v2/broker-stats/topics`: the figures of all topics, by namespace, bundle and domain. What Pulsar Manager shows
-//! of tenants, namespaces and topics comes of it.
+//! `GET /admin/v2/broker-stats/topics`: stats of all topics by namespace, bundle and domain. Pulsar
+//! Manager builds its tenant, namespace and topic views from this.
 //!
-//! Of a hundred thousand topics it is some fifty megabytes, so it is written while it is read. Of all of them only the names
-//! are held, which are shared with their desks.
+//! The response is about 50 MB for 100,000 topics, so it is streamed. Only the topic names, which
+//! are shared with the shards, are held throughout.
 
 use super::topic_stats::{consumer_json, kind_name, producer_json, sum_of};
 use crate::context::BrokerContext;
@@ -18,13 +18,12 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind::TimedOut;
 use std::sync::Arc;
 
-/// Topics of a bundle that are asked for at a time.
 const TOPICS_PER_REQUEST: usize = 200;
 
-/// Names that are sorted before others have a turn.
+/// Topics assigned to bundles before yielding to other tasks.
 const TOPICS_PER_YIELD: usize = 1000;
 
-/// A topic in the order of the page: its bundle, whether it is non-persistent, its name.
+/// A topic's bundle, whether it is non-persistent, and its name.
 type SortKey = (usize, bool, TopicName);
 
 impl HttpApi {
@@ -68,7 +67,6 @@ async fn write_all(broker: &BrokerContext, writer: &mut BodyWriter) -> Result<()
     writer.write("}").await
 }
 
-/// Begins an object.
 async fn begin_object(
     writer: &mut BodyWriter,
     is_first: bool,
@@ -122,7 +120,7 @@ async fn sorted(topics: Vec<TopicName>, bundles: &Bundles) -> Vec<SortKey> {
     keys
 }
 
-/// The topics of an object that is begun, and its end.
+/// Writes topics into the open JSON object and closes it.
 async fn write_topics(
     broker: &BrokerContext,
     writer: &mut BodyWriter,

@@ -1,4 +1,4 @@
-//! How a topic's log and cursors are kept, in Pulsar's words: `/admin/v2/persistent/…/internalStats`.
+//! Ledger and cursor stats in Pulsar's format: `/admin/v2/persistent/…/internalStats`.
 
 use hulse_managed_ledger::{LedgerDetails, LogDetails};
 use hulse_model::Position;
@@ -6,14 +6,14 @@ use hulse_shard::DetailedTopicStats;
 use hulse_topic::{SubscriptionDetails, SubscriptionStats, TopicStats};
 use serde_json::{Map, Value, json};
 
-/// The whole of it. Times of ledgers are not kept here and are left out.
+/// Builds the internal stats response. Ledger timestamps are not tracked and are omitted.
 pub(crate) fn topic_json(snapshot: &DetailedTopicStats) -> Value {
     let DetailedTopicStats {
         stats,
         details,
         log,
     } = snapshot;
-    // The last ledger of a terminated log stays the current one in Pulsar's eyes.
+    // Pulsar treats the last ledger of a terminated topic as current.
     let is_current = |ledger: &&LedgerDetails| ledger.is_open || log.terminated.is_some();
     let open = log.ledgers.last().filter(is_current);
     let state = match (log.terminated, open) {
@@ -25,7 +25,7 @@ pub(crate) fn topic_json(snapshot: &DetailedTopicStats) -> Value {
         .ledgers
         .iter()
         .map(|ledger| {
-            // Pulsar counts a ledger's entries when it is left.
+            // Pulsar reports a ledger's size only after it is closed.
             let is_open = open.is_some_and(|open| open.ledger == ledger.ledger);
             let (entries, bytes) = match is_open {
                 true => (0, 0),
@@ -78,10 +78,11 @@ fn cursor_json(
     topic: &TopicStats,
     log: &LogDetails,
 ) -> Value {
-    // It has read everything, and its consumers want more.
+    // The cursor is waiting if it has read everything and a consumer has permits.
     let has_read_all = topic.last_position < Some(details.read_position);
     let is_waiting = has_read_all && stats.consumers.iter().any(|one| one.permits > 0);
-    // People take it from `entriesAddedCounter` to see the backlog: it may be below 0 after a start.
+    // Users subtract this from `entriesAddedCounter` to get the backlog, so it can be negative
+    // after a restart.
     let consumed = topic.entries_in as i64 - stats.backlog_entries as i64;
     let cursor_ledger = log
         .cursor_ledgers
@@ -118,7 +119,7 @@ fn cursor_json(
     })
 }
 
-/// Entries after one position, up to and including another, which may be the next one to come.
+/// Counts the entries in `(after, up_to]`. `up_to` may be the next position to be written.
 fn between(log: &LogDetails, after: Position, up_to: Position) -> u64 {
     let before = |position: Position| {
         let ledgers = log.ledgers.iter();
@@ -160,10 +161,14 @@ mod tests {
             let position = |(ledger, entry)| Position::new(ledger, entry);
             between(&log, position(after), position(up_to))
         };
-        assert_eq!(between((9, 1), (9, 2)), 1, "the next to come");
+        assert_eq!(
+            between((9, 1), (9, 2)),
+            1,
+            "the next position to be written"
+        );
         assert_eq!(between((3, -1), (3, 4)), 5);
         assert_eq!(between((3, 8), (9, 0)), 1 + 5 + 1);
-        assert_eq!(between((1, 40), (3, 0)), 1, "its ledger is gone");
+        assert_eq!(between((1, 40), (3, 0)), 1, "the start ledger was deleted");
         assert_eq!(between((9, 2), (9, 1)), 0);
     }
 }

@@ -1,8 +1,9 @@
-//! `GET /hulse/lag/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME]`: how far subscriptions are behind, in messages and in
-//! time, and when they will have caught up. A page of our own, beside Pulsar's statistics, which count entries.
+//! `GET /hulse/lag/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME]`: subscription lag in messages
+//! and in time, and the estimated time to catch up. This is a Hulse extension; Pulsar's stats count
+//! entries.
 //!
-//! How fast a subscription is comes of looking twice, a second apart; so long the answer takes, and longer if messages have to
-//! be counted first that nobody counted when they came.
+//! Rates come from two samples one second apart, so a request takes at least that long, and longer
+//! if stored messages have to be counted first.
 
 use crate::http::HttpApi;
 use crate::http::admin::query_value;
@@ -17,13 +18,12 @@ use hulse_topic::{Lag, TopicStats};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Between the two looks.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// So long partitions count, one after the other.
+/// Total time allowed for counting messages, one partition after another.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One look at a topic.
+/// A topic's stats at one instant.
 struct LagSample {
     topic: TopicName,
     at: Instant,
@@ -48,7 +48,7 @@ impl HttpApi {
         let parts = self.partition_names(topic, false).await?;
         let is_partitioned = parts.is_some();
         let parts = parts.unwrap_or_else(|| vec![topic.clone()]);
-        // Whatever comes of it: what is missing is guessed, and what is wrong is said by the look.
+        // Best effort: missing counts are estimated, and errors surface when sampling.
         let _ = tokio::time::timeout(COUNT_TIMEOUT, self.count_messages(&parts)).await;
         let before = self.sample_stats(&parts, is_partitioned).await?;
         tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -75,14 +75,14 @@ impl HttpApi {
         }
     }
 
-    /// So that nothing is guessed, as far as there is time.
+    /// Counts stored messages so that the lag is exact instead of estimated.
     async fn count_messages(&self, parts: &[TopicName]) {
         for topic in parts {
             let _ = self.execute(topic, AdminOp::ComputeLag).await;
         }
     }
 
-    /// `may_miss`: somebody may have deleted some of them alone.
+    /// `skip_missing` tolerates individually deleted partitions.
     async fn sample_stats(
         &self,
         parts: &[TopicName],
@@ -104,7 +104,7 @@ impl HttpApi {
         Ok(all)
     }
 
-    /// When a message was published that was stored before the topic was loaded.
+    /// Reads the publish time of an entry that was stored before the topic was loaded.
     pub(super) async fn published_ms(
         &self,
         topic: &TopicName,
@@ -143,8 +143,8 @@ impl HttpApi {
     }
 }
 
-/// For the metrics page: of a subscription, messages that came since its topic was loaded, and that it has acknowledged,
-/// counted from anywhere.
+/// Totals for rate metrics: messages published since the topic was loaded, and messages
+/// acknowledged plus an arbitrary offset.
 pub(crate) fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
     const OFFSET: u64 = 1 << 60;
     let published = stats.messages_in;
@@ -154,7 +154,7 @@ pub(crate) fn totals(stats: &TopicStats, lag: &Lag) -> [u64; 2] {
     ]
 }
 
-/// The same page's lines about it. A time that is not known has no line, nor has one that would never come.
+/// Adds a subscription's lag metrics. Unknown and infinite durations are omitted.
 pub(crate) fn add_samples(
     lag: &Lag,
     [published, acked]: [f64; 2],

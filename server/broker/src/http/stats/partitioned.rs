@@ -1,15 +1,15 @@
-//! The figures of a partitioned topic: those of its partitions together, much as Pulsar adds them up.
+//! Aggregates the stats of a topic's partitions, largely as Pulsar does.
 
 use serde_json::{Map, Number, Value, json};
 
-/// The figures of the partitions that were looked at.
+/// The combined stats of the partitions added so far.
 #[derive(Debug, Default)]
 pub(super) struct AggregatedStats {
     fields: Map<String, Value>,
 }
 
 impl AggregatedStats {
-    /// One partition more.
+    /// Adds one partition's stats.
     pub fn add(&mut self, stats: &Value) {
         let Value::Object(stats) = stats else {
             return;
@@ -17,13 +17,13 @@ impl AggregatedStats {
         let age = |of: &Map<String, Value>| of.get(AGE).and_then(Value::as_i64);
         let is_older = age(stats) > age(&self.fields);
         add_fields(&mut self.fields, stats);
-        // Whose message that is.
+        // Report the subscription that has the oldest message.
         if is_older && let Some(name) = stats.get(OLDEST) {
             self.fields.insert(OLDEST.to_owned(), name.clone());
         }
     }
 
-    /// All of it.
+    /// Builds the response.
     pub fn into_json(mut self, metadata: Value, per_partition: Map<String, Value>) -> Value {
         self.fields.insert("metadata".to_owned(), metadata);
         self.fields
@@ -36,11 +36,11 @@ const AGE: &str = "oldestBacklogMessageAgeSeconds";
 
 const OLDEST: &str = "oldestBacklogMessageSubscriptionName";
 
-/// What only makes sense for one partition.
+/// Fields that are omitted from the aggregate.
 const PER_PARTITION_FIELDS: [&str; 3] =
     ["activeConsumerName", "deduplicationStatus", "ownerBroker"];
 
-/// Field by field, all that is below it too.
+/// Merges fields recursively.
 fn add_fields(sum: &mut Map<String, Value>, more: &Map<String, Value>) {
     let more = more
         .iter()
@@ -48,7 +48,7 @@ fn add_fields(sum: &mut Map<String, Value>, more: &Map<String, Value>) {
     for (name, value) in more {
         add(name, sum.entry(name.clone()).or_insert(Value::Null), value);
     }
-    // Of all messages, not of partitions.
+    // Average over messages, not over partitions.
     let number = |name: &str| sum.get(name).and_then(Value::as_f64).unwrap_or(0.0);
     let (bytes, messages) = (number("msgThroughputIn"), number("msgRateIn"));
     if let Some(average) = sum.get_mut("averageMsgSize") {
@@ -81,13 +81,13 @@ fn add(name: &str, sum: &mut Value, more: &Value) {
             add(name, sum, more);
         }
         (sum @ Value::Null, more) => *sum = more.clone(),
-        // Of a subscription to which nobody has come on the partitions before.
+        // The subscription had no consumer on the earlier partitions.
         (sum, more) if name == "type" && *sum == "None" => *sum = more.clone(),
         _ => {}
     }
 }
 
-/// A client is on every partition, and it is one client here: as in Pulsar the order says who is who.
+/// Merges each client's per-partition stats. As in Pulsar, clients are matched by list index.
 fn add_clients(sum: &mut Vec<Value>, more: &[Value], name: &str) {
     let mut more: Vec<&Value> = more.iter().collect();
     more.sort_by_key(|client| client.get(name).and_then(Value::as_str));
@@ -101,7 +101,7 @@ fn add_clients(sum: &mut Vec<Value>, more: &[Value], name: &str) {
     }
 }
 
-/// Not sums: the same for all, or an age.
+/// Fields aggregated by maximum: ages, and values that are equal across partitions.
 const MAX_FIELDS: [&str; 5] = [
     "avgMessagesPerEntry",
     "backlogQuotaLimitSize",
@@ -110,14 +110,14 @@ const MAX_FIELDS: [&str; 5] = [
     "producerId",
 ];
 
-/// Counters, sizes and rates add up; of times the last or the first counts.
+/// Sums counters, sizes and rates. For timestamps, takes the latest or the earliest.
 fn combine_numbers(name: &str, one: &Value, other: &Number) -> Value {
     let (Some(one), Some(other)) = (one.as_i64(), other.as_i64()) else {
         return json!(one.as_f64().unwrap_or(0.0) + other.as_f64().unwrap_or(0.0));
     };
     json!(match name {
         _ if name.starts_with("last") || MAX_FIELDS.contains(&name) => one.max(other),
-        // Below 1: there is none, or nobody has asked.
+        // A value below 1 means no backlog or not requested.
         _ if name.starts_with("earliest") && one > 0 && other > 0 => one.min(other),
         _ if name.starts_with("earliest") => one.max(other),
         _ => one.saturating_add(other),

@@ -1,5 +1,6 @@
-//! A topic's figures in Pulsar's words: `/admin/v2/persistent/…/stats`. What is not counted here is 0, as in a Pulsar
-//! that does not use it. Rates are averaged since a producer or consumer connected, where Pulsar's are of the last minute.
+//! Topic stats in Pulsar's format: `/admin/v2/persistent/…/stats`. Untracked fields are 0, as in a
+//! Pulsar that does not use the feature. Rates are averaged since the producer or consumer
+//! connected, whereas Pulsar's cover the last minute.
 
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_managed_ledger::LogDetails;
@@ -11,7 +12,7 @@ use hulse_topic::{
 };
 use serde_json::{Map, Value, json};
 
-/// The whole of it.
+/// Builds the stats response.
 pub(crate) fn topic_json(snapshot: &DetailedTopicStats, now: WallTime, broker: &str) -> Value {
     let DetailedTopicStats {
         stats,
@@ -35,7 +36,8 @@ pub(crate) fn topic_json(snapshot: &DetailedTopicStats, now: WallTime, broker: &
     let sum_subscriptions = |field: &str| sum_of(&consumers, field);
     let backlog = &stats.backlog;
     let limit = |limit: Option<u64>| limit.map_or(json!(-1), Value::from);
-    // A quota by age has it read; else it is known of what was stored since the start.
+    // The oldest publish time is read from storage only for a time-based quota. Otherwise it is
+    // known only for entries stored since startup.
     let known = stats.subscriptions.iter();
     let known = known.filter_map(|one| {
         Some((
@@ -102,16 +104,16 @@ pub(crate) fn topic_json(snapshot: &DetailedTopicStats, now: WallTime, broker: &
 /// The sum of a field.
 pub(super) fn sum_of(all: &[Value], field: &str) -> f64 {
     let values = all.iter().filter_map(|one| one.get(field)?.as_f64());
-    // Not `sum`: that of nothing is -0.0.
+    // `sum` would return -0.0 for an empty iterator.
     values.fold(0.0, |sum, value| sum + value)
 }
 
-/// Bytes that a log keeps.
+/// The total size of a log's ledgers.
 pub(super) fn bytes_stored(log: &LogDetails) -> u64 {
     log.ledgers.iter().map(|ledger| ledger.bytes).sum()
 }
 
-/// Bytes after a position, as far as they can be told from the sizes of ledgers: within one all entries count the same.
+/// Estimates the bytes after a position, assuming equally sized entries within a ledger.
 pub(crate) fn bytes_after(log: &LogDetails, position: Position) -> u64 {
     let of =
         |ledger: &hulse_managed_ledger::LedgerDetails| match ledger.ledger.cmp(&position.ledger) {
@@ -182,7 +184,7 @@ fn subscription_json(
         counts.sum::<u64>()
     };
     let sum = |field: &str| sum_of(&consumers, field);
-    // Of the consumers that are connected.
+    // The latest time among connected consumers.
     let last = |of: fn(&ConsumerStats) -> WallTime| {
         let times = subscription.consumers.iter().map(|one| of(one).0);
         times.max().unwrap_or(0)
@@ -250,7 +252,7 @@ fn subscription_json(
     json
 }
 
-/// Figures of what this version does not have.
+/// Stats that this version does not track; always 0.
 const UNSUPPORTED_FIELDS: [&str; 7] = [
     "filterRescheduledMsgCount",
     "dispatchThrottledMsgEventsBySubscriptionLimit",
@@ -290,7 +292,7 @@ pub(super) fn consumer_json(consumer: &ConsumerStats, now: WallTime) -> Value {
     })
 }
 
-/// What is said of the consumers of Key_Shared subscriptions only: which keys they get, and which they have to give up.
+/// Adds a Key_Shared consumer's hash ranges and draining hashes.
 fn add_key_shared_stats(json: &mut Value, consumer: &ConsumerStats, keys: KeySharedStats) {
     let Some(fields) = json.as_object_mut() else {
         return;
@@ -310,13 +312,13 @@ fn add_key_shared_stats(json: &mut Value, consumer: &ConsumerStats, keys: KeySha
     }
 }
 
-/// Averaged over the time since, at least a second.
+/// The average rate since `since`, over at least one second.
 fn per_second(count: u64, since: WallTime, now: WallTime) -> f64 {
     let millis = now.0.saturating_sub(since.0);
     count as f64 * 1000.0 / millis.max(1000) as f64
 }
 
-/// What is said of non-persistent topics only: how many messages a second are dropped.
+/// Adds `msgDropRate`, which only non-persistent topics report.
 pub(super) fn add_drop_rates(json: &mut Value, stats: &TopicStats, now: WallTime) {
     let producer_rates = stats.producers.iter().map(|producer| {
         let since = producer.connected_since;
@@ -345,7 +347,8 @@ pub(super) fn add_drop_rates(json: &mut Value, stats: &TopicStats, now: WallTime
     set_drop_rate(json, sum);
 }
 
-/// Times that Pulsar tells of the consumers of a non-persistent topic, and not of its subscriptions.
+/// On non-persistent topics, Pulsar reports these timestamps for consumers but not for
+/// subscriptions.
 const CONSUMER_ONLY_FIELDS: [&str; 4] = [
     "lastConsumedFlowTimestamp",
     "lastConsumedTimestamp",
@@ -359,7 +362,7 @@ fn set_drop_rate(json: &mut Value, drop_rate: f64) {
     }
 }
 
-/// As Pulsar writes it in statistics.
+/// The subscription type as spelled in Pulsar's stats.
 pub(super) fn kind_name(kind: SubscriptionType) -> &'static str {
     match kind {
         SubscriptionType::Exclusive => "Exclusive",

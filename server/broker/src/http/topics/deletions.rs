@@ -1,4 +1,5 @@
-//! Deleting topics. What a crash interrupts is finished at the next start (`unfinished.rs`).
+//! Topic deletion. A deletion interrupted by a crash is completed at the next start
+//! (`recovery.rs`).
 
 use super::recovery::topic_busy_error;
 use crate::http::HttpApi;
@@ -11,7 +12,8 @@ use serde_json::Value;
 use std::fmt::Display;
 
 impl HttpApi {
-    /// Deletes a topic, or one with all its partitions; one that has producers or consumers only if that is forced.
+    /// Deletes a topic, or a partitioned topic with all its partitions. Requires `force` if it has
+    /// producers or consumers.
     pub(crate) async fn delete_topic(
         &self,
         topic: TopicName,
@@ -22,7 +24,7 @@ impl HttpApi {
         let Some(_guard) = self.topic_locks.try_acquire(&topic) else {
             return topic_busy_error(&topic);
         };
-        // Of a topic that is not stored nothing is left by a crash.
+        // A topic with no stored state needs no crash recovery.
         let is_stored = with_partitions || topic.domain() == Domain::Persistent;
         let recorded = match is_stored {
             true => self.record_intent(&topic).await,
@@ -35,7 +37,7 @@ impl HttpApi {
         let result = match with_partitions {
             true => {
                 let deleted = self.delete_partitioned(&topic, force).await;
-                // What belonged to it went before its record.
+                // Policies and schemas were deleted before the partitioned topic metadata.
                 deleted.map(|()| PendingCleanup::Nothing)
             }
             false => self.delete_non_partitioned(&topic, force).await,
@@ -49,7 +51,7 @@ impl HttpApi {
                 self.clear_own_intent(&topic, is_first).await;
                 response
             }
-            // Its schemas may be there all the same; they go, as in Pulsar.
+            // A missing topic may still have schemas. Delete them, as Pulsar does.
             Err(DeleteError::NotFound(response)) => {
                 self.complete_deletion(&topic, PendingCleanup::PoliciesAndSchemas)
                     .await;
@@ -69,7 +71,7 @@ impl HttpApi {
         };
         let expected = self.broker.resources.request(expected).await;
         expected.map_err(|error| DeleteError::NotStarted(resource_error(&error)))?;
-        // Its shard forgets the schemas as soon as the log is gone: before anybody can bring new ones.
+        // The shard deletes the schemas right after the log, before a client can register new ones.
         let deleted = self.topic_admin.delete(topic.clone(), force).await;
         match deleted {
             Ok(()) if topic.domain() == Domain::Persistent => Ok(PendingCleanup::Policies),
@@ -81,18 +83,20 @@ impl HttpApi {
         }
     }
 
-    /// In two phases: the mark keeps clients that come back from making partitions again while the others are deleted. It is
-    /// only taken away where all of them are there still; otherwise the next try, or the next start, goes on.
+    /// Deletes in two phases. The topic is first marked as deleted, so that reconnecting clients
+    /// cannot recreate partitions. The marker is rolled back only if no partition was deleted;
+    /// otherwise a retry or the next start continues.
     pub(super) async fn delete_partitioned(
         &self,
         topic: &TopicName,
         force: bool,
     ) -> Result<(), DeleteError> {
         if !force {
-            // Also before the mark: the next start goes on where it finds one, and then nobody is here who would be asked.
+            // Also check before marking: after a crash, recovery would see the marker and no
+            // clients, and delete the topic.
             let partitions = match self.topic_admin.find(topic.clone(), false).await {
                 Ok(count) => count,
-                // Or one that is marked already, whose deletion goes on.
+                // The topic is missing, or is already marked and its deletion continues.
                 Err(error) if error.is_missing_topic() => 0,
                 Err(error) => {
                     return Err(DeleteError::NotStarted(HttpResponse::from_topic_error(
@@ -109,7 +113,7 @@ impl HttpApi {
         };
         let known = self.broker.resources.request(mark(true)).await;
         let known = known.map_err(|error| DeleteError::NotStarted(resource_error(&error)))?;
-        // Partitions that are not stored end with their last user.
+        // Non-persistent partitions disappear with their last client.
         let stored = match topic.domain() {
             Domain::Persistent => known.get("partitions").and_then(Value::as_u64),
             Domain::NonPersistent => None,
@@ -122,8 +126,9 @@ impl HttpApi {
             Err(DeleteError::NotStarted(response)) if !was_marked => {
                 if let Err(error) = self.broker.resources.request(mark(false)).await {
                     tracing::warn!(
-                        "{topic} stays marked as being deleted, though it is in use: {error}. Nobody new finds it until it is \
-                         deleted and made again"
+                        "cannot clear the deletion marker of {topic}, which is still in use: \
+                         {error}. New clients cannot find the topic until it is deleted and \
+                         recreated"
                     );
                 }
                 return Err(DeleteError::NotStarted(response));
@@ -136,7 +141,8 @@ impl HttpApi {
                 return Err(DeleteError::Incomplete(response));
             }
         }
-        // As long as the record refuses newcomers: what they bring must not be forgotten.
+        // Clean up while the marker still rejects new clients, so that their schemas and policies
+        // cannot be deleted by mistake.
         let result = match (topic.domain(), self.delete_policies(topic).await) {
             (Domain::Persistent, Ok(())) => self.delete_schemas(topic).await,
             (Domain::NonPersistent, Ok(())) => self.delete_unused_schemas(topic).await,
@@ -153,7 +159,7 @@ impl HttpApi {
         Ok(())
     }
 
-    /// All of these partitions, or none if one is in use.
+    /// Deletes the partitions. Without `force`, deletes none if any is in use.
     async fn delete_partitions(
         &self,
         partitions: Vec<TopicName>,
@@ -188,11 +194,12 @@ impl HttpApi {
         Ok(())
     }
 
-    /// Refuses a topic that has clients, in the words of the topic itself. One that sleeps has none, and sleeps on.
+    /// Fails with the topic's usual error if it has clients. An unloaded topic has none and is not
+    /// loaded for this check.
     async fn ensure_unused(&self, topic: &TopicName) -> Result<(), BrokerError> {
         let snapshot = self.stats_if_loaded(topic).await;
         let snapshot = snapshot.ok_or_else(|| {
-            let text = format!("the desk of {topic} does not answer in time; try again");
+            let text = format!("the shard of {topic} did not respond in time; try again");
             BrokerError::new(ErrorCode::ServiceNotReady, text)
         })?;
         let is_used = snapshot.is_some_and(|snapshot| {
@@ -211,7 +218,8 @@ impl HttpApi {
         }
     }
 
-    /// The topic is gone, and with it what belongs to it. Where that fails, the note stays, and the next start does it.
+    /// Cleans up after a deleted topic. On failure the intent record stays and the next start
+    /// retries.
     async fn complete_deletion(&self, topic: &TopicName, cleanup: PendingCleanup) {
         let result = match cleanup {
             PendingCleanup::Nothing => Ok(()),
@@ -229,12 +237,13 @@ impl HttpApi {
             topic: topic.clone(),
         };
         let result = self.broker.resources.request(request).await;
-        let describe = |error| format!("{topic} is deleted, its policies are not yet: {error}");
+        let describe =
+            |error| format!("{topic} was deleted, but deleting its policies failed: {error}");
         result.map(drop).map_err(describe)
     }
 
-    /// The policies of a topic that is gone and the history of its schemas. A partition shares both with the others, and one that
-    /// somebody made anew has its own.
+    /// Deletes a deleted topic's policies and schema history. Skips partitions, which share both,
+    /// and topics that have been recreated.
     pub(crate) async fn delete_policies_and_schemas(
         &self,
         topic: &TopicName,
@@ -249,7 +258,8 @@ impl HttpApi {
         self.delete_unused_schemas(topic).await
     }
 
-    /// A non-persistent topic shares them with a persistent one of its name; and somebody may have made the topic anew.
+    /// Keeps the schemas if a persistent topic of this name exists: it shares them with the
+    /// non-persistent one, or was recreated.
     async fn delete_unused_schemas(&self, topic: &TopicName) -> Result<(), String> {
         let schema_topic =
             schema_owner(topic).map_err(|error| schema_cleanup_error(topic, error))?;
@@ -277,31 +287,30 @@ impl HttpApi {
 }
 
 fn schema_cleanup_error(topic: &TopicName, failure: impl Display) -> String {
-    format!("{topic} is deleted, its schemas are not yet: {failure}")
+    format!("{topic} was deleted, but deleting its schemas failed: {failure}")
 }
 
-/// What is still to be forgotten of a topic that is deleted.
+/// What remains to be deleted after the topic itself.
 enum PendingCleanup {
     Nothing,
     Policies,
-    /// Its schemas too.
     PoliciesAndSchemas,
 }
 
 /// Why a deletion ended early.
 pub(super) enum DeleteError {
-    /// Nothing of the topic was touched.
+    /// The topic is unchanged.
     NotStarted(HttpResponse),
     /// There is no such topic.
     NotFound(HttpResponse),
-    /// Perhaps something is gone already.
+    /// The topic may be partially deleted.
     Incomplete(HttpResponse),
 }
 
 fn to_delete_error(error: &BrokerError) -> DeleteError {
     let response = HttpResponse::from_broker_error(error);
     match error.code {
-        // In use.
+        // The topic is in use.
         ErrorCode::NotAllowedError => DeleteError::NotStarted(response),
         _ => DeleteError::Incomplete(response),
     }

@@ -1,4 +1,4 @@
-//! Pages about what one topic holds: its messages, figures and partitions.
+//! Endpoints for a topic's messages, stats and partitions.
 
 use super::subscriptions::parse_position;
 use crate::http::HttpApi;
@@ -11,11 +11,11 @@ use hulse_resources::{ResourceErrorKind, ResourceRequest};
 use hulse_shard::{DetailedTopicStats, ShardRequest, ShardResponse};
 use serde_json::{Map, Value, json};
 
-/// How often a topic that goes to sleep just when it is asked is woken again.
+/// A topic can be unloaded again before its stats are read, so loading is retried.
 const LOAD_ATTEMPTS_MAX: u32 = 3;
 
 impl HttpApi {
-    /// The answer to a path below a topic; `None`: it is none of these.
+    /// Routes a path under a topic. Returns `None` if nothing matches.
     pub(crate) async fn route_topic_operation(
         &self,
         method: &str,
@@ -59,7 +59,7 @@ impl HttpApi {
         Some(result.unwrap_or_else(|response| response))
     }
 
-    /// The partitions of a topic; `None`: it is not partitioned. `may_create`: as if it were used.
+    /// A topic's partitions, or `None` if it is not partitioned. `may_create` allows auto-creation.
     pub(crate) async fn partition_names(
         &self,
         topic: &TopicName,
@@ -72,7 +72,7 @@ impl HttpApi {
         }
     }
 
-    /// Whether it has no partitions; with the words of whoever wants to know.
+    /// Returns 405 with `message` if the topic is partitioned.
     pub(super) async fn ensure_non_partitioned(
         &self,
         topic: &TopicName,
@@ -84,7 +84,7 @@ impl HttpApi {
         }
     }
 
-    /// Does something to one topic.
+    /// Runs an admin operation on one topic.
     pub(crate) async fn execute(
         &self,
         topic: &TopicName,
@@ -96,7 +96,8 @@ impl HttpApi {
         }
     }
 
-    /// A topic's refusal in Pulsar's words: of a namespace that is not there no topic is spoken.
+    /// Converts a topic error to Pulsar's response. A missing namespace takes precedence over a
+    /// missing topic.
     pub(super) async fn topic_error_response(
         &self,
         topic: &TopicName,
@@ -116,7 +117,7 @@ impl HttpApi {
         HttpResponse::from_topic_error(topic, error)
     }
 
-    /// The figures of a topic, which is woken for it.
+    /// Loads a topic and returns its detailed stats.
     pub(crate) async fn detailed_stats(
         &self,
         topic: &TopicName,
@@ -129,11 +130,11 @@ impl HttpApi {
                 None => break,
             }
         }
-        let text = format!("the desk of {topic} does not answer in time");
+        let text = format!("the shard of {topic} did not respond in time");
         Err(HttpResponse::error(503, &text))
     }
 
-    /// The figures of a topic, if it is awake; `None`: its desk does not answer in time.
+    /// A topic's stats. Returns `Some(None)` if it is not loaded and `None` if its shard times out.
     pub(super) async fn stats_if_loaded(
         &self,
         topic: &TopicName,
@@ -151,7 +152,7 @@ impl HttpApi {
         }
     }
 
-    /// The partitions of a topic that has to have some.
+    /// A topic's partitions, or 404 if it is not partitioned.
     pub(crate) async fn require_partitions(
         &self,
         topic: &TopicName,
@@ -193,7 +194,7 @@ impl HttpApi {
         })))
     }
 
-    /// What is kept of a topic's partitions: how many there are, and the properties it was given.
+    /// The partition count and properties of a partitioned topic.
     pub(crate) async fn partitioned_metadata(&self, topic: &TopicName, partitions: usize) -> Value {
         let mut metadata = json!({"partitions": partitions, "deleted": false});
         if partitions > 0 {
@@ -231,7 +232,7 @@ impl HttpApi {
             None => 1,
             Some(Ok(n)) => n.max(1).unsigned_abs(),
             Some(Err(error)) => {
-                let text = format!("messagePosition is no number: {error}");
+                let text = format!("invalid messagePosition: {error}");
                 return Err(HttpResponse::error(400, &text));
             }
         };
@@ -248,7 +249,7 @@ impl HttpApi {
             AdminResult::Entry(Some(entry)) => Ok(self.entry_response(entry, permit).await),
             _ => {
                 let text =
-                    format!("{topic} has no {n} messages; count from the end up to its first one");
+                    format!("messagePosition is out of range: {topic} has fewer than {n} messages");
                 Err(HttpResponse::error(412, &text))
             }
         }
@@ -289,11 +290,14 @@ impl HttpApi {
         topic: &TopicName,
         call: &AdminCall<'_>,
     ) -> Result<HttpResponse, HttpResponse> {
-        let message = "backlogSize is asked of a partition, not of a partitioned topic";
+        let message = "backlogSize is not allowed on a partitioned topic; specify a partition";
         self.ensure_non_partitioned(topic, message).await?;
         let body = parse_json(call.body)?;
         let Some(position) = parse_position(&body) else {
-            return Err(HttpResponse::error(400, "the body names no message id"));
+            return Err(HttpResponse::error(
+                400,
+                "the request body must contain a message id",
+            ));
         };
         let snapshot = self.detailed_stats(topic).await?;
         let bytes = topic_stats::bytes_after(&snapshot.log, position);
@@ -305,7 +309,7 @@ impl HttpApi {
         for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
             match self.topic_admin.execute(&part, AdminOp::Unload).await {
                 Ok(_) => {}
-                // A partition that nobody has used needs no end.
+                // A partition that was never used has nothing to unload.
                 Err(error) if part != *topic && error.is_missing_topic() => {}
                 Err(error) => return Err(HttpResponse::from_topic_error(topic, &error)),
             }
@@ -313,7 +317,7 @@ impl HttpApi {
         Ok(HttpResponse::empty(204))
     }
 
-    /// How the last compaction went: there was none.
+    /// The compaction status, which is always `NOT_RUN`.
     async fn compaction(&self, topic: &TopicName) -> Result<HttpResponse, HttpResponse> {
         if self.partition_names(topic, false).await?.is_some() {
             return Err(HttpResponse::error(
@@ -333,7 +337,7 @@ impl HttpApi {
         Err(HttpResponse::error(501, &text))
     }
 
-    /// Unloads the topics of a namespace that are in memory and match.
+    /// Unloads all loaded persistent topics that match.
     pub(crate) async fn unload_all(&self, matches: impl Fn(&TopicName) -> bool) -> HttpResponse {
         for inbox in &self.broker.inboxes {
             let loaded = self
@@ -341,7 +345,7 @@ impl HttpApi {
                 .request(inbox, |id| ShardRequest::LoadedTopics { id })
                 .await;
             let Some(ShardResponse::LoadedTopics { topics, .. }) = loaded else {
-                return HttpResponse::error(503, "a desk does not answer in time");
+                return HttpResponse::error(503, "a shard did not respond in time");
             };
             let persistent = topics
                 .into_iter()
@@ -349,7 +353,7 @@ impl HttpApi {
             for topic in persistent.filter(&matches) {
                 match self.topic_admin.execute(&topic, AdminOp::Unload).await {
                     Ok(_) => {}
-                    // Only asked for, or just deleted.
+                    // The topic was only looked up, or has just been deleted.
                     Err(error) if error.is_missing_topic() => {}
                     Err(error) => return HttpResponse::from_topic_error(&topic, &error),
                 }
@@ -358,14 +362,14 @@ impl HttpApi {
         HttpResponse::empty(204)
     }
 
-    /// How Pulsar names a broker: the address of its pages.
+    /// The broker id in Pulsar's format: the HTTP host and port.
     pub(crate) fn broker_id(&self) -> String {
         let url = self.web_url.as_str();
         url.strip_prefix("http://").unwrap_or(url).to_owned()
     }
 }
 
-/// What is not possible with a topic that keeps nothing.
+/// The error response for operations that non-persistent topics do not support.
 fn reject_for_non_persistent(method: &str, rest: &[&str]) -> Option<HttpResponse> {
     match (method, rest) {
         ("PUT", ["subscription", _]) => {
@@ -386,7 +390,7 @@ fn reject_for_non_persistent(method: &str, rest: &[&str]) -> Option<HttpResponse
                 ..,
             ],
         ) => {
-            let text = "This is not possible with a non-persistent topic: it keeps nothing";
+            let text = "This operation is not supported on a non-persistent topic";
             Some(HttpResponse::error(405, text))
         }
         _ => None,

@@ -1,18 +1,20 @@
-//! KEY_VALUE schemas, whose two definitions are one JSON text on these pages and two byte strings where they are stored:
-//! `length: u32 | key's | length: u32 | value's`.
+//! Converts KEY_VALUE schemas between the REST API's single JSON document and the stored format:
+//! `length: u32 | key schema | length: u32 | value schema`.
 
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Value, json};
 use std::fmt;
 
-/// `{"key": …, "value": …}` as it is stored; otherwise what is wrong with it.
+/// Converts `{"key": …, "value": …}` to the stored format.
 ///
-/// Expectation: clients write definitions without white space and in their own order, and Pulsar compares these schemas
-/// byte by byte. So they are not sorted here, and lose their white space.
+/// Expectation: clients send definitions without whitespace and in their own field order, and
+/// Pulsar compares these schemas byte by byte. Whitespace is therefore removed and field order
+/// preserved.
 pub fn encode(text: &str) -> Result<Vec<u8>, String> {
-    let schema: KeyValueSchema = serde_json::from_str(text)
-        .map_err(|error| format!("a KEY_VALUE schema is {{\"key\": …, \"value\": …}}: {error}"))?;
+    let schema: KeyValueSchema = serde_json::from_str(text).map_err(|error| {
+        format!("a KEY_VALUE schema must have the format {{\"key\": …, \"value\": …}}: {error}")
+    })?;
     let mut encoded = Vec::new();
     for CompactJson(definition) in [schema.key, schema.value] {
         let definition = match definition.as_str() {
@@ -27,7 +29,7 @@ pub fn encode(text: &str) -> Result<Vec<u8>, String> {
     Ok(encoded)
 }
 
-/// Both definitions as one JSON text. One without definition has length -1 or 0.
+/// Converts the stored format to JSON. A length of -1 or 0 means no definition.
 pub fn decode(data: &[u8]) -> Option<String> {
     let (key, rest) = split_length_prefixed(data)?;
     let (value, _) = split_length_prefixed(rest)?;
@@ -54,7 +56,7 @@ struct KeyValueSchema {
     value: CompactJson,
 }
 
-/// JSON as text without white space, its fields in the order in which they came.
+/// JSON text without whitespace, in the original field order.
 struct CompactJson(String);
 
 impl<'de> Deserialize<'de> for CompactJson {

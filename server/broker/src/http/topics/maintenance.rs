@@ -1,4 +1,4 @@
-//! Pages that end the growth of a topic, or take away what it holds.
+//! The terminate, trim and truncate endpoints.
 
 use crate::http::HttpApi;
 use crate::http::response::HttpResponse;
@@ -10,7 +10,7 @@ const NOT_PARTITIONED: &str = "Termination of a non-partitioned topic is not all
                                use terminate commands";
 
 impl HttpApi {
-    /// The answer to a path below a topic; `None`: it is none of these.
+    /// Routes a path under a topic. Returns `None` if nothing matches.
     pub(super) async fn route_maintenance(
         &self,
         method: &str,
@@ -50,7 +50,7 @@ impl HttpApi {
             AdminResult::Position(last) => Ok(HttpResponse::json(&last_id_json(last))),
             _ => Err(HttpResponse::error(
                 500,
-                "the topic does not say where it ends",
+                "the topic did not return its last position",
             )),
         }
     }
@@ -59,7 +59,7 @@ impl HttpApi {
         let not_partitioned = || HttpResponse::error(405, NOT_PARTITIONED);
         let parts = match self.topic_admin.find(topic.clone(), false).await {
             Ok(count) if topic.partition().is_none() => topic.partitions(count),
-            // One that is not there has no partitions either.
+            // A missing topic is reported as not partitioned.
             Ok(_) => return Err(not_partitioned()),
             Err(error) if error.is_missing_topic() => return Err(not_partitioned()),
             Err(error) => return Err(HttpResponse::from_topic_error(topic, &error)),
@@ -74,7 +74,7 @@ impl HttpApi {
                 Ok(AdminResult::Position(last)) => {
                     last_ids.insert(index.to_string(), last_id_json(last));
                 }
-                // Somebody has deleted this partition alone.
+                // This partition was deleted individually.
                 Err(error) if error.is_not_found() => {}
                 Err(error) => return Err(error),
                 Ok(_) => {}
@@ -83,7 +83,7 @@ impl HttpApi {
         Ok(HttpResponse::json(&last_ids))
     }
 
-    /// What nobody needs and retention does not keep goes now instead of soon.
+    /// Immediately deletes consumed ledgers that retention does not keep.
     async fn trim(&self, topic: &TopicName) -> Result<HttpResponse, HttpResponse> {
         let op = AdminOp::Trim {
             ignore_retention: false,
@@ -102,7 +102,7 @@ impl HttpApi {
         Ok(HttpResponse::empty(200))
     }
 
-    /// All subscriptions go to the end, and everything before the ledger that takes entries is deleted.
+    /// Clears every subscription's backlog and deletes all ledgers before the current one.
     async fn truncate(&self, topic: &TopicName) -> Result<HttpResponse, HttpResponse> {
         let all = self.partitions_or_self(topic).await;
         let all = all.map_err(|error| HttpResponse::from_topic_error(topic, &error))?;
@@ -110,7 +110,7 @@ impl HttpApi {
         let mut first_error = None;
         for part in all {
             match self.truncate_one(&part).await {
-                // Somebody has deleted this partition alone.
+                // This partition was deleted individually.
                 Err(error) if is_partitioned && error.is_not_found() => {}
                 Err(error) => first_error = first_error.or(Some(error)),
                 Ok(_) => {}
@@ -127,7 +127,6 @@ impl HttpApi {
         self.execute(topic, op).await
     }
 
-    /// The topic, or its partitions.
     async fn partitions_or_self(&self, topic: &TopicName) -> Result<Vec<TopicName>, BrokerError> {
         Ok(match self.topic_admin.find(topic.clone(), false).await? {
             0 => vec![topic.clone()],
@@ -136,7 +135,7 @@ impl HttpApi {
     }
 }
 
-/// Of partitions too without their number, as Pulsar has it.
+/// `partitionIndex` is -1 even for partitions, as in Pulsar.
 fn last_id_json(last: Position) -> Value {
     json!({
         "ledgerId": last.ledger,
@@ -147,7 +146,7 @@ fn last_id_json(last: Position) -> Value {
     })
 }
 
-/// Pulsar does not say here that it is the namespace that is missing.
+/// For trim, Pulsar reports a missing namespace as a missing topic.
 fn trim_error(topic: &TopicName, error: &BrokerError) -> HttpResponse {
     match error.code {
         ErrorCode::TopicNotFound => HttpResponse::error(404, &format!("Topic {topic} not found")),

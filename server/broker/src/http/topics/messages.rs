@@ -1,4 +1,4 @@
-//! One entry as a page: its payload as the body, all that its metadata says in headers, as Pulsar does it.
+//! Returns an entry over HTTP as Pulsar does: the payload in the body and the metadata in headers.
 
 use crate::http::limiter::RequestPermit;
 use crate::http::response::HttpResponse;
@@ -16,7 +16,7 @@ use serde_json::{Map, Value};
 
 type Headers = Vec<(&'static str, String)>;
 
-/// Bytes that keep a place until they are sent.
+/// A payload that holds its permit until it is sent.
 struct GuardedBytes {
     bytes: Bytes,
     _permit: RequestPermit,
@@ -29,8 +29,8 @@ impl AsRef<[u8]> for GuardedBytes {
 }
 
 impl HttpApi {
-    /// The page of an entry. It may take a while to undo its compression, and what comes out may be large.
-    /// `place`: of [`HttpApi::decode`], taken before the entry was read.
+    /// Renders an entry on the blocking pool, since decompression can be slow and its output large.
+    /// Acquire `permit` from [`HttpApi::message_limiter`] before reading the entry.
     pub(super) async fn entry_response(
         &self,
         entry: StoredEntry,
@@ -38,17 +38,17 @@ impl HttpApi {
     ) -> HttpResponse {
         let rendered = tokio::task::spawn_blocking(move || render_entry(&entry, permit)).await;
         rendered.unwrap_or_else(|error| {
-            HttpResponse::error(500, &format!("it cannot be shown: {error}"))
+            HttpResponse::error(500, &format!("cannot render the entry: {error}"))
         })
     }
 }
 
-/// A payload that is encrypted stays as it is; others are shown without their compression.
+/// Decompresses the payload unless it is encrypted.
 fn render_entry(entry: &StoredEntry, permit: RequestPermit) -> HttpResponse {
     let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
     let read = read.and_then(|headers| {
         let metadata = lenient::message_metadata(headers.metadata);
-        let metadata = metadata.map_err(|error| format!("its metadata is damaged: {error}"))?;
+        let metadata = metadata.map_err(|error| format!("corrupt message metadata: {error}"))?;
         Ok((headers.payload, metadata))
     });
     let (payload, metadata) = match read {
@@ -68,7 +68,7 @@ fn render_entry(entry: &StoredEntry, permit: RequestPermit) -> HttpResponse {
             HttpResponse::bytes(Bytes::from_owner(guarded), headers)
         }
         Err(error) => {
-            let text = format!("the entry at {} cannot be shown: {error}", entry.position);
+            let text = format!("cannot return the entry at {}: {error}", entry.position);
             HttpResponse::error(500, &text)
         }
     }
@@ -86,7 +86,8 @@ fn uncompressed_payload(
     let size = metadata.uncompressed_size() as usize;
     if size > MESSAGE_BYTES_MAX {
         return Err(format!(
-            "it has {size} bytes without compression, and pages show {MESSAGE_BYTES_MAX} at most; a consumer gets it"
+            "its uncompressed size of {size} bytes exceeds the HTTP limit of \
+             {MESSAGE_BYTES_MAX}; read it with a consumer"
         ));
     }
     let uncompressed = decompress(metadata.compression(), payload, size);
@@ -195,7 +196,8 @@ fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetad
     headers
 }
 
-/// JSON in a header, where only ASCII is read everywhere. Beyond ASCII there is nothing outside of JSON's strings.
+/// Escapes non-ASCII characters so that the JSON is safe in a header. They can occur only inside
+/// JSON strings.
 fn to_ascii_json(json: &Value) -> String {
     let mut text = String::new();
     for character in json.to_string().chars() {

@@ -1,4 +1,4 @@
-//! A partitioned topic that grows.
+//! Increases the partition count of a topic.
 
 use super::recovery::topic_busy_error;
 use crate::http::HttpApi;
@@ -9,8 +9,8 @@ use hulse_model::{Domain, Position, TopicName};
 use hulse_resources::ResourceRequest;
 
 impl HttpApi {
-    /// Adds partitions. Whoever has a subscription on the first one has it on the new ones too, from their first message
-    /// on: consumers hear of new partitions later than producers do.
+    /// Adds partitions and copies the first partition's subscriptions to them. The copies start at
+    /// the earliest position because consumers may discover new partitions later than producers.
     pub(crate) async fn expand_partitions(
         &self,
         topic: TopicName,
@@ -24,8 +24,8 @@ impl HttpApi {
         result.map_or_else(|response| response, |()| HttpResponse::empty(204))
     }
 
-    /// The partitions come first, then their subscriptions, then everybody hears of them. What stops in between is noted: the
-    /// next try goes on, or the next start.
+    /// Creates the partitions, then their subscriptions, and only then publishes the new count. An
+    /// intent record lets a retry or the next start resume after an interruption.
     pub(super) async fn expand_partitions_locked(
         &self,
         topic: &TopicName,
@@ -58,7 +58,8 @@ impl HttpApi {
         Ok(())
     }
 
-    /// The durable subscriptions of the first partition, on all that do not have them (also on old ones, as with Pulsar).
+    /// Creates the first partition's durable subscriptions on every partition that lacks them,
+    /// including existing partitions, as Pulsar does.
     async fn copy_subscriptions(
         &self,
         topic: &TopicName,

@@ -1,4 +1,5 @@
-//! Pages about the properties that people give a topic. A partitioned topic has its own, in its record.
+//! Topic property endpoints. A partitioned topic stores its properties in its partitioned topic
+//! metadata.
 
 use crate::http::HttpApi;
 use crate::http::admin::{AdminCall, parse_json, query_value, resource_error};
@@ -8,11 +9,11 @@ use hulse_model::TopicName;
 use hulse_resources::ResourceRequest;
 use serde_json::{Map, Value};
 
-/// Properties to be kept, and some to be forgotten (`None`).
+/// Properties to set, or to remove (`None`).
 type Changes = Vec<(String, Option<String>)>;
 
 impl HttpApi {
-    /// The answer to `…/{topic}/properties`; `None`: there is no such method.
+    /// Handles `…/{topic}/properties`. Returns `None` for an unsupported method.
     pub(crate) async fn route_topic_properties(
         &self,
         method: &str,
@@ -24,7 +25,7 @@ impl HttpApi {
             "PUT" => parse_json(call.body).and_then(|body| pairs(&body)),
             "DELETE" => match query_value(call.query, "key") {
                 Some(key) => Ok(vec![(key, None)]),
-                None => Err(HttpResponse::error(412, "name the property with ?key=")),
+                None => Err(HttpResponse::error(412, "specify the property with ?key=")),
             },
             _ => return None,
         };
@@ -50,7 +51,10 @@ impl HttpApi {
                     pairs.map(|(key, value)| (key, value.into())).collect();
                 Ok(HttpResponse::json(&all))
             }
-            _ => Err(HttpResponse::error(500, "the topic told no properties")),
+            _ => Err(HttpResponse::error(
+                500,
+                "the topic did not return its properties",
+            )),
         }
     }
 
@@ -72,10 +76,10 @@ impl HttpApi {
     }
 }
 
-/// `{"name": "value"}`; numbers and the like are taken as they are written.
+/// Parses `{"name": "value"}`. Numbers and booleans are converted to strings.
 pub(crate) fn pairs(body: &Value) -> Result<Changes, HttpResponse> {
     let invalid = |found: &Value| {
-        let text = format!("properties are texts by name, not {found}");
+        let text = format!("properties must be an object with string values, found {found}");
         HttpResponse::error(400, &text)
     };
     let pairs = match body {

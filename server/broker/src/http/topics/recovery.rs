@@ -1,5 +1,5 @@
-//! What takes several changes, and may be interrupted between them: deleting a topic, and giving one more partitions. Each is
-//! noted while it lasts, and finished at the next start.
+//! Crash recovery for topic deletion and partition expansion. Each stores an intent record while it
+//! runs, so that the next start can complete it.
 
 use super::deletions::DeleteError;
 use crate::http::HttpApi;
@@ -11,14 +11,15 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 impl HttpApi {
-    /// Finishes what an earlier process began and could not finish.
+    /// Completes the operations that a previous process left unfinished.
     pub async fn resume_interrupted_operations(&self) {
         for topic in self.list_intents().await.into_keys() {
-            // A client may have come first.
+            // An admin request may already be working on this topic.
             let Some(_guard) = self.topic_locks.try_acquire(&topic) else {
                 continue;
             };
-            // Or come and gone: then it is another topic, of which nothing is noted.
+            // Re-read under the lock: a request may have completed the operation, and the topic may
+            // have been recreated.
             let Some(intent) = self.list_intents().await.remove(&topic) else {
                 continue;
             };
@@ -39,7 +40,6 @@ impl HttpApi {
         }
     }
 
-    /// What is noted now.
     async fn list_intents(&self) -> BTreeMap<TopicName, Value> {
         let recorded = match self
             .broker
@@ -50,7 +50,7 @@ impl HttpApi {
             Ok(Value::Array(recorded)) => recorded,
             Ok(_) => Vec::new(),
             Err(error) => {
-                tracing::warn!("interrupted deletions are not finished: {error}");
+                tracing::warn!("cannot resume interrupted topic deletions: {error}");
                 Vec::new()
             }
         };
@@ -64,10 +64,10 @@ impl HttpApi {
 
     async fn finish_deleting_partitioned(&self, topic: &TopicName) -> bool {
         match self.delete_partitioned(topic, false).await {
-            Ok(()) => tracing::info!("{topic}: its deletion was interrupted, and is finished now"),
+            Ok(()) => tracing::info!("completed the interrupted deletion of {topic}"),
             Err(DeleteError::Incomplete(_)) => {
                 tracing::warn!(
-                    "the deletion of {topic} is not finished; the next start tries again"
+                    "cannot complete the deletion of {topic}; it will be retried at the next start"
                 );
                 return false;
             }
@@ -76,7 +76,8 @@ impl HttpApi {
         true
     }
 
-    /// Perhaps it was to grow: who is on the first partition is to be on all.
+    /// Resumes a possible expansion, so that all partitions have the first partition's
+    /// subscriptions.
     async fn finish_expansion(&self, topic: &TopicName, partitions: u32) -> bool {
         let expanded = self
             .expand_partitions_locked(topic, partitions, 0)
@@ -84,7 +85,8 @@ impl HttpApi {
             .is_ok();
         if !expanded {
             tracing::warn!(
-                "{topic} does not have all partitions or subscriptions yet that it was to get; the next start tries again"
+                "cannot create all partitions and subscriptions of {topic}; this will be retried \
+                 at the next start"
             );
         }
         expanded
@@ -92,15 +94,15 @@ impl HttpApi {
 
     async fn finish_deleting_non_partitioned(&self, topic: &TopicName) -> bool {
         let failure = match self.topic_admin.execute(topic, AdminOp::Open).await {
-            // Its log was not marked yet: nothing of it was deleted, and nothing will be.
+            // The log was not yet marked as deleted, so the topic is intact and is kept.
             Ok(_) => return true,
-            // To open a marked log is to finish its deletion.
+            // Opening a log that is marked as deleted completes its deletion.
             Err(error) if error.code == ErrorCode::TopicNotFound => {
-                tracing::info!("{topic}: its deletion was interrupted, and is finished now");
+                tracing::info!("completed the interrupted deletion of {topic}");
                 self.delete_policies_and_schemas(topic).await.err()
             }
             Err(error) => Some(format!(
-                "the deletion of {topic} is not finished: {}",
+                "cannot complete the deletion of {topic}: {}",
                 error.message
             )),
         };
@@ -110,7 +112,7 @@ impl HttpApi {
         })
     }
 
-    /// Whether nothing was noted of the topic yet.
+    /// Stores an intent record. Returns true if the topic had none.
     pub(super) async fn record_intent(&self, topic: &TopicName) -> Result<bool, ResourceError> {
         let topic = topic.clone();
         let intent = self
@@ -120,17 +122,18 @@ impl HttpApi {
         Ok(intent.await? == Value::Bool(true))
     }
 
-    /// Nothing was begun. A note that was there before is of something else, which is not finished.
+    /// Clears the record of an operation that did not start. A pre-existing record belongs to
+    /// another unfinished operation and is kept.
     pub(super) async fn clear_own_intent(&self, topic: &TopicName, is_first: bool) {
         if is_first {
             self.clear_intent(topic).await;
         }
     }
 
-    /// What was noted is over.
+    /// Clears the record of a completed operation.
     pub(super) async fn clear_intent(&self, topic: &TopicName) {
         let topic = topic.clone();
-        // A note that stays costs the next start one look at the topic.
+        // A leftover record only costs one check at the next start.
         drop(
             self.broker
                 .resources
@@ -140,8 +143,9 @@ impl HttpApi {
     }
 }
 
-/// Somebody else deletes it, or gives it more partitions.
+/// The response while another request is deleting or expanding the topic.
 pub(super) fn topic_busy_error(topic: &TopicName) -> HttpResponse {
-    let text = format!("Topic {topic} is being deleted, or gets more partitions; try again");
+    let text =
+        format!("Topic {topic} is being deleted or its partitions are being updated; try again");
     HttpResponse::error(503, &text)
 }

@@ -1,4 +1,4 @@
-//! Pages about the schemas of a topic. Its domain does not matter, so their paths have none.
+//! Schema endpoints. Schemas are independent of the topic domain, so the paths omit it.
 
 use super::TopicPath;
 use super::key_value;
@@ -12,11 +12,11 @@ use hulse_resources::ResourceRequest;
 use hulse_schema_registry::{kind_name, kind_of};
 use serde_json::{Map, Value, json};
 
-/// What one schema must be for another: what this registry holds to whatever is asked for.
+/// The strategy that is reported regardless of the configured one.
 const COMPATIBILITY_STRATEGY: &str = "FULL";
 
 impl HttpApi {
-    /// The answer to a path below a topic's schemas; `None`: it is none of these.
+    /// Routes a path under a topic's schemas. Returns `None` if nothing matches.
     pub(crate) async fn route_schemas(
         &self,
         method: &str,
@@ -33,7 +33,7 @@ impl HttpApi {
             ("GET", ["schema", version]) => match version.parse() {
                 Ok(version) => self.schema(&topic, Some(version)).await,
                 Err(error) => {
-                    let text = format!("the version of a schema is a number: {error}");
+                    let text = format!("invalid schema version: {error}");
                     Err(HttpResponse::error(400, &text))
                 }
             },
@@ -47,7 +47,7 @@ impl HttpApi {
         Some(result.unwrap_or_else(|response| response))
     }
 
-    /// A version, the newest without a number.
+    /// Returns the given schema version, or the latest.
     async fn schema(
         &self,
         topic: &TopicName,
@@ -155,7 +155,7 @@ impl HttpApi {
     }
 }
 
-/// 422: no schema of anything. 409: not this topic's.
+/// 422 for an invalid schema, 409 for an incompatible one.
 fn invalid_or_incompatible(topic: &TopicName, error: &BrokerError) -> HttpResponse {
     match error.code {
         ErrorCode::IncompatibleSchema if error.message.starts_with("Invalid") => {
@@ -172,7 +172,7 @@ fn parse_schema(call: &AdminCall<'_>) -> Result<SchemaData, HttpResponse> {
     let text = |name: &str| body.get(name).and_then(Value::as_str);
     let Some(kind) = text("type").and_then(kind_of) else {
         let text = format!(
-            "the body names no type of schema: {}",
+            "missing or unknown schema type: {}",
             body.get("type").unwrap_or(&Value::Null)
         );
         return Err(HttpResponse::error(422, &text));

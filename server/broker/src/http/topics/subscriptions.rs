@@ -1,4 +1,4 @@
-//! Pages about the subscriptions of a topic. A partitioned topic's page does the same to all its partitions.
+//! Subscription endpoints. An operation on a partitioned topic applies to all its partitions.
 
 use super::messages;
 use crate::http::HttpApi;
@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 impl HttpApi {
-    /// The answer to a path below a topic that is about subscriptions; `None`: it is none of these.
+    /// Routes a subscription path under a topic. Returns `None` if nothing matches.
     pub(super) async fn route_subscriptions(
         &self,
         method: &str,
@@ -73,7 +73,7 @@ impl HttpApi {
             ("POST", ["expireMessages"]) => self.expire_to_position(topic, name, call).await,
             ("POST", ["resetcursor", time]) => match time.parse::<i64>() {
                 Ok(time) => {
-                    // Before 1970 there is nothing.
+                    // Clamp negative timestamps to the epoch.
                     let target = SeekTarget::Time(u64::try_from(time).unwrap_or(0));
                     let op = AdminOp::Seek {
                         subscription,
@@ -129,7 +129,7 @@ impl HttpApi {
                     let all = snapshot.stats.subscriptions;
                     names.extend(all.into_iter().map(|subscription| subscription.name));
                 }
-                // Somebody has deleted this partition alone.
+                // This partition was deleted individually.
                 Err(response) if is_partitioned && response.is_not_found() => {}
                 Err(response) => return response,
             }
@@ -186,7 +186,8 @@ impl HttpApi {
         let parts = self.partition_names(topic, false).await?;
         let is_partitioned = parts.is_some();
         let (mut is_deleted, mut is_missing, mut first_error) = (false, false, None);
-        // All are asked, also behind one that refuses or has it no more: nothing may be left that cannot be deleted.
+        // Continue after a partition fails or lacks the subscription, or the remaining ones could
+        // never be deleted.
         for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
             let op = AdminOp::Unsubscribe {
                 subscription: name.to_owned(),
@@ -213,7 +214,7 @@ impl HttpApi {
         }
     }
 
-    /// Does it to the topic, or to all its partitions.
+    /// Runs an operation on the topic or on all its partitions.
     async fn execute_on_partitions(
         &self,
         topic: &TopicName,
@@ -224,14 +225,16 @@ impl HttpApi {
             self.execute(topic, op.clone()).await?;
             return Ok(HttpResponse::empty(204));
         };
-        // Not something done to some and then an error, where it can be known before.
+        // Check that every partition has the subscription first, to avoid a predictable partial
+        // failure.
         for (part, _) in self.properties_by_partition(parts, name).await? {
             self.execute(&part, op.clone()).await?;
         }
         Ok(HttpResponse::empty(204))
     }
 
-    /// What each of these topics says of a subscription. Somebody may have deleted some partitions alone, but one has to be there.
+    /// Reads a subscription's properties from each partition. Deleted partitions are skipped, but
+    /// at least one must exist.
     async fn properties_by_partition(
         &self,
         parts: Vec<TopicName>,
@@ -279,7 +282,7 @@ impl HttpApi {
         let parts = self.partition_names(topic, false).await?;
         let is_partitioned = parts.is_some();
         let mut first_error = None;
-        // A partition without it, or one that somebody has deleted, keeps no other from it.
+        // A missing subscription or partition does not stop the other partitions.
         for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
             let op = AdminOp::Expire {
                 subscription: name.to_owned(),
@@ -311,7 +314,7 @@ impl HttpApi {
         };
         let is_excluded = body.get("excluded") == Some(&Value::Bool(true));
         let is_whole = match batch_index_of(&body) {
-            // Whatever is named goes. What comes behind it in the same batch keeps the entry.
+            // The entry expires only if no later message of its batch remains.
             Some(index) => {
                 let next = self
                     .batch_seek_target(topic, position, index, !is_excluded)
@@ -349,12 +352,12 @@ impl HttpApi {
         for part in parts.unwrap_or_else(|| vec![topic.clone()]) {
             let subscriptions = match self.detailed_stats(&part).await {
                 Ok(snapshot) => snapshot.stats.subscriptions,
-                // Somebody has deleted this partition alone.
+                // This partition was deleted individually.
                 Err(response) if is_partitioned && response.is_not_found() => continue,
                 Err(response) => return response,
             };
             for subscription in subscriptions.iter().filter(|found| found.is_durable) {
-                // One that cannot keeps no other from it.
+                // A failure on one subscription does not stop the others.
                 if let Err(response) = self.expire(&part, &subscription.name, seconds).await {
                     first_error = first_error.or(Some(response));
                 }
@@ -394,7 +397,8 @@ impl HttpApi {
         Ok(HttpResponse::empty(204))
     }
 
-    /// Where a message of a batch is; where there is no such entry or it is no batch, the entry counts.
+    /// The seek target for a batch index. The index is ignored if the entry is missing or is not a
+    /// batch.
     async fn batch_seek_target(
         &self,
         topic: &TopicName,
@@ -471,7 +475,8 @@ impl HttpApi {
     }
 }
 
-const NOT_REPLICATED: &str = "stored, not acting in this version: subscriptions are not replicated";
+const NOT_REPLICATED: &str =
+    "stored, but not enforced in this version: subscriptions are not replicated";
 
 fn expiry_not_issued(topic: &TopicName, name: &str) -> HttpResponse {
     let text = format!(
@@ -485,23 +490,24 @@ fn expiry_not_issued(topic: &TopicName, name: &str) -> HttpResponse {
 fn invalid_position() -> HttpResponse {
     HttpResponse::error(
         400,
-        "the body names no position: {\"ledgerId\": number, \"entryId\": number}, \"earliest\" or \"latest\"",
+        "the request body must be a position: {\"ledgerId\": number, \"entryId\": number}, \
+         \"earliest\" or \"latest\"",
     )
 }
 
-/// The message of a batch that a body names beside its entry.
+/// The body's `batchIndex`, if present and non-negative.
 fn batch_index_of(body: &Value) -> Option<i64> {
     let index = body.get("batchIndex").and_then(Value::as_i64);
     index.filter(|index| *index >= 0)
 }
 
-/// Nothing, or other things than a place.
+/// Whether the body is empty or is an object without position fields.
 fn omits_position(body: &Value) -> bool {
     let has_field = |name: &str| body.get(name).is_some_and(|value| !value.is_null());
     body.is_null() || body.is_object() && !has_field("ledgerId") && !has_field("entryId")
 }
 
-/// `{"ledgerId": …, "entryId": …}`, or one of the ends by its name.
+/// Parses `{"ledgerId": …, "entryId": …}`, `"earliest"` or `"latest"`.
 pub(super) fn parse_position(body: &Value) -> Option<Position> {
     match body.as_str() {
         Some("earliest") => return Some(Position::EARLIEST),
@@ -516,7 +522,7 @@ fn parse_properties(body: &[u8]) -> Result<Vec<(String, String)>, HttpResponse> 
     validate_properties(&parse_json(body)?)
 }
 
-/// The properties of a subscription. A filter among them must be one.
+/// Parses subscription properties and validates the filter expression, if any.
 fn validate_properties(value: &Value) -> Result<Vec<(String, String)>, HttpResponse> {
     let pair = |(key, value): (&String, &Value)| Some((key.clone(), value.as_str()?.to_owned()));
     let pairs = match value {
@@ -525,7 +531,7 @@ fn validate_properties(value: &Value) -> Result<Vec<(String, String)>, HttpRespo
         _ => None,
     };
     let pairs = pairs.ok_or_else(|| {
-        HttpResponse::error(400, "properties are an object whose values are texts")
+        HttpResponse::error(400, "properties must be an object with string values")
     })?;
     let mut filters = pairs
         .iter()
@@ -536,7 +542,10 @@ fn validate_properties(value: &Value) -> Result<Vec<(String, String)>, HttpRespo
     }
 }
 
-/// Pulsar takes such a path for one that is not there.
+/// Pulsar returns 404 for an invalid numeric path segment.
 fn invalid_number(text: &str) -> HttpResponse {
-    HttpResponse::error(404, &format!("'{text}' is no number that can stand there"))
+    HttpResponse::error(
+        404,
+        &format!("'{text}' is not a valid number for this path"),
+    )
 }

@@ -1,5 +1,6 @@
-//! `GET /hulse/why/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME][&message=LEDGER:ENTRY[:PARTITION[:INDEX]]]`: what keeps messages from being
-//! delivered, or producers from publishing. A page of our own; Pulsar has none like it.
+//! `GET
+//! /hulse/why/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME][&message=LEDGER:ENTRY[:PARTITION[:INDEX]]]`:
+//! explains what blocks delivery or publishing. This is a Hulse extension.
 
 use super::TopicPath;
 use crate::http::HttpApi;
@@ -11,15 +12,15 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Whoever asks why a topic does not open is not to wait as long as the topic does.
+/// Short, so that diagnosing a topic that is stuck loading does not get stuck too.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A message as it is asked for.
+/// The message id in the query.
 #[derive(Clone, Copy)]
 struct RequestedMessage {
     position: Position,
     partition: Option<u32>,
-    /// Which one of a batch.
+    /// The batch index.
     index: Option<u32>,
 }
 
@@ -47,7 +48,7 @@ impl HttpApi {
             Ok(Err(error)) if error.code == ErrorCode::TopicNotFound => {
                 return Err(HttpResponse::from_topic_error(topic, &error));
             }
-            // The topic itself says what it waits for.
+            // The topic itself reports what it is waiting for.
             Ok(Err(_)) | Err(_) => 0,
         };
         let is_partitioned = count > 0;
@@ -66,7 +67,7 @@ impl HttpApi {
                     );
                 }
                 Ok(_) => {}
-                // A reader has its subscription on some partitions only.
+                // A reader's subscription may exist on only some partitions.
                 Err(response) if is_partitioned && response.is_not_found() => {
                     missing = Some(response)
                 }
@@ -80,7 +81,8 @@ impl HttpApi {
     }
 }
 
-/// Whom to ask: ledgers belong to one partition, so for a message that is the one that its id names.
+/// The partitions to query. A ledger belongs to one partition, so a message id must identify its
+/// partition.
 fn select_partitions(
     topic: &TopicName,
     count: u32,
@@ -93,7 +95,8 @@ fn select_partitions(
             Some(index) => index..index + 1,
             None => {
                 let text = format!(
-                    "{topic} has {count} partitions: ask for a message as LEDGER:ENTRY:PARTITION, such as 3:17:0"
+                    "{topic} has {count} partitions: specify the message as \
+                     LEDGER:ENTRY:PARTITION, such as 3:17:0"
                 );
                 return Err(HttpResponse::error(400, &text));
             }
@@ -114,14 +117,14 @@ fn explanation_json(topic: &TopicName, explanation: &Explanation) -> Value {
     })
 }
 
-/// As people see ids: `ledger:entry`, and what clients append to that: `:partition`, and for one of a batch `:index`. C++ and Python
-/// clients print them as `(ledger,entry,partition,index)`.
+/// Parses `ledger:entry[:partition[:index]]`, or `(ledger,entry,partition,index)` as printed by the
+/// C++ and Python clients.
 fn parse_message_id(text: &str) -> Result<RequestedMessage, HttpResponse> {
     let plain = text.trim_start_matches('(').trim_end_matches(')');
     let mut numbers = plain.split([':', ',']).map(str::parse::<i64>);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(ledger)), Some(Ok(entry))) => {
-            // -1: it has no partition, or is no batch.
+            // -1 means not partitioned or not batched.
             let mut next = || u32::try_from(numbers.next()?.ok()?).ok();
             Ok(RequestedMessage {
                 position: Position::new(ledger, entry),
@@ -130,7 +133,7 @@ fn parse_message_id(text: &str) -> Result<RequestedMessage, HttpResponse> {
             })
         }
         _ => {
-            let text = format!("'{text}' is no message id; expected LEDGER:ENTRY, such as 3:17");
+            let text = format!("'{text}' is not a message id; expected LEDGER:ENTRY, such as 3:17");
             Err(HttpResponse::error(400, &text))
         }
     }
