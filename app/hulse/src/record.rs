@@ -1,7 +1,7 @@
 //! `hulse record`: a proxy that records the protocol traffic between clients and a broker.
 
 use crate::{RecordArguments, exit, log};
-use hulse_lens::{RecordError, RecordSettings, Recorded, Recorder};
+use hulse_lens::{RecordError, RecordSettings, RecordSummary, Recorder};
 use std::fs::OpenOptions;
 use std::io::{BufWriter, Write, stdout};
 use std::process::ExitCode;
@@ -55,7 +55,7 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
         recorder.url(),
         arguments.to
     ));
-    let Recorded { lines, connections } = recorder.run(transcript, stop).await?;
+    let RecordSummary { lines, connections } = recorder.run(transcript, stop).await?;
     log::print_line(&format!(
         "Recorded {lines} lines of {connections} connections."
     ));

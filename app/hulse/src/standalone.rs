@@ -40,7 +40,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("cannot raise the open file limit: {error}");
     }
-    hulse_os_io::memory::keep_large_apart();
+    hulse_os_io::memory::configure_malloc();
     log_memory_budget(&settings);
     let runtime = match runtime() {
         Ok(runtime) => runtime,

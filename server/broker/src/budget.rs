@@ -76,7 +76,7 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
         ),
         budget(
             "disk I/O buffers",
-            hulse_os_io::LARGE_PAGES_BYTES_MAX as u64,
+            hulse_os_io::BUFFER_POOL_BYTES_MAX as u64,
             None,
         ),
         budget(

@@ -10,9 +10,9 @@
 
 use crate::counters::Counters;
 use crate::threads::shard_inbox::ShardInbox;
-use hulse_disk_log::Spares;
+use hulse_disk_log::SparePool;
 use hulse_io::Disk;
-use hulse_reserve::{Reserve, Sizes};
+use hulse_reserve::{Reserve, ReserveSizes};
 use hulse_shard::ShardInput;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -44,11 +44,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reserve covers one segment for cursor records, one for compaction output, and half a segment
 /// for metadata only.
-pub fn reserve_sizes(segment_bytes: u64) -> Sizes {
-    Sizes {
-        whole: 2 * segment_bytes + segment_bytes / 2,
-        last: segment_bytes / 2,
-        piece: segment_bytes / 32,
+pub fn reserve_sizes(segment_bytes: u64) -> ReserveSizes {
+    ReserveSizes {
+        total: 2 * segment_bytes + segment_bytes / 2,
+        critical: segment_bytes / 2,
+        chunk: segment_bytes / 32,
     }
 }
 
@@ -56,7 +56,7 @@ pub fn reserve_sizes(segment_bytes: u64) -> Sizes {
 pub struct DiskMonitor {
     disk: Arc<dyn Disk>,
     reserve: Arc<Reserve>,
-    spares: Spares,
+    spares: SparePool,
     segment_bytes: u64,
     inboxes: Vec<Arc<ShardInbox>>,
     counters: Arc<Counters>,
@@ -72,7 +72,7 @@ impl DiskMonitor {
     pub fn new(
         disk: Arc<dyn Disk>,
         reserve: Arc<Reserve>,
-        spares: Spares,
+        spares: SparePool,
         segment_bytes: u64,
         inboxes: Vec<Arc<ShardInbox>>,
         counters: Arc<Counters>,
@@ -121,8 +121,8 @@ impl DiskMonitor {
         let free = self.disk.free_bytes().ok().flatten()?;
         self.counters.disk_free_bytes.store(free, Ordering::Relaxed);
         // Preallocated segments count as available. On a small disk they are a significant part.
-        let spares = self.spares.provided() as u64 * self.segment_bytes;
-        let available = free + self.reserve.held() + spares;
+        let spares = self.spares.allocated() as u64 * self.segment_bytes;
+        let available = free + self.reserve.reserved() + spares;
         let headroom = HEADROOM_SEGMENTS * self.segment_bytes;
         self.request_reclaim(available.saturating_sub(headroom));
         let is_full = match *was_full {

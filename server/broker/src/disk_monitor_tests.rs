@@ -1,6 +1,6 @@
 use super::{DiskMonitor, reserve_sizes};
 use crate::threads::shard_inbox::ShardInbox;
-use hulse_disk_log::{DiskLog, LogSettings, Spares};
+use hulse_disk_log::{DiskLog, LogSettings, SparePool};
 use hulse_io::{Disk, Preallocation};
 use hulse_reserve::Reserve;
 use hulse_shard::ShardInput;
@@ -20,7 +20,7 @@ fn monitor_with_inboxes(disk: &SimDisk, inboxes: Vec<Arc<ShardInbox>>) -> DiskMo
 }
 
 /// Uses a separate disk so that the segments take no space on the monitored one.
-fn spares() -> Spares {
+fn spares() -> SparePool {
     let settings = LogSettings {
         segment_bytes: 8 * 1024,
         ..LogSettings::new("", [7; 16])
@@ -69,7 +69,7 @@ fn reserve_counts_as_available_and_is_protected() {
     disk.limit_bytes(Some(6000));
     let monitor = monitor(&disk);
     monitor.check_and_refill();
-    assert_eq!(monitor.reserve.held(), 2500);
+    assert_eq!(monitor.reserve.reserved(), 2500);
     assert!(!*monitor.is_full.lock().unwrap());
     monitor.check_and_refill();
     assert!(
@@ -80,7 +80,7 @@ fn reserve_counts_as_available_and_is_protected() {
         .unwrap();
     monitor.check_and_refill();
     assert!(*monitor.is_full.lock().unwrap());
-    assert_eq!(monitor.reserve.held(), 2500);
+    assert_eq!(monitor.reserve.reserved(), 2500);
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub async fn release_after_bursts(counters: Arc<Counters>) {
         if activity.is_burst_over(inputs) {
             // Walking the allocator's free lists is usually quick, but must not block a runtime
             // thread.
-            tokio::task::spawn_blocking(hulse_os_io::memory::give_back);
+            tokio::task::spawn_blocking(hulse_os_io::memory::release_free_memory);
         }
     }
 }

@@ -47,14 +47,14 @@ pub fn initialize(
         .into_iter()
         .enumerate()
         .map(|(op_id, (path, value))| MetadataRequest::Put {
-            ticket: op_id as u64,
+            op_id: op_id as u64,
             path,
             value: Bytes::from(value.to_string()),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         })
         .collect();
-    for reply in store.turn(now, requests) {
+    for reply in store.step(now, requests) {
         match reply {
             MetadataReply::Put {
                 result: Err(MetadataError::BadVersion(..)),

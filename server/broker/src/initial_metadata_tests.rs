@@ -14,10 +14,10 @@ fn urls() -> ClusterUrls {
 
 fn value(store: &mut EmbeddedStore, path: &str) -> Option<(Value, i64)> {
     let get = MetadataRequest::Get {
-        ticket: 0,
+        op_id: 0,
         path: path.to_owned(),
     };
-    match store.turn(WallTime(1), vec![get]).remove(0) {
+    match store.step(WallTime(1), vec![get]).remove(0) {
         MetadataReply::Got {
             result: Ok(found), ..
         } => found.map(|(bytes, stat)| (serde_json::from_slice(&bytes).unwrap(), stat.version)),
@@ -53,13 +53,13 @@ fn existing_keys_are_not_overwritten() {
     let disk = SimDisk::new();
     let mut store = EmbeddedStore::open(&disk, &Settings::default()).unwrap();
     let changed = MetadataRequest::Put {
-        ticket: 0,
+        op_id: 0,
         path: "/admin/policies/public".to_owned(),
         value: r#"{"adminRoles":["me"]}"#.into(),
         expect: Expect::Absent,
         kind: KeyKind::Persistent,
     };
-    store.turn(WallTime(1), vec![changed]);
+    store.step(WallTime(1), vec![changed]);
     for _ in 0..2 {
         initialize(&mut store, WallTime(1), "c", &urls()).unwrap();
         let (tenant, version) = value(&mut store, "/admin/policies/public").unwrap();

@@ -122,7 +122,7 @@ fn start_connection(
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!("cannot set TCP_NODELAY for {peer}: {error}");
     }
-    if let Err(error) = hulse_os_io::unsent::limit_unsent(&socket, UNSENT_BYTES_MAX) {
+    if let Err(error) = hulse_os_io::socket::limit_unsent(&socket, UNSENT_BYTES_MAX) {
         tracing::debug!("cannot limit unsent socket bytes for {peer}: {error}");
     }
     let limits = ConnectionLimits {

@@ -80,8 +80,8 @@ impl PolicyNotifier {
         let mut cluster_policies = Bytes::new();
         let requests = std::iter::once(cluster_path.clone())
             .chain(paths)
-            .map(|path| MetadataRequest::Get { ticket: 0, path });
-        for reply in store.turn(now, requests.collect()) {
+            .map(|path| MetadataRequest::Get { op_id: 0, path });
+        for reply in store.step(now, requests.collect()) {
             let MetadataReply::Got {
                 path,
                 result: Ok(node),
@@ -129,10 +129,10 @@ fn children(
     path: &str,
 ) -> Result<Vec<String>, MetadataError> {
     let request = MetadataRequest::Children {
-        ticket: 0,
+        op_id: 0,
         path: path.to_owned(),
     };
-    match store.turn(now, vec![request]).pop() {
+    match store.step(now, vec![request]).pop() {
         Some(MetadataReply::Children { result, .. }) => result,
         _ => Ok(Vec::new()),
     }

@@ -57,7 +57,7 @@ async fn call_admin(broker: &Broker, method: &str, path: &str, body: &str) -> St
 
 fn run_metadata(folder: &Path, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
     let mut store = open_metadata(&OsDisk::new(folder).unwrap(), true).unwrap();
-    store.turn(WallTime(1), requests)
+    store.step(WallTime(1), requests)
 }
 
 fn log_path(topic: &str) -> String {
@@ -94,7 +94,7 @@ async fn deletions_that_were_interrupted_are_finished_at_the_next_start() {
         (intent_path("gone"), Bytes::new()),
     ];
     let put = |(path, value)| MetadataRequest::Put {
-        ticket: 0,
+        op_id: 0,
         path,
         value,
         expect: Expect::Absent,
@@ -103,7 +103,7 @@ async fn deletions_that_were_interrupted_are_finished_at_the_next_start() {
     run_metadata(folder.path(), left.into_iter().map(put).collect());
     start_and_stop(folder.path()).await;
     let children = |path: &str| MetadataRequest::Children {
-        ticket: 0,
+        op_id: 0,
         path: path.to_owned(),
     };
     let (topics, parted) = (log_path(""), parted.trim_end_matches("/parted").to_owned());
@@ -169,7 +169,7 @@ async fn partition_count_changes_only_after_subscriptions_are_copied() {
 }
 
 fn get(folder: &Path, path: String) -> Option<Bytes> {
-    match run_metadata(folder, vec![MetadataRequest::Get { ticket: 0, path }]).pop() {
+    match run_metadata(folder, vec![MetadataRequest::Get { op_id: 0, path }]).pop() {
         Some(MetadataReply::Got { result, .. }) => result.unwrap().map(|(value, _)| value),
         other => panic!("{other:?}"),
     }
@@ -177,7 +177,7 @@ fn get(folder: &Path, path: String) -> Option<Bytes> {
 
 fn put(path: String, value: &'static [u8]) -> MetadataRequest {
     MetadataRequest::Put {
-        ticket: 0,
+        op_id: 0,
         path,
         value: Bytes::from_static(value),
         expect: Expect::Anything,
@@ -319,11 +319,7 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     drop(consumer);
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
     let path = "admin/partitioned-topics/public/default/persistent/parted".to_owned();
-    let record = run_metadata(
-        folder.path(),
-        vec![MetadataRequest::Get { ticket: 0, path }],
-    )
-    .pop();
+    let record = run_metadata(folder.path(), vec![MetadataRequest::Get { op_id: 0, path }]).pop();
     let Some(MetadataReply::Got { result, .. }) = record else {
         panic!("{record:?}")
     };

@@ -25,8 +25,8 @@ use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
 use hulse_io::Rng;
 use hulse_metadata_store::embedded::EmbeddedStore;
-use hulse_os_io::{DirectoryLock, OsClock, OsDice, OsDisk};
-use hulse_reserve::{Claim, Reserve};
+use hulse_os_io::{DirectoryLock, OsClock, OsDisk, OsRng};
+use hulse_reserve::{Reserve, ReserveAccess};
 use hulse_session::{AllowAll, SessionSettings};
 use hulse_shard::ShardRequest;
 use std::io;
@@ -136,9 +136,10 @@ impl Broker {
         startup_checks::check_data_directory(&settings.data_directory)?;
         let mut disk = OsDisk::new(&settings.data_directory).map_err(StartError::Directory)?;
         if settings.disk_bytes_max > 0 {
-            disk = disk.with_room_for(settings.disk_bytes_max);
+            disk = disk.with_quota(settings.disk_bytes_max);
         }
-        let lock = DirectoryLock::take(&settings.data_directory).map_err(StartError::Directory)?;
+        let lock =
+            DirectoryLock::acquire(&settings.data_directory).map_err(StartError::Directory)?;
         let binary = bind(
             &settings.bind_address,
             settings.binary_port,
@@ -164,7 +165,7 @@ impl Broker {
         let sizes = disk_monitor::reserve_sizes(settings.segment_bytes);
         let reserve = Reserve::open(Arc::clone(&disk), disk_monitor::RESERVE_FILE, sizes)
             .map_err(StartError::Directory)?;
-        let mut store = open_metadata(&reserve.disk(Claim::Everything), has_log)?;
+        let mut store = open_metadata(&reserve.disk(ReserveAccess::Full), has_log)?;
         let now = context::read_clock(&clock).wall;
         startup_checks::check_log_exists(&mut store, now, has_log, LOG_DIRECTORY)?;
         let urls = initial_metadata::ClusterUrls {
@@ -173,7 +174,7 @@ impl Broker {
         };
         initial_metadata::initialize(&mut store, now, &settings.cluster, &urls)?;
         let instance = store.owner();
-        let log_disk = reserve.disk(Claim::AllButTheLast);
+        let log_disk = reserve.disk(ReserveAccess::ExceptCritical);
         let bookie = open_bookie(Arc::new(log_disk), &settings)?;
         let highest_ledger = bookie.ledgers().into_iter().max();
         let collect_garbage =
@@ -438,7 +439,7 @@ fn open_bookie(
     disk: Arc<dyn hulse_io::Disk>,
     settings: &BrokerSettings,
 ) -> Result<Bookie, StartError> {
-    let mut rng = OsDice::new().map_err(StartError::Rng)?;
+    let mut rng = OsRng::new().map_err(StartError::Rng)?;
     let mut store_id = [0; 16];
     for part in store_id.chunks_mut(8) {
         part.copy_from_slice(&rng.next_u64().to_le_bytes());
@@ -447,8 +448,8 @@ fn open_bookie(
     log.segment_bytes = u32::try_from(settings.segment_bytes).unwrap_or(u32::MAX);
     log.open_files_max = open_segments_max();
     let bookie = Bookie::open(disk, log)?;
-    let report = bookie.report();
-    if report.tail_cut {
+    let report = bookie.recovery_report();
+    if report.tail_truncated {
         tracing::info!("truncated an unconfirmed write at the end of the entry log");
     }
     if report.damaged + report.damaged_headers > 0 {

@@ -74,11 +74,11 @@ pub fn reconcile_ledger_counter(
     highest_ledger: Option<i64>,
 ) -> Result<bool, StartError> {
     let counter = MetadataRequest::Get {
-        ticket: 0,
+        op_id: 0,
         path: COUNTER_PATH.to_owned(),
     };
     let mut next = 1;
-    for reply in store.turn(now, vec![counter]) {
+    for reply in store.step(now, vec![counter]) {
         if let MetadataReply::Got { result, .. } = reply {
             // A malformed counter is reported when the next ledger id is allocated.
             let found = result?;
@@ -98,13 +98,13 @@ pub fn reconcile_ledger_counter(
          restore it now"
     );
     let counter = MetadataRequest::Put {
-        ticket: 0,
+        op_id: 0,
         path: COUNTER_PATH.to_owned(),
         value: (highest + 1).to_string().into(),
         expect: Expect::Anything,
         kind: KeyKind::Persistent,
     };
-    for reply in store.turn(now, vec![counter]) {
+    for reply in store.step(now, vec![counter]) {
         if let MetadataReply::Put { result, .. } = reply {
             result?;
         }
@@ -127,10 +127,10 @@ pub fn check_log_exists(
         return Ok(());
     }
     let topics = MetadataRequest::Children {
-        ticket: 0,
+        op_id: 0,
         path: MANAGED_LEDGERS_ROOT.to_owned(),
     };
-    for reply in store.turn(now, vec![topics]) {
+    for reply in store.step(now, vec![topics]) {
         if let MetadataReply::Children { result, .. } = reply
             && !result?.is_empty()
         {

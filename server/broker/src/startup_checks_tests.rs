@@ -48,13 +48,13 @@ fn topics_without_a_log_are_rejected() {
     // A first start that was interrupted before the log was created.
     assert!(check_log_exists(&mut store, WallTime(1), false, "log").is_ok());
     let topic = MetadataRequest::Put {
-        ticket: 0,
+        op_id: 0,
         path: "/managed-ledgers/public/default/persistent/t".to_owned(),
         value: "x".into(),
         expect: Expect::Absent,
         kind: KeyKind::Persistent,
     };
-    store.turn(WallTime(1), vec![topic]);
+    store.step(WallTime(1), vec![topic]);
     assert!(check_log_exists(&mut store, WallTime(1), true, "log").is_ok());
     let error = check_log_exists(&mut store, WallTime(1), false, "log").unwrap_err();
     assert!(

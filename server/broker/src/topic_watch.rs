@@ -108,10 +108,10 @@ impl TopicWatchManager {
             return;
         }
         let requests = topics.iter().map(|(path, _)| MetadataRequest::Get {
-            ticket: 0,
+            op_id: 0,
             path: path.clone(),
         });
-        let found = store.turn(now, requests.collect());
+        let found = store.step(now, requests.collect());
         let changes = topics.into_iter().zip(found);
         let changes = changes.filter_map(|((_, topic), reply)| match reply {
             MetadataReply::Got {

@@ -1,4 +1,4 @@
-use crate::frames::{Frames, Heard};
+use crate::frames::{Chunk, FrameReader};
 use bytes::{BufMut, BytesMut};
 use hulse_pulsar_wire::frame::encode_command;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -10,20 +10,20 @@ fn ping() -> BytesMut {
     bytes
 }
 
-async fn all(bytes: &[u8]) -> Vec<Heard> {
-    let mut frames = Frames::of(bytes);
-    let mut heard = Vec::new();
+async fn all(bytes: &[u8]) -> Vec<Chunk> {
+    let mut frames = FrameReader::new(bytes);
+    let mut received = Vec::new();
     while let Some(next) = frames.next().await.unwrap() {
-        heard.push(next);
+        received.push(next);
     }
-    heard
+    received
 }
 
-fn bytes_of(heard: &[Heard]) -> Vec<u8> {
+fn bytes_of(received: &[Chunk]) -> Vec<u8> {
     let mut all = Vec::new();
-    for heard in heard {
-        match heard {
-            Heard::Frame(_, bytes) | Heard::Bytes(bytes) => all.extend_from_slice(bytes),
+    for received in received {
+        match received {
+            Chunk::Frame(_, bytes) | Chunk::Bytes(bytes) => all.extend_from_slice(bytes),
         }
     }
     all
@@ -35,43 +35,51 @@ fn block_on<F: Future>(future: F) -> F::Output {
 }
 
 #[test]
-fn frames_are_told_apart_and_come_out_as_they_were() {
+fn frames_are_split_and_preserved() {
     let mut sent = ping();
     let flow = CommandFlow {
         consumer_id: Some(1),
         message_permits: Some(2),
     };
     encode_command(&BaseCommand::new(Cmd::Flow(flow)), &mut sent);
-    let heard = block_on(all(&sent));
-    assert_eq!(heard.len(), 2);
-    assert!(heard.iter().all(|heard| matches!(heard, Heard::Frame(..))));
-    assert_eq!(bytes_of(&heard), sent);
+    let received = block_on(all(&sent));
+    assert_eq!(received.len(), 2);
+    assert!(
+        received
+            .iter()
+            .all(|received| matches!(received, Chunk::Frame(..)))
+    );
+    assert_eq!(bytes_of(&received), sent);
 }
 
 #[test]
-fn a_bad_frame_passes_and_the_next_one_is_understood() {
+fn decoding_resumes_after_a_bad_frame() {
     let mut sent = BytesMut::new();
     sent.put_u32(6);
     sent.put_u32(2);
     sent.put_slice(&[0xff, 0xff]);
     sent.extend_from_slice(&ping());
-    let heard = block_on(all(&sent));
-    assert!(matches!(heard[0], Heard::Bytes(_)));
-    assert!(matches!(heard[1], Heard::Frame(..)));
-    assert_eq!(bytes_of(&heard), sent);
+    let received = block_on(all(&sent));
+    assert!(matches!(received[0], Chunk::Bytes(_)));
+    assert!(matches!(received[1], Chunk::Frame(..)));
+    assert_eq!(bytes_of(&received), sent);
 }
 
 #[test]
-fn what_is_no_frame_at_all_passes_whole() {
+fn unframed_bytes_pass_through() {
     let sent = b"GET / HTTP/1.1\r\n\r\nmore";
-    let heard = block_on(all(sent));
-    assert!(heard.iter().all(|heard| matches!(heard, Heard::Bytes(_))));
-    assert_eq!(bytes_of(&heard), sent);
+    let received = block_on(all(sent));
+    assert!(
+        received
+            .iter()
+            .all(|received| matches!(received, Chunk::Bytes(_)))
+    );
+    assert_eq!(bytes_of(&received), sent);
 }
 
 #[test]
-fn an_end_within_a_frame_passes_too() {
+fn truncated_frame_passes_through() {
     let sent = &ping()[..5];
-    let heard = block_on(all(sent));
-    assert_eq!(bytes_of(&heard), sent);
+    let received = block_on(all(sent));
+    assert_eq!(bytes_of(&received), sent);
 }

@@ -1,8 +1,9 @@
-//! Owns: a proxy between clients and a broker that hears every frame and writes it down as a transcript.
-//! Never: changes what is said, except where a client would leave the proxy (`detour`); decides anything for either side.
-//! Told: where to listen, whom to reach, where to write.
-//! Says: each frame to the other side at once, in order; lines of a transcript (secrets left out).
-//! Read first: [`record`], then `relay`, `detour`, `redirect`.
+//! A recording proxy between clients and a broker (`hulse record`).
+//!
+//! Frames are forwarded immediately and in order, and written to a protocol transcript with
+//! credentials redacted. A frame is modified only if it would make the client bypass the proxy.
+//!
+//! Start with [`record`], then `relay`, `address_rewrite` and `redirect`.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -10,17 +11,17 @@
 
 pub mod record;
 
-mod detour;
+mod address_rewrite;
 mod frames;
 mod redirect;
 mod relay;
 mod secrets;
 mod writer;
 
-pub use record::{RecordError, RecordSettings, Recorded, Recorder};
+pub use record::{RecordError, RecordSettings, RecordSummary, Recorder};
 
 #[cfg(test)]
-mod detour_tests;
+mod address_rewrite_tests;
 #[cfg(test)]
 mod frames_tests;
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The proxy as a whole: it listens, relays and writes until it is told to stop.
+//! The recorder: accepts connections, relays them and writes the transcript until stopped.
 
-use crate::detour::{Detour, host_and_port};
-use crate::relay::{self, Road};
+use crate::address_rewrite::{AddressRewriter, host_and_port};
+use crate::relay::{self, Shared};
 use crate::writer;
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -10,50 +10,50 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-/// Connections at one time; who comes later waits for one to end.
+/// Maximum concurrent connections. Further clients wait to be accepted.
 const CONNECTIONS_MAX: usize = 1024;
 
-/// What a recorder needs to know.
+/// Recorder settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordSettings {
-    /// Where clients connect to, `host:port`; port 0 takes a free one.
+    /// Listen address, `host:port`. Port 0 selects a free port.
     pub listen: String,
     /// The broker, `pulsar://host:port`.
     pub to: String,
 }
 
-/// Why nothing can be recorded.
+/// Recorder errors.
 #[derive(Debug, Error)]
 pub enum RecordError {
-    /// The address is taken, or none of this machine.
+    /// The listen address is in use or not local.
     #[error("cannot listen on {address}: {reason}; choose another address with --listen")]
     Listen {
         /// The address.
         address: String,
-        /// What the system said.
+        /// The OS error.
         reason: io::Error,
     },
-    /// Not in this version.
-    #[error("--to {0}: the recorder speaks no TLS; use the broker's pulsar:// address")]
+    /// TLS is not supported.
+    #[error("--to {0}: the recorder does not support TLS; use the broker's pulsar:// address")]
     Tls(String),
-    /// The url is none.
+    /// The broker URL is invalid.
     #[error("--to {0}: expected pulsar://host:port, as in pulsar://localhost:6650")]
     BadUrl(String),
-    /// The transcript cannot be written any more.
+    /// Writing the transcript failed.
     #[error("the transcript cannot be written: {0}")]
     Write(#[from] io::Error),
 }
 
-/// What was recorded.
+/// Totals of a finished recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Recorded {
+pub struct RecordSummary {
     /// Lines of the transcript.
     pub lines: u64,
     /// Connections.
     pub connections: u64,
 }
 
-/// A recorder that listens.
+/// A recorder bound to its listen address.
 pub struct Recorder {
     listener: TcpListener,
     address: SocketAddr,
@@ -61,12 +61,12 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// Listens.
+    /// Binds the listener.
     ///
     /// # Errors
-    /// The broker's url is none, or the address cannot be had.
+    /// The broker URL is invalid, or the address cannot be bound.
     pub async fn bind(settings: &RecordSettings) -> Result<Recorder, RecordError> {
-        let target = target_of(&settings.to)?;
+        let target = parse_target(&settings.to)?;
         let failed = |reason| RecordError::Listen {
             address: settings.listen.clone(),
             reason,
@@ -80,13 +80,14 @@ impl Recorder {
         })
     }
 
-    /// The url for clients.
+    /// The service URL for clients.
     #[must_use]
     pub fn url(&self) -> String {
         format!("pulsar://{}", self.address)
     }
 
-    /// Relays and writes until `stop` comes, then hangs up and finishes the transcript.
+    /// Relays and records until `stop` completes, then closes all connections and flushes the
+    /// transcript.
     ///
     /// # Errors
     /// The transcript cannot be written.
@@ -94,47 +95,47 @@ impl Recorder {
         self,
         transcript: Box<dyn Write + Send>,
         stop: impl Future<Output = ()>,
-    ) -> Result<Recorded, RecordError> {
-        let road = Arc::new(Road {
-            detour: Detour::by(self.url(), self.target.clone()),
+    ) -> Result<RecordSummary, RecordError> {
+        let shared = Arc::new(Shared {
+            rewriter: AddressRewriter::new(self.url(), self.target.clone()),
             target: self.target,
         });
-        let (pen, writing) = writer::start(transcript);
+        let (sender, writer_thread) = writer::start(transcript);
         let mut connections = JoinSet::new();
         let mut number = 0;
         tokio::pin!(stop);
         loop {
             tokio::select! {
                 () = &mut stop => break,
-                // It says below why.
-                () = pen.is_abandoned() => break,
+                // The writer's error is returned below.
+                () = sender.closed() => break,
                 _ = connections.join_next(), if !connections.is_empty() => {}
                 accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => {
                     let Ok((client, _)) = accepted else {
-                        // Out of files, most likely: one that ends makes room.
+                        // Probably out of file descriptors. Wait for a connection to close.
                         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
                         continue;
                     };
                     number += 1;
-                    connections.spawn(relay::run(client, number, Arc::clone(&road), pen.clone()));
+                    connections.spawn(relay::run(client, number, Arc::clone(&shared), sender.clone()));
                 }
             }
         }
         connections.shutdown().await;
-        drop(pen);
-        let joined = tokio::task::spawn_blocking(move || writing.join()).await;
+        drop(sender);
+        let joined = tokio::task::spawn_blocking(move || writer_thread.join()).await;
         let Ok(Ok(outcome)) = joined else {
-            return Err(io::Error::other("its writer ended").into());
+            return Err(io::Error::other("the writer thread stopped").into());
         };
         let written = outcome?;
-        Ok(Recorded {
+        Ok(RecordSummary {
             lines: written.lines,
             connections: written.connections,
         })
     }
 }
 
-fn target_of(url: &str) -> Result<String, RecordError> {
+fn parse_target(url: &str) -> Result<String, RecordError> {
     if url.starts_with("pulsar+ssl://") || url.starts_with("https://") {
         return Err(RecordError::Tls(url.to_owned()));
     }

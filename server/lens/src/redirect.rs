@@ -1,9 +1,9 @@
-//! A broker of a cluster may answer LOOKUP with "ask that one". Clients then go straight there, past the recorder, so the
-//! recorder asks on as they would, and hands them the last answer.
+//! Follows lookup redirects on the client's behalf and returns the final response. A client that
+//! followed a redirect itself would bypass the recorder.
 
-use crate::detour::host_and_port;
-use crate::frames::{Frames, Heard};
-use crate::relay::{encoded, reach};
+use crate::address_rewrite::host_and_port;
+use crate::frames::{Chunk, FrameReader};
+use crate::relay::{connect_with_retry, encode_frame};
 use bytes::Bytes;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -16,110 +16,114 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
-/// How often one question is passed on; Java's clients stop there, too.
+/// Maximum redirects per lookup, as in the Java client.
 const REDIRECTS_MAX: usize = 20;
 
-/// Questions of one client without an answer, as many as Java's clients may have.
-const ASKED_MAX: usize = 50_000;
+/// Maximum pending lookups per client, as in the Java client.
+const PENDING_LOOKUPS_MAX: usize = 50_000;
 
-/// How long all brokers together may take for one question.
-const ANSWER_WAIT: Duration = Duration::from_secs(10);
+/// Timeout for one lookup, including all redirects.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The lookups of one client.
 pub struct Lookups {
-    /// How the client greets a broker.
-    greeting: Bytes,
-    asked: Mutex<BTreeMap<u64, CommandLookupTopic>>,
+    /// The client's CONNECT frame.
+    connect_frame: Bytes,
+    pending: Mutex<BTreeMap<u64, CommandLookupTopic>>,
 }
 
 impl Lookups {
-    pub fn of(greeting: Bytes) -> Lookups {
+    pub fn new(connect_frame: Bytes) -> Lookups {
         Lookups {
-            greeting,
-            asked: Mutex::default(),
+            connect_frame,
+            pending: Mutex::default(),
         }
     }
 
-    /// Remembers what the client asks.
-    pub fn note(&self, command: &BaseCommand) {
+    /// Records a lookup request from the client.
+    pub fn track(&self, command: &BaseCommand) {
         if let Some(Cmd::LookupTopic(lookup)) = &command.cmd {
-            let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-            if asked.len() < ASKED_MAX {
-                asked.insert(lookup.request_id(), lookup.clone());
+            let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+            if pending.len() < PENDING_LOOKUPS_MAX {
+                pending.insert(lookup.request_id(), lookup.clone());
             }
         }
     }
 
-    /// Puts the last answer in the place of one that leads to another broker. True if it did.
+    /// Replaces a redirect with the final lookup response. Returns whether it did.
     ///
     /// # Errors
-    /// A broker on the way cannot be asked.
+    /// A broker in the redirect chain could not be queried.
     pub async fn follow(&self, command: &mut BaseCommand) -> io::Result<bool> {
         let Some(Cmd::LookupTopicResponse(response)) = &mut command.cmd else {
             return Ok(false);
         };
-        match self.answered(response.request_id()) {
-            Some(lookup) if leads_on(response) => {
-                let asking = timeout(ANSWER_WAIT, self.ask_on(lookup, response.clone()));
-                *response = asking.await.map_err(|_| io::ErrorKind::TimedOut)??;
+        match self.take_pending(response.request_id()) {
+            Some(lookup) if is_redirect(response) => {
+                let following = timeout(
+                    LOOKUP_TIMEOUT,
+                    self.follow_redirects(lookup, response.clone()),
+                );
+                *response = following.await.map_err(|_| io::ErrorKind::TimedOut)??;
                 Ok(true)
             }
             _ => Ok(false),
         }
     }
 
-    fn answered(&self, request_id: u64) -> Option<CommandLookupTopic> {
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        asked.remove(&request_id)
+    fn take_pending(&self, request_id: u64) -> Option<CommandLookupTopic> {
+        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        pending.remove(&request_id)
     }
 
-    async fn ask_on(
+    async fn follow_redirects(
         &self,
         mut lookup: CommandLookupTopic,
         mut response: CommandLookupTopicResponse,
     ) -> io::Result<CommandLookupTopicResponse> {
         for _ in 0..REDIRECTS_MAX {
-            if !leads_on(&response) {
+            if !is_redirect(&response) {
                 return Ok(response);
             }
             lookup.authoritative = response.authoritative;
-            response = self.ask(response.broker_service_url(), &lookup).await?;
+            response = self
+                .send_lookup(response.broker_service_url(), &lookup)
+                .await?;
         }
-        Err(io::Error::other("brokers send each other on"))
+        Err(io::Error::other("too many lookup redirects"))
     }
 
-    async fn ask(
+    async fn send_lookup(
         &self,
         url: &str,
         lookup: &CommandLookupTopic,
     ) -> io::Result<CommandLookupTopicResponse> {
-        let (from_broker, mut to_broker) = reach(host_and_port(url)).await?.into_split();
-        let mut from_broker = Frames::of(from_broker);
-        to_broker.write_all(&self.greeting).await?;
+        let (from_broker, mut to_broker) =
+            connect_with_retry(host_and_port(url)).await?.into_split();
+        let mut from_broker = FrameReader::new(from_broker);
+        to_broker.write_all(&self.connect_frame).await?;
         loop {
-            let Some(Heard::Frame(frame, _)) = from_broker.next().await? else {
-                return Err(io::Error::other(format!("{url} hangs up")));
+            let Some(Chunk::Frame(frame, _)) = from_broker.next().await? else {
+                return Err(io::Error::other(format!("{url} closed the connection")));
             };
             match frame.command.cmd {
                 Some(Cmd::Connected(_)) => {
                     let command = BaseCommand::new(Cmd::LookupTopic(lookup.clone()));
                     let payload = None;
                     to_broker
-                        .write_all(&encoded(&Frame { command, payload }))
+                        .write_all(&encode_frame(&Frame { command, payload }))
                         .await?;
                 }
                 Some(Cmd::LookupTopicResponse(response)) => return Ok(response),
                 Some(Cmd::Ping(_)) => {}
                 _ => {
-                    return Err(io::Error::other(format!(
-                        "{url} does not let the client in"
-                    )));
+                    return Err(io::Error::other(format!("{url} rejected the client")));
                 }
             }
         }
     }
 }
 
-fn leads_on(response: &CommandLookupTopicResponse) -> bool {
+fn is_redirect(response: &CommandLookupTopicResponse) -> bool {
     response.response() == LookupType::Redirect && response.broker_service_url.is_some()
 }

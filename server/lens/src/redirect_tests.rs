@@ -1,4 +1,4 @@
-use crate::frames::{Frames, Heard};
+use crate::frames::{Chunk, FrameReader};
 use crate::redirect::Lookups;
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::encode_command;
@@ -7,7 +7,7 @@ use hulse_transcript::{parse_command, print_command};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 
-const GREETING: &str = r#"CONNECT client_version="c" auth_data="token""#;
+const CONNECT: &str = r#"CONNECT client_version="c" auth_data="token""#;
 
 fn command(text: &str) -> BaseCommand {
     parse_command(&hulse_transcript::node::parse(text).unwrap()).unwrap()
@@ -20,8 +20,8 @@ fn bytes(text: &str) -> Bytes {
 }
 
 fn lookups() -> Lookups {
-    let lookups = Lookups::of(bytes(GREETING));
-    lookups.note(&command(r#"LOOKUP topic="t" request_id=7"#));
+    let lookups = Lookups::new(bytes(CONNECT));
+    lookups.track(&command(r#"LOOKUP topic="t" request_id=7"#));
     lookups
 }
 
@@ -32,28 +32,28 @@ fn redirect(to: &TcpListener) -> String {
     )
 }
 
-/// A broker that is asked once, as a client would ask.
-async fn answer(broker: TcpListener, answer: String) {
+/// A mock broker that serves one CONNECT and one LOOKUP.
+async fn serve_lookup(broker: TcpListener, response: String) {
     let (socket, _) = broker.accept().await.unwrap();
     let (from, mut to) = socket.into_split();
-    let mut from = Frames::of(from);
-    for (question, answer) in [
-        (GREETING, r#"CONNECTED server_version="s""#),
+    let mut from = FrameReader::new(from);
+    for (request, response) in [
+        (CONNECT, r#"CONNECTED server_version="s""#),
         (
             r#"LOOKUP topic="t" request_id=7 authoritative=true"#,
-            answer.as_str(),
+            response.as_str(),
         ),
     ] {
-        let Some(Heard::Frame(frame, _)) = from.next().await.unwrap() else {
-            panic!("not asked {question}");
+        let Some(Chunk::Frame(frame, _)) = from.next().await.unwrap() else {
+            panic!("expected {request}");
         };
-        assert_eq!(print_command(&frame.command), question);
-        to.write_all(&bytes(answer)).await.unwrap();
+        assert_eq!(print_command(&frame.command), request);
+        to.write_all(&bytes(response)).await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn who_is_sent_on_hears_the_last_answer() {
+async fn redirects_are_followed_to_the_final_response() {
     let second = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let third = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut response = command(&redirect(&second));
@@ -61,8 +61,8 @@ async fn who_is_sent_on_hears_the_last_answer() {
         r#"LOOKUP_RESPONSE brokerServiceUrl="pulsar://b3:6650" response=Connect request_id=7"#;
     let lookups = lookups();
     let ((), (), followed) = tokio::join!(
-        answer(second, redirect(&third)),
-        answer(third, last.to_owned()),
+        serve_lookup(second, redirect(&third)),
+        serve_lookup(third, last.to_owned()),
         lookups.follow(&mut response)
     );
     assert!(followed.unwrap());
@@ -70,33 +70,33 @@ async fn who_is_sent_on_hears_the_last_answer() {
 }
 
 #[tokio::test]
-async fn what_leads_nowhere_else_stays_as_it_is() {
+async fn other_commands_are_unchanged() {
     for text in [
         r#"LOOKUP_RESPONSE brokerServiceUrl="pulsar://b1:6650" response=Connect request_id=7"#,
         r#"LOOKUP_RESPONSE brokerServiceUrl="pulsar://b1:6650" response=Redirect request_id=8"#,
         "PONG",
     ] {
-        let mut said = command(text);
-        assert!(!lookups().follow(&mut said).await.unwrap());
-        assert_eq!(print_command(&said), text);
+        let mut response = command(text);
+        assert!(!lookups().follow(&mut response).await.unwrap());
+        assert_eq!(print_command(&response), text);
     }
 }
 
 #[tokio::test]
-async fn a_broker_that_refuses_the_client_is_an_error() {
+async fn rejected_connect_is_an_error() {
     let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut response = command(&redirect(&broker));
-    let refuse = async {
+    let reject = async {
         let (mut socket, _) = broker.accept().await.unwrap();
-        let refusal = r#"ERROR request_id=0 error=AuthenticationError message="no""#;
-        socket.write_all(&bytes(refusal)).await.unwrap();
+        let error = r#"ERROR request_id=0 error=AuthenticationError message="no""#;
+        socket.write_all(&bytes(error)).await.unwrap();
     };
     let lookups = lookups();
-    let ((), followed) = tokio::join!(refuse, lookups.follow(&mut response));
+    let ((), followed) = tokio::join!(reject, lookups.follow(&mut response));
     assert!(
         followed
             .unwrap_err()
             .to_string()
-            .contains("does not let the client in")
+            .contains("rejected the client")
     );
 }

@@ -1,10 +1,10 @@
-//! One connection: whatever one side says is written down and handed to the other.
+//! Relays and records one connection.
 
-use crate::detour::Detour;
-use crate::frames::{Frames, Heard};
+use crate::address_rewrite::AddressRewriter;
+use crate::frames::{Chunk, FrameReader};
 use crate::redirect::Lookups;
 use crate::secrets;
-use crate::writer::Pen;
+use crate::writer::LineSender;
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{Frame, encode_command, encode_payload_header};
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -16,96 +16,107 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// How long the broker may take to answer the call.
-const CONNECT_WAIT: Duration = Duration::from_secs(10);
+/// Timeout for connecting to the broker.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After a refusal.
-const CONNECT_PAUSE: Duration = Duration::from_millis(50);
+/// Delay after a refused connection attempt.
+const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// How long a client may take to say who it is.
-const FIRST_FRAME_WAIT: Duration = Duration::from_secs(30);
+/// Timeout for the client's first frame.
+const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What all connections share.
-pub struct Road {
-    /// The broker that all begin with, `host:port`.
+/// State shared by all connections.
+pub struct Shared {
+    /// The initial broker, `host:port`.
     pub target: String,
-    pub detour: Detour,
+    pub rewriter: AddressRewriter,
 }
 
-/// From the client's call to the end of either side.
-pub async fn run(client: TcpStream, connection: u32, road: Arc<Road>, pen: Pen) {
-    pen.note(connection, LineEvent::Opened).await;
-    let by = match talk(client, connection, &road, &pen).await {
-        Ok(by) => by,
+/// Relays an accepted connection until either side closes it.
+pub async fn run(client: TcpStream, connection: u32, shared: Arc<Shared>, sender: LineSender) {
+    sender.record(connection, LineEvent::Opened).await;
+    let closed_by = match relay_connection(client, connection, &shared, &sender).await {
+        Ok(closed_by) => closed_by,
         Err(error) => {
             tracing::warn!("connection {connection}: {error}");
             Endpoint::Broker
         }
     };
-    pen.note(connection, LineEvent::Closed(by)).await;
+    sender
+        .record(connection, LineEvent::Closed(closed_by))
+        .await;
 }
 
-async fn talk(client: TcpStream, connection: u32, road: &Road, pen: &Pen) -> io::Result<Endpoint> {
+async fn relay_connection(
+    client: TcpStream,
+    connection: u32,
+    shared: &Shared,
+    sender: &LineSender,
+) -> io::Result<Endpoint> {
     client.set_nodelay(true)?;
     let (from_client, to_client) = client.into_split();
-    let mut from_client = Frames::of(from_client);
-    let first = timeout(FIRST_FRAME_WAIT, from_client.next()).await;
-    let Some(mut first) =
-        first.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "the client says nothing"))??
+    let mut from_client = FrameReader::new(from_client);
+    let first = timeout(FIRST_FRAME_TIMEOUT, from_client.next()).await;
+    let Some(mut first) = first.map_err(|_| {
+        io::Error::new(
+            io::ErrorKind::TimedOut,
+            "timed out waiting for the client's first frame",
+        )
+    })??
     else {
         return Ok(Endpoint::Client);
     };
-    let (target, client_version) = depart(&mut first, road)?;
-    let broker = reach(&target).await?;
+    let (target, client_version) = route_first_frame(&mut first, shared)?;
+    let broker = connect_with_retry(&target).await?;
     let (from_broker, mut to_broker) = broker.into_split();
-    note(connection, Endpoint::Client, &first, pen).await;
-    let first = bytes_of(first);
+    record_chunk(connection, Endpoint::Client, &first, sender).await;
+    let first = into_bytes(first);
     to_broker.write_all(&first).await?;
-    let between = Between {
-        detour: &road.detour,
+    let interceptor = Interceptor {
+        rewriter: &shared.rewriter,
         client_version,
-        lookups: Lookups::of(first),
+        lookups: Lookups::new(first),
     };
     let mut to_client = to_client;
-    let up = pass(
+    let up = forward(
         &mut from_client,
         &mut to_broker,
-        Some(&between),
+        Some(&interceptor),
         Endpoint::Client,
         connection,
-        pen,
+        sender,
     );
-    let mut from_broker = Frames::of(from_broker);
-    let down = pass(
+    let mut from_broker = FrameReader::new(from_broker);
+    let down = forward(
         &mut from_broker,
         &mut to_client,
-        Some(&between),
+        Some(&interceptor),
         Endpoint::Broker,
         connection,
-        pen,
+        sender,
     );
-    // When one side has ended, nothing it says can be answered: the other side is told by the end of its connection.
+    // When one side closes, close the other too.
     tokio::select! {
         biased;
-        by = down => Ok(by),
-        by = up => Ok(by),
+        closed_by = down => Ok(closed_by),
+        closed_by = up => Ok(closed_by),
     }
 }
 
-/// A broker that is away for a moment is waited for. Expectation: the Rust client gives up when a door opens with nobody
-/// behind it, and comes back to one that is shut.
-pub(crate) async fn reach(target: &str) -> io::Result<TcpStream> {
+/// Connects to a broker, retrying while it refuses connections. Expectation: the Rust client
+/// retries a refused connection, but gives up on one that is accepted and then closed.
+pub(crate) async fn connect_with_retry(target: &str) -> io::Result<TcpStream> {
     let connecting = async {
         loop {
             match TcpStream::connect(target).await {
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    sleep(CONNECT_PAUSE).await;
+                    sleep(CONNECT_RETRY_DELAY).await;
                 }
                 outcome => return outcome,
             }
         }
     };
-    let connecting = timeout(CONNECT_WAIT, connecting).await;
+    let connecting = timeout(CONNECT_TIMEOUT, connecting).await;
     let connected = connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     let broker = connected
         .map_err(|error| io::Error::new(error.kind(), format!("cannot reach {target}: {error}")))?;
@@ -113,56 +124,57 @@ pub(crate) async fn reach(target: &str) -> io::Result<TcpStream> {
     Ok(broker)
 }
 
-/// Whom the first frame is for, and what the client calls itself.
-fn depart(first: &mut Heard, road: &Road) -> io::Result<(String, String)> {
-    let Heard::Frame(frame, bytes) = first else {
-        return Ok((road.target.clone(), String::new()));
+/// Returns the target broker and the client version.
+fn route_first_frame(first: &mut Chunk, shared: &Shared) -> io::Result<(String, String)> {
+    let Chunk::Frame(frame, bytes) = first else {
+        return Ok((shared.target.clone(), String::new()));
     };
     let Some(Cmd::Connect(connect)) = &mut frame.command.cmd else {
-        return Ok((road.target.clone(), String::new()));
+        return Ok((shared.target.clone(), String::new()));
     };
     let version = connect.client_version.clone().unwrap_or_default();
-    let (target, changed) = road.detour.depart(connect)?;
+    let (target, changed) = shared.rewriter.route_connect(connect)?;
     if changed {
-        *bytes = encoded(frame);
+        *bytes = encode_frame(frame);
     }
     Ok((target, version))
 }
 
-/// What the recorder has to say between the two.
-pub(crate) struct Between<'a> {
-    detour: &'a Detour,
+/// Follows redirects and rewrites addresses for one connection.
+pub(crate) struct Interceptor<'a> {
+    rewriter: &'a AddressRewriter,
     client_version: String,
     lookups: Lookups,
 }
 
-impl Between<'_> {
-    async fn change(&self, speaker: Endpoint, connection: u32, heard: &mut Heard) {
-        let Heard::Frame(frame, bytes) = heard else {
+impl Interceptor<'_> {
+    async fn intercept(&self, speaker: Endpoint, connection: u32, chunk: &mut Chunk) {
+        let Chunk::Frame(frame, bytes) = chunk else {
             return;
         };
         if speaker == Endpoint::Client {
-            return self.lookups.note(&frame.command);
+            return self.lookups.track(&frame.command);
         }
         let is_followed = match self.lookups.follow(&mut frame.command).await {
             Ok(is_followed) => is_followed,
             Err(error) => {
                 tracing::warn!(
-                    "connection {connection}: the client is sent to another broker, where it is not recorded: {error}"
+                    "connection {connection}: the client is redirected to another broker, where \
+                     it is not recorded: {error}"
                 );
                 false
             }
         };
-        let is_kept = self
-            .detour
-            .keep_here(&mut frame.command, &self.client_version);
-        if is_followed || is_kept {
-            *bytes = encoded(frame);
+        let is_rewritten = self
+            .rewriter
+            .rewrite_broker_command(&mut frame.command, &self.client_version);
+        if is_followed || is_rewritten {
+            *bytes = encode_frame(frame);
         }
     }
 }
 
-pub(crate) fn encoded(frame: &Frame) -> Bytes {
+pub(crate) fn encode_frame(frame: &Frame) -> Bytes {
     let mut bytes = BytesMut::new();
     match &frame.payload {
         None => encode_command(&frame.command, &mut bytes),
@@ -174,56 +186,56 @@ pub(crate) fn encoded(frame: &Frame) -> Bytes {
     bytes.freeze()
 }
 
-fn bytes_of(heard: Heard) -> Bytes {
-    match heard {
-        Heard::Frame(_, bytes) | Heard::Bytes(bytes) => bytes,
+fn into_bytes(chunk: Chunk) -> Bytes {
+    match chunk {
+        Chunk::Frame(_, bytes) | Chunk::Bytes(bytes) => bytes,
     }
 }
 
-/// Until one of the two is gone; says which. Who does not take what is said to them is gone, too: a client that ends in the
-/// middle of a conversation breaks the connection instead of closing it.
-pub(crate) async fn pass(
-    from: &mut Frames<impl AsyncRead + Unpin>,
+/// Forwards one direction until a peer disconnects, and returns that peer. A write error counts as
+/// a disconnect by the receiver, because a client that exits abruptly resets the connection.
+pub(crate) async fn forward(
+    from: &mut FrameReader<impl AsyncRead + Unpin>,
     to: &mut (impl AsyncWrite + Unpin),
-    between: Option<&Between<'_>>,
+    interceptor: Option<&Interceptor<'_>>,
     speaker: Endpoint,
     connection: u32,
-    pen: &Pen,
+    sender: &LineSender,
 ) -> Endpoint {
     loop {
-        let mut heard = match from.next().await {
-            Ok(Some(heard)) => heard,
+        let mut chunk = match from.next().await {
+            Ok(Some(chunk)) => chunk,
             Ok(None) => return speaker,
-            Err(error) => return broke(speaker, connection, &error),
+            Err(error) => return log_broken(speaker, connection, &error),
         };
-        // Written down as it was said: the change is the proxy's.
-        note(connection, speaker, &heard, pen).await;
-        if let Some(between) = between {
-            between.change(speaker, connection, &mut heard).await;
+        // Record the original frame, before any rewrite.
+        record_chunk(connection, speaker, &chunk, sender).await;
+        if let Some(interceptor) = interceptor {
+            interceptor.intercept(speaker, connection, &mut chunk).await;
         }
-        if let Err(error) = to.write_all(&bytes_of(heard)).await {
-            let listener = match speaker {
+        if let Err(error) = to.write_all(&into_bytes(chunk)).await {
+            let receiver = match speaker {
                 Endpoint::Client => Endpoint::Broker,
                 Endpoint::Broker => Endpoint::Client,
             };
-            return broke(listener, connection, &error);
+            return log_broken(receiver, connection, &error);
         }
     }
 }
 
-fn broke(by: Endpoint, connection: u32, error: &io::Error) -> Endpoint {
-    tracing::debug!("connection {connection}: {by:?} broke it: {error}");
-    by
+fn log_broken(closed_by: Endpoint, connection: u32, error: &io::Error) -> Endpoint {
+    tracing::debug!("connection {connection}: broken by {closed_by:?}: {error}");
+    closed_by
 }
 
-async fn note(connection: u32, speaker: Endpoint, heard: &Heard, pen: &Pen) {
-    let said = match heard {
-        Heard::Bytes(bytes) => LineEvent::Bytes(speaker, secrets::hide_unread(speaker, bytes)),
-        Heard::Frame(frame, _) => {
+async fn record_chunk(connection: u32, speaker: Endpoint, chunk: &Chunk, sender: &LineSender) {
+    let event = match chunk {
+        Chunk::Bytes(bytes) => LineEvent::Bytes(speaker, secrets::redact_undecoded(speaker, bytes)),
+        Chunk::Frame(frame, _) => {
             let mut frame = frame.clone();
-            secrets::hide(&mut frame.command);
+            secrets::redact(&mut frame.command);
             LineEvent::Frame(speaker, frame)
         }
     };
-    pen.note(connection, said).await;
+    sender.record(connection, event).await;
 }

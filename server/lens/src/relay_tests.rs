@@ -1,6 +1,6 @@
-use crate::detour::host_and_port;
-use crate::frames::Frames;
-use crate::relay::{pass, reach};
+use crate::address_rewrite::host_and_port;
+use crate::frames::FrameReader;
+use crate::relay::{connect_with_retry, forward};
 use crate::{RecordError, RecordSettings, Recorder, writer};
 use bytes::BytesMut;
 use hulse_pulsar_wire::frame::encode_command;
@@ -13,18 +13,26 @@ use tokio::io::{AsyncWriteExt, duplex};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// What one side says, and whom the recorder takes for the one that ended.
-async fn ended_by(speaker: Endpoint, said: &[u8], is_listener_gone: bool) -> Endpoint {
-    let (pen, _) = writer::start(Box::new(std::io::sink()));
+/// Forwards `sent` and returns the side that the recorder reports as having closed.
+async fn ended_by(speaker: Endpoint, sent: &[u8], is_receiver_closed: bool) -> Endpoint {
+    let (sender, _) = writer::start(Box::new(std::io::sink()));
     let (mut to, listener) = duplex(1024);
-    let listener = (!is_listener_gone).then_some(listener);
-    let by = pass(&mut Frames::of(said), &mut to, None, speaker, 1, &pen).await;
+    let listener = (!is_receiver_closed).then_some(listener);
+    let closed_by = forward(
+        &mut FrameReader::new(sent),
+        &mut to,
+        None,
+        speaker,
+        1,
+        &sender,
+    )
+    .await;
     drop(listener);
-    by
+    closed_by
 }
 
 #[tokio::test]
-async fn who_says_no_more_has_ended_the_connection() {
+async fn eof_is_attributed_to_the_sender() {
     assert_eq!(
         ended_by(Endpoint::Client, b"", false).await,
         Endpoint::Client
@@ -36,7 +44,7 @@ async fn who_says_no_more_has_ended_the_connection() {
 }
 
 #[tokio::test]
-async fn who_takes_no_more_has_ended_the_connection_too() {
+async fn write_error_is_attributed_to_the_receiver() {
     let mut ping = BytesMut::new();
     encode_command(&BaseCommand::new(Cmd::Ping(CommandPing {})), &mut ping);
     assert_eq!(
@@ -50,21 +58,21 @@ async fn who_takes_no_more_has_ended_the_connection_too() {
 }
 
 #[tokio::test]
-async fn a_broker_that_is_away_for_a_moment_is_waited_for() {
-    let closed_door = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = closed_door.local_addr().unwrap().to_string();
-    drop(closed_door);
-    let mut call = Box::pin(reach(&address));
+async fn refused_connection_is_retried() {
+    let closed_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = closed_listener.local_addr().unwrap().to_string();
+    drop(closed_listener);
+    let mut call = Box::pin(connect_with_retry(&address));
     let early = timeout(Duration::from_millis(20), &mut call).await;
-    assert!(early.is_err(), "nobody listens there yet: {early:?}");
+    assert!(early.is_err(), "no listener yet: {early:?}");
     let _listener = TcpListener::bind(&address).await.unwrap();
     call.await.unwrap();
 }
 
-/// A file that takes one line.
-struct Full(bool);
+/// A file that is full after one line.
+struct FullFile(bool);
 
-impl Write for Full {
+impl Write for FullFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match std::mem::replace(&mut self.0, true) {
             false => Ok(bytes.len()),
@@ -78,20 +86,20 @@ impl Write for Full {
 }
 
 #[tokio::test]
-async fn a_transcript_that_cannot_be_written_holds_nobody_up() {
+async fn transcript_write_failure_does_not_block_forwarding() {
     let mut ping = BytesMut::new();
     encode_command(&BaseCommand::new(Cmd::Ping(CommandPing {})), &mut ping);
-    // More than may wait to be written.
-    let said = ping.repeat(70_000);
-    let (pen, _) = writer::start(Box::new(io::LineWriter::new(Full(false))));
-    let mut heard = Vec::new();
-    let mut from = Frames::of(said.as_slice());
-    pass(&mut from, &mut heard, None, Endpoint::Client, 1, &pen).await;
-    assert_eq!(heard.len(), said.len());
+    // More than the writer's queue holds.
+    let sent = ping.repeat(70_000);
+    let (sender, _) = writer::start(Box::new(io::LineWriter::new(FullFile(false))));
+    let mut received = Vec::new();
+    let mut from = FrameReader::new(sent.as_slice());
+    forward(&mut from, &mut received, None, Endpoint::Client, 1, &sender).await;
+    assert_eq!(received.len(), sent.len());
 }
 
 #[tokio::test]
-async fn a_recorder_that_cannot_write_ends_though_its_clients_stay() {
+async fn transcript_write_failure_stops_the_recorder() {
     let broker = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let settings = RecordSettings {
         listen: "127.0.0.1:0".to_owned(),
@@ -104,7 +112,7 @@ async fn a_recorder_that_cannot_write_ends_though_its_clients_stay() {
     encode_command(&BaseCommand::new(Cmd::Ping(CommandPing {})), &mut ping);
     client.write_all(&ping).await.unwrap();
     let never = std::future::pending();
-    let transcript = Box::new(io::LineWriter::new(Full(false)));
+    let transcript = Box::new(io::LineWriter::new(FullFile(false)));
     let error = recorder.run(transcript, never).await.unwrap_err();
     assert!(matches!(error, RecordError::Write(_)), "{error}");
 }

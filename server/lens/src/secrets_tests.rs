@@ -1,4 +1,4 @@
-use crate::secrets::{hide, hide_unread};
+use crate::secrets::{redact, redact_undecoded};
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::encode_command;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -7,14 +7,14 @@ use hulse_pulsar_wire::proto::{
 };
 use hulse_transcript::{Endpoint, print_command};
 
-fn hidden(body: Cmd) -> String {
+fn redacted(body: Cmd) -> String {
     let mut command = BaseCommand::new(body);
-    hide(&mut command);
+    redact(&mut command);
     print_command(&command)
 }
 
 #[test]
-fn no_credential_is_written_down() {
+fn credentials_are_redacted() {
     let secret = || Some(Bytes::from_static(b"secret"));
     let connect = CommandConnect {
         auth_method_name: Some("token".to_owned()),
@@ -30,8 +30,8 @@ fn no_credential_is_written_down() {
         ..CommandAuthResponse::default()
     };
     for text in [
-        hidden(Cmd::Connect(connect)),
-        hidden(Cmd::AuthResponse(response)),
+        redacted(Cmd::Connect(connect)),
+        redacted(Cmd::AuthResponse(response)),
     ] {
         assert!(!text.contains("secret"), "{text}");
         assert!(text.contains("(hidden)"), "{text}");
@@ -40,11 +40,11 @@ fn no_credential_is_written_down() {
 
 #[test]
 fn absent_credentials_stay_absent() {
-    assert_eq!(hidden(Cmd::Connect(CommandConnect::default())), "CONNECT");
+    assert_eq!(redacted(Cmd::Connect(CommandConnect::default())), "CONNECT");
 }
 
 #[test]
-fn of_what_is_no_frame_only_the_length_is_written_down_if_it_can_hold_a_credential() {
+fn undecodable_bytes_that_may_hold_credentials_are_zeroed() {
     let encoded = |body| {
         let mut bytes = BytesMut::new();
         encode_command(&BaseCommand::new(body), &mut bytes);
@@ -65,14 +65,14 @@ fn of_what_is_no_frame_only_the_length_is_written_down_if_it_can_hold_a_credenti
     }));
     let web = Bytes::from_static(b"GET / HTTP/1.1\r\nAuthorization: Bearer secret\r\n\r\n");
     let cut_off = connect.slice(..connect.len() - 1);
-    for said in [connect, cut_off, response, web.clone()] {
-        let hidden = hide_unread(Endpoint::Client, &said);
-        assert_eq!(hidden, vec![0; said.len()], "{said:?}");
+    for sent in [connect, cut_off, response, web.clone()] {
+        let redacted = redact_undecoded(Endpoint::Client, &sent);
+        assert_eq!(redacted, vec![0; sent.len()], "{sent:?}");
     }
     let flow = encoded(Cmd::Flow(CommandFlow {
         consumer_id: Some(1),
         message_permits: Some(2),
     }));
-    assert_eq!(hide_unread(Endpoint::Client, &flow), flow);
-    assert_eq!(hide_unread(Endpoint::Broker, &web), web);
+    assert_eq!(redact_undecoded(Endpoint::Client, &flow), flow);
+    assert_eq!(redact_undecoded(Endpoint::Broker, &web), web);
 }

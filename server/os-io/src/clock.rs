@@ -4,21 +4,21 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use hulse_io::Clock;
 
-/// How long the calling thread has worked since it began: without the time in which it waited, or others had its processor.
+/// CPU time used by the calling thread.
 #[must_use]
-pub fn thread_worked() -> Duration {
+pub fn thread_cpu_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
     Duration::try_from(time).unwrap_or_default()
 }
 
-/// Both clocks of this machine; monotonic time counts from when this value was made.
+/// The monotonic and wall clocks. Monotonic time counts from construction.
 #[derive(Clone, Debug)]
 pub struct OsClock {
     started: Instant,
 }
 
 impl OsClock {
-    /// Starts counting.
+    /// Creates a clock at monotonic zero.
     pub fn new() -> OsClock {
         OsClock {
             started: Instant::now(),

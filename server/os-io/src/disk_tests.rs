@@ -3,7 +3,7 @@ use std::io;
 
 use hulse_io::{Clock, Disk, OpenMode, Preallocation, Rng};
 
-use crate::{OsClock, OsDice, OsDisk};
+use crate::{OsClock, OsDisk, OsRng};
 
 fn disk() -> (tempfile::TempDir, OsDisk) {
     let directory = tempfile::tempdir().unwrap();
@@ -12,7 +12,7 @@ fn disk() -> (tempfile::TempDir, OsDisk) {
 }
 
 #[test]
-fn many_slices_land_one_after_another() {
+fn vectored_write_is_contiguous() {
     let (_directory, disk) = disk();
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     let pieces: Vec<Vec<u8>> = (0..3000)
@@ -34,7 +34,7 @@ fn many_slices_land_one_after_another() {
 }
 
 #[test]
-fn names_come_and_go() {
+fn create_rename_and_remove() {
     let (_directory, disk) = disk();
     disk.create_dir("d/e").unwrap();
     drop(disk.open("d/b", OpenMode::CreateNew).unwrap());
@@ -50,7 +50,7 @@ fn names_come_and_go() {
 }
 
 #[test]
-fn allocated_bytes_are_zeros_behind_what_is_there() {
+fn allocate_appends_zeros() {
     let (_directory, disk) = disk();
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[b"abc"], 0).unwrap();
@@ -62,9 +62,9 @@ fn allocated_bytes_are_zeros_behind_what_is_there() {
 }
 
 #[test]
-fn it_is_full_where_its_room_ends() {
+fn quota_is_enforced() {
     let (directory, disk) = disk();
-    let disk = disk.with_room_for(10_000);
+    let disk = disk.with_quota(10_000);
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 4_000]], 0).unwrap();
     std::fs::write(directory.path().join("data/others"), [0; 5_000]).unwrap();
@@ -78,7 +78,7 @@ fn it_is_full_where_its_room_ends() {
         1_001,
         Preallocation::ZeroFill
     )));
-    // What is there can be written again.
+    // Existing bytes can still be overwritten.
     file.write_at(&[&[2; 4_000], &[2; 1_000]], 0).unwrap();
     assert!(is_full(file.write_at(&[b"x"], 5_000)));
     disk.remove("others").unwrap();
@@ -115,10 +115,10 @@ fn a_path_cannot_leave_the_directory() {
 }
 
 #[test]
-fn dice_differ_and_the_clock_goes_on() {
-    let mut dice = OsDice::new().unwrap();
-    let rolls: BTreeSet<u64> = (0..100).map(|_| dice.next_u64()).collect();
-    assert_eq!(rolls.len(), 100);
+fn rng_values_differ_and_clock_is_monotonic() {
+    let mut rng = OsRng::new().unwrap();
+    let values: BTreeSet<u64> = (0..100).map(|_| rng.next_u64()).collect();
+    assert_eq!(values.len(), 100);
     let clock = OsClock::new();
     let before = clock.monotonic_ns();
     assert!(clock.monotonic_ns() >= before);

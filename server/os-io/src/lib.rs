@@ -1,29 +1,30 @@
-//! Owns: the real world: files below one directory, the lock on it, the clocks, the randomness of the system, its limits.
-//! Never: decides anything; needs no `unsafe` but for what [`memory`] and [`unsent`] tell the system, and `cached` asks it.
-//! Told: file operations. Says: what the operating system said, with the path in the message.
-//! Read first: [`disk`].
+//! Operating system implementations of the I/O traits (disk, clock, RNG), plus the data directory
+//! lock and resource limits.
+//!
+//! File errors include the path. `unsafe` is confined to system calls in [`memory`], [`socket`] and
+//! `page_cache`. Start with [`disk`].
 
-mod cached;
+mod buffer_pool;
 pub mod clock;
-pub mod dice;
+mod direct_io;
 pub mod disk;
-mod large_pages;
+mod file_removal;
 pub mod limits;
 pub mod lock;
 pub mod memory;
-mod past_cache;
-mod removing;
-pub mod unsent;
+mod page_cache;
+pub mod rng;
+pub mod socket;
 
+pub use buffer_pool::BUFFER_POOL_BYTES_MAX;
 pub use clock::OsClock;
-pub use dice::OsDice;
 pub use disk::OsDisk;
-pub use large_pages::LARGE_PAGES_BYTES_MAX;
 pub use lock::DirectoryLock;
+pub use rng::OsRng;
 
+#[cfg(test)]
+mod direct_io_tests;
 #[cfg(test)]
 mod disk_tests;
 #[cfg(test)]
 mod lock_tests;
-#[cfg(test)]
-mod past_cache_tests;

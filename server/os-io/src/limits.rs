@@ -1,19 +1,19 @@
-//! What the system grants this process.
+//! Process resource limits.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::io;
 
-/// How many files may be open; `None`: as many as one likes.
+/// The open file limit, or `None` if unlimited.
 #[must_use]
 pub fn open_files() -> Option<u64> {
     getrlimit(Resource::Nofile).current
 }
 
-/// Raises the number of files that may be open to the most there is: every connection is one, and shells begin with few
-/// (1024), more than which a crowd of strangers can take alone.
+/// Raises the open file limit to the hard limit. Each connection uses a descriptor, so clients can
+/// easily exhaust the common default of 1024.
 ///
 /// # Errors
-/// The system refuses; the old number stays.
+/// `setrlimit` failed; the limit is unchanged.
 pub fn raise_open_files() -> io::Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;

@@ -1,4 +1,4 @@
-//! One process per data directory.
+//! The lock that limits a data directory to one process.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use rustix::fs::{FlockOperation, flock};
 
-/// Holds a directory until dropped, or until the process is gone, however it went.
+/// An exclusive lock on a directory, released on drop or when the process exits.
 #[derive(Debug)]
 pub struct DirectoryLock {
     _file: File,
@@ -18,41 +18,41 @@ impl DirectoryLock {
     /// # Errors
     /// Another process holds it ([`io::ErrorKind::ResourceBusy`]; the message names directory and process),
     /// or the file cannot be made.
-    pub fn take(directory: &Path) -> io::Result<DirectoryLock> {
-        let place = directory.join("LOCK");
+    pub fn acquire(directory: &Path) -> io::Result<DirectoryLock> {
+        let full_path = directory.join("LOCK");
         let opened = OpenOptions::new()
             .read(true)
             .write(true)
             .create(true)
             .truncate(false)
-            .open(&place);
+            .open(&full_path);
         let failed = |error: io::Error| {
             io::Error::new(
                 error.kind(),
-                format!("cannot lock {}: {error}", place.display()),
+                format!("cannot lock {}: {error}", full_path.display()),
             )
         };
         let mut file = opened.map_err(failed)?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => return Err(held(directory, &mut file)),
+            Err(rustix::io::Errno::WOULDBLOCK) => return Err(in_use_error(directory, &mut file)),
             Err(error) => return Err(failed(error.into())),
         }
-        // A courtesy to whoever comes second; a full disk is no reason not to start.
-        let _ = write_id(&mut file);
+        // The pid is only informational, and a full disk must not prevent startup.
+        let _ = write_pid(&mut file);
         Ok(DirectoryLock { _file: file })
     }
 }
 
-fn write_id(file: &mut File) -> io::Result<()> {
+fn write_pid(file: &mut File) -> io::Result<()> {
     file.set_len(0)?;
     file.rewind()?;
     writeln!(file, "{}", std::process::id())
 }
 
-fn held(directory: &Path, file: &mut File) -> io::Error {
+fn in_use_error(directory: &Path, file: &mut File) -> io::Error {
     let mut holder = String::new();
-    // The number is a courtesy; without it the message still says what to do.
+    // The message is still useful without the pid.
     let read = file.take(32).read_to_string(&mut holder);
     let holder = match holder.trim() {
         "" => "another process".to_owned(),

@@ -1,6 +1,6 @@
-//! Memory: what this process may have, and what it has freed and the system has not got back.
+//! Memory limit detection and allocator tuning.
 
-use crate::large_pages;
+use crate::buffer_pool;
 use std::fs;
 use std::path::Path;
 
@@ -8,16 +8,16 @@ use std::path::Path;
 #[path = "memory_tests.rs"]
 mod tests;
 
-/// What this process may have, bytes: the limit of its control group (version 1 or 2) or of one above it, or else what the
-/// machine has. `None`: the system does not say.
+/// The memory limit in bytes: the lowest of the cgroup's limit (v1 or v2), its ancestors' limits
+/// and physical memory. `None` if unknown.
 #[must_use]
 pub fn limit() -> Option<u64> {
-    limit_below(Path::new("/"))
+    limit_under(Path::new("/"))
 }
 
-fn limit_below(root: &Path) -> Option<u64> {
+fn limit_under(root: &Path) -> Option<u64> {
     let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
-    let of_groups = groups.lines().filter_map(|line| {
+    let cgroup_limits = groups.lines().filter_map(|line| {
         // `0::/path`, or `4:memory:/path` in version 1.
         let mut parts = line.splitn(3, ':');
         let (_, controllers, path) = (parts.next()?, parts.next()?, parts.next()?);
@@ -28,16 +28,17 @@ fn limit_below(root: &Path) -> Option<u64> {
             }
             _ => return None,
         };
-        limit_of_group(&root.join(mount), path, file)
+        cgroup_limit(&root.join(mount), path, file)
     });
-    of_groups.chain(machine(root)).min()
+    cgroup_limits.chain(physical_memory(root)).min()
 }
 
-/// The lowest limit of a group and all above it. In a container the own group may be mounted as the root.
-fn limit_of_group(mount: &Path, path: &str, file: &str) -> Option<u64> {
+/// The lowest limit of a cgroup and its ancestors. In a container, the process's cgroup may be
+/// mounted as the root.
+fn cgroup_limit(mount: &Path, path: &str, file: &str) -> Option<u64> {
     let own = mount.join(path.trim_start_matches('/'));
     let groups = own.ancestors().take_while(|group| group.starts_with(mount));
-    // `max` is no number: no limit.
+    // `max` does not parse and means no limit.
     groups
         .filter_map(|group| {
             fs::read_to_string(group.join(file))
@@ -49,7 +50,7 @@ fn limit_of_group(mount: &Path, path: &str, file: &str) -> Option<u64> {
         .min()
 }
 
-fn machine(root: &Path) -> Option<u64> {
+fn physical_memory(root: &Path) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let line = text
         .lines()
@@ -58,30 +59,32 @@ fn machine(root: &Path) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// What is larger than this, bytes, goes back to the system as soon as it is free. Left alone, the C library raises that
-/// number to what was freed last, and large messages that come and go then leave holes that nothing else fills.
+/// Larger allocations are returned to the OS as soon as they are freed. By default glibc raises
+/// this threshold dynamically, and large messages then fragment the heap.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const LARGE_BYTES: i32 = 1024 * 1024;
+const MMAP_THRESHOLD_BYTES: i32 = 1024 * 1024;
 
-/// What may lie free at the end of the heap, bytes. The C library would have raised this number with the other.
+/// Free memory allowed at the top of the heap. glibc would otherwise raise this along with the mmap
+/// threshold.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
-const FREE_AT_END_BYTES: i32 = 2 * LARGE_BYTES;
+const TRIM_THRESHOLD_BYTES: i32 = 2 * MMAP_THRESHOLD_BYTES;
 
-/// Keeps large pieces of memory apart from small ones; to be called once, early.
-pub fn keep_large_apart() {
+/// Fixes the malloc thresholds to keep large allocations off the heap. Call once, early.
+pub fn configure_malloc() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    // SAFETY: `mallopt` takes two numbers and may be called at any time; where it refuses, nothing changes.
+    // SAFETY: `mallopt` takes two integers and may be called at any time; on failure nothing
+    // changes.
     #[allow(unsafe_code)]
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BYTES);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, FREE_AT_END_BYTES);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, TRIM_THRESHOLD_BYTES);
     }
 }
 
-/// Gives back what is free. The C library keeps what was freed for the next one who asks, which after a rush may be most of
-/// what the process holds. Takes some milliseconds; for a moment of rest.
-pub fn give_back() {
-    large_pages::give_back();
+/// Returns free memory to the OS. glibc retains freed memory, which after a burst may be most of
+/// the resident set. Takes a few milliseconds, so call it when idle.
+pub fn release_free_memory() {
+    buffer_pool::release_unused();
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: `malloc_trim` takes a number, may be called from any thread at any time, and touches only free memory.
     #[allow(unsafe_code)]
@@ -90,11 +93,11 @@ pub fn give_back() {
     }
 }
 
-/// Says that this memory is better made of large pages, which begin at multiples of their size. A hint: where the system has
-/// none, it is made of small ones.
-pub(crate) fn prefer_large_pages(pages: &mut [u8]) {
+/// Requests transparent huge pages for aligned memory. Falls back to normal pages if none are
+/// available.
+pub(crate) fn advise_huge_pages(pages: &mut [u8]) {
     #[cfg(target_os = "linux")]
-    // SAFETY: the memory is ours alone, and with this advice it keeps what it holds.
+    // SAFETY: the memory is exclusively borrowed, and this advice does not change its contents.
     #[allow(unsafe_code)]
     unsafe {
         libc::madvise(pages.as_mut_ptr().cast(), pages.len(), libc::MADV_HUGEPAGE);

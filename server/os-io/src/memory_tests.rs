@@ -1,13 +1,13 @@
-use super::limit_below;
+use super::limit_under;
 use std::fs;
 use std::path::Path;
 
 const GIB: u64 = 1024 * 1024 * 1024;
 
 fn put(root: &Path, file: &str, text: &str) {
-    let place = root.join(file);
-    fs::create_dir_all(place.parent().unwrap()).unwrap();
-    fs::write(place, text).unwrap();
+    let full_path = root.join(file);
+    fs::create_dir_all(full_path.parent().unwrap()).unwrap();
+    fs::write(full_path, text).unwrap();
 }
 
 fn machine() -> tempfile::TempDir {
@@ -21,26 +21,26 @@ fn machine() -> tempfile::TempDir {
 }
 
 #[test]
-fn without_groups_it_is_the_machines() {
-    assert_eq!(limit_below(machine().path()), Some(4 * GIB));
-    assert_eq!(limit_below(tempfile::tempdir().unwrap().path()), None);
+fn limit_defaults_to_physical_memory() {
+    assert_eq!(limit_under(machine().path()), Some(4 * GIB));
+    assert_eq!(limit_under(tempfile::tempdir().unwrap().path()), None);
 }
 
 #[test]
-fn the_lowest_limit_above_a_group_of_version_2_counts() {
+fn cgroup_v2_uses_the_lowest_ancestor_limit() {
     let root = machine();
     let root = root.path();
     put(root, "proc/self/cgroup", "0::/system/hulse\n");
     put(root, "sys/fs/cgroup/system/hulse/memory.max", "max\n");
-    assert_eq!(limit_below(root), Some(4 * GIB));
+    assert_eq!(limit_under(root), Some(4 * GIB));
     put(root, "sys/fs/cgroup/system/memory.max", "1073741824\n");
-    assert_eq!(limit_below(root), Some(GIB));
+    assert_eq!(limit_under(root), Some(GIB));
     put(root, "sys/fs/cgroup/system/hulse/memory.max", "536870912\n");
-    assert_eq!(limit_below(root), Some(GIB / 2));
+    assert_eq!(limit_under(root), Some(GIB / 2));
 }
 
 #[test]
-fn version_1_and_a_container_that_sees_its_group_as_the_root() {
+fn cgroup_v1_mounted_as_root() {
     let root = machine();
     let root = root.path();
     put(
@@ -53,11 +53,15 @@ fn version_1_and_a_container_that_sees_its_group_as_the_root() {
         "sys/fs/cgroup/memory/memory.limit_in_bytes",
         "1073741824\n",
     );
-    assert_eq!(limit_below(root), Some(GIB));
+    assert_eq!(limit_under(root), Some(GIB));
     put(
         root,
         "sys/fs/cgroup/memory/memory.limit_in_bytes",
         "9223372036854771712\n",
     );
-    assert_eq!(limit_below(root), Some(4 * GIB), "that is no limit");
+    assert_eq!(
+        limit_under(root),
+        Some(4 * GIB),
+        "this value means unlimited"
+    );
 }

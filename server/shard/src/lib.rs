@@ -257,7 +257,7 @@ impl Shard {
     pub fn leftover_state(&self) -> Option<(&'static str, usize)> {
         let counts = [
             ("requests to logs", self.logs.pending_ops()),
-            ("requests to the ledger store", self.ledgers.left_over()),
+            ("requests to the ledger store", self.ledgers.pending_count()),
             ("dead letters in flight", self.dead_letters.leftover_state()),
             ("queued work items", self.work.len()),
             ("schema requests", usize::from(!self.schemas.is_idle())),

@@ -10,7 +10,7 @@ use hulse_metadata_store::memory::MemoryStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{Now, SessionId, ShardId, TopicName};
 use hulse_pulsar_wire::proto::MessageMetadata;
-use hulse_sim_io::{SimDice, SimDisk};
+use hulse_sim_io::{SimDisk, SimRng};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ struct Fixture {
     disk: SimDisk,
     bookie: Bookie,
     metadata: MemoryStore,
-    rng: SimDice,
+    rng: SimRng,
     /// Every write of metadata fails.
     rejects_writes: bool,
     millis: u64,
@@ -46,16 +46,16 @@ impl Fixture {
         let disk = SimDisk::new();
         let mut settings = LogSettings::new("", [7; 16]);
         settings.segment_bytes = 64 * 1024;
-        let mut metadata = MemoryStore::well_behaved();
+        let mut metadata = MemoryStore::reliable();
         metadata.submit(vec![MetadataRequest::Put {
-            ticket: 0,
+            op_id: 0,
             path: "/admin/policies/public/default".to_owned(),
             value: Bytes::from_static(b"{}"),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         }]);
-        let mut rng = SimDice::new(1);
-        metadata.turn(&mut rng);
+        let mut rng = SimRng::new(1);
+        metadata.step(&mut rng);
         Fixture {
             shard: shard(),
             bookie: Bookie::open(Arc::new(disk.clone()), settings).unwrap(),
@@ -98,7 +98,7 @@ impl Fixture {
             responses.append(&mut outputs.responses);
             self.inputs.extend(
                 self.bookie
-                    .turn(outputs.bookie)
+                    .step(outputs.bookie)
                     .into_iter()
                     .map(ShardInput::Bookie),
             );
@@ -108,7 +108,7 @@ impl Fixture {
             self.metadata.submit(accepted);
             self.inputs.extend(
                 self.metadata
-                    .turn(&mut self.rng)
+                    .step(&mut self.rng)
                     .into_iter()
                     .map(ShardInput::Metadata),
             );
@@ -161,19 +161,11 @@ impl Fixture {
 }
 
 fn error_reply(request: MetadataRequest) -> ShardInput {
-    let MetadataRequest::Put {
-        ticket: op_id,
-        path,
-        ..
-    } = request
-    else {
+    let MetadataRequest::Put { op_id, path, .. } = request else {
         panic!("{request:?}")
     };
     let result = Err(MetadataError::Io(path, "no".to_owned()));
-    ShardInput::Metadata(MetadataReply::Put {
-        ticket: op_id,
-        result,
-    })
+    ShardInput::Metadata(MetadataReply::Put { op_id, result })
 }
 
 fn delivered(events: &[SessionEvent]) -> Vec<hulse_events::Delivery> {

@@ -123,10 +123,7 @@ impl TopicScan {
             examined += 1;
             let path = format!("{}/{leaf}", self.directory.path);
             if topic_at(&path).is_some_and(|topic| self.includes(&topic)) {
-                self.submit(requests, |op_id| MetadataRequest::Get {
-                    ticket: op_id,
-                    path,
-                });
+                self.submit(requests, |op_id| MetadataRequest::Get { op_id, path });
             }
         }
         if self.in_flight == 0 && self.logs.len() > 0 {
@@ -136,10 +133,7 @@ impl TopicScan {
         {
             let path = next.path.clone();
             self.directory = next;
-            self.submit(requests, |op_id| MetadataRequest::Children {
-                ticket: op_id,
-                path,
-            });
+            self.submit(requests, |op_id| MetadataRequest::Children { op_id, path });
         }
     }
 

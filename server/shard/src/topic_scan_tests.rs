@@ -20,10 +20,7 @@ fn list_of(path: &str) -> Bytes {
 
 fn reply_to(request: MetadataRequest) -> MetadataReply {
     match request {
-        MetadataRequest::Children {
-            ticket: op_id,
-            path,
-        } => {
+        MetadataRequest::Children { op_id, path } => {
             let names: Vec<String> = match path.matches('/').count() {
                 1 => vec!["public".to_owned()],
                 2 => vec!["default".to_owned()],
@@ -32,15 +29,12 @@ fn reply_to(request: MetadataRequest) -> MetadataReply {
             };
             let result = Ok(names);
             MetadataReply::Children {
-                ticket: op_id,
+                op_id,
                 path,
                 result,
             }
         }
-        MetadataRequest::Get {
-            ticket: op_id,
-            path,
-        } => {
+        MetadataRequest::Get { op_id, path } => {
             let stat = Stat {
                 version: 0,
                 created_ms: 0,
@@ -49,7 +43,7 @@ fn reply_to(request: MetadataRequest) -> MetadataReply {
             };
             let result = Ok(Some((list_of(&path), stat)));
             MetadataReply::Got {
-                ticket: op_id,
+                op_id,
                 path,
                 result,
             }
@@ -125,15 +119,11 @@ fn names_are_examined_in_batches() {
         now.instant = due;
         scan.poll(now, &mut requests);
         iterations += 1;
-        if let Some(MetadataRequest::Children {
-            ticket: op_id,
-            path,
-        }) = requests.pop()
-        {
+        if let Some(MetadataRequest::Children { op_id, path }) = requests.pop() {
             let names = (0..NAME_BATCH_SIZE * 5).rev();
             let result = Ok(names.map(|number| format!("t{number}")).collect());
             let reply = MetadataReply::Children {
-                ticket: op_id,
+                op_id,
                 path,
                 result,
             };

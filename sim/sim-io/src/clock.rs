@@ -1,11 +1,11 @@
-//! A clock that stands still until it is moved.
+//! A manually advanced clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use hulse_io::Clock;
 
-/// Both clocks of a made-up machine; clones show the same time.
+/// Simulated monotonic and wall clocks. Clones share the same time.
 #[derive(Clone, Debug, Default)]
 pub struct SimClock {
     monotonic_ns: Arc<AtomicU64>,

@@ -1,8 +1,8 @@
-//! A disk in memory that keeps exactly what [`hulse_io::disk`] promises and no more.
+//! An in-memory disk that provides exactly the guarantees of the `Disk` contract.
 //!
-//! Clones share the disk. Changing operations are counted; [`SimDisk::cut_at`] names the one at which the
-//! power goes. [`SimDisk::restart`] then builds what is left, [`SimDisk::kill`] only ends the process:
-//! everything written is still seen, but what was not synced is still in doubt.
+//! Clones share the disk. Mutating operations are counted, and [`SimDisk::cut_at`] selects the one
+//! at which power is lost. [`SimDisk::restart`] then computes what survives. [`SimDisk::kill`]
+//! simulates only a process crash: written data stays visible, but unsynced data can still be lost.
 
 use std::io;
 use std::ops::Range;
@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use hulse_io::{Disk, DiskFile, OpenMode, Rng};
 
-use crate::cut;
-use crate::names::{NameChange, Node, parent};
-use crate::state::{CutFilter, Fault, State, SyncFilter, Verdict, power_is_off};
+use crate::dir_tree::{NameChange, Node, parent};
+use crate::power_cut;
+use crate::state::{CutFilter, Fault, OpOutcome, State, SyncFilter, power_is_off};
 
 /// Which sync was called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,18 +25,18 @@ pub enum SyncKind {
     Dir,
 }
 
-/// One call of a sync, told apart well enough to switch off a single line of code.
+/// Describes a sync call in enough detail to disable a single call site.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SyncWhat {
+pub struct SyncInfo {
     /// Which sync.
     pub kind: SyncKind,
     /// The file's present path, or the directory's.
     pub path: String,
-    /// The first byte it would make last, rounded down to a block; `None`: nothing is waiting.
+    /// The first unsynced byte, rounded down to a block. `None` if there is none.
     pub first_dirty_byte: Option<u64>,
     /// Whether the last write to the file ended at the file's end (a segment's footer does).
     pub reaches_end: bool,
-    /// The newest change of a name that it would make last, as `verb name`; for directories.
+    /// For directories: the latest unsynced name change, as `verb name`.
     pub last_change: Option<String>,
 }
 
@@ -56,12 +56,12 @@ pub enum OpKind {
     Remove,
 }
 
-/// One operation, shown to a fault.
+/// An operation, as passed to fault injection callbacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskOp {
-    /// What is done.
+    /// The kind of operation.
     pub kind: OpKind,
-    /// To what; for a rename the old name.
+    /// The path; for a rename, the old one.
     pub path: String,
 }
 
@@ -77,61 +77,62 @@ impl SimDisk {
         SimDisk::default()
     }
 
-    /// Changing operations so far, over all lives.
+    /// Number of mutating operations so far, across restarts.
     pub fn operations(&self) -> u64 {
         self.state().operations
     }
 
-    /// Bytes handed out by reads so far.
+    /// Total bytes read.
     pub fn bytes_read(&self) -> u64 {
         self.state().bytes_read
     }
 
-    /// Bytes that writes handed in so far.
+    /// Total bytes written.
     pub fn bytes_written(&self) -> u64 {
         self.state().bytes_written
     }
 
-    /// Parts of files that were announced with [`DiskFile::read_ahead`] so far.
-    pub fn reads_announced(&self) -> u64 {
-        self.state().reads_announced
+    /// Number of read-ahead hints received.
+    pub fn read_ahead_hints(&self) -> u64 {
+        self.state().read_ahead_hints
     }
 
-    /// The power goes with changing operation number `operation` (the first ever is 1): it may or may not
-    /// have happened, and everything from it on fails until [`SimDisk::restart`].
+    /// Cuts power at mutating operation number `operation`, counted from 1. That operation may or
+    /// may not take effect. It and all later ones fail until [`SimDisk::restart`].
     pub fn cut_at(&self, operation: u64) {
         self.state().cut_at = Some(operation);
     }
 
-    /// The power goes with the first changing operation for which `cut` is true; see [`SimDisk::cut_at`].
+    /// Cuts power at the first mutating operation for which `cut` is true; see [`SimDisk::cut_at`].
     pub fn cut_when(&self, cut: CutFilter) {
         self.state().cut_when = Some(cut);
     }
 
-    /// With which operation the power went, if it is off.
+    /// The operation at which power was cut, if it is off.
     pub fn cut_operation(&self) -> Option<DiskOp> {
         self.state().cut_operation.clone()
     }
 
-    /// Whether the power has gone.
+    /// Whether the power is off.
     pub fn is_off(&self) -> bool {
         self.state().power_is_off
     }
 
-    /// Cuts the power if it is on, lets the dice decide what is left, and switches on again. Handles opened
-    /// before are dead.
-    pub fn restart(&self, dice: &mut dyn Rng) {
+    /// Power cycles the disk, randomly keeping or discarding unsynced changes. Invalidates open
+    /// handles.
+    pub fn restart(&self, rng: &mut dyn Rng) {
         let mut state = self.state();
-        cut::settle(&mut state, dice);
+        power_cut::resolve_unsynced(&mut state, rng);
         state.power_is_off = false;
         state.cut_at = None;
         state.cut_when = None;
         state.cut_operation = None;
-        state.begin_life();
+        state.next_generation();
     }
 
-    /// The process died, the machine did not: handles are dead, bytes are still there, syncs still owed. After
-    /// [`SimDisk::cut_when`] or [`SimDisk::cut_at`] has struck, it was the process that went with that operation.
+    /// Simulates a process crash: invalidates open handles, while unsynced data stays visible and
+    /// unsynced. If [`SimDisk::cut_when`] or [`SimDisk::cut_at`] has triggered, that cut is treated
+    /// as the process crash.
     pub fn kill(&self) {
         let mut state = self.state();
         if state.power_is_off {
@@ -140,31 +141,31 @@ impl SimDisk {
             state.cut_when = None;
             state.cut_operation = None;
         }
-        state.begin_life();
+        state.next_generation();
     }
 
-    /// From now on syncs for which `skip` is true do nothing and say that they did. For tests that show what
-    /// each sync is good for.
+    /// Makes syncs for which `skip` is true report success without effect. Used to test that each
+    /// sync is necessary.
     pub fn disable_sync(&self, skip: SyncFilter) {
         self.state().skipped_syncs = Some(skip);
     }
 
-    /// From now on operations for which `fault` gives an error fail with it and do nothing. A failed sync
-    /// leaves its blocks in doubt until they are written again, whatever later syncs say.
+    /// Makes operations fail without effect when `fault` returns an error. After a failed sync, its
+    /// blocks stay unsynced until rewritten, even if later syncs succeed.
     pub fn inject(&self, fault: Fault) {
         self.state().fault = Some(fault);
     }
 
-    /// From now on reads of a file that touch these bytes fail.
-    pub fn spoil(&self, path: &str, bytes: Range<u64>) {
-        self.state().spoiled = Some((path.to_owned(), bytes));
+    /// Makes reads that overlap this range fail.
+    pub fn make_unreadable(&self, path: &str, bytes: Range<u64>) {
+        self.state().unreadable = Some((path.to_owned(), bytes));
     }
 
-    /// Ends what [`SimDisk::inject`], [`SimDisk::spoil`] and [`SimDisk::disable_sync`] began.
-    pub fn heal(&self) {
+    /// Undoes [`SimDisk::inject`], [`SimDisk::make_unreadable`] and [`SimDisk::disable_sync`].
+    pub fn clear_faults(&self) {
         let mut state = self.state();
         state.fault = None;
-        state.spoiled = None;
+        state.unreadable = None;
         state.skipped_syncs = None;
     }
 
@@ -178,7 +179,7 @@ impl SimDisk {
         self.state().open_files
     }
 
-    /// Lets the process have so many open files, no more; `None`: no limit.
+    /// Limits the number of open files; `None`: no limit.
     pub fn limit_open_files(&self, files_max: Option<usize>) {
         self.state().open_files_max = files_max;
     }
@@ -188,12 +189,12 @@ impl SimDisk {
         self.state().used_bytes()
     }
 
-    /// Rot: flips the bits of `mask` in a byte that is there.
-    pub fn flip(&self, path: &str, offset: u64, mask: u8) {
+    /// Simulates bit rot by flipping the bits of `mask` in an existing byte.
+    pub fn flip_bits(&self, path: &str, offset: u64, mask: u8) {
         let mut state = self.state();
         let inode = state.file_at(path);
         if let Some(inode) = inode.and_then(|index| state.inodes.get_mut(&index)) {
-            inode.flip(offset as usize, mask);
+            inode.flip_bits(offset as usize, mask);
         }
     }
 
@@ -201,7 +202,7 @@ impl SimDisk {
     pub fn bytes_of(&self, path: &str) -> Option<Vec<u8>> {
         let state = self.state();
         let inode = state.file_at(path)?;
-        state.inodes.get(&inode).map(|inode| inode.now.clone())
+        state.inodes.get(&inode).map(|inode| inode.data.clone())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -213,20 +214,20 @@ impl SimDisk {
         Arc::new(SimFile {
             disk: Arc::clone(&self.state),
             inode,
-            life: state.life,
+            generation: state.generation,
         })
     }
 }
 
 impl Disk for SimDisk {
-    fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+    fn open(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
         state.check_power()?;
         let found = state.file_at(path);
-        match (found, how) {
-            (Some(_), OpenMode::CreateNew) => Err(named(io::ErrorKind::AlreadyExists, path)),
+        match (found, mode) {
+            (Some(_), OpenMode::CreateNew) => Err(path_error(io::ErrorKind::AlreadyExists, path)),
             (None, OpenMode::Read | OpenMode::ReadWrite | OpenMode::ReadWriteOnce) => {
-                Err(named(io::ErrorKind::NotFound, path))
+                Err(path_error(io::ErrorKind::NotFound, path))
             }
             (Some(inode), _) => {
                 state.check_fault(OpKind::Open, path)?;
@@ -235,16 +236,16 @@ impl Disk for SimDisk {
             }
             (None, _) => {
                 if !state.names.is_dir(parent(path)) || state.names.is_dir(path) {
-                    return Err(named(io::ErrorKind::NotFound, parent(path)));
+                    return Err(path_error(io::ErrorKind::NotFound, parent(path)));
                 }
                 state.check_open_files()?;
-                let verdict = state.count(OpKind::Create, path)?;
+                let outcome = state.begin_operation(OpKind::Create, path)?;
                 let inode = state.new_inode(path);
                 state.names.change(NameChange::Set {
                     path: path.to_owned(),
                     node: Node::File(inode),
                 });
-                said(verdict)?;
+                into_result(outcome)?;
                 Ok(self.handle(&mut state, inode))
             }
         }
@@ -254,7 +255,7 @@ impl Disk for SimDisk {
         let state = self.state();
         state.check_power()?;
         if !state.names.is_dir(dir) {
-            return Err(named(io::ErrorKind::NotFound, dir));
+            return Err(path_error(io::ErrorKind::NotFound, dir));
         }
         Ok(state.names.list(dir))
     }
@@ -268,12 +269,12 @@ impl Disk for SimDisk {
             if state.names.is_dir(path) {
                 continue;
             }
-            let verdict = state.count(OpKind::CreateDir, path)?;
+            let outcome = state.begin_operation(OpKind::CreateDir, path)?;
             state.names.change(NameChange::Set {
                 path: path.to_owned(),
                 node: Node::Dir,
             });
-            said(verdict)?;
+            into_result(outcome)?;
         }
         Ok(())
     }
@@ -282,14 +283,15 @@ impl Disk for SimDisk {
         let mut state = self.state();
         state.check_power()?;
         let Some(inode) = state.file_at(from) else {
-            return Err(named(io::ErrorKind::NotFound, from));
+            return Err(path_error(io::ErrorKind::NotFound, from));
         };
         if parent(from) != parent(to) {
-            let text =
-                format!("cannot rename {from} to {to}: the disk's contract covers one directory");
+            let text = format!(
+                "cannot rename {from} to {to}: only renames within one directory are supported"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
-        let verdict = state.count(OpKind::Rename, from)?;
+        let outcome = state.begin_operation(OpKind::Rename, from)?;
         state.names.change(NameChange::Rename {
             from: from.to_owned(),
             to: to.to_owned(),
@@ -298,46 +300,46 @@ impl Disk for SimDisk {
         if let Some(inode) = state.inodes.get_mut(&inode) {
             inode.path = to.into();
         }
-        said(verdict)
+        into_result(outcome)
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
         let mut state = self.state();
         state.check_power()?;
         let Some(inode) = state.file_at(path) else {
-            return Err(named(io::ErrorKind::NotFound, path));
+            return Err(path_error(io::ErrorKind::NotFound, path));
         };
-        let verdict = state.count(OpKind::Remove, path)?;
+        let outcome = state.begin_operation(OpKind::Remove, path)?;
         state.names.change(NameChange::Remove {
             path: path.to_owned(),
         });
-        // Its blocks may be given to another file at once, while the name still waits to go.
-        let bytes = state.inodes.get(&inode).map(|inode| inode.now.clone());
+        // The blocks may be reused immediately, before the removal is durable.
+        let bytes = state.inodes.get(&inode).map(|inode| inode.data.clone());
         state.keep_stale(bytes.unwrap_or_default());
-        said(verdict)
+        into_result(outcome)
     }
 
     fn exists(&self, path: &str) -> io::Result<bool> {
         let state = self.state();
         state.check_power()?;
-        Ok(state.names.is_dir(path) || state.names.now.contains_key(path))
+        Ok(state.names.is_dir(path) || state.names.visible.contains_key(path))
     }
 
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut state = self.state();
         state.check_power()?;
         if !state.names.is_dir(dir) {
-            return Err(named(io::ErrorKind::NotFound, dir));
+            return Err(path_error(io::ErrorKind::NotFound, dir));
         }
-        said(state.count(OpKind::SyncDir, dir)?)?;
-        let what = SyncWhat {
+        into_result(state.begin_operation(OpKind::SyncDir, dir)?)?;
+        let sync = SyncInfo {
             kind: SyncKind::Dir,
             path: dir.to_owned(),
             first_dirty_byte: None,
             reaches_end: false,
             last_change: state.names.last_change(dir),
         };
-        if !state.skips(&what) {
+        if !state.skips(&sync) {
             state.names.sync(dir);
         }
         Ok(())
@@ -351,18 +353,18 @@ impl Disk for SimDisk {
     }
 }
 
-/// A handle: an inode seen from one life of the machine.
+/// A file handle, valid until the next kill or restart.
 struct SimFile {
     disk: Arc<Mutex<State>>,
     inode: usize,
-    life: u64,
+    generation: u64,
 }
 
 impl SimFile {
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = lock(&self.disk);
         state.check_power()?;
-        if state.life != self.life {
+        if state.generation != self.generation {
             return Err(io::Error::other(
                 "this handle belongs to a process that has died",
             ));
@@ -374,7 +376,7 @@ impl SimFile {
 impl Drop for SimFile {
     fn drop(&mut self) {
         let mut state = lock(&self.disk);
-        if state.life == self.life {
+        if state.generation == self.generation {
             state.open_files -= 1;
         }
     }
@@ -387,35 +389,35 @@ impl DiskFile for SimFile {
             let path = state.path_of(self.inode);
             state.check_fault(OpKind::Read, &path)?;
         }
-        state.check_spoiled(self.inode, offset..offset + into.len() as u64)?;
+        state.check_readable(self.inode, offset..offset + into.len() as u64)?;
         let Some(inode) = state.inodes.get(&self.inode) else {
             return Ok(0);
         };
-        let from = (offset as usize).min(inode.now.len());
-        let count = into.len().min(inode.now.len() - from);
-        into[..count].copy_from_slice(&inode.now[from..from + count]);
+        let from = (offset as usize).min(inode.data.len());
+        let count = into.len().min(inode.data.len() - from);
+        into[..count].copy_from_slice(&inode.data[from..from + count]);
         state.bytes_read += count as u64;
         Ok(count)
     }
 
     fn read_ahead(&self, _offset: u64, _bytes: u64) {
-        // Whoever is dead announces nothing.
+        // Ignore hints on invalidated handles.
         if let Ok(mut state) = self.state() {
-            state.reads_announced += 1;
+            state.read_ahead_hints += 1;
         }
     }
 
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {
         let mut state = self.state()?;
         let length: usize = slices.iter().map(|slice| slice.len()).sum();
-        state.check_room(self.inode, offset as usize + length)?;
+        state.check_space(self.inode, offset as usize + length)?;
         let path = state.path_of(self.inode);
-        let verdict = state.count(OpKind::Write, &path)?;
+        let outcome = state.begin_operation(OpKind::Write, &path)?;
         state.bytes_written += length as u64;
         if let Some(inode) = state.inodes.get_mut(&self.inode) {
             inode.write(slices, offset as usize);
         }
-        said(verdict)
+        into_result(outcome)
     }
 
     fn allocate(&self, offset: u64, bytes: u64) -> io::Result<()> {
@@ -435,30 +437,30 @@ impl DiskFile for SimFile {
         let length = state
             .inodes
             .get(&self.inode)
-            .map_or(0, |inode| inode.now.len());
+            .map_or(0, |inode| inode.data.len());
         Ok(length as u64)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let mut state = self.state()?;
-        state.check_room(self.inode, len as usize)?;
+        state.check_space(self.inode, len as usize)?;
         let path = state.path_of(self.inode);
-        let verdict = state.count(OpKind::SetLen, &path)?;
+        let outcome = state.begin_operation(OpKind::SetLen, &path)?;
         if let Some(inode) = state.inodes.get_mut(&self.inode) {
             inode.set_len(len as usize);
         }
-        said(verdict)
+        into_result(outcome)
     }
 }
 
-fn said(verdict: Verdict) -> io::Result<()> {
-    match verdict {
-        Verdict::Works => Ok(()),
-        Verdict::CutNow => Err(power_is_off()),
+fn into_result(outcome: OpOutcome) -> io::Result<()> {
+    match outcome {
+        OpOutcome::Completed => Ok(()),
+        OpOutcome::PowerCut => Err(power_is_off()),
     }
 }
 
-fn named(kind: io::ErrorKind, path: &str) -> io::Error {
+fn path_error(kind: io::ErrorKind, path: &str) -> io::Error {
     io::Error::new(kind, format!("{path}: {kind}"))
 }
 

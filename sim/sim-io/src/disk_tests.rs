@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hulse_io::{Disk, DiskFile, OpenMode};
 
-use crate::{DiskOp, OpKind, SimDice, SimDisk, SyncKind};
+use crate::{DiskOp, OpKind, SimDisk, SimRng, SyncKind};
 
 fn synced_file(disk: &SimDisk, path: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
     let file = disk.open(path, OpenMode::CreateNew).unwrap();
@@ -14,14 +14,14 @@ fn synced_file(disk: &SimDisk, path: &str, bytes: &[u8]) -> Arc<dyn DiskFile> {
     file
 }
 
-/// What a file may hold after a cut, over many seeds.
+/// The possible contents of a file after a power cut, over many seeds.
 fn outcomes(build: impl Fn(&SimDisk), path: &str) -> BTreeSet<Option<Vec<u8>>> {
     let seeds = 0..400;
     seeds
         .map(|seed| {
             let disk = SimDisk::new();
             build(&disk);
-            disk.restart(&mut SimDice::new(seed));
+            disk.restart(&mut SimRng::new(seed));
             disk.bytes_of(path)
         })
         .collect()
@@ -47,7 +47,7 @@ fn a_name_without_a_directory_sync_may_be_gone_though_the_bytes_were_synced() {
 }
 
 #[test]
-fn the_power_goes_with_a_chosen_operation_which_can_be_asked_for() {
+fn cut_when_reports_the_matching_operation() {
     let disk = SimDisk::new();
     disk.cut_when(Box::new(|operation| operation.kind == OpKind::SyncDir));
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
@@ -58,13 +58,13 @@ fn the_power_goes_with_a_chosen_operation_which_can_be_asked_for() {
     let kind = OpKind::SyncDir;
     let path = String::new();
     assert_eq!(disk.cut_operation(), Some(DiskOp { kind, path }));
-    disk.restart(&mut SimDice::new(1));
+    disk.restart(&mut SimRng::new(1));
     assert_eq!(disk.cut_operation(), None);
     disk.sync_dir("").unwrap();
 }
 
 #[test]
-fn a_process_killed_at_an_operation_leaves_what_it_wrote_and_owes_the_sync() {
+fn kill_during_sync_leaves_data_unsynced() {
     let mut kept = BTreeSet::new();
     for seed in 0..100 {
         let disk = SimDisk::new();
@@ -80,7 +80,7 @@ fn a_process_killed_at_an_operation_leaves_what_it_wrote_and_owes_the_sync() {
             let file = disk.open("a", OpenMode::ReadWrite).unwrap();
             file.sync_data().unwrap();
         }
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         kept.insert((seed % 2 == 0, disk.bytes_of("a")));
     }
     let old_and_new = [
@@ -92,12 +92,12 @@ fn a_process_killed_at_an_operation_leaves_what_it_wrote_and_owes_the_sync() {
 }
 
 #[test]
-fn a_file_goes_by_the_name_that_the_cut_left_it() {
+fn operations_report_the_path_restored_by_a_power_cut() {
     let disk = SimDisk::new();
     synced_file(&disk, "a", b"hello");
     let undone = (0..100).any(|seed| {
         disk.rename("a", "b").unwrap();
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         let undone = disk.exists("a").unwrap();
         if !undone {
             disk.rename("b", "a").unwrap();
@@ -115,7 +115,7 @@ fn a_file_goes_by_the_name_that_the_cut_left_it() {
 }
 
 #[test]
-fn unsynced_blocks_are_old_or_new_each_on_its_own() {
+fn unsynced_blocks_survive_independently() {
     let all = outcomes(
         |disk| {
             let file = synced_file(disk, "a", &[1; 1536]);
@@ -180,13 +180,13 @@ fn a_lost_shrink_brings_the_bytes_back() {
 }
 
 #[test]
-fn a_rename_is_whole_or_did_not_happen() {
+fn rename_is_atomic() {
     for seed in 0..200 {
         let disk = SimDisk::new();
         drop(synced_file(&disk, "target", b"old"));
         drop(synced_file(&disk, "temp", b"new"));
         disk.rename("temp", "target").unwrap();
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         let state = (disk.bytes_of("temp"), disk.bytes_of("target"));
         let before = (Some(b"new".to_vec()), Some(b"old".to_vec()));
         let after = (None, Some(b"new".to_vec()));
@@ -210,7 +210,7 @@ fn files_in_a_lost_directory_are_lost() {
 }
 
 #[test]
-fn the_power_goes_at_the_named_operation_and_handles_die_with_it() {
+fn cut_at_fails_the_operation_and_invalidates_handles() {
     let disk = SimDisk::new();
     disk.cut_at(3);
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
@@ -222,13 +222,13 @@ fn the_power_goes_at_the_named_operation_and_handles_die_with_it() {
             .contains("power is off")
     );
     assert!(disk.is_off() && disk.exists("a").is_err());
-    disk.restart(&mut SimDice::new(1));
+    disk.restart(&mut SimRng::new(1));
     assert!(file.len().is_err(), "the handle is dead");
     assert!(disk.exists("a").is_ok());
 }
 
 #[test]
-fn a_killed_process_leaves_its_bytes_in_view_and_in_doubt() {
+fn kill_leaves_writes_visible_but_not_durable() {
     let disk = SimDisk::new();
     let file = synced_file(&disk, "a", b"old");
     file.write_at(&[b"new"], 0).unwrap();
@@ -239,14 +239,14 @@ fn a_killed_process_leaves_its_bytes_in_view_and_in_doubt() {
         let file = synced_file(&disk, "a", b"old");
         file.write_at(&[b"new"], 0).unwrap();
         disk.kill();
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         disk.bytes_of("a").unwrap() == b"old"
     });
     assert!(lost);
 }
 
 #[test]
-fn after_a_failed_sync_a_good_one_mends_nothing_but_a_rewrite_does() {
+fn failed_sync_requires_a_rewrite() {
     let lost_after = |rewrite: bool| {
         (0..60).any(|seed| {
             let disk = SimDisk::new();
@@ -257,12 +257,12 @@ fn after_a_failed_sync_a_good_one_mends_nothing_but_a_rewrite_does() {
                 is_sync(op).then(|| io::Error::other("broken"))
             }));
             file.sync_data().unwrap_err();
-            disk.heal();
+            disk.clear_faults();
             if rewrite {
                 file.write_at(&[b"new"], 0).unwrap();
             }
             file.sync_data().unwrap();
-            disk.restart(&mut SimDice::new(seed));
+            disk.restart(&mut SimRng::new(seed));
             disk.bytes_of("a").unwrap() == b"old"
         })
     };
@@ -275,19 +275,19 @@ fn a_disabled_sync_does_nothing() {
     let lost = (0..50).any(|seed| {
         let disk = SimDisk::new();
         let file = synced_file(&disk, "a", b"old");
-        disk.disable_sync(Box::new(|what| {
-            what.kind == SyncKind::Data && what.path == "a"
+        disk.disable_sync(Box::new(|sync| {
+            sync.kind == SyncKind::Data && sync.path == "a"
         }));
         file.write_at(&[b"new"], 0).unwrap();
         file.sync_data().unwrap();
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         disk.bytes_of("a").unwrap() == b"old"
     });
     assert!(lost);
 }
 
 #[test]
-fn a_full_disk_refuses_growth_and_nothing_else() {
+fn full_disk_rejects_only_growth() {
     let disk = SimDisk::new();
     let file = synced_file(&disk, "a", &[1; 100]);
     disk.limit_bytes(Some(150));
@@ -303,7 +303,7 @@ fn the_same_seed_gives_the_same_disk() {
         let disk = SimDisk::new();
         let file = synced_file(&disk, "a", &[1; 4096]);
         file.write_at(&[&[2; 8192]], 100).unwrap();
-        disk.restart(&mut SimDice::new(9));
+        disk.restart(&mut SimRng::new(9));
         disk.bytes_of("a")
     };
     assert_eq!(run(), run());

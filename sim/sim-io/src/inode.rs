@@ -1,23 +1,23 @@
-//! One file's bytes: what a reader sees now, and what the platter may hold instead.
+//! A simulated file: its visible contents and the versions that may be on the device instead.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-/// What a disk writes whole or not at all, in bytes.
+/// The atomic write unit, in bytes.
 pub(crate) const BLOCK: usize = 512;
 
-/// What a block held before.
+/// An earlier version of a block.
 #[derive(Clone, Debug)]
 pub(crate) enum Version {
     NeverWritten,
-    /// So many. Room that is made ahead of time has nothing else.
+    /// This many zero bytes. Saves memory for preallocated files.
     Zeros(usize),
     Bytes(Box<[u8]>),
 }
 
 impl Version {
-    fn of(block: &[u8]) -> Version {
+    fn from_block(block: &[u8]) -> Version {
         match block {
             [] => Version::NeverWritten,
             _ if *block == ZEROS[..block.len()] => Version::Zeros(block.len()),
@@ -37,10 +37,10 @@ impl Version {
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
-/// A block changed since the last good sync.
+/// A block changed since the last successful sync.
 #[derive(Clone, Debug)]
 pub(crate) struct DirtyBlock {
-    /// Everything it may still hold beside its present bytes, the oldest first.
+    /// Earlier versions that may still be on the device, oldest first.
     pub(crate) earlier: Vec<Version>,
     /// A sync of it failed: later syncs skip it, as Linux does, until it is written again.
     pub(crate) sync_failed: bool,
@@ -49,12 +49,12 @@ pub(crate) struct DirtyBlock {
 /// A file without its name.
 #[derive(Clone, Debug)]
 pub(crate) struct Inode {
-    /// Where it was last seen; for labels only.
+    /// The last known path; for labels only.
     pub(crate) path: Arc<str>,
-    /// What a reader sees.
-    pub(crate) now: Vec<u8>,
+    /// The contents visible to readers.
+    pub(crate) data: Vec<u8>,
     pub(crate) dirty: BTreeMap<usize, DirtyBlock>,
-    /// Lengths the platter may hold beside the present one.
+    /// Earlier lengths that may still be on the device.
     pub(crate) earlier_lengths: Vec<usize>,
     pub(crate) last_write_end: usize,
 }
@@ -64,7 +64,7 @@ impl Inode {
     pub(crate) fn new(path: &str) -> Inode {
         Inode {
             path: path.into(),
-            now: Vec::new(),
+            data: Vec::new(),
             dirty: BTreeMap::new(),
             earlier_lengths: Vec::new(),
             last_write_end: 0,
@@ -79,45 +79,45 @@ impl Inode {
         }
         let end = offset + length;
         for block in offset / BLOCK..end.div_ceil(BLOCK) {
-            self.remember(block);
+            self.save_version(block);
         }
-        if end > self.now.len() {
-            self.earlier_lengths.push(self.now.len());
-            self.now.resize(end, 0);
+        if end > self.data.len() {
+            self.earlier_lengths.push(self.data.len());
+            self.data.resize(end, 0);
         }
         let mut at = offset;
         for slice in slices {
-            self.now[at..at + slice.len()].copy_from_slice(slice);
+            self.data[at..at + slice.len()].copy_from_slice(slice);
             at += slice.len();
         }
         self.last_write_end = end;
     }
 
-    /// Cuts or grows.
+    /// Truncates or extends the file.
     pub(crate) fn set_len(&mut self, len: usize) {
-        if len == self.now.len() {
+        if len == self.data.len() {
             return;
         }
-        if len < self.now.len() {
-            for block in len / BLOCK..self.now.len().div_ceil(BLOCK) {
-                self.remember(block);
+        if len < self.data.len() {
+            for block in len / BLOCK..self.data.len().div_ceil(BLOCK) {
+                self.save_version(block);
             }
         }
-        self.earlier_lengths.push(self.now.len());
-        self.now.resize(len, 0);
+        self.earlier_lengths.push(self.data.len());
+        self.data.resize(len, 0);
     }
 
     /// The bytes of a block as a reader sees them; shorter at the end of the file.
     pub(crate) fn block(&self, block: usize) -> &[u8] {
-        let start = (block * BLOCK).min(self.now.len());
-        &self.now[start..(start + BLOCK).min(self.now.len())]
+        let start = (block * BLOCK).min(self.data.len());
+        &self.data[start..(start + BLOCK).min(self.data.len())]
     }
 
-    fn remember(&mut self, block: usize) {
-        let version = Version::of(self.block(block));
+    fn save_version(&mut self, block: usize) {
+        let version = Version::from_block(self.block(block));
         match self.dirty.entry(block) {
-            Entry::Vacant(place) => {
-                place.insert(DirtyBlock {
+            Entry::Vacant(vacant) => {
+                vacant.insert(DirtyBlock {
                     earlier: vec![version],
                     sync_failed: false,
                 });
@@ -130,13 +130,13 @@ impl Inode {
         }
     }
 
-    /// A sync that worked. What an earlier failed one dropped stays in doubt.
-    pub(crate) fn synced(&mut self) {
+    /// Records a successful sync. Blocks from an earlier failed sync stay dirty.
+    pub(crate) fn mark_synced(&mut self) {
         self.dirty.retain(|_, block| block.sync_failed);
         self.earlier_lengths.clear();
     }
 
-    /// A sync that failed: nobody knows what was kept.
+    /// Records a failed sync. The durability of all dirty blocks is now unknown.
     pub(crate) fn sync_failed(&mut self) {
         for block in self.dirty.values_mut() {
             block.sync_failed = true;
@@ -149,9 +149,9 @@ impl Inode {
         Some((block * BLOCK) as u64)
     }
 
-    /// Rot: changes a byte in every version, so that no cut can undo it.
-    pub(crate) fn flip(&mut self, offset: usize, mask: u8) {
-        if let Some(byte) = self.now.get_mut(offset) {
+    /// Corrupts a byte in every version, so that a power cut cannot undo it.
+    pub(crate) fn flip_bits(&mut self, offset: usize, mask: u8) {
+        if let Some(byte) = self.data.get_mut(offset) {
             *byte ^= mask;
         }
         if let Some(dirty) = self.dirty.get_mut(&(offset / BLOCK)) {

@@ -1,19 +1,19 @@
-//! Owns: a made-up world for tests: a disk that loses, tears and reorders, dice that repeat, a clock that is set by hand.
-//! Never: touches the real disk, clock or randomness.
-//! Told: file operations, and when to fail. Says: what a real machine might say, the worst of it included.
-//! Read first: [`disk`]; then its module `cut`, which builds what is left after a power cut.
+//! Simulated I/O for tests: a disk that loses, tears and reorders writes, a seeded RNG and a manual
+//! clock. No real I/O is performed.
+//!
+//! Start with [`disk`], then `power_cut`, which computes the disk state after a power cut.
 
 pub mod clock;
-mod cut;
-pub mod dice;
+mod dir_tree;
 pub mod disk;
 mod inode;
-mod names;
+mod power_cut;
+pub mod rng;
 mod state;
 
 pub use clock::SimClock;
-pub use dice::SimDice;
-pub use disk::{DiskOp, OpKind, SimDisk, SyncKind, SyncWhat};
+pub use disk::{DiskOp, OpKind, SimDisk, SyncInfo, SyncKind};
+pub use rng::SimRng;
 pub use state::{CutFilter, Fault, SyncFilter};
 
 #[cfg(test)]

@@ -1,20 +1,20 @@
-//! Everything the made-up disk remembers, behind one lock.
+//! The state of the simulated disk, guarded by one lock.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::disk::{DiskOp, OpKind, SyncKind, SyncWhat};
+use crate::dir_tree::{DirTree, Node};
+use crate::disk::{DiskOp, OpKind, SyncInfo, SyncKind};
 use crate::inode::Inode;
-use crate::names::{Names, Node};
 
-/// Removed files whose bytes may show up in new ones.
-const GRAVES_MAX: usize = 4;
+/// Number of deleted files whose contents may reappear in new ones.
+const FREED_FILES_MAX: usize = 4;
 
-/// Decides whether a sync is left out.
-pub type SyncFilter = Box<dyn Fn(&SyncWhat) -> bool + Send>;
-/// Decides whether the power goes with an operation.
+/// Decides whether a sync is skipped.
+pub type SyncFilter = Box<dyn Fn(&SyncInfo) -> bool + Send>;
+/// Decides whether power is cut at an operation.
 pub type CutFilter = Box<dyn FnMut(&DiskOp) -> bool + Send>;
 /// Decides whether an operation fails, and how.
 pub type Fault = Box<dyn FnMut(&DiskOp) -> Option<io::Error> + Send>;
@@ -23,56 +23,56 @@ pub type Fault = Box<dyn FnMut(&DiskOp) -> Option<io::Error> + Send>;
 pub(crate) struct State {
     pub(crate) inodes: BTreeMap<usize, Inode>,
     next_inode: usize,
-    pub(crate) names: Names,
+    pub(crate) names: DirTree,
     /// Bytes of removed files.
-    pub(crate) graveyard: Vec<Vec<u8>>,
+    pub(crate) freed_contents: Vec<Vec<u8>>,
     pub(crate) operations: u64,
     pub(crate) cut_at: Option<u64>,
     pub(crate) cut_when: Option<CutFilter>,
-    /// The operation with which the power went, until the restart.
+    /// The operation at which power was cut. Cleared on restart.
     pub(crate) cut_operation: Option<DiskOp>,
     pub(crate) power_is_off: bool,
-    /// Grows with every restart: handles of an earlier life are dead.
-    pub(crate) life: u64,
+    /// Incremented on every kill or restart to invalidate older handles.
+    pub(crate) generation: u64,
     pub(crate) bytes_max: Option<u64>,
     pub(crate) skipped_syncs: Option<SyncFilter>,
     pub(crate) fault: Option<Fault>,
     /// Bytes of a file that cannot be read.
-    pub(crate) spoiled: Option<(String, Range<u64>)>,
+    pub(crate) unreadable: Option<(String, Range<u64>)>,
     pub(crate) bytes_read: u64,
     pub(crate) bytes_written: u64,
-    pub(crate) reads_announced: u64,
-    /// Handles of this life.
+    pub(crate) read_ahead_hints: u64,
+    /// Open handles of this generation.
     pub(crate) open_files: usize,
     pub(crate) open_files_max: Option<usize>,
 }
 
-/// What a counted operation does to its effect.
-pub(crate) enum Verdict {
-    /// It happens and says so.
-    Works,
-    /// It may have happened; the caller is told that the power is off.
-    CutNow,
+/// The outcome of a mutating operation.
+pub(crate) enum OpOutcome {
+    /// The operation succeeds.
+    Completed,
+    /// The operation may take effect, but the caller gets a power-off error.
+    PowerCut,
 }
 
 impl State {
-    /// Counts a changing operation and says whether the power goes with it.
-    pub(crate) fn count(&mut self, kind: OpKind, path: &str) -> io::Result<Verdict> {
+    /// Counts a mutating operation and applies any power cut or injected fault.
+    pub(crate) fn begin_operation(&mut self, kind: OpKind, path: &str) -> io::Result<OpOutcome> {
         self.check_power()?;
         self.operations += 1;
-        if self.cuts(kind, path) {
+        if self.should_cut(kind, path) {
             self.power_is_off = true;
             self.cut_operation = Some(DiskOp {
                 kind,
                 path: path.to_owned(),
             });
-            return Ok(Verdict::CutNow);
+            return Ok(OpOutcome::PowerCut);
         }
         self.check_fault(kind, path)?;
-        Ok(Verdict::Works)
+        Ok(OpOutcome::Completed)
     }
 
-    fn cuts(&mut self, kind: OpKind, path: &str) -> bool {
+    fn should_cut(&mut self, kind: OpKind, path: &str) -> bool {
         let operation = || DiskOp {
             kind,
             path: path.to_owned(),
@@ -81,9 +81,9 @@ impl State {
             || self.cut_when.as_mut().is_some_and(|cut| cut(&operation()))
     }
 
-    /// Another process, or another start of the machine: what was open is not.
-    pub(crate) fn begin_life(&mut self) {
-        self.life += 1;
+    /// Invalidates all open handles.
+    pub(crate) fn next_generation(&mut self) {
+        self.generation += 1;
         self.open_files = 0;
     }
 
@@ -105,8 +105,8 @@ impl State {
         fault(&operation).map_or(Ok(()), Err)
     }
 
-    pub(crate) fn check_spoiled(&self, inode: usize, read: Range<u64>) -> io::Result<()> {
-        let Some((path, bad)) = &self.spoiled else {
+    pub(crate) fn check_readable(&self, inode: usize, read: Range<u64>) -> io::Result<()> {
+        let Some((path, bad)) = &self.unreadable else {
             return Ok(());
         };
         let hits = read.start < bad.end && bad.start < read.end && **path == *self.path_of(inode);
@@ -116,7 +116,7 @@ impl State {
         }
     }
 
-    /// As the system refuses a process that has too many open files.
+    /// Enforces the open file limit.
     pub(crate) fn check_open_files(&self) -> io::Result<()> {
         match self.open_files_max {
             Some(max) if self.open_files >= max => Err(io::Error::other("too many open files")),
@@ -124,8 +124,8 @@ impl State {
         }
     }
 
-    pub(crate) fn skips(&self, what: &SyncWhat) -> bool {
-        self.skipped_syncs.as_ref().is_some_and(|skip| skip(what))
+    pub(crate) fn skips(&self, sync: &SyncInfo) -> bool {
+        self.skipped_syncs.as_ref().is_some_and(|skip| skip(sync))
     }
 
     pub(crate) fn new_inode(&mut self, path: &str) -> usize {
@@ -135,39 +135,40 @@ impl State {
         index
     }
 
-    /// A file's blocks go back to the disk, with what is in them.
-    pub(crate) fn bury(&mut self, index: usize) {
+    /// Frees a file's blocks without erasing them.
+    pub(crate) fn free_inode(&mut self, index: usize) {
         if let Some(inode) = self.inodes.remove(&index) {
-            self.keep_stale(inode.now);
+            self.keep_stale(inode.data);
         }
     }
 
     /// Remembers bytes that may show up in blocks of other files.
     pub(crate) fn keep_stale(&mut self, bytes: Vec<u8>) {
-        self.graveyard.push(bytes);
-        if self.graveyard.len() > GRAVES_MAX {
-            self.graveyard.remove(0);
+        self.freed_contents.push(bytes);
+        if self.freed_contents.len() > FREED_FILES_MAX {
+            self.freed_contents.remove(0);
         }
     }
 
-    /// What has a name takes room. Removed files are kept, since a cut may bring them back, but their room is free.
+    /// Total length of all linked files. Deleted files do not count, although a power cut may
+    /// restore them.
     pub(crate) fn used_bytes(&self) -> u64 {
         let length = |node: &Node| match node {
-            Node::File(inode) => self.inodes.get(inode).map_or(0, |inode| inode.now.len()),
+            Node::File(inode) => self.inodes.get(inode).map_or(0, |inode| inode.data.len()),
             Node::Dir => 0,
         };
         self.names
-            .now
+            .visible
             .values()
             .map(|node| length(node) as u64)
             .sum()
     }
 
-    pub(crate) fn check_room(&self, inode: usize, end: usize) -> io::Result<()> {
+    pub(crate) fn check_space(&self, inode: usize, end: usize) -> io::Result<()> {
         let Some(bytes_max) = self.bytes_max else {
             return Ok(());
         };
-        let present = self.inodes.get(&inode).map_or(0, |inode| inode.now.len());
+        let present = self.inodes.get(&inode).map_or(0, |inode| inode.data.len());
         let growth = end.saturating_sub(present) as u64;
         if growth > 0 && self.used_bytes() + growth > bytes_max {
             return Err(io::ErrorKind::StorageFull.into());
@@ -176,11 +177,11 @@ impl State {
     }
 
     pub(crate) fn sync_file(&mut self, index: usize, kind: SyncKind) -> io::Result<()> {
-        // Asked by who is dead already: it says nothing about the disk.
+        // A call after the power cut must not count as a failed sync.
         self.check_power()?;
         let path = self.path_of(index);
-        let verdict = match self.count(OpKind::Sync, &path) {
-            Ok(verdict) => verdict,
+        let outcome = match self.begin_operation(OpKind::Sync, &path) {
+            Ok(outcome) => outcome,
             Err(error) => {
                 if let Some(inode) = self.inodes.get_mut(&index) {
                     inode.sync_failed();
@@ -188,23 +189,23 @@ impl State {
                 return Err(error);
             }
         };
-        if let Verdict::CutNow = verdict {
+        if let OpOutcome::PowerCut = outcome {
             return Err(power_is_off());
         }
         let Some(inode) = self.inodes.get(&index) else {
             return Ok(());
         };
-        let what = SyncWhat {
+        let sync = SyncInfo {
             kind,
             path: path.as_ref().to_owned(),
             first_dirty_byte: inode.first_dirty_byte(),
-            reaches_end: inode.last_write_end == inode.now.len(),
+            reaches_end: inode.last_write_end == inode.data.len(),
             last_change: None,
         };
-        if !self.skips(&what)
+        if !self.skips(&sync)
             && let Some(inode) = self.inodes.get_mut(&index)
         {
-            inode.synced();
+            inode.mark_synced();
         }
         Ok(())
     }
@@ -215,7 +216,7 @@ impl State {
     }
 
     pub(crate) fn file_at(&self, path: &str) -> Option<usize> {
-        match self.names.now.get(path) {
+        match self.names.visible.get(path) {
             Some(Node::File(inode)) => Some(*inode),
             _ => None,
         }

@@ -26,13 +26,13 @@ pub fn prepare(store: &mut EmbeddedStore, now: WallTime) -> Result<(), MetadataE
     let puts = (0..)
         .zip(KEYS)
         .map(|(op_id, (path, value))| MetadataRequest::Put {
-            ticket: op_id,
+            op_id,
             path: path.to_owned(),
             value: Bytes::from_static(value.as_bytes()),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         });
-    for reply in store.turn(now, puts.collect()) {
+    for reply in store.step(now, puts.collect()) {
         match reply {
             MetadataReply::Put {
                 result: Err(MetadataError::BadVersion(..)),

@@ -155,8 +155,8 @@ impl SimBroker {
         // The bookie replies to all appends in order, then to all other requests in order.
         let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
             appends.into_iter().chain(others).unzip();
-        let replies = self.bookie.turn(requests);
-        self.bookie.rewrite_now();
+        let replies = self.bookie.step(requests);
+        self.bookie.compact_now();
         // Invariant: one reply per request, or a shard would wait forever.
         assert_eq!(replies.len(), callers.len(), "one bookie reply per request");
         for (caller, reply) in callers.into_iter().zip(replies) {
@@ -172,7 +172,7 @@ impl SimBroker {
         let Some((caller, request)) = self.reads.pop_front() else {
             return Ok(());
         };
-        let Some(reply) = self.reader.answer(&request) else {
+        let Some(reply) = self.reader.handle_read(&request) else {
             return Ok(());
         };
         if let BookieReply::Read {
@@ -190,7 +190,7 @@ impl SimBroker {
     #[must_use]
     pub fn poison(&self) -> Option<String> {
         self.bookie
-            .poison()
+            .poison_reason()
             .or(self.metadata.poisoned())
             .map(str::to_owned)
     }
@@ -209,7 +209,7 @@ impl SimBroker {
     pub fn step_metadata(&mut self, now: Now) {
         let waiting = std::mem::take(&mut self.metadata_inbox);
         let (callers, requests): (Vec<usize>, Vec<MetadataRequest>) = waiting.into_iter().unzip();
-        let replies: Vec<MetadataReply> = self.metadata.turn(now.wall, requests);
+        let replies: Vec<MetadataReply> = self.metadata.step(now.wall, requests);
         for (caller, reply) in callers.into_iter().zip(replies) {
             self.send_to_shard(caller, ShardInput::Metadata(reply));
         }

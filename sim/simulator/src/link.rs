@@ -167,7 +167,7 @@ impl Stream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hulse_sim_io::SimDice;
+    use hulse_sim_io::SimRng;
 
     const NETWORK: NetworkProfile = NetworkProfile {
         delay_min: Duration::from_micros(10),
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn bytes_arrive_whole_and_in_order() {
-        let rng = &mut SimDice::new(1);
+        let rng = &mut SimRng::new(1);
         let mut stream = Stream::default();
         let mut instants = Vec::new();
         for number in 0..50_u8 {
@@ -200,7 +200,7 @@ mod tests {
     fn aborted_stream_delivers_a_prefix_then_ends() {
         let mut lengths = std::collections::BTreeSet::new();
         for seed in 0..200 {
-            let rng = &mut SimDice::new(seed);
+            let rng = &mut SimRng::new(seed);
             let mut stream = Stream::default();
             for number in 0..4_u8 {
                 stream.send(Instant(0), Bytes::from(vec![number; 3]), &NETWORK, rng);

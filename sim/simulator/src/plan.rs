@@ -13,7 +13,7 @@ pub use features::{DeadLetterPolicy, MessageFilter, color_of};
 use hulse_events::{InitialPosition, SubscriptionType};
 use hulse_io::Rng;
 use hulse_model::TopicName;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 pub use limits::Limits;
 use std::time::Duration;
 
@@ -161,7 +161,7 @@ impl Plan {
     /// Derives the plan from a seed. `shards` overrides the shard count.
     #[must_use]
     pub fn from_seed(seed: u64, shards: Option<usize>) -> Plan {
-        let rng = &mut SimDice::new(seed ^ 0x0070_6c61_6e00_0000);
+        let rng = &mut SimRng::new(seed ^ 0x0070_6c61_6e00_0000);
         let random_shards = if rng.chance(1, 2) { 1 } else { 3 };
         let topics = 1 + rng.below(3) as usize;
         let mut plan = Plan {
@@ -189,7 +189,7 @@ impl Plan {
             message_ttl: Duration::ZERO,
             limits: Limits::from_seed(seed),
             has_many_consumers: false,
-            has_slow_disk: SimDice::new(seed ^ 0x736c_6f77_0000).chance(1, 8),
+            has_slow_disk: SimRng::new(seed ^ 0x736c_6f77_0000).chance(1, 8),
             exclusive_producers: 0,
             admin_actions: Vec::new(),
             recreated_subscription: None,
@@ -208,7 +208,7 @@ impl Plan {
         plan
     }
 
-    fn add_producers(&mut self, rng: &mut SimDice) {
+    fn add_producers(&mut self, rng: &mut SimRng) {
         let producers = self.topics.len() + rng.below(2) as usize;
         for number in 0..producers {
             // The first producer always sends large batches, so that every seed reaches its message
@@ -233,7 +233,7 @@ impl Plan {
         }
     }
 
-    fn add_consumers(&mut self, rng: &mut SimDice) {
+    fn add_consumers(&mut self, rng: &mut SimRng) {
         let mut number = 0;
         for topic in 0..self.topics.len() {
             for name in ["a", "b"].iter().take(1 + rng.below(2) as usize) {
@@ -251,7 +251,7 @@ impl Plan {
         &mut self,
         subscription: &SubscriptionName,
         number: &mut usize,
-        rng: &mut SimDice,
+        rng: &mut SimRng,
     ) {
         let kind = SubscriptionType::ALL[rng.below(4) as usize];
         let consumers = match kind {

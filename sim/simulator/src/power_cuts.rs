@@ -1,7 +1,7 @@
 //! Classifies disk operations by name and chooses the one at which the power is cut.
 
 use hulse_io::Rng;
-use hulse_sim_io::{DiskOp, OpKind, SimDisk, SyncKind, SyncWhat};
+use hulse_sim_io::{DiskOp, OpKind, SimDisk, SyncInfo, SyncKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -127,7 +127,7 @@ pub fn name_of(operation: &DiskOp) -> String {
 /// Names a sync precisely enough to identify its call site. Returns `None` if nothing is dirty,
 /// since skipping it would have no effect.
 #[must_use]
-pub fn name_of_sync(sync: &SyncWhat, while_opening: bool) -> Option<String> {
+pub fn name_of_sync(sync: &SyncInfo, while_opening: bool) -> Option<String> {
     if sync.kind == SyncKind::Dir {
         let change: Vec<String> = sync
             .last_change
@@ -203,7 +203,7 @@ mod tests {
 
     #[test]
     fn syncs_are_named_by_purpose() {
-        let sync = SyncWhat {
+        let sync = SyncInfo {
             kind: SyncKind::Data,
             path: "metadata.redb".to_owned(),
             first_dirty_byte: Some(512),
@@ -216,7 +216,7 @@ mod tests {
         );
         assert_eq!(
             name_of_sync(
-                &SyncWhat {
+                &SyncInfo {
                     first_dirty_byte: None,
                     ..sync.clone()
                 },
@@ -224,7 +224,7 @@ mod tests {
             ),
             None
         );
-        let sync = SyncWhat {
+        let sync = SyncInfo {
             path: "log/segments/0a.seg".to_owned(),
             ..sync
         };
@@ -234,7 +234,7 @@ mod tests {
             Some("sync_data log/segments/*.seg (entries) while opening")
         );
         let last_change = Some("rename segments/01.spare to segments/01.seg".to_owned());
-        let sync = SyncWhat {
+        let sync = SyncInfo {
             kind: SyncKind::Dir,
             path: "segments".to_owned(),
             last_change,

@@ -27,7 +27,7 @@ use crate::violation::Violation;
 pub use faults::FaultLevel;
 use hulse_io::Rng;
 use hulse_model::{Instant, SessionId};
-use hulse_sim_io::{SimDice, SimDisk};
+use hulse_sim_io::{SimDisk, SimRng};
 use slow_disk::DiskStall;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -38,7 +38,7 @@ use std::time::Duration;
 /// The state of one run, fully determined by its seed.
 pub struct Simulation {
     plan: Plan,
-    rng: SimDice,
+    rng: SimRng,
     events: EventQueue<Event>,
     disk: SimDisk,
     broker: Option<SimBroker>,
@@ -138,7 +138,7 @@ impl Simulation {
             exclusive_sessions: 0,
             has_policies: false,
             plan,
-            rng: SimDice::new(seed),
+            rng: SimRng::new(seed),
             events: EventQueue::default(),
             disk: SimDisk::new(),
             broker: None,

@@ -1,7 +1,8 @@
-//! Writes a small directory in the present disk format: `cargo run -p bookie --example write-fixture -- DIR`.
+//! Writes a small fixture in the current disk format: `cargo run -p hulse-bookie --example
+//! write-fixture -- DIR`.
 //!
-//! Run once for each released format; the result is committed under `tests/fixtures/format-N` and opened by
-//! every later version's tests.
+//! Run once for each released format. The result is committed under `tests/fixtures/format-N` and
+//! opened by the tests of every later version.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use fixture_content::{LEDGERS, body, length, settings};
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let directory = std::env::args()
         .nth(1)
-        .ok_or("name the directory to write to")?;
+        .ok_or("missing argument: output directory")?;
     let disk = Arc::new(OsDisk::new(directory)?);
     let mut bookie = Bookie::open(disk.clone(), settings())?;
     let most = LEDGERS.iter().map(|(_, count)| *count).max().unwrap_or(0);

@@ -1,4 +1,4 @@
-//! The writer's side: appends, commits, removal.
+//! The bookie's write path: appends, commits and ledger deletion.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -6,56 +6,58 @@ use std::sync::Arc;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hulse_disk_log::{
-    DiskLog, LogError, LogSettings, Record, RecoveredSegment, Recovery, Sealed, Segment, Spares,
+    DiskLog, LogError, LogSettings, Record, RecoveredSegment, Recovery, SealedSegment, Segment,
+    SparePool,
 };
 use hulse_io::Disk;
 use hulse_ledger_store::LedgerError;
 
-use crate::index::{Ledger, Places, Run};
-use crate::read::{BookieReader, Shelf, Unread};
-use crate::rewriting::Space;
-use crate::usage::{Size, Usages};
+use crate::compaction::CompactionState;
+use crate::index::{Ledger, Locations, Run};
+use crate::read::{BookieReader, LedgerIndex, Unreadable};
+use crate::usage::{Size, UsageTable};
 
-/// Entries of ledgers on one disk. One owner; reading goes through [`BookieReader`] from any thread.
+/// Ledger entry storage on one disk. Has a single writer; any thread can read through a
+/// [`BookieReader`].
 pub struct Bookie {
     pub(crate) log: DiskLog,
-    pub(crate) shelf: Arc<Shelf>,
-    pub(crate) segments: Usages,
-    pub(crate) space: Space,
-    queued: Vec<Queued>,
-    /// The entry after the last queued one, of ledgers that have entries queued.
+    pub(crate) index: Arc<LedgerIndex>,
+    pub(crate) segments: UsageTable,
+    pub(crate) compaction: CompactionState,
+    queued: Vec<QueuedAppend>,
+    /// The next expected entry id of each ledger with queued entries.
     next_entries: HashMap<i64, i64, FixedState>,
-    report: Report,
+    recovery_report: RecoveryReport,
 }
 
-/// What opening found, for the log file and for tests.
+/// A summary of recovery, for logging and tests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Report {
-    /// Segments that had to be read through.
+pub struct RecoveryReport {
+    /// Number of segments that had to be scanned.
     pub scanned: u32,
-    /// Places where bytes were lost that had been synced.
+    /// Number of regions where synced data was lost.
     pub damaged: u32,
-    /// Segments whose header did not pass.
+    /// Number of segments with an invalid header.
     pub damaged_headers: u32,
     /// Whether an unconfirmed group was dropped.
-    pub tail_cut: bool,
+    pub tail_truncated: bool,
 }
 
-/// How an append ended.
+/// The result of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The ledger.
     pub ledger: i64,
     /// The entry.
     pub entry: i64,
-    /// Ok: it survives a power cut.
+    /// `Ok` means that the entry is durable.
     pub result: Result<(), LedgerError>,
 }
 
-struct Queued {
+struct QueuedAppend {
     ledger: i64,
     entry: i64,
-    refused: Option<LedgerError>,
+    rejected: Option<LedgerError>,
 }
 
 impl Bookie {
@@ -67,29 +69,29 @@ impl Bookie {
         let (log, recovery) = DiskLog::open(disk, settings)?;
         let mut bookie = Bookie {
             log,
-            shelf: Arc::new(Shelf::default()),
-            segments: Usages::default(),
-            space: Space::default(),
+            index: Arc::new(LedgerIndex::default()),
+            segments: UsageTable::default(),
+            compaction: CompactionState::default(),
             queued: Vec::new(),
             next_entries: HashMap::default(),
-            report: Report {
+            recovery_report: RecoveryReport {
                 scanned: recovery.scanned,
                 damaged: recovery.damaged,
                 damaged_headers: recovery.damaged_headers,
-                tail_cut: recovery.tail_cut,
+                tail_truncated: recovery.tail_truncated,
             },
         };
-        bookie.index(recovery);
+        bookie.build_index(recovery);
         Ok(bookie)
     }
 
-    /// What opening found.
-    pub fn report(&self) -> Report {
-        self.report
+    /// The summary of recovery at startup.
+    pub fn recovery_report(&self) -> RecoveryReport {
+        self.recovery_report
     }
 
-    /// Queues an entry for the next [`Bookie::commit`], which also tells of a refusal. `length` is the sum of
-    /// the ledger's body bytes including this entry. What is queued is bounded by the asker.
+    /// Queues an entry for the next [`Bookie::commit`], which also reports any rejection. `length`
+    /// is the ledger's total body size including this entry. The caller must bound the queue.
     pub fn append(
         &mut self,
         ledger: i64,
@@ -98,39 +100,41 @@ impl Bookie {
         length: u64,
         body: Bytes,
     ) {
-        let refused = self
+        let rejected = self
             .try_append(ledger, entry, last_confirmed, length, body)
             .err();
-        self.queued.push(Queued {
+        self.queued.push(QueuedAppend {
             ledger,
             entry,
-            refused,
+            rejected,
         });
     }
 
-    /// Writes and syncs everything queued, once. One answer for each append, in their order.
+    /// Writes and syncs all queued entries as a group commit. Returns one result per append, in
+    /// order.
     pub fn commit(&mut self) -> Vec<Appended> {
         let done = self.log.commit();
         self.next_entries.clear();
         let failure = done.failed.map(ledger_error);
-        let mut placed = done.placed.into_iter();
-        let mut ledgers = self.shelf.write();
-        let answer = |queued: Queued| {
-            let result = match (queued.refused, placed.as_slice().is_empty()) {
-                (Some(refused), _) => Err(refused),
+        let mut located = done.located.into_iter();
+        let mut ledgers = self.index.write();
+        let reply = |queued: QueuedAppend| {
+            let result = match (queued.rejected, located.as_slice().is_empty()) {
+                (Some(rejected), _) => Err(rejected),
                 (None, true) => Err(failure
                     .clone()
                     .unwrap_or_else(|| LedgerError::Io("the entry was not written".into()))),
                 (None, false) => Ok(()),
             };
             if let Ok(()) = result
-                && let Some((segment, place)) = placed.next()
+                && let Some((segment, location)) = located.next()
             {
                 let is_first =
                     ledgers
                         .get_or_default(queued.ledger)
-                        .append(&segment, queued.entry, place);
-                self.segments.stored(&segment, place.bytes, is_first);
+                        .append(&segment, queued.entry, location);
+                self.segments
+                    .record_entry(&segment, location.bytes, is_first);
             }
             Appended {
                 ledger: queued.ledger,
@@ -138,28 +142,28 @@ impl Bookie {
                 result,
             }
         };
-        let answers = self.queued.drain(..).map(answer).collect();
+        let replies = self.queued.drain(..).map(reply).collect();
         drop(ledgers);
         let has_sealed = !done.sealed.is_empty() || done.poisoned.is_some();
         if let Some(segment) = done.poisoned {
             let number = segment.number();
-            self.segments.poisoned(segment);
-            self.space.has_changed = true;
+            self.segments.mark_poisoned(segment);
+            self.compaction.has_changed = true;
             self.remove_if_unused(number);
         }
         for sealed in done.sealed {
-            self.sealed(&sealed);
+            self.on_segment_sealed(&sealed);
         }
         if has_sealed {
-            self.tidy();
+            self.process_removals();
         }
-        answers
+        replies
     }
 
-    /// The last entry and the sum of body bytes of a ledger; see [`BookieReader::last_entry`].
+    /// The last entry id and length of a ledger; see [`BookieReader::last_entry`].
     ///
     /// # Errors
-    /// The disk said no.
+    /// An I/O error occurred.
     pub fn last_entry(&self, ledger: i64) -> Result<(i64, u64), LedgerError> {
         self.reader().last_entry(ledger)
     }
@@ -167,7 +171,7 @@ impl Bookie {
     /// All ledgers that have entries here, sorted.
     pub fn ledgers(&self) -> Vec<i64> {
         let mut all: Vec<i64> = self
-            .shelf
+            .index
             .read()
             .iter()
             .map(|(ledger, _)| *ledger)
@@ -176,53 +180,54 @@ impl Bookie {
         all
     }
 
-    /// Drops a ledger. Segments that nobody else needs are reused or deleted. This is not made to last: after
-    /// a restart the ledger, or parts of it, may be back, and whoever knows which ledgers live forgets it again.
-    pub fn forget(&mut self, ledger: i64) {
-        let Some(dropped) = self.shelf.write().remove(&ledger) else {
+    /// Deletes a ledger and recycles or removes segments that become unused. Not durable: all or
+    /// part of the ledger may reappear after a restart, and garbage collection must delete it
+    /// again.
+    pub fn delete_ledger(&mut self, ledger: i64) {
+        let Some(dropped) = self.index.write().remove(&ledger) else {
             return;
         };
-        let numbers = self.segments.release(&dropped);
+        let numbers = self.segments.remove_ledger(&dropped);
         drop(dropped);
         numbers
             .into_iter()
             .for_each(|number| self.remove_if_unused(number));
-        self.space.has_changed = true;
-        self.tidy();
+        self.compaction.has_changed = true;
+        self.process_removals();
     }
 
-    /// For threads that read.
+    /// Returns a reader for use on any thread.
     pub fn reader(&self) -> BookieReader {
-        BookieReader::new(Arc::clone(&self.shelf))
+        BookieReader::new(Arc::clone(&self.index))
     }
 
-    /// For a thread that makes files for segments ahead of time.
-    pub fn spares(&self) -> Spares {
+    /// Returns the pool of preallocated segment files, for the preallocation thread.
+    pub fn spares(&self) -> SparePool {
         self.log.spares()
     }
 
-    /// Removes files that a reader held on to when they were forgotten. Cheap; worth a call now and then.
-    pub fn tidy(&mut self) {
-        if let Err(error) = self.log.tidy() {
-            tracing::warn!(%error, "space of removed ledgers was not given back now; it is tried again later");
+    /// Removes unused segment files that readers no longer hold. Cheap; call periodically.
+    pub fn process_removals(&mut self) {
+        if let Err(error) = self.log.process_removals() {
+            tracing::warn!(%error, "cannot reclaim the space of deleted ledgers; will retry later");
         }
     }
 
-    /// Commits what is queued and closes the log, so that the next start has nothing to scan.
+    /// Commits queued entries and seals the active segment, so that the next startup needs no scan.
     ///
     /// # Errors
-    /// The disk said no. What was confirmed is safe all the same.
+    /// An I/O error occurred. Confirmed entries remain durable.
     pub fn close(&mut self) -> Result<Vec<Appended>, LogError> {
-        let answers = self.commit();
+        let replies = self.commit();
         if let Some(sealed) = self.log.seal()? {
-            self.sealed(&sealed);
+            self.on_segment_sealed(&sealed);
         }
-        Ok(answers)
+        Ok(replies)
     }
 
-    /// Why nothing can be appended any more, if so.
-    pub fn poison(&self) -> Option<&str> {
-        self.log.poison()
+    /// The error that permanently stopped appends, if any.
+    pub fn poison_reason(&self) -> Option<&str> {
+        self.log.poison_reason()
     }
 
     fn try_append(
@@ -236,14 +241,14 @@ impl Bookie {
         let next = match self.next_entries.get(&ledger) {
             Some(next) => *next,
             None => self
-                .shelf
+                .index
                 .read()
                 .get(&ledger)
                 .and_then(Ledger::last)
                 .map_or(0, |last| last + 1),
         };
         if entry != next {
-            let text = format!("entry {entry} was sent where {next} comes next");
+            let text = format!("got entry {entry}, expected entry {next}");
             return Err(LedgerError::NotAllowed(ledger, text));
         }
         let record = Record {
@@ -261,17 +266,18 @@ impl Bookie {
         Ok(())
     }
 
-    fn sealed(&mut self, sealed: &Sealed) {
+    fn on_segment_sealed(&mut self, sealed: &SealedSegment) {
         let number = sealed.segment.number();
-        let mut ledgers = self.shelf.write();
+        let mut ledgers = self.index.write();
         for run in &sealed.runs {
             if let Some(ledger) = ledgers.get_mut(&run.ledger) {
-                ledger.forget_places(number, run.first, run.count, run.places_at);
+                ledger.use_footer_locations(number, run.first, run.count, run.locations_offset);
             }
         }
         drop(ledgers);
-        self.segments.sealed(number, Size::of_footer(&sealed.runs));
-        self.space.has_changed = true;
+        self.segments
+            .mark_sealed(number, Size::from_footer(&sealed.runs));
+        self.compaction.has_changed = true;
         self.remove_if_unused(number);
     }
 
@@ -281,53 +287,54 @@ impl Bookie {
         }
     }
 
-    fn index(&mut self, recovery: Recovery) {
-        let mut ledgers = self.shelf.write();
-        // Survivors first, the newest before those that it was made of: what they hold whole may lie in pieces in segments
-        // that should have gone.
-        let (mut survivors, others): (Vec<_>, Vec<_>) = recovery
+    fn build_index(&mut self, recovery: Recovery) {
+        let mut ledgers = self.index.write();
+        // Index compacted segments first, newest first, so that they take precedence over source
+        // segments whose removal did not complete.
+        let (mut compacted, others): (Vec<_>, Vec<_>) = recovery
             .segments
             .into_iter()
-            .partition(|recovered| recovered.holds_survivors);
-        survivors.reverse();
-        // What they hold is older than they are.
-        let old = survivors.iter().map(|recovered| recovered.segment.number());
+            .partition(|recovered| recovered.is_compacted);
+        compacted.reverse();
+        // A compacted segment's entries are older than its number suggests.
+        let old = compacted.iter().map(|recovered| recovered.segment.number());
         let old: BTreeSet<u64> = old.collect();
-        let mut unread = None;
-        for recovered in survivors.into_iter().chain(others) {
+        let mut unreadable = None;
+        for recovered in compacted.into_iter().chain(others) {
             let segment = Arc::clone(&recovered.segment);
-            let is_partly_unread = recovered.is_partly_unread;
+            let is_partly_unreadable = recovered.is_partly_unreadable;
             let mut written = Size::default();
             for (ledger, run) in runs(recovered) {
-                written += Size::of(&run);
+                written += Size::from_run(&run);
                 ledgers.get_or_default(ledger).insert(run);
             }
             let number = segment.number();
-            if is_partly_unread {
-                unread = unread.max(Some((number, segment.path().to_owned())));
+            if is_partly_unreadable {
+                unreadable = unreadable.max(Some((number, segment.path().to_owned())));
             }
             self.segments.insert(segment, Some(written));
-            if is_partly_unread {
-                self.segments.partly_unread(number);
+            if is_partly_unreadable {
+                self.segments.mark_partly_unreadable(number);
             }
         }
-        if let Some((number, place)) = unread {
+        if let Some((number, path)) = unreadable {
             let is_later =
                 |segment: &Segment| segment.number() > number && !old.contains(&segment.number());
-            let sure = ledgers.iter();
-            let sure = sure.filter(|(_, ledger)| ledger.last_segment().is_some_and(is_later));
-            let sure = sure.map(|(ledger, _)| *ledger).collect();
-            self.shelf.note_unread(Unread { place, sure });
+            let known_ends = ledgers.iter();
+            let known_ends =
+                known_ends.filter(|(_, ledger)| ledger.last_segment().is_some_and(is_later));
+            let known_ends = known_ends.map(|(ledger, _)| *ledger).collect();
+            self.index.set_unreadable(Unreadable { path, known_ends });
         }
         ledgers
             .values()
-            .for_each(|ledger| self.segments.claim(ledger));
+            .for_each(|ledger| self.segments.add_ledger(ledger));
         drop(ledgers);
         for number in self.segments.numbers() {
             self.remove_if_unused(number);
         }
-        self.space.has_changed = true;
-        self.tidy();
+        self.compaction.has_changed = true;
+        self.process_removals();
     }
 }
 
@@ -339,23 +346,26 @@ fn runs(recovered: RecoveredSegment) -> Vec<(i64, Run)> {
             run.first,
             run.count,
             run.bytes,
-            Places::Footer(run.places_at),
+            Locations::Footer(run.locations_offset),
         )
     });
-    let listed = recovered.listed.into_iter().map(|(ledger, first, places)| {
-        let bytes = places.iter().map(|place| place.bytes).sum();
-        let count = places.len() as u32;
-        (ledger, first, count, bytes, Places::Listed(places))
-    });
+    let listed = recovered
+        .scanned_runs
+        .into_iter()
+        .map(|(ledger, first, locations)| {
+            let bytes = locations.iter().map(|location| location.bytes).sum();
+            let count = locations.len() as u32;
+            (ledger, first, count, bytes, Locations::InMemory(locations))
+        });
     in_footer
         .chain(listed)
-        .map(|(ledger, first, count, bytes, places)| {
+        .map(|(ledger, first, count, bytes, locations)| {
             let run = Run {
                 segment: Arc::clone(&segment),
                 first,
                 count,
                 bytes,
-                places,
+                locations,
             };
             (ledger, run)
         })

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use hulse_disk_log::LogSettings;
 use hulse_io::{Disk, OpenMode, Rng};
 use hulse_ledger_store::{Entry, LedgerError};
-use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk};
+use hulse_sim_io::{DiskOp, OpKind, SimDisk, SimRng};
 
 use crate::bookie::Bookie;
-use crate::desk::{BookieReply, BookieRequest};
+use crate::requests::{BookieReply, BookieRequest};
 
 const SEGMENT_BYTES: u32 = 16 * 1024;
 
@@ -25,9 +25,9 @@ fn open_with(disk: &SimDisk, segment_bytes: u32) -> Bookie {
 }
 
 fn body(ledger: i64, entry: i64) -> Bytes {
-    let mut dice = SimDice::new((ledger * 1000 + entry) as u64);
+    let mut rng = SimRng::new((ledger * 1000 + entry) as u64);
     (0..300 + entry as usize % 5)
-        .map(|_| dice.next_u64() as u8)
+        .map(|_| rng.next_u64() as u8)
         .collect()
 }
 
@@ -86,13 +86,13 @@ fn entries_over_many_segments_read_back_before_and_after_a_restart() {
             Err(LedgerError::NoSuchLedger(3))
         );
         drop(bookie);
-        disk.restart(&mut SimDice::new(1));
+        disk.restart(&mut SimRng::new(1));
         bookie = open(&disk);
     }
 }
 
 #[test]
-fn one_turn_syncs_once_and_answers_all() {
+fn one_step_syncs_once_and_replies_to_all() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..1);
@@ -108,20 +108,23 @@ fn one_turn_syncs_once_and_answers_all() {
     requests.insert(
         3,
         BookieRequest::LastEntry {
-            ticket: 5,
+            op_id: 5,
             ledger: 1,
             is_new: false,
         },
     );
-    let replies = bookie.turn(requests);
+    let replies = bookie.step(requests);
     assert_eq!(disk.operations() - before, 2, "one write and one sync");
     assert_eq!(replies.len(), 11);
     let last = BookieReply::LastEntry {
-        ticket: 5,
+        op_id: 5,
         ledger: 1,
         result: Ok((10, length(1, 10))),
     };
-    assert_eq!(replies[10], last, "it sees what came with it");
+    assert_eq!(
+        replies[10], last,
+        "LastEntry observes the appends of its batch"
+    );
 }
 
 #[test]
@@ -134,24 +137,24 @@ fn a_clean_start_reads_footers_only() {
     let before = disk.bytes_read();
     let bookie = open(&disk);
     let read = disk.bytes_read() - before;
-    assert_eq!(bookie.report().scanned, 0);
+    assert_eq!(bookie.recovery_report().scanned, 0);
     let headers = 4096 * segments(&disk).len() as u64;
     assert!(read < headers + 200 * 8 + 2000, "{read} bytes");
 }
 
 #[test]
-fn forgotten_ledgers_give_their_segments_back_and_old_records_never_pass() {
+fn deleted_ledgers_free_segments_and_stale_records_are_ignored() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     for ledger in 1..60 {
         fill(&mut bookie, ledger, 0..40);
-        bookie.forget(ledger - 1);
+        bookie.delete_ledger(ledger - 1);
         assert!(segments(&disk).len() < 8, "{:?}", segments(&disk));
     }
     for seed in 0..20 {
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         let bookie = open(&disk);
-        assert_eq!(bookie.report().damaged, 0);
+        assert_eq!(bookie.recovery_report().damaged, 0);
         assert!(
             bookie.ledgers().iter().all(|ledger| *ledger >= 55),
             "{:?}",
@@ -168,7 +171,7 @@ fn removing_a_ledger_leaves_its_neighbours_in_a_segment_alone() {
     fill(&mut bookie, 1, 0..40);
     fill(&mut bookie, 2, 0..40);
     let reader = bookie.reader();
-    bookie.forget(1);
+    bookie.delete_ledger(1);
     assert_eq!(
         reader.read(1, 0, 5, 1000),
         Err(LedgerError::NoSuchLedger(1))
@@ -179,17 +182,17 @@ fn removing_a_ledger_leaves_its_neighbours_in_a_segment_alone() {
 }
 
 #[test]
-fn a_full_disk_refuses_entries_and_takes_them_again_later() {
+fn appends_resume_after_a_full_disk() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..10);
     disk.limit_bytes(Some(u64::from(SEGMENT_BYTES) + 100));
     let mut next = 10;
-    let refused = loop {
+    let rejected = loop {
         append(&mut bookie, 1, next);
         append(&mut bookie, 1, next + 1);
-        let answers = bookie.commit();
-        match &answers[..] {
+        let replies = bookie.commit();
+        match &replies[..] {
             [first, second] if first.result.is_ok() && second.result.is_ok() => next += 2,
             [first, second] => {
                 next += i64::from(first.result.is_ok());
@@ -198,8 +201,11 @@ fn a_full_disk_refuses_entries_and_takes_them_again_later() {
             other => panic!("{other:?}"),
         }
     };
-    assert!(matches!(refused, Err(LedgerError::Full(_))), "{refused:?}");
-    assert_eq!(bookie.poison(), None);
+    assert!(
+        matches!(rejected, Err(LedgerError::Full(_))),
+        "{rejected:?}"
+    );
+    assert_eq!(bookie.poison_reason(), None);
     assert_eq!(
         bookie.reader().read(1, 0, 0, 1),
         Ok(vec![entry(1, 0)]),
@@ -217,7 +223,7 @@ fn fail_once(disk: &SimDisk, kind: OpKind) {
 }
 
 #[test]
-fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
+fn failed_write_or_sync_poisons_the_segment_without_data_loss() {
     for (kind, restarts) in [
         (OpKind::Sync, false),
         (OpKind::Sync, true),
@@ -229,7 +235,7 @@ fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
         let poisoned = format!("segments/{}", segments(&disk)[0]);
         fail_once(&disk, kind);
         fill(&mut bookie, 1, 3..4);
-        let left_as = disk.bytes_of(&poisoned);
+        let contents = disk.bytes_of(&poisoned);
         fill(&mut bookie, 1, 4..6);
         if restarts {
             disk.kill();
@@ -237,12 +243,12 @@ fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
         }
         assert_eq!(
             disk.bytes_of(&poisoned),
-            left_as,
+            contents,
             "nothing more is written to it"
         );
-        bookie.rewrite_now();
+        bookie.compact_now();
         assert_eq!(disk.bytes_of(&poisoned), None);
-        assert_eq!(bookie.spares().ready(), 0, "its file does not serve again");
+        assert_eq!(bookie.spares().ready(), 0, "its file is not recycled");
 
         disk.kill();
         let all = open(&disk).reader().read(1, 0, 9, usize::MAX).unwrap();
@@ -252,18 +258,18 @@ fn a_failed_write_or_sync_costs_its_file_and_no_entry() {
 }
 
 #[test]
-fn a_damaged_entry_keeps_no_other_in_a_poisoned_file() {
+fn poisoned_segment_is_compacted_despite_a_damaged_entry() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..3);
     let poisoned = format!("segments/{}", segments(&disk)[0]);
     let (bytes, second) = (disk.bytes_of(&poisoned).unwrap(), body(1, 1));
     let at = bytes.windows(second.len()).position(|some| some == second);
-    disk.flip(&poisoned, at.unwrap() as u64, 1);
+    disk.flip_bits(&poisoned, at.unwrap() as u64, 1);
     fail_once(&disk, OpKind::Sync);
     fill(&mut bookie, 1, 3..4);
-    bookie.rewrite_now();
-    disk.spoil(&poisoned, 0..u64::from(SEGMENT_BYTES));
+    bookie.compact_now();
+    disk.make_unreadable(&poisoned, 0..u64::from(SEGMENT_BYTES));
     let read = |at| bookie.reader().read(1, at, at, usize::MAX).ok();
     assert_eq!(read(1), None);
     for at in [0, 2, 3] {
@@ -271,9 +277,9 @@ fn a_damaged_entry_keeps_no_other_in_a_poisoned_file() {
     }
 }
 
-/// As where a file system learns of missing room only in a sync.
+/// Some file systems only detect a full disk during a sync.
 #[test]
-fn a_failed_sync_on_a_full_disk_passes_when_there_is_room() {
+fn appends_resume_after_a_failed_sync_on_a_full_disk() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..3);
@@ -291,7 +297,7 @@ fn a_failed_sync_on_a_full_disk_passes_when_there_is_room() {
 }
 
 #[test]
-fn a_disk_whose_syncs_all_fail_ends_writing_for_good_and_reading_goes_on() {
+fn repeated_sync_failure_stops_writes_but_not_reads() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..3);
@@ -300,7 +306,7 @@ fn a_disk_whose_syncs_all_fail_ends_writing_for_good_and_reading_goes_on() {
     }));
     append(&mut bookie, 1, 3);
     assert!(matches!(bookie.commit()[0].result, Err(LedgerError::Io(_))));
-    disk.heal();
+    disk.clear_faults();
     append(&mut bookie, 1, 3);
     let Err(LedgerError::Io(text)) = bookie.commit().remove(0).result else {
         panic!("it must stay poisoned");
@@ -313,7 +319,7 @@ fn a_disk_whose_syncs_all_fail_ends_writing_for_good_and_reading_goes_on() {
 }
 
 #[test]
-fn an_unreadable_spot_is_an_error_of_its_entry_only() {
+fn read_error_affects_only_its_entry() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..10);
@@ -323,17 +329,18 @@ fn an_unreadable_spot_is_an_error_of_its_entry_only() {
         left -= i32::from(hits);
         hits.then(|| io::Error::other("bad sector"))
     }));
-    let refused = bookie.reader().read(1, 0, 9, usize::MAX);
-    assert!(matches!(refused, Err(LedgerError::Io(_))), "{refused:?}");
+    let rejected = bookie.reader().read(1, 0, 9, usize::MAX);
+    assert!(matches!(rejected, Err(LedgerError::Io(_))), "{rejected:?}");
     assert_eq!(bookie.reader().read(1, 0, 9, usize::MAX).unwrap().len(), 10);
 }
 
-/// Whoever takes over a ledger seals it where it ends, and what lies behind that is gone for good.
+/// Recovery seals a ledger at its last known entry, so any later entries would be lost permanently.
 #[test]
 fn the_end_of_a_ledger_is_not_guessed_while_part_of_a_segment_cannot_be_read() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
-    // The first one ends in the second segment, the second one is nowhere else, the third one goes on after it.
+    // Ledger 1 ends in the second segment, ledger 2 is entirely inside it, and ledger 3 continues
+    // after it.
     fill(&mut bookie, 1, 0..50);
     fill(&mut bookie, 2, 0..5);
     fill(&mut bookie, 3, 0..80);
@@ -346,26 +353,26 @@ fn the_end_of_a_ledger_is_not_guessed_while_part_of_a_segment_cannot_be_read() {
     }));
     let mut bookie = open(&disk);
     for ledger in [1, 2] {
-        let said = bookie.last_entry(ledger);
-        assert!(matches!(said, Err(LedgerError::Io(_))), "{said:?}");
+        let result = bookie.last_entry(ledger);
+        assert!(matches!(result, Err(LedgerError::Io(_))), "{result:?}");
     }
     assert_eq!(bookie.last_entry(3), Ok((79, length(3, 79))));
-    // One that was made since then ends where it ends.
+    // The end of a ledger created since startup is always known.
     let mut last = |ledger, is_new| {
-        let ticket = 1;
+        let op_id = 1;
         let request = BookieRequest::LastEntry {
-            ticket,
+            op_id,
             ledger,
             is_new,
         };
-        match bookie.turn(vec![request]).remove(0) {
+        match bookie.step(vec![request]).remove(0) {
             BookieReply::LastEntry { result, .. } => result,
             other => panic!("{other:?}"),
         }
     };
     assert_eq!(last(4, true), Ok((-1, 0)));
     assert!(last(4, false).is_err());
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     let bookie = open(&disk);
     for (ledger, end) in [(1, 49), (2, 4), (3, 79)] {
@@ -373,9 +380,9 @@ fn the_end_of_a_ledger_is_not_guessed_while_part_of_a_segment_cannot_be_read() {
     }
 }
 
-/// The segment that was written last has no footer yet, and nobody knows what lies behind a bad spot at its end.
+/// The newest segment has no footer, so the contents after a bad sector at its end are unknown.
 #[test]
-fn a_bad_spot_at_the_end_of_the_log_holds_up_those_that_may_have_entries_there() {
+fn unreadable_tail_blocks_ledgers_that_may_end_in_it() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..5);
@@ -384,14 +391,14 @@ fn a_bad_spot_at_the_end_of_the_log_holds_up_those_that_may_have_entries_there()
     disk.kill();
     let newest = format!("segments/{}", segments(&disk)[0]);
     // Each entry takes 360 bytes, so this is in the fourth of the second ledger.
-    disk.spoil(&newest, 4096 + 8 * 360 + 100..4096 + 8 * 360 + 101);
+    disk.make_unreadable(&newest, 4096 + 8 * 360 + 100..4096 + 8 * 360 + 101);
     let mut bookie = open(&disk);
     assert!(bookie.last_entry(1).is_err() && bookie.last_entry(2).is_err());
     let missing = bookie.reader().read(2, 4, 4, 1);
     assert!(matches!(missing, Err(LedgerError::Io(_))), "{missing:?}");
     fill(&mut bookie, 3, 0..5);
     drop(bookie);
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     let bookie = open(&disk);
     for ledger in 1..=3 {
@@ -401,9 +408,9 @@ fn a_bad_spot_at_the_end_of_the_log_holds_up_those_that_may_have_entries_there()
     }
 }
 
-/// At a start the disk cannot read one segment of many, and later it can.
+/// One segment is unreadable at startup and readable again later.
 #[test]
-fn a_segment_that_cannot_be_read_at_the_start_costs_its_own_entries_and_only_for_now() {
+fn segment_unreadable_at_startup_is_kept_and_recovered_later() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     // One ledger after the other, each in segments of its own.
@@ -414,9 +421,9 @@ fn a_segment_that_cannot_be_read_at_the_start_costs_its_own_entries_and_only_for
     drop(bookie);
     disk.kill();
     let bad = segments(&disk)[1].clone();
-    let ends_so = bad.clone();
+    let suffix = bad.clone();
     disk.inject(Box::new(move |op: &DiskOp| {
-        let hits = op.kind == OpKind::Read && op.path.ends_with(&ends_so);
+        let hits = op.kind == OpKind::Read && op.path.ends_with(&suffix);
         hits.then(|| io::Error::other("bad sector"))
     }));
     let mut bookie = open(&disk);
@@ -430,21 +437,21 @@ fn a_segment_that_cannot_be_read_at_the_start_costs_its_own_entries_and_only_for
             }
         }
     }
-    assert!(missing > 10, "{missing} entries lay there");
-    // New ones are taken, and what else happens to the space leaves the file alone.
+    assert!(missing > 10, "{missing} entries were in the segment");
+    // Appends still work, and neither deletion nor compaction removes the file.
     fill(&mut bookie, 9, 0..80);
-    bookie.forget(2);
-    bookie.rewrite_now();
-    bookie.tidy();
+    bookie.delete_ledger(2);
+    bookie.compact_now();
+    bookie.process_removals();
     assert!(segments(&disk).contains(&bad));
     drop(bookie);
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     let found = open(&disk).reader().read(1, 0, 79, usize::MAX);
-    assert_eq!(found.unwrap().len(), 80, "the disk reads again");
+    assert_eq!(found.unwrap().len(), 80, "the segment is readable again");
 }
 
-/// Every byte of synced records, one at a time: the entry it belongs to errs, the others read.
+/// Corrupts synced records one byte at a time. Only the affected entry fails to read.
 #[test]
 fn a_flipped_byte_costs_one_entry() {
     let base = SimDisk::new();
@@ -459,7 +466,7 @@ fn a_flipped_byte_costs_one_entry() {
     let bytes = base.bytes_of(&path).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
     for offset in (4096..end).step_by(5) {
-        base.flip(&path, offset as u64, 0x20);
+        base.flip_bits(&path, offset as u64, 0x20);
         let (mut bad, mut good) = (0, 0);
         for (ledger, count) in [(1, 6), (2, 6), (3, 1)] {
             for number in 0..count {
@@ -474,11 +481,12 @@ fn a_flipped_byte_costs_one_entry() {
             bad <= 1 && bad + good == 13,
             "byte {offset}: {bad} bad, {good} good"
         );
-        base.flip(&path, offset as u64, 0x20);
+        base.flip_bits(&path, offset as u64, 0x20);
     }
 }
 
-/// The same, found by a restart after a kill: what was vouched for is damage, and nothing else is lost.
+/// Recovery after a kill reports corruption of provably synced data as damage, and loses nothing
+/// else.
 #[test]
 fn a_flipped_byte_found_by_recovery_costs_one_entry() {
     let template = || {
@@ -499,14 +507,14 @@ fn a_flipped_byte_found_by_recovery_costs_one_entry() {
     let last_group = 4096 + record as u64 * 12 - 100;
     for offset in (4096..last_group).step_by(37) {
         let disk = template();
-        disk.flip(&path, offset, 0x01);
+        disk.flip_bits(&path, offset, 0x01);
         let bookie = open(&disk);
         let mut good = 0;
         for (ledger, count) in [(1, 6), (2, 6), (3, 1)] {
             for number in 0..count {
                 match bookie.reader().read(ledger, number, number, 1) {
                     Ok(found) => good += usize::from(found == [entry(ledger, number)]),
-                    // The last entry of a ledger, if its head is unreadable, is not known to have been there.
+                    // A ledger's last entry cannot be detected if its record header is corrupt.
                     Err(LedgerError::NoSuchEntry(..)) => assert_eq!(number, count - 1),
                     Err(LedgerError::Corrupt(..)) => {}
                     Err(other) => panic!("{other}"),
@@ -517,7 +525,7 @@ fn a_flipped_byte_found_by_recovery_costs_one_entry() {
     }
 }
 
-fn bytes_on(disk: &SimDisk) -> usize {
+fn segment_file_bytes(disk: &SimDisk) -> usize {
     let names = segments(disk).into_iter();
     let closed = names.filter(|name| name.ends_with(".seg"));
     closed
@@ -527,7 +535,7 @@ fn bytes_on(disk: &SimDisk) -> usize {
 }
 
 #[test]
-fn what_is_left_of_dead_segments_is_put_together_and_reads_back() {
+fn compaction_reclaims_space_and_preserves_entries() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     // One entry in ten belongs to a ledger that stays.
@@ -539,51 +547,51 @@ fn what_is_left_of_dead_segments_is_put_together_and_reads_back() {
         assert!(bookie.commit().iter().all(|done| done.result.is_ok()));
     }
     let all: Vec<i64> = bookie.ledgers();
-    let full = bytes_on(&disk);
+    let full = segment_file_bytes(&disk);
     all.iter()
         .filter(|ledger| **ledger >= 1000)
-        .for_each(|ledger| bookie.forget(*ledger));
+        .for_each(|ledger| bookie.delete_ledger(*ledger));
     let before: Vec<_> = (1..=3)
         .map(|ledger| bookie.reader().read(ledger, 0, 100, usize::MAX))
         .collect();
-    bookie.rewrite_now();
-    let left = bytes_on(&disk);
+    bookie.compact_now();
+    let left = segment_file_bytes(&disk);
     assert!(left * 3 < full, "{left} of {full} bytes are left");
-    for life in 0..3 {
+    for restart in 0..3 {
         let after: Vec<_> = (1..=3)
             .map(|ledger| bookie.reader().read(ledger, 0, 100, usize::MAX))
             .collect();
-        assert_eq!(before, after, "life {life}");
+        assert_eq!(before, after, "restart {restart}");
         let next = bookie.last_entry(1).unwrap().0 + 1;
         assert_eq!(next, 14);
         drop(bookie);
-        disk.restart(&mut SimDice::new(life));
+        disk.restart(&mut SimRng::new(restart));
         bookie = open(&disk);
-        // Files that went without a sync of their directory may be back; whoever knows forgets again.
+        // Unsynced removals may be undone. Delete the ledgers again, as garbage collection would.
         let back: Vec<i64> = bookie.ledgers();
         back.into_iter()
             .filter(|ledger| *ledger >= 1000)
-            .for_each(|ledger| bookie.forget(ledger));
-        bookie.rewrite_now();
-        let now = bytes_on(&disk);
+            .for_each(|ledger| bookie.delete_ledger(ledger));
+        bookie.compact_now();
+        let now = segment_file_bytes(&disk);
         assert!(now <= left + SEGMENT_BYTES as usize, "{now} after {left}");
     }
 }
 
 #[test]
-fn a_segment_with_a_damaged_entry_is_left_alone() {
+fn damaged_segment_is_not_compacted() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..3);
     fill(&mut bookie, 2, 0..60);
     let first = format!("segments/{}", segments(&disk)[0]);
-    disk.flip(&first, 4096 + 200, 1);
-    bookie.forget(2);
-    bookie.rewrite_now();
-    let said = bookie.reader().read(1, 0, 2, usize::MAX);
+    disk.flip_bits(&first, 4096 + 200, 1);
+    bookie.delete_ledger(2);
+    bookie.compact_now();
+    let result = bookie.reader().read(1, 0, 2, usize::MAX);
     assert!(
-        matches!(said, Err(LedgerError::Corrupt(1, 0, _))),
-        "{said:?}"
+        matches!(result, Err(LedgerError::Corrupt(1, 0, _))),
+        "{result:?}"
     );
     assert_eq!(
         bookie.reader().read(1, 1, 2, usize::MAX),
@@ -593,7 +601,7 @@ fn a_segment_with_a_damaged_entry_is_left_alone() {
 
 /// Removals are not synced, so any of the old segments may be back after a power cut, also one from the middle.
 #[test]
-fn an_old_segment_that_is_back_hides_nothing_of_what_was_put_together() {
+fn reappearing_source_segment_does_not_hide_compacted_entries() {
     for back in 0..4 {
         let disk = SimDisk::new();
         let mut bookie = open(&disk);
@@ -609,8 +617,8 @@ fn an_old_segment_that_is_back_hides_nothing_of_what_was_put_together() {
         let bytes = disk.bytes_of(&old).unwrap();
         let all = bookie.reader().read(1, 0, 100, usize::MAX).unwrap();
         assert_eq!(all.len(), 12);
-        bookie.forget(2);
-        bookie.rewrite_now();
+        bookie.delete_ledger(2);
+        bookie.compact_now();
         drop(bookie);
         disk.kill();
         let file = disk.open(&old, OpenMode::CreateOrOpen).unwrap();
@@ -622,13 +630,13 @@ fn an_old_segment_that_is_back_hides_nothing_of_what_was_put_together() {
 }
 
 #[test]
-fn what_many_short_lives_leave_behind_is_put_together() {
+fn small_segments_from_restarts_are_merged() {
     let disk = SimDisk::new();
-    for life in 0..30 {
+    for restart in 0..30 {
         let mut bookie = open(&disk);
-        fill(&mut bookie, 1, life..life + 1);
+        fill(&mut bookie, 1, restart..restart + 1);
         bookie.close().unwrap();
-        bookie.rewrite_now();
+        bookie.compact_now();
     }
     let closed = |name: &String| name.ends_with(".seg");
     let left = segments(&disk).iter().filter(|name| closed(name)).count();
@@ -638,11 +646,11 @@ fn what_many_short_lives_leave_behind_is_put_together() {
 }
 
 #[test]
-fn what_lies_in_pieces_is_announced_before_it_is_read() {
+fn scattered_entries_are_read_ahead() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     fill(&mut bookie, 1, 0..20);
-    // Ledger 2 has an entry in every few, in more than one segment.
+    // Ledger 2 is spread thinly over several segments.
     for number in 0..120 {
         append(&mut bookie, 3, number);
         if number % 30 == 0 {
@@ -652,15 +660,20 @@ fn what_lies_in_pieces_is_announced_before_it_is_read() {
     }
     let reader = bookie.reader();
     assert_eq!(reader.read(1, 0, 19, usize::MAX).unwrap().len(), 20);
-    assert_eq!(disk.reads_announced(), 0, "one piece is read at once");
+    assert_eq!(
+        disk.read_ahead_hints(),
+        0,
+        "a contiguous range needs no read-ahead"
+    );
     assert_eq!(reader.read(2, 0, 3, usize::MAX).unwrap().len(), 4);
-    // Each entry, and the list of places in the footer of its segment.
-    let announced = disk.reads_announced();
-    assert!((4..=8).contains(&announced), "{announced} parts");
+    // One hint per entry, plus one per location list in a footer.
+    let hints = disk.read_ahead_hints();
+    assert!((4..=8).contains(&hints), "{hints} hints");
 }
 
-/// Two ledgers that stay, one of 90 entries and one of 60, between others that go, in segments of four times the usual size.
-fn of_larger_times() -> SimDisk {
+/// Ledgers of 90 and 60 entries interleaved with one to be deleted, in segments of four times the
+/// usual size.
+fn disk_with_larger_segments() -> SimDisk {
     let disk = SimDisk::new();
     let mut bookie = open_with(&disk, 4 * SEGMENT_BYTES);
     for number in 0..150 {
@@ -672,43 +685,44 @@ fn of_larger_times() -> SimDisk {
 }
 
 #[test]
-fn segments_of_larger_times_give_their_space_back_in_parts() {
-    let disk = of_larger_times();
-    let before = bytes_on(&disk);
+fn oversized_segments_are_compacted_in_parts() {
+    let disk = disk_with_larger_segments();
+    let before = segment_file_bytes(&disk);
     let mut bookie = open(&disk);
-    bookie.forget(1000);
-    bookie.rewrite_now();
-    let left = bytes_on(&disk);
-    // Segments that are so small are a quarter header.
+    bookie.delete_ledger(1000);
+    bookie.compact_now();
+    let left = segment_file_bytes(&disk);
+    // The header takes a quarter of such a small segment.
     let expected = 2 * 150 * 370 + 2 * SEGMENT_BYTES as usize;
     assert!(left < expected, "{left} of {before} bytes");
-    for life in 0..2 {
+    for restart in 0..2 {
         for (ledger, count) in [(1, 90), (2, 60)] {
             let found = bookie.reader().read(ledger, 0, 200, usize::MAX).unwrap();
             let all: Vec<Entry> = (0..count).map(|number| entry(ledger, number)).collect();
-            assert_eq!(found, all, "life {life}");
+            assert_eq!(found, all, "restart {restart}");
         }
         drop(bookie);
-        disk.restart(&mut SimDice::new(life));
+        disk.restart(&mut SimRng::new(restart));
         bookie = open(&disk);
     }
 }
 
-/// The power goes between two parts: some of a run is in two places, and some only in the old one.
+/// Power is cut between two passes: part of a run is in both segments, and the rest only in the old
+/// one.
 #[test]
-fn parts_that_were_taken_over_fit_to_what_was_not() {
+fn partial_compaction_survives_a_power_cut() {
     for parts in 0..6 {
-        let disk = of_larger_times();
+        let disk = disk_with_larger_segments();
         let mut bookie = open(&disk);
-        bookie.forget(1000);
+        bookie.delete_ledger(1000);
         for _ in 0..parts {
-            if let Some(work) = bookie.rewriting() {
+            if let Some(work) = bookie.start_compaction() {
                 let mut done = work.run(&mut |_| true);
-                while !bookie.take_over(&mut done, 1) {}
+                while !bookie.apply_compaction(&mut done, 1) {}
             }
         }
         drop(bookie);
-        disk.restart(&mut SimDice::new(parts));
+        disk.restart(&mut SimRng::new(parts));
         let bookie = open(&disk);
         for (ledger, count) in [(1, 90), (2, 60)] {
             let found = bookie.reader().read(ledger, 0, 200, usize::MAX).unwrap();
@@ -719,7 +733,7 @@ fn parts_that_were_taken_over_fit_to_what_was_not() {
 }
 
 #[test]
-fn an_entry_too_large_for_segments_of_today_stays_where_it_is() {
+fn entry_larger_than_the_segment_size_is_not_moved() {
     let disk = SimDisk::new();
     let mut bookie = open_with(&disk, 8 * SEGMENT_BYTES);
     let large = Bytes::from(vec![7; SEGMENT_BYTES as usize + 1]);
@@ -728,8 +742,8 @@ fn an_entry_too_large_for_segments_of_today_stays_where_it_is() {
     bookie.close().unwrap();
     drop(bookie);
     let mut bookie = open(&disk);
-    bookie.forget(1000);
-    bookie.rewrite_now();
+    bookie.delete_ledger(1000);
+    bookie.compact_now();
     let found = bookie.reader().read(1, 0, 0, usize::MAX).unwrap();
     assert_eq!(
         found,
@@ -740,9 +754,10 @@ fn an_entry_too_large_for_segments_of_today_stays_where_it_is() {
     );
 }
 
-/// What was put together is taken over ledger by ledger, and all that came first is forgotten before the next.
+/// The compaction is applied one ledger at a time, and each ledger is deleted before the next is
+/// applied.
 #[test]
-fn a_segment_taken_over_in_steps_is_given_back_when_nobody_needs_it() {
+fn incrementally_applied_segment_is_removed_when_unused() {
     let disk = SimDisk::new();
     let mut bookie = open(&disk);
     for number in 0..200 {
@@ -752,33 +767,33 @@ fn a_segment_taken_over_in_steps_is_given_back_when_nobody_needs_it() {
         }
         bookie.commit();
     }
-    bookie.forget(1000);
-    let mut done = bookie.rewriting().unwrap().run(&mut |_| true);
+    bookie.delete_ledger(1000);
+    let mut done = bookie.start_compaction().unwrap().run(&mut |_| true);
     let mut ledger = 0;
     loop {
-        let is_done = bookie.take_over(&mut done, 1);
+        let is_done = bookie.apply_compaction(&mut done, 1);
         ledger += 1;
-        bookie.forget(ledger);
+        bookie.delete_ledger(ledger);
         if is_done {
             break;
         }
     }
     assert_eq!(bookie.ledgers(), Vec::<i64>::new());
     drop(done);
-    bookie.tidy();
+    bookie.process_removals();
     let closed = segments(&disk)
         .into_iter()
         .filter(|name| name.ends_with(".seg"));
     assert_eq!(
         closed.count(),
         1,
-        "only the one that is written: {:?}",
+        "only the active segment remains: {:?}",
         segments(&disk)
     );
 }
 
 /// Ledger 1000 has most entries in all segments, and ledger 1 a few.
-fn with_few_to_keep(disk: &SimDisk) -> Bookie {
+fn mostly_one_ledger(disk: &SimDisk) -> Bookie {
     let mut bookie = open(disk);
     for number in 0..200 {
         fill(&mut bookie, 1000, number..number + 1);
@@ -790,86 +805,89 @@ fn with_few_to_keep(disk: &SimDisk) -> Bookie {
 }
 
 #[test]
-fn a_rewriting_that_found_no_room_is_tried_again_when_it_is_asked_for() {
+fn compaction_on_a_full_disk_is_retried_on_request() {
     for kind in [OpKind::Create, OpKind::Write] {
         let disk = SimDisk::new();
-        let mut bookie = with_few_to_keep(&disk);
-        let full = bytes_on(&disk);
+        let mut bookie = mostly_one_ledger(&disk);
+        let full = segment_file_bytes(&disk);
         disk.inject(Box::new(move |operation| {
             let is_new = operation.kind == kind && operation.path.ends_with(".survivors");
             is_new.then(|| io::ErrorKind::StorageFull.into())
         }));
-        bookie.forget(1000);
-        bookie.rewrite_now();
-        disk.heal();
-        bookie.rewrite_now();
-        assert!(bytes_on(&disk) * 2 > full, "not at once");
-        assert!(bookie.has_unfinished());
-        bookie.finish();
-        bookie.rewrite_now();
-        assert!(bytes_on(&disk) * 2 < full);
-        assert!(!bookie.has_unfinished());
+        bookie.delete_ledger(1000);
+        bookie.compact_now();
+        disk.clear_faults();
+        bookie.compact_now();
+        assert!(
+            segment_file_bytes(&disk) * 2 > full,
+            "not retried immediately"
+        );
+        assert!(bookie.has_pending_cleanup());
+        bookie.retry_cleanup();
+        bookie.compact_now();
+        assert!(segment_file_bytes(&disk) * 2 < full);
+        assert!(!bookie.has_pending_cleanup());
     }
 }
 
-/// Somebody took away the right to read it, say. That is no reason to keep the dead of all others.
+/// For example, read permission was revoked. The other segments must still be compacted.
 #[test]
-fn one_segment_that_can_never_be_opened_keeps_its_own_space_only() {
+fn unopenable_segment_does_not_block_compaction() {
     let disk = SimDisk::new();
-    let mut bookie = with_few_to_keep(&disk);
+    let mut bookie = mostly_one_ledger(&disk);
     bookie.close().unwrap();
     disk.kill();
     let mut bookie = open(&disk);
-    let full = bytes_on(&disk);
+    let full = segment_file_bytes(&disk);
     disk.inject(Box::new(|operation| {
         let is_locked = operation.kind == OpKind::Open && operation.path.ends_with("0001.seg");
         is_locked.then(|| io::ErrorKind::PermissionDenied.into())
     }));
-    bookie.forget(1000);
-    bookie.rewrite_now();
-    assert!(bytes_on(&disk) * 2 < full);
-    assert!(bookie.has_unfinished(), "it is tried again");
-    disk.heal();
-    let before = bytes_on(&disk);
-    bookie.finish();
-    bookie.rewrite_now();
-    assert!(bytes_on(&disk) < before);
-    assert!(!bookie.has_unfinished());
+    bookie.delete_ledger(1000);
+    bookie.compact_now();
+    assert!(segment_file_bytes(&disk) * 2 < full);
+    assert!(bookie.has_pending_cleanup(), "it is tried again");
+    disk.clear_faults();
+    let before = segment_file_bytes(&disk);
+    bookie.retry_cleanup();
+    bookie.compact_now();
+    assert!(segment_file_bytes(&disk) < before);
+    assert!(!bookie.has_pending_cleanup());
     let all = bookie.reader().read(1, 0, 19, usize::MAX);
     assert_eq!(all.unwrap().len(), 20);
 }
 
-/// A crowd of connections may have all the files for a while.
+/// Connections may temporarily exhaust the file descriptors.
 #[test]
-fn a_segment_that_cannot_be_opened_is_read_and_written_again_later() {
+fn segment_is_read_and_compacted_after_an_open_failure() {
     let disk = SimDisk::new();
-    let mut bookie = with_few_to_keep(&disk);
+    let mut bookie = mostly_one_ledger(&disk);
     bookie.close().unwrap();
     disk.kill();
     let mut bookie = open(&disk);
-    let full = bytes_on(&disk);
-    bookie.forget(1000);
-    let work = bookie.rewriting().unwrap();
+    let full = segment_file_bytes(&disk);
+    bookie.delete_ledger(1000);
+    let work = bookie.start_compaction().unwrap();
     disk.limit_open_files(Some(0));
-    let refused = bookie.reader().read(1, 0, 19, usize::MAX);
-    assert!(matches!(refused, Err(LedgerError::Io(_))), "{refused:?}");
+    let rejected = bookie.reader().read(1, 0, 19, usize::MAX);
+    assert!(matches!(rejected, Err(LedgerError::Io(_))), "{rejected:?}");
     assert!(matches!(bookie.last_entry(1), Err(LedgerError::Io(_))));
     let mut done = work.run(&mut |_| true);
-    assert!(bookie.take_over(&mut done, usize::MAX));
-    assert!(bookie.has_unfinished());
+    assert!(bookie.apply_compaction(&mut done, usize::MAX));
+    assert!(bookie.has_pending_cleanup());
     disk.limit_open_files(None);
-    bookie.finish();
-    bookie.rewrite_now();
-    assert!(bytes_on(&disk) * 2 < full);
+    bookie.retry_cleanup();
+    bookie.compact_now();
+    assert!(segment_file_bytes(&disk) * 2 < full);
     assert_eq!(
         bookie.reader().read(1, 0, 19, usize::MAX).unwrap().len(),
         20
     );
 }
 
-/// Ledgers took turns in the old segments. In the new one each lies together, and is read without the others.
+/// Interleaved ledgers become contiguous, so reading one no longer reads the others.
 #[test]
-fn what_is_left_is_written_ledger_by_ledger() {
+fn compaction_sorts_entries_by_ledger() {
     let disk = SimDisk::new();
     let mut bookie = open_with(&disk, 64 * SEGMENT_BYTES);
     for number in 0..50 {
@@ -888,8 +906,8 @@ fn what_is_left_is_written_ledger_by_ledger() {
         disk.bytes_read() - before
     };
     let apart = cost(&bookie);
-    (1000..1006).for_each(|ledger| bookie.forget(ledger));
-    bookie.rewrite_now();
+    (1000..1006).for_each(|ledger| bookie.delete_ledger(ledger));
+    bookie.compact_now();
     let together = cost(&bookie);
     let own = length(1, 49);
     assert!(

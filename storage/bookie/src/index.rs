@@ -1,26 +1,26 @@
-//! Where the entries of ledgers lie.
+//! The index from ledger entries to their locations on disk.
 //!
-//! Entry numbers of a ledger are consecutive, so a ledger is a short list of runs, one for each segment it
-//! touches. The places of a run are kept in memory while its segment is being written (8 bytes each); after
-//! that the segment's footer lists them and the index keeps only where. Memory: about 40 bytes for each pair
-//! of ledger and segment, bounded by what is on disk.
+//! Entry ids are consecutive, so a ledger is a short list of runs, one per segment it touches. A
+//! run's locations are kept in memory (8 bytes each) while its segment is active. After sealing,
+//! the index keeps only their offset in the footer. Memory use is about 40 bytes per (ledger,
+//! segment) pair, bounded by the data on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hulse_collections::SegmentedMap;
-use hulse_disk_log::{Place, ReadFault, Segment};
+use hulse_disk_log::{Location, ReadError, Segment};
 
 use crate::usage::Size;
 
 /// All ledgers.
 pub(crate) type Ledgers = SegmentedMap<i64, Ledger>;
 
-/// Where the places of a run are.
+/// Where the locations of a run are stored.
 #[derive(Debug, Clone)]
-pub(crate) enum Places {
-    Listed(Vec<Place>),
-    /// In the footer, from this offset of the file on.
+pub(crate) enum Locations {
+    InMemory(Vec<Location>),
+    /// In the footer, at this file offset.
     Footer(u32),
 }
 
@@ -32,7 +32,7 @@ pub(crate) struct Run {
     pub(crate) count: u32,
     /// Bytes of the records; an estimate where two segments held the same entries.
     pub(crate) bytes: u32,
-    pub(crate) places: Places,
+    pub(crate) locations: Locations,
 }
 
 impl Run {
@@ -41,19 +41,19 @@ impl Run {
         self.first.saturating_add(i64::from(self.count))
     }
 
-    /// Takes up to so many entries off its front.
+    /// Splits off up to `count` entries from the front.
     fn take_first(&mut self, count: i64) -> Run {
         let count = u32::try_from(count).unwrap_or(u32::MAX).min(self.count);
         let share = u64::from(self.bytes) * u64::from(count) / u64::from(self.count.max(1));
-        let places = match &mut self.places {
-            Places::Listed(places) => {
-                let rest = places.split_off(places.len().min(count as usize));
-                Places::Listed(std::mem::replace(places, rest))
+        let locations = match &mut self.locations {
+            Locations::InMemory(locations) => {
+                let rest = locations.split_off(locations.len().min(count as usize));
+                Locations::InMemory(std::mem::replace(locations, rest))
             }
-            Places::Footer(at) => {
+            Locations::Footer(at) => {
                 let first = *at;
-                *at += count * hulse_disk_log::footer::PLACE_BYTES as u32;
-                Places::Footer(first)
+                *at += count * hulse_disk_log::footer::LOCATION_BYTES as u32;
+                Locations::Footer(first)
             }
         };
         let taken = Run {
@@ -61,7 +61,7 @@ impl Run {
             first: self.first,
             count,
             bytes: share as u32,
-            places,
+            locations,
         };
         self.first += i64::from(count);
         self.count -= count;
@@ -70,35 +70,35 @@ impl Run {
     }
 }
 
-/// One ledger: runs sorted by entry, without overlap. A gap between runs is what damage left.
+/// A ledger's runs, sorted by entry id and non-overlapping. Gaps are caused by corruption.
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     runs: Vec<Run>,
 }
 
-/// Some consecutive entries of one segment, found in the index and still to be read.
+/// Consecutive entries in one segment, as returned by an index lookup.
 #[derive(Debug)]
-pub(crate) struct Stretch {
+pub(crate) struct EntryRange {
     pub(crate) segment: Arc<Segment>,
-    places: Places,
+    locations: Locations,
     skip: u32,
     count: u32,
 }
 
-impl Stretch {
-    /// The places; reads the footer if they are there.
-    pub(crate) fn places(self) -> Result<(Arc<Segment>, Vec<Place>), ReadFault> {
-        let places = match self.places {
-            Places::Listed(places) => places,
-            Places::Footer(at) => self.segment.places(at, self.skip, self.count)?,
+impl EntryRange {
+    /// Returns the locations, reading the footer if necessary.
+    pub(crate) fn locations(self) -> Result<(Arc<Segment>, Vec<Location>), ReadError> {
+        let locations = match self.locations {
+            Locations::InMemory(locations) => locations,
+            Locations::Footer(at) => self.segment.locations(at, self.skip, self.count)?,
         };
-        Ok((self.segment, places))
+        Ok((self.segment, locations))
     }
 
-    /// Tells the disk that [`Stretch::places`] will be called.
-    pub(crate) fn will_find_places(&self) {
-        if let Places::Footer(at) = self.places {
-            self.segment.will_read_places(at, self.skip, self.count);
+    /// Issues a read-ahead hint for [`EntryRange::locations`].
+    pub(crate) fn read_ahead_locations(&self) {
+        if let Locations::Footer(at) = self.locations {
+            self.segment.read_ahead_locations(at, self.skip, self.count);
         }
     }
 }
@@ -109,7 +109,7 @@ impl Ledger {
         self.runs.last().map(|run| run.end() - 1)
     }
 
-    /// It will be appended to soon; see [`shelving::prefetch()`].
+    /// Prefetches the last run into the CPU cache before an append.
     pub(crate) fn prefetch(&self) {
         self.runs
             .last()
@@ -117,17 +117,18 @@ impl Ledger {
             .for_each(hulse_collections::prefetch);
     }
 
-    /// Where that lies.
+    /// The segment that holds the last entry.
     pub(crate) fn last_segment(&self) -> Option<&Segment> {
         self.runs.last().map(|run| &*run.segment)
     }
 
-    /// About how many bytes an entry takes around this one, at least 1, and how many follow in the same run, with it.
+    /// The average record size in this entry's run (at least 1), and the number of entries from it
+    /// to the end of the run.
     pub(crate) fn size_at(&self, entry: i64) -> Option<(u64, u32)> {
         let run = self.run_of(entry)?;
-        let each = u64::from(run.bytes) / u64::from(run.count.max(1));
+        let entry_bytes = u64::from(run.bytes) / u64::from(run.count.max(1));
         let left = u32::try_from(run.end() - entry).ok()?;
-        Some((each.max(1), left))
+        Some((entry_bytes.max(1), left))
     }
 
     fn run_of(&self, entry: i64) -> Option<&Run> {
@@ -136,25 +137,30 @@ impl Ledger {
         (entry < run.end()).then_some(run)
     }
 
-    /// How much of it lies in each segment.
+    /// The ledger's size in each segment.
     pub(crate) fn sizes(&self) -> BTreeMap<u64, Size> {
         let mut sizes: BTreeMap<u64, Size> = BTreeMap::new();
         for run in &self.runs {
-            *sizes.entry(run.segment.number()).or_default() += Size::of(run);
+            *sizes.entry(run.segment.number()).or_default() += Size::from_run(run);
         }
         sizes
     }
 
-    /// Adds the entry after the last. Says whether it is the ledger's first in this segment.
-    pub(crate) fn append(&mut self, segment: &Arc<Segment>, entry: i64, place: Place) -> bool {
+    /// Adds the next entry. Returns whether it is the ledger's first in this segment.
+    pub(crate) fn append(
+        &mut self,
+        segment: &Arc<Segment>,
+        entry: i64,
+        location: Location,
+    ) -> bool {
         if let Some(run) = self.runs.last_mut()
             && run.segment.number() == segment.number()
             && run.end() == entry
-            && let Places::Listed(places) = &mut run.places
+            && let Locations::InMemory(locations) = &mut run.locations
         {
-            places.push(place);
+            locations.push(location);
             run.count += 1;
-            run.bytes += place.bytes;
+            run.bytes += location.bytes;
             return false;
         }
         let is_first = self
@@ -162,35 +168,36 @@ impl Ledger {
             .iter()
             .all(|run| run.segment.number() != segment.number());
         if self.runs.is_empty() {
-            // Most ledgers have one run, and a list would make room for four.
+            // Most ledgers have one run, but `Vec` would allocate four.
             self.runs.reserve_exact(1);
         }
         self.runs.push(Run {
             segment: Arc::clone(segment),
             first: entry,
             count: 1,
-            bytes: place.bytes,
-            places: Places::Listed(vec![place]),
+            bytes: location.bytes,
+            locations: Locations::InMemory(vec![location]),
         });
         is_first
     }
 
     /// All runs in these segments, in the order of their entries.
-    pub(crate) fn runs_in(&self, segments: &BTreeMap<u64, Arc<Segment>>) -> Vec<(i64, Stretch)> {
+    pub(crate) fn runs_in(&self, segments: &BTreeMap<u64, Arc<Segment>>) -> Vec<(i64, EntryRange)> {
         let within = |run: &&Run| segments.contains_key(&run.segment.number());
         let runs = self.runs.iter().filter(within);
         runs.filter_map(|run| Some((run.first, self.find(run.first, run.count)?)))
             .collect()
     }
 
-    /// What lay in these segments lies in the runs given now; the rest of it, if they are not all of it, is where it was.
-    pub(crate) fn moved(&mut self, from: &BTreeSet<u64>, to: Vec<Run>) {
+    /// Points entries in the `from` segments to the runs in `to`. Entries not covered by `to` keep
+    /// their location.
+    pub(crate) fn relocate(&mut self, from: &BTreeSet<u64>, to: Vec<Run>) {
         let has_moved = |run: &mut Run| from.contains(&run.segment.number());
         let old: Vec<Run> = self.runs.extract_if(.., has_moved).collect();
         to.into_iter().chain(old).for_each(|run| self.insert(run));
     }
 
-    /// Adds a run that recovery found. Entries that are known already keep their place.
+    /// Adds a recovered run. Entries that are already indexed keep their location.
     pub(crate) fn insert(&mut self, mut run: Run) {
         while run.count > 0 {
             let at = self.runs.partition_point(|other| other.first <= run.first);
@@ -206,32 +213,40 @@ impl Ledger {
         }
     }
 
-    /// The segment was closed: its footer lists the places now.
-    pub(crate) fn forget_places(&mut self, segment: u64, first: i64, count: u32, places_at: u32) {
+    /// Drops the in-memory locations of a run after its segment was sealed.
+    pub(crate) fn use_footer_locations(
+        &mut self,
+        segment: u64,
+        first: i64,
+        count: u32,
+        locations_offset: u32,
+    ) {
         let at = self.runs.partition_point(|run| run.first < first);
         if let Some(run) = self.runs.get_mut(at)
             && run.segment.number() == segment
             && run.first == first
             && run.count == count
         {
-            run.places = Places::Footer(places_at);
+            run.locations = Locations::Footer(locations_offset);
         }
     }
 
-    /// Up to `count_max` entries from `first` on that lie in one segment; `None`: it is in no run.
-    pub(crate) fn find(&self, first: i64, count_max: u32) -> Option<Stretch> {
+    /// Up to `count_max` entries from `first` within one segment. `None` if `first` is not indexed.
+    pub(crate) fn find(&self, first: i64, count_max: u32) -> Option<EntryRange> {
         let run = self.run_of(first)?;
         let skip = u32::try_from(first - run.first).ok()?;
         let count = run.count.checked_sub(skip)?.min(count_max);
-        let places = match &run.places {
-            Places::Listed(places) => {
-                Places::Listed(places.get(skip as usize..(skip + count) as usize)?.to_vec())
-            }
-            Places::Footer(at) => Places::Footer(*at),
+        let locations = match &run.locations {
+            Locations::InMemory(locations) => Locations::InMemory(
+                locations
+                    .get(skip as usize..(skip + count) as usize)?
+                    .to_vec(),
+            ),
+            Locations::Footer(at) => Locations::Footer(*at),
         };
-        Some(Stretch {
+        Some(EntryRange {
             segment: Arc::clone(&run.segment),
-            places,
+            locations,
             skip,
             count,
         })

@@ -1,28 +1,31 @@
-//! Owns: entries of ledgers on this machine's disk: the index, reads, removal; and a ledger store made of them.
-//! Never: chooses ensembles; knows a topic.
-//! Told: [`BookieRequest`]s, or [`hulse_ledger_store::LedgerRequest`]s. Says: [`BookieReply`]s, or [`LocalEffect`]s.
-//! Read first: [`desk`] for the words, [`bookie`], [`index`]; then [`local`].
+//! Local storage of ledger entries (index, reads, deletion, compaction), and a single-bookie ledger
+//! store built on it. Topics and ensemble selection are out of scope.
+//!
+//! The bookie handles each [`BookieRequest`] with a [`BookieReply`]. The ledger store turns
+//! `LedgerRequest`s into [`LocalEffect`]s.
+//!
+//! Start with [`requests`], [`bookie`] and [`index`], then [`local`].
 
-mod ahead;
 pub mod bookie;
-pub mod desk;
+pub mod compaction;
 pub mod index;
 pub mod local;
 pub mod metadata;
 pub mod paths;
 pub mod read;
-pub mod rewriting;
+mod read_ahead;
+pub mod requests;
 mod usage;
 
 pub use bookie::{Appended, Bookie};
-pub use desk::{BookieReply, BookieRequest};
+pub use compaction::{Compaction, CompactionResult};
 pub use local::{LocalEffect, LocalLedgerStore};
 pub use read::BookieReader;
-pub use rewriting::{Rewriting, Rewritten};
+pub use requests::{BookieReply, BookieRequest};
 
+#[cfg(test)]
+mod amplification_tests;
 #[cfg(test)]
 mod bookie_tests;
 #[cfg(test)]
 mod metadata_tests;
-#[cfg(test)]
-mod mix_tests;

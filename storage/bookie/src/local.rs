@@ -1,17 +1,16 @@
-//! A ledger store on this one bookie: a machine that turns requests to the ledger store into work for the
-//! bookie and for the metadata store.
+//! A single-bookie ledger store: a state machine that translates ledger requests into bookie and
+//! metadata requests.
 //!
-//! It does nothing by itself: whoever owns it carries out its [`LocalEffect`]s and brings the answers back.
-//! Bookie effects must be carried out in their order, appends of one batch before the rest of it (as
-//! [`crate::Bookie::step`] does); metadata effects in their order for each path.
+//! It performs no I/O. The owner executes its [`LocalEffect`]s and passes the replies back. Bookie
+//! effects must run in order, with a batch's appends first (as [`crate::Bookie::step`] does).
+//! Metadata effects must run in order per path.
 //!
-//! **Tickets.** Requests that this machine makes of its own accord carry tickets with the highest bit set
-//! ([`OWN_TICKETS`]), so that its metadata replies can be told from those of others that ask the same store;
-//! askers use tickets without that bit.
+//! **Operation ids.** Internal requests have the highest bit set ([`INTERNAL_OP_BIT`]), which
+//! distinguishes their replies from those for other users of the metadata store. Callers must leave
+//! that bit clear.
 //!
-//! **Memory.** One step for each unanswered request, so as much as the asker leaves unanswered; one
-//! writer for each open ledger; one number for each ledger taken over while its writer was in this
-//! process. Bodies pass through.
+//! **Memory.** One pending operation per outstanding request, one writer per open ledger, and one
+//! id per ledger fenced while its writer was in this process. Entry bodies are not retained.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,139 +19,133 @@ use hulse_collections::SegmentedMap;
 use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, OpId};
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 
-use crate::desk::{BookieReply, BookieRequest};
 use crate::metadata::LedgerMetadataFormat;
+use crate::requests::{BookieReply, BookieRequest};
 
 mod append;
-mod collect;
 mod create;
 mod delete;
+mod gc;
 mod read;
 mod recover;
 mod seal;
 #[cfg(test)]
 mod tests;
 
-use collect::Collection;
-use create::Ids;
+use create::IdAllocator;
 pub use create::{COUNTER_PATH, parse_counter};
+use gc::GcState;
 
-/// The bit that marks this machine's own tickets.
-pub const OWN_TICKETS: OpId = 1 << 63;
+/// The bit that marks this store's internal operation ids.
+pub const INTERNAL_OP_BIT: OpId = 1 << 63;
 
-/// What the owner has to do.
+/// An action for the owner to execute.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LocalEffect {
-    /// Ask the metadata store.
+    /// Send a request to the metadata store.
     Metadata(MetadataRequest),
-    /// Ask the bookie.
+    /// Send a request to the bookie.
     Bookie(BookieRequest),
-    /// Answer the asker.
+    /// Reply to the caller.
     Reply(LedgerReply),
 }
 
-/// The machine.
+/// The ledger store state machine.
 #[derive(Debug)]
 pub struct LocalLedgerStore {
     bookie_id: String,
-    next_ticket: OpId,
-    ids: Ids,
+    next_op_id: OpId,
+    ids: IdAllocator,
     writers: SegmentedMap<i64, Writer>,
-    /// Ledgers whose writer in this process lost them.
+    /// Ledgers whose writer in this process was fenced.
     fenced: BTreeSet<i64>,
-    steps: BTreeMap<OpId, Step>,
-    collection: Option<Collection>,
+    pending: BTreeMap<OpId, PendingOp>,
+    gc: Option<GcState>,
 }
 
 /// A ledger that was created here and is still open.
 #[derive(Debug)]
 struct Writer {
-    /// Its key as it was written: a quarter of what it takes when it is read.
+    /// The encoded ledger metadata, which takes a quarter of the memory of the decoded form.
     key: Bytes,
     version: i64,
     /// The last entry that the bookie confirmed.
-    confirmed: i64,
+    last_confirmed: i64,
     sealing: bool,
 }
 
-/// What an answer under one of our tickets means.
+/// An internal operation awaiting its reply.
 #[derive(Debug)]
-enum Step {
-    /// Reading the counter of ids.
+enum PendingOp {
+    /// Reading the ledger id counter.
     ReadCounter,
-    /// Moving the counter of ids from `from` to `to`.
-    MoveCounter { from: i64, to: i64 },
-    /// Writing the key of a new ledger.
+    /// Advancing the ledger id counter from `from` to `to`.
+    AdvanceCounter { from: i64, to: i64 },
+    /// Writing a new ledger's metadata.
     WriteKey {
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         key: Bytes,
     },
-    /// Reading the key of a ledger to recover.
-    RecoverRead(recover::Recover),
-    /// Asking the bookie for its last entry.
-    RecoverLast(recover::Recover, LedgerMetadataFormat, i64),
-    /// Writing its key as sealed.
-    RecoverClose(recover::Recover, i64, u64),
-    /// Writing the key of a ledger that its writer seals.
-    Seal { asker: OpId, ledger: i64 },
-    /// Removing the key of a ledger.
-    DeleteKey { asker: OpId, ledger: i64 },
-    /// Removing its entries.
-    DeleteEntries { asker: OpId, ledger: i64 },
-    /// The bookie knows nothing of a ledger; does it exist?
+    /// Recovery: reading the ledger metadata.
+    RecoverRead(recover::RecoverOp),
+    /// Recovery: getting the last entry from the bookie.
+    RecoverLast(recover::RecoverOp, LedgerMetadataFormat, i64),
+    /// Recovery: writing the sealed ledger metadata.
+    RecoverClose(recover::RecoverOp, i64, u64),
+    /// Writing the metadata of a ledger sealed by its writer.
+    Seal { caller: OpId, ledger: i64 },
+    /// Deleting a ledger's metadata.
+    DeleteKey { caller: OpId, ledger: i64 },
+    /// Deleting a ledger's entries.
+    DeleteEntries { caller: OpId, ledger: i64 },
+    /// Checking whether a ledger that is unknown to the bookie has metadata.
     ReadCheck {
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         first: i64,
     },
-    /// Part of the collection at the start.
-    Collect,
+    /// Part of garbage collection at startup.
+    Gc,
 }
 
 impl LocalLedgerStore {
-    /// A store whose ledgers live on the bookie of this name (`host:port` or any id of BookKeeper's form).
+    /// Creates a store for the given bookie id (`host:port` or any valid BookKeeper bookie id).
     pub fn new(bookie_id: &str) -> LocalLedgerStore {
         LocalLedgerStore {
             bookie_id: bookie_id.to_owned(),
-            next_ticket: OWN_TICKETS,
-            ids: Ids::default(),
+            next_op_id: INTERNAL_OP_BIT,
+            ids: IdAllocator::default(),
             writers: SegmentedMap::default(),
             fenced: BTreeSet::new(),
-            steps: BTreeMap::new(),
-            collection: None,
+            pending: BTreeMap::new(),
+            gc: None,
         }
     }
 
-    /// Requests without an answer. To be asked when nothing is under way; then there are none.
+    /// Number of operations awaiting a reply. Zero when idle.
     #[must_use]
-    pub fn left_over(&self) -> usize {
-        self.steps.len()
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
     }
 
-    /// The process started: looks for entries of ledgers that were deleted and drops them.
+    /// Starts garbage collection of deleted ledgers' entries. Call at startup.
     pub fn start(&mut self, effects: &mut Vec<LocalEffect>) {
-        self.begin_collection(effects);
+        self.start_gc(effects);
     }
 
-    /// The asker wants something.
+    /// Handles a ledger request.
     pub fn handle_request(&mut self, request: LedgerRequest, effects: &mut Vec<LocalEffect>) {
         match request {
-            LedgerRequest::Create {
-                op_id: ticket,
-                custom,
-            } => self.create(ticket, custom, effects),
-            LedgerRequest::Recover {
-                op_id: ticket,
-                ledger,
-            } => self.recover(ticket, ledger, effects),
+            LedgerRequest::Create { op_id, custom } => self.create(op_id, custom, effects),
+            LedgerRequest::Recover { op_id, ledger } => self.recover(op_id, ledger, effects),
             LedgerRequest::Append {
                 ledger,
                 entry,
                 last_confirmed,
                 length,
                 body,
-            } => match self.may_append(ledger) {
+            } => match self.check_writable(ledger) {
                 Ok(()) => effects.push(LocalEffect::Bookie(BookieRequest::Append {
                     ledger,
                     entry,
@@ -167,151 +160,153 @@ impl LocalLedgerStore {
                 })),
             },
             LedgerRequest::Read {
-                op_id: ticket,
+                op_id,
                 ledger,
                 first,
                 last,
                 bytes_max,
             } => effects.push(LocalEffect::Bookie(BookieRequest::Read {
-                ticket,
+                op_id,
                 ledger,
                 first,
                 last,
                 bytes_max,
             })),
             LedgerRequest::Seal {
-                op_id: ticket,
+                op_id,
                 ledger,
                 last_entry,
                 length,
-            } => self.seal(ticket, ledger, last_entry, length, effects),
-            LedgerRequest::Delete {
-                op_id: ticket,
-                ledger,
-            } => self.delete(ticket, ledger, effects),
+            } => self.seal(op_id, ledger, last_entry, length, effects),
+            LedgerRequest::Delete { op_id, ledger } => self.delete(op_id, ledger, effects),
         }
     }
 
-    /// Whether a metadata reply belongs to this machine (notifications belong to others).
+    /// Whether a metadata reply is for this store. Notifications never are.
     pub fn owns(reply: &MetadataReply) -> bool {
-        ticket_of(reply).is_some_and(|ticket| ticket & OWN_TICKETS != 0)
+        op_id_of(reply).is_some_and(|op_id| op_id & INTERNAL_OP_BIT != 0)
     }
 
-    /// The metadata store answered. Replies that are not ours are ignored.
+    /// Handles a metadata reply. Replies for other users are ignored.
     pub fn handle_metadata(&mut self, reply: MetadataReply, effects: &mut Vec<LocalEffect>) {
-        let Some(step) = ticket_of(&reply).and_then(|ticket| self.steps.remove(&ticket)) else {
+        let Some(op) = op_id_of(&reply).and_then(|op_id| self.pending.remove(&op_id)) else {
             return;
         };
-        match (step, reply) {
-            (Step::ReadCounter, MetadataReply::Got { result, .. }) => {
-                self.counter_read(result, effects)
+        match (op, reply) {
+            (PendingOp::ReadCounter, MetadataReply::Got { result, .. }) => {
+                self.on_counter_read(result, effects)
             }
-            (Step::MoveCounter { from, to }, MetadataReply::Put { result, .. }) => {
-                self.counter_moved(from, to, result.map(drop), effects);
-            }
-            (Step::WriteKey { asker, ledger, key }, MetadataReply::Put { result, .. }) => self
-                .key_written(
-                    asker,
-                    ledger,
-                    key,
-                    result.map(|(_, stat)| stat.version),
-                    effects,
-                ),
-            (Step::RecoverRead(recover), MetadataReply::Got { result, .. }) => {
-                self.recover_read(recover, result, effects)
-            }
-            (Step::RecoverClose(recover, last, length), MetadataReply::Put { result, .. }) => {
-                self.recover_closed(recover, (last, length), result.map(drop), effects);
-            }
-            (Step::Seal { asker, ledger }, MetadataReply::Put { result, .. }) => {
-                self.sealed(asker, ledger, result.map(drop), effects);
-            }
-            (Step::DeleteKey { asker, ledger }, MetadataReply::Deleted { result, .. }) => {
-                self.key_deleted(asker, ledger, result, effects);
+            (PendingOp::AdvanceCounter { from, to }, MetadataReply::Put { result, .. }) => {
+                self.on_counter_advanced(from, to, result.map(drop), effects);
             }
             (
-                Step::ReadCheck {
-                    asker,
+                PendingOp::WriteKey {
+                    caller,
+                    ledger,
+                    key,
+                },
+                MetadataReply::Put { result, .. },
+            ) => self.on_key_written(
+                caller,
+                ledger,
+                key,
+                result.map(|(_, stat)| stat.version),
+                effects,
+            ),
+            (PendingOp::RecoverRead(recover), MetadataReply::Got { result, .. }) => {
+                self.on_recovery_metadata(recover, result, effects)
+            }
+            (PendingOp::RecoverClose(recover, last, length), MetadataReply::Put { result, .. }) => {
+                self.on_recovery_sealed(recover, (last, length), result.map(drop), effects);
+            }
+            (PendingOp::Seal { caller, ledger }, MetadataReply::Put { result, .. }) => {
+                self.on_sealed(caller, ledger, result.map(drop), effects);
+            }
+            (PendingOp::DeleteKey { caller, ledger }, MetadataReply::Deleted { result, .. }) => {
+                self.on_key_deleted(caller, ledger, result, effects);
+            }
+            (
+                PendingOp::ReadCheck {
+                    caller,
                     ledger,
                     first,
                 },
                 MetadataReply::Got { result, .. },
             ) => {
-                self.read_checked(asker, ledger, first, result, effects);
+                self.on_read_checked(caller, ledger, first, result, effects);
             }
-            (Step::Collect, reply) => self.collected(reply, effects),
-            (step, reply) => {
-                // A store that answers a question with the answer to another cannot be trusted any further.
+            (PendingOp::Gc, reply) => self.on_gc_metadata(reply, effects),
+            (op, reply) => {
+                // A mismatched reply means that the metadata store is broken.
                 tracing::error!(
-                    ?step,
+                    ?op,
                     ?reply,
-                    "the metadata store gave an answer of the wrong kind"
+                    "the metadata store returned the wrong reply type"
                 );
             }
         }
     }
 
-    /// The bookie answered.
+    /// Handles a bookie reply.
     pub fn handle_bookie(&mut self, reply: BookieReply, effects: &mut Vec<LocalEffect>) {
         match reply {
             BookieReply::Appended {
                 ledger,
                 entry,
                 result,
-            } => self.appended(ledger, entry, result, effects),
+            } => self.on_appended(ledger, entry, result, effects),
             BookieReply::Read {
-                ticket,
+                op_id,
                 ledger,
                 first,
                 result,
-            } => self.read(ticket, ledger, first, result, effects),
-            BookieReply::LastEntry { ticket, result, .. } => {
-                if let Some(Step::RecoverLast(recover, metadata, version)) =
-                    self.steps.remove(&ticket)
+            } => self.on_read(op_id, ledger, first, result, effects),
+            BookieReply::LastEntry { op_id, result, .. } => {
+                if let Some(PendingOp::RecoverLast(recover, metadata, version)) =
+                    self.pending.remove(&op_id)
                 {
-                    self.recover_last(recover, metadata, version, result, effects);
+                    self.on_recovery_last_entry(recover, metadata, version, result, effects);
                 }
             }
-            BookieReply::Forgotten { ticket, .. } => match self.steps.remove(&ticket) {
-                Some(Step::DeleteEntries { asker, ledger }) => {
+            BookieReply::LedgerDeleted { op_id, .. } => match self.pending.remove(&op_id) {
+                Some(PendingOp::DeleteEntries { caller, ledger }) => {
                     effects.push(LocalEffect::Reply(LedgerReply::Deleted {
-                        op_id: asker,
+                        op_id: caller,
                         ledger,
                         result: Ok(()),
                     }))
                 }
-                Some(Step::Collect) => self.collect_next(effects),
+                Some(PendingOp::Gc) => self.advance_gc(effects),
                 _ => {}
             },
-            BookieReply::Ledgers { ticket, ledgers } => {
-                if let Some(Step::Collect) = self.steps.remove(&ticket) {
-                    self.collect_from(ledgers, effects);
+            BookieReply::Ledgers { op_id, ledgers } => {
+                if let Some(PendingOp::Gc) = self.pending.remove(&op_id) {
+                    self.on_gc_ledgers(ledgers, effects);
                 }
             }
         }
     }
 
-    fn ticket_for(&mut self, step: Step) -> OpId {
-        let ticket = self.next_ticket;
-        self.next_ticket = ticket.wrapping_add(1) | OWN_TICKETS;
-        self.steps.insert(ticket, step);
-        ticket
+    fn register_op(&mut self, op: PendingOp) -> OpId {
+        let op_id = self.next_op_id;
+        self.next_op_id = op_id.wrapping_add(1) | INTERNAL_OP_BIT;
+        self.pending.insert(op_id, op);
+        op_id
     }
 }
 
-fn ticket_of(reply: &MetadataReply) -> Option<OpId> {
+fn op_id_of(reply: &MetadataReply) -> Option<OpId> {
     match reply {
-        MetadataReply::Got { ticket, .. }
-        | MetadataReply::Put { ticket, .. }
-        | MetadataReply::Deleted { ticket, .. }
-        | MetadataReply::Children { ticket, .. } => Some(*ticket),
+        MetadataReply::Got { op_id, .. }
+        | MetadataReply::Put { op_id, .. }
+        | MetadataReply::Deleted { op_id, .. }
+        | MetadataReply::Children { op_id, .. } => Some(*op_id),
         MetadataReply::Changed { .. }
         | MetadataReply::SessionLost
         | MetadataReply::SessionEstablished => None,
     }
 }
 
-/// Trouble with the metadata store, as the asker of a ledger store sees it.
 fn ledger_error(error: MetadataError) -> LedgerError {
     match error {
         MetadataError::Timeout(_) => LedgerError::Timeout(error.to_string()),

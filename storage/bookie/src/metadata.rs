@@ -1,5 +1,5 @@
-//! What is kept about a ledger in the metadata store: BookKeeper's format version 3, the line
-//! `BookieMetadataFormatVersion\t3\n`, a varint length, and a `LedgerMetadataFormat`.
+//! Ledger metadata in BookKeeper's format version 3: the line `BookieMetadataFormatVersion\t3\n`, a
+//! varint length and a `LedgerMetadataFormat`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -39,7 +39,7 @@ pub fn open_ledger(bookie_id: &str, custom: Vec<(String, Vec<u8>)>) -> LedgerMet
     }
 }
 
-/// The same ledger, sealed.
+/// Marks the ledger as sealed (BookKeeper's `CLOSED` state).
 pub fn closed(
     mut metadata: LedgerMetadataFormat,
     last_entry: i64,
@@ -51,8 +51,8 @@ pub fn closed(
     metadata
 }
 
-/// The last entry and the sum of body bytes of a sealed ledger; `None`: it is not sealed.
-pub fn end_of(metadata: &LedgerMetadataFormat) -> Option<(i64, u64)> {
+/// The last entry id and length of a sealed ledger, or `None` if it is not sealed.
+pub fn sealed_end(metadata: &LedgerMetadataFormat) -> Option<(i64, u64)> {
     if metadata.state != State::Closed as i32 {
         return None;
     }
@@ -60,17 +60,17 @@ pub fn end_of(metadata: &LedgerMetadataFormat) -> Option<(i64, u64)> {
     Some((metadata.last_entry_id.unwrap_or(-1), length))
 }
 
-/// The bytes of the key.
+/// Encodes ledger metadata.
 pub fn encode(metadata: &LedgerMetadataFormat) -> Bytes {
     let mut bytes = VERSION_LINE.to_vec();
     bytes.extend_from_slice(&metadata.encode_length_delimited_to_vec());
     Bytes::from(bytes)
 }
 
-/// Reads the bytes of the key.
+/// Decodes ledger metadata.
 ///
 /// # Errors
-/// A text that says why they cannot be read.
+/// The version is unsupported or the bytes are malformed.
 pub fn decode(bytes: &[u8]) -> Result<LedgerMetadataFormat, String> {
     let Some(message) = bytes.strip_prefix(VERSION_LINE) else {
         let line = bytes
@@ -79,7 +79,7 @@ pub fn decode(bytes: &[u8]) -> Result<LedgerMetadataFormat, String> {
             .unwrap_or_default();
         let line = String::from_utf8_lossy(&line[..line.len().min(64)]);
         return Err(format!(
-            "ledger metadata begins with {line:?}; only version 3 is read"
+            "ledger metadata begins with {line:?}; only version 3 is supported"
         ));
     };
     LedgerMetadataFormat::decode_length_delimited(message)

@@ -1,4 +1,4 @@
-use crate::metadata::{closed, decode, encode, end_of, open_ledger};
+use crate::metadata::{closed, decode, encode, open_ledger, sealed_end};
 use crate::paths::{PathKind, ledger_path, path_kind};
 
 fn from_hex(text: &str) -> Vec<u8> {
@@ -34,7 +34,7 @@ fn vector() -> Vec<u8> {
 #[test]
 fn bookkeepers_own_bytes_are_read_and_written_back() {
     let metadata = decode(&vector()).unwrap();
-    assert_eq!(end_of(&metadata), Some((2, 6)));
+    assert_eq!(sealed_end(&metadata), Some((2, 6)));
     assert_eq!(metadata.segment[0].ensemble_member.len(), 3);
     assert_eq!(metadata.password.as_deref(), Some(&b"secret"[..]));
     assert_eq!(encode(&metadata), vector());
@@ -43,14 +43,17 @@ fn bookkeepers_own_bytes_are_read_and_written_back() {
 #[test]
 fn a_ledger_opens_and_closes() {
     let open = open_ledger("bookie-1", vec![("a".into(), b"b".to_vec())]);
-    assert_eq!(end_of(&open), None);
+    assert_eq!(sealed_end(&open), None);
     assert_eq!(decode(&encode(&open)), Ok(open.clone()));
-    let shut = closed(open, 41, 1000);
-    assert_eq!(end_of(&decode(&encode(&shut)).unwrap()), Some((41, 1000)));
+    let sealed = closed(open, 41, 1000);
+    assert_eq!(
+        sealed_end(&decode(&encode(&sealed)).unwrap()),
+        Some((41, 1000))
+    );
 }
 
 #[test]
-fn other_versions_and_broken_bytes_are_named() {
+fn other_versions_and_truncated_metadata_are_rejected() {
     let text = decode(b"BookieMetadataFormatVersion\t2\nquorumSize: 1").unwrap_err();
     assert!(text.contains("Version\\t2"), "{text}");
     assert!(decode(b"").is_err());
@@ -60,7 +63,7 @@ fn other_versions_and_broken_bytes_are_named() {
 }
 
 #[test]
-fn paths_are_bookkeepers() {
+fn paths_match_bookkeeper() {
     for (ledger, path) in [
         (0, "/ledgers/00/0000/L0000"),
         (1, "/ledgers/00/0000/L0001"),

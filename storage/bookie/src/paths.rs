@@ -3,10 +3,10 @@
 //! Ids below 2^31-1: ten digits, split 2-4-4 (`/ledgers/00/0000/L0001`). Others: nineteen digits, split
 //! 3-4-4-4-4 (`/ledgers/000/0000/0000/0000/L0001`).
 
-/// Where ledgers are listed.
+/// The root of all ledger metadata.
 pub const ROOT: &str = "/ledgers";
 
-/// The key of a ledger.
+/// The metadata path of a ledger.
 pub fn ledger_path(ledger: i64) -> String {
     let (digits, head) = if ledger < i64::from(i32::MAX) {
         (format!("{ledger:010}"), 2)
@@ -25,7 +25,7 @@ pub fn ledger_path(ledger: i64) -> String {
     path
 }
 
-/// What a path below [`ROOT`] is.
+/// The kind of a path under [`ROOT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PathKind {
     /// The key of this ledger.
@@ -36,22 +36,16 @@ pub enum PathKind {
     Other,
 }
 
-/// Tells what a path is.
+/// Classifies a path.
 pub fn path_kind(path: &str) -> PathKind {
-    let Some(below) = path
+    let Some(relative) = path
         .strip_prefix(ROOT)
         .and_then(|rest| rest.strip_prefix('/'))
     else {
         return PathKind::Other;
     };
-    let digits: String = below
-        .chars()
-        .filter(|letter| letter.is_ascii_digit())
-        .collect();
-    if below
-        .chars()
-        .all(|letter| letter.is_ascii_digit() || letter == '/')
-    {
+    let digits: String = relative.chars().filter(|c| c.is_ascii_digit()).collect();
+    if relative.chars().all(|c| c.is_ascii_digit() || c == '/') {
         return match digits.len() <= 15 {
             true => PathKind::Directory,
             false => PathKind::Other,

@@ -3,49 +3,50 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use hulse_disk_log::{ReadFault, Stored};
+use hulse_disk_log::{ReadError, StoredEntry};
 use hulse_ledger_store::{Entry, LedgerError};
 
 use crate::index::Ledgers;
 
-/// Places looked up at once; the index is locked only for that.
-const ENTRIES_AT_ONCE: i64 = 1024;
+/// Maximum entries per index lookup. The index is locked only during the lookup.
+const LOOKUP_BATCH_ENTRIES: i64 = 1024;
 
 /// The index, shared between the writer and the readers.
 #[derive(Debug, Default)]
-pub(crate) struct Shelf {
+pub(crate) struct LedgerIndex {
     ledgers: RwLock<Ledgers>,
-    /// What the disk could not read at the start, if anything.
-    unread: OnceLock<Unread>,
+    /// Set if recovery could not read part of a segment.
+    unreadable: OnceLock<Unreadable>,
 }
 
-/// Parts of segments that the disk could not read at the start: entries may lie there that the index does not know.
+/// Describes segment data that was unreadable at startup and may hold entries missing from the
+/// index.
 #[derive(Debug)]
-pub(crate) struct Unread {
-    /// The file of the last such segment.
-    pub(crate) place: String,
-    /// Ledgers whose last known entry lies in a later segment: they end there.
-    pub(crate) sure: BTreeSet<i64>,
+pub(crate) struct Unreadable {
+    /// Path of the newest affected segment.
+    pub(crate) path: String,
+    /// Ledgers whose last indexed entry is in a later segment, so that their end is certain.
+    pub(crate) known_ends: BTreeSet<i64>,
 }
 
-impl Unread {
-    fn fault(&self, ledger: i64, what: &str) -> LedgerError {
+impl Unreadable {
+    fn error(&self, ledger: i64, what: &str) -> LedgerError {
         LedgerError::Io(format!(
-            "{what} of ledger {ledger} may lie in {}, which the disk could not read whole when this program started; check \
-             the disk and start again, or put a copy in its place",
-            self.place
+            "{what} of ledger {ledger} may be in {}, which was partly unreadable at startup; \
+             check the disk and restart, or restore the file from a backup",
+            self.path
         ))
     }
 }
 
-impl Shelf {
-    pub(crate) fn note_unread(&self, unread: Unread) {
-        // Recovery says so once.
-        drop(self.unread.set(unread));
+impl LedgerIndex {
+    pub(crate) fn set_unreadable(&self, unreadable: Unreadable) {
+        // Only set once, during recovery.
+        drop(self.unreadable.set(unreadable));
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Ledgers> {
-        // Changes of the index do not panic half way; if one did, what it held is still consistent per ledger.
+        // Even if an update panicked, the index is still consistent per ledger.
         self.ledgers
             .read()
             .unwrap_or_else(|poisoned| poisoned.into_inner())
@@ -58,22 +59,22 @@ impl Shelf {
     }
 }
 
-/// Reads what was committed. Clones are cheap and may live on other threads.
+/// Reads committed entries. Cheap to clone and usable from any thread.
 #[derive(Clone, Debug)]
 pub struct BookieReader {
-    pub(crate) shelf: Arc<Shelf>,
+    pub(crate) index: Arc<LedgerIndex>,
 }
 
 impl BookieReader {
-    pub(crate) fn new(shelf: Arc<Shelf>) -> BookieReader {
-        BookieReader { shelf }
+    pub(crate) fn new(index: Arc<LedgerIndex>) -> BookieReader {
+        BookieReader { index }
     }
 
-    /// Entries from `first` on, consecutive, up to `last`, at least one and then no more than `bytes_max` of
-    /// bodies. A damaged entry ends the run before it.
+    /// Reads consecutive entries from `first` up to `last`, limited to `bytes_max` body bytes but
+    /// at least one entry. Stops before a damaged entry.
     ///
     /// # Errors
-    /// Nothing could be read: no such ledger here, no such entry, the first one is damaged, or the disk said no.
+    /// The ledger or first entry is missing, the first entry is damaged, or an I/O error occurred.
     pub fn read(
         &self,
         ledger: i64,
@@ -84,17 +85,17 @@ impl BookieReader {
         if first < 0 || last < first {
             return Err(LedgerError::NotAllowed(
                 ledger,
-                format!("there are no entries {first} to {last}"),
+                format!("invalid entry range {first} to {last}"),
             ));
         }
-        self.announce(ledger, first, last, bytes_max);
+        self.read_ahead(ledger, first, last, bytes_max);
         let mut found: Vec<Entry> = Vec::new();
         let mut bytes_left = bytes_max;
         let mut next = first;
         while next <= last && (found.is_empty() || bytes_left > 0) {
-            let (some, fault) = self.read_stretch(ledger, next, last, bytes_left);
-            let count = some.len();
-            for stored in some {
+            let (batch, fault) = self.read_range(ledger, next, last, bytes_left);
+            let count = batch.len();
+            for stored in batch {
                 let bytes = stored.body.len();
                 if !found.is_empty() && bytes > bytes_left {
                     return Ok(found);
@@ -116,27 +117,28 @@ impl BookieReader {
         Ok(found)
     }
 
-    /// The last entry of a ledger and the sum of its body bytes; (-1, 0) if nothing of it is here. If the last
-    /// entries are damaged, the sum is worked out from the last good one and the lengths of the others.
+    /// The last entry id and length of a ledger, or (-1, 0) if it has no entries here. If the last
+    /// entries are damaged, the length is computed from the last intact entry and the sizes of the
+    /// later records.
     ///
     /// # Errors
-    /// The disk said no, now or when it was asked for everything at the start.
+    /// An I/O error occurred, or the ledger may end in data that was unreadable at startup.
     pub fn last_entry(&self, ledger: i64) -> Result<(i64, u64), LedgerError> {
-        match self.shelf.unread.get() {
-            Some(unread) if !unread.sure.contains(&ledger) => {
-                Err(unread.fault(ledger, "the last entries"))
+        match self.index.unreadable.get() {
+            Some(unreadable) if !unreadable.known_ends.contains(&ledger) => {
+                Err(unreadable.error(ledger, "the last entries"))
             }
-            _ => self.last_known(ledger),
+            _ => self.last_indexed_entry(ledger),
         }
     }
 
-    /// The same of a ledger that was made since the start, so that nothing of it can be unknown.
+    /// Like `last_entry`, for a ledger created since startup, which is always fully indexed.
     ///
     /// # Errors
-    /// The disk said no.
-    pub fn last_known(&self, ledger: i64) -> Result<(i64, u64), LedgerError> {
+    /// An I/O error occurred.
+    pub fn last_indexed_entry(&self, ledger: i64) -> Result<(i64, u64), LedgerError> {
         let Some(last) = self
-            .shelf
+            .index
             .read()
             .get(&ledger)
             .and_then(|found| found.last())
@@ -145,12 +147,14 @@ impl BookieReader {
         };
         let mut damaged_bytes = 0;
         for entry in (0..=last).rev() {
-            let Some(stretch) = self.find(ledger, entry, 1) else {
+            let Some(range) = self.find(ledger, entry, 1) else {
                 continue;
             };
-            let read = stretch.places().map(|(segment, places)| {
-                damaged_bytes += places.first().map_or(0, |place| place.body_bytes());
-                segment.read(ledger, entry, &places, usize::MAX)
+            let read = range.locations().map(|(segment, locations)| {
+                damaged_bytes += locations
+                    .first()
+                    .map_or(0, |location| location.body_bytes());
+                segment.read(ledger, entry, &locations, usize::MAX)
             });
             match read {
                 Ok((found, _)) if !found.is_empty() => {
@@ -159,56 +163,54 @@ impl BookieReader {
                     let length = length.saturating_add(damaged_bytes).saturating_sub(own);
                     return Ok((last, length));
                 }
-                Ok((_, Some(ReadFault::Io(text) | ReadFault::Unopened(text))))
-                | Err(ReadFault::Io(text) | ReadFault::Unopened(text)) => {
+                Ok((_, Some(ReadError::Io(text) | ReadError::OpenFailed(text))))
+                | Err(ReadError::Io(text) | ReadError::OpenFailed(text)) => {
                     return Err(LedgerError::Io(text));
                 }
-                Ok(_) | Err(ReadFault::Damaged(_)) => {}
+                Ok(_) | Err(ReadError::Damaged(_)) => {}
             }
         }
         Ok((last, damaged_bytes))
     }
 
-    fn read_stretch(
+    fn read_range(
         &self,
         ledger: i64,
         first: i64,
         last: i64,
         bytes_max: usize,
-    ) -> (Vec<Stored>, Option<LedgerError>) {
-        let count_max = (last - first).saturating_add(1).min(ENTRIES_AT_ONCE) as u32;
-        let Some(stretch) = self.find(ledger, first, count_max) else {
-            return (Vec::new(), Some(self.why_missing(ledger, first)));
+    ) -> (Vec<StoredEntry>, Option<LedgerError>) {
+        let count_max = (last - first).saturating_add(1).min(LOOKUP_BATCH_ENTRIES) as u32;
+        let Some(range) = self.find(ledger, first, count_max) else {
+            return (Vec::new(), Some(self.missing_entry_error(ledger, first)));
         };
-        let sorted = |fault| match fault {
-            ReadFault::Damaged(text) => (first, text),
-            ReadFault::Io(text) | ReadFault::Unopened(text) => (-1, text),
+        let classify = |fault| match fault {
+            ReadError::Damaged(text) => (first, text),
+            ReadError::Io(text) | ReadError::OpenFailed(text) => (-1, text),
         };
-        let (found, fault) = match stretch.places() {
-            Ok((segment, places)) => segment.read(ledger, first, &places, bytes_max),
+        let (found, fault) = match range.locations() {
+            Ok((segment, locations)) => segment.read(ledger, first, &locations, bytes_max),
             Err(fault) => (Vec::new(), Some(fault)),
         };
-        let fault = fault.map(sorted).map(|(entry, text)| match entry {
+        let fault = fault.map(classify).map(|(entry, text)| match entry {
             -1 => LedgerError::Io(text),
             _ => LedgerError::Corrupt(ledger, first, text),
         });
         (found, fault)
     }
 
-    fn find(&self, ledger: i64, first: i64, count_max: u32) -> Option<crate::index::Stretch> {
-        self.shelf.read().get(&ledger)?.find(first, count_max)
+    fn find(&self, ledger: i64, first: i64, count_max: u32) -> Option<crate::index::EntryRange> {
+        self.index.read().get(&ledger)?.find(first, count_max)
     }
 
-    fn why_missing(&self, ledger: i64, entry: i64) -> LedgerError {
-        if let Some(unread) = self.shelf.unread.get() {
-            return unread.fault(ledger, &format!("entry {entry}"));
+    fn missing_entry_error(&self, ledger: i64, entry: i64) -> LedgerError {
+        if let Some(unreadable) = self.index.unreadable.get() {
+            return unreadable.error(ledger, &format!("entry {entry}"));
         }
-        match self.shelf.read().get(&ledger).map(|found| found.last()) {
+        match self.index.read().get(&ledger).map(|found| found.last()) {
             None | Some(None) => LedgerError::NoSuchLedger(ledger),
             Some(Some(last)) if entry > last => LedgerError::NoSuchEntry(ledger, entry),
-            Some(Some(_)) => {
-                LedgerError::Corrupt(ledger, entry, "its record is not to be found".into())
-            }
+            Some(Some(_)) => LedgerError::Corrupt(ledger, entry, "its record is missing".into()),
         }
     }
 }

@@ -1,45 +1,46 @@
-//! What each segment is still needed for, and which are worth writing again.
+//! Tracks live data per segment and selects segments for compaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hulse_disk_log::Segment;
-use hulse_disk_log::footer::{self, PLACE_BYTES, RUN_BYTES, TRAILER_BYTES};
+use hulse_disk_log::footer::{self, LOCATION_BYTES, RUN_BYTES, TRAILER_BYTES};
 use hulse_disk_log::header::HEADER_BYTES;
 use hulse_disk_log::record::ALIGNMENT;
 
 use crate::index::{Ledger, Run};
 
-/// Bytes beside its record that an entry may cost in a segment.
-const ENTRY_COST: u64 = (RUN_BYTES + PLACE_BYTES) as u64 + ALIGNMENT as u64;
-/// A segment that is smaller than this part of a full one is a small one.
-const SMALL_PART: u64 = 8;
-/// So many small ones are made into one.
-const SMALL_ONES: usize = 8;
+/// Worst-case footer and padding bytes per entry.
+const ENTRY_OVERHEAD_BYTES: u64 = (RUN_BYTES + LOCATION_BYTES) as u64 + ALIGNMENT as u64;
+/// A segment is small if it is below the segment size divided by this.
+const SMALL_SEGMENT_DIVISOR: u64 = 8;
+/// Number of small segments that triggers a merge.
+const SMALL_SEGMENTS_MIN: usize = 8;
 
 /// All segments by number.
 #[derive(Default)]
-pub(crate) struct Usages {
-    segments: BTreeMap<u64, Usage>,
+pub(crate) struct UsageTable {
+    segments: BTreeMap<u64, SegmentUsage>,
 }
 
-/// One segment.
-struct Usage {
+struct SegmentUsage {
     segment: Arc<Segment>,
-    /// Ledgers that have entries in it.
+    /// Number of ledgers with entries in the segment.
     ledgers: usize,
     live: Size,
-    /// Everything that was written to it, dead or alive; `None` while it is written.
+    /// Total data written, live or dead. `None` until the segment is sealed.
     written: Option<Size>,
-    /// Something in it could not be read: it stays as it is, so that whoever asks for that hears of it. Or written again.
+    /// The segment could not be read or copied. It is excluded from compaction, so that reads keep
+    /// reporting any damage.
     is_damaged: bool,
-    /// It could not be opened when it was to be written again: not before [`Usages::may_open_again`].
-    is_unopened: bool,
-    /// More may lie in it than is known: its file stays, whoever needs it.
-    is_partly_unread: bool,
+    /// Compaction could not open the segment, and skips it until
+    /// [`UsageTable::clear_open_failures`].
+    open_failed: bool,
+    /// The segment may hold unindexed entries, so its file is never removed.
+    is_partly_unreadable: bool,
 }
 
-/// Entries and the bytes of their records.
+/// An entry count and the total size of the records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     pub(crate) entries: u64,
@@ -47,7 +48,7 @@ pub(crate) struct Size {
 }
 
 impl Size {
-    pub(crate) fn of_footer(runs: &[footer::Run]) -> Size {
+    pub(crate) fn from_footer(runs: &[footer::Run]) -> Size {
         let mut sum = Size::default();
         for run in runs {
             sum += Size {
@@ -58,16 +59,16 @@ impl Size {
         sum
     }
 
-    pub(crate) fn of(run: &Run) -> Size {
+    pub(crate) fn from_run(run: &Run) -> Size {
         Size {
             entries: u64::from(run.count),
             bytes: u64::from(run.bytes),
         }
     }
 
-    /// The room that these entries may need in a segment.
-    fn room(self) -> u64 {
-        self.bytes + self.entries * ENTRY_COST
+    /// An upper bound on the segment space that these entries need.
+    fn space_needed(self) -> u64 {
+        self.bytes + self.entries * ENTRY_OVERHEAD_BYTES
     }
 }
 
@@ -85,23 +86,27 @@ impl std::ops::SubAssign for Size {
     }
 }
 
-impl Usages {
-    /// A segment that nobody needs yet. `written`: what is in it; `None` while it is written.
+impl UsageTable {
+    /// Adds a segment with no live data yet. `written` is `None` for an unsealed segment.
     pub(crate) fn insert(&mut self, segment: Arc<Segment>, written: Option<Size>) {
         let number = segment.number();
-        self.segments.entry(number).or_insert(Usage {
+        self.segments.entry(number).or_insert(SegmentUsage {
             segment,
             ledgers: 0,
             live: Size::default(),
             written,
             is_damaged: false,
-            is_unopened: false,
-            is_partly_unread: false,
+            open_failed: false,
+            is_partly_unreadable: false,
         });
     }
 
-    /// An entry was stored.
-    pub(crate) fn stored(&mut self, segment: &Arc<Segment>, bytes: u32, is_ledgers_first: bool) {
+    pub(crate) fn record_entry(
+        &mut self,
+        segment: &Arc<Segment>,
+        bytes: u32,
+        is_ledgers_first: bool,
+    ) {
         self.insert(Arc::clone(segment), None);
         if let Some(usage) = self.segments.get_mut(&segment.number()) {
             usage.ledgers += usize::from(is_ledgers_first);
@@ -112,15 +117,14 @@ impl Usages {
         }
     }
 
-    /// It takes no more entries.
-    pub(crate) fn sealed(&mut self, number: u64, written: Size) {
+    pub(crate) fn mark_sealed(&mut self, number: u64, written: Size) {
         if let Some(usage) = self.segments.get_mut(&number) {
             usage.written = Some(written);
         }
     }
 
-    /// It takes no more entries, and no footer says what was written to it.
-    pub(crate) fn poisoned(&mut self, segment: Arc<Segment>) {
+    /// A poisoned segment has no footer, so its live size serves as its written size.
+    pub(crate) fn mark_poisoned(&mut self, segment: Arc<Segment>) {
         let number = segment.number();
         self.insert(segment, None);
         if let Some(usage) = self.segments.get_mut(&number) {
@@ -128,8 +132,8 @@ impl Usages {
         }
     }
 
-    /// A ledger lies in its segments.
-    pub(crate) fn claim(&mut self, ledger: &Ledger) {
+    /// Adds a ledger to the usage of its segments.
+    pub(crate) fn add_ledger(&mut self, ledger: &Ledger) {
         for (number, size) in ledger.sizes() {
             if let Some(usage) = self.segments.get_mut(&number) {
                 usage.ledgers += 1;
@@ -138,8 +142,8 @@ impl Usages {
         }
     }
 
-    /// A ledger lies there no more; returns its segments.
-    pub(crate) fn release(&mut self, ledger: &Ledger) -> Vec<u64> {
+    /// Subtracts a ledger from the usage of its segments and returns their numbers.
+    pub(crate) fn remove_ledger(&mut self, ledger: &Ledger) -> Vec<u64> {
         let sizes = ledger.sizes();
         for (number, size) in &sizes {
             if let Some(usage) = self.segments.get_mut(number) {
@@ -150,10 +154,10 @@ impl Usages {
         sizes.into_keys().collect()
     }
 
-    /// Takes out a segment that is closed and that nobody needs.
+    /// Removes and returns a segment if it is sealed and unused.
     pub(crate) fn take_unused(&mut self, number: u64) -> Option<Arc<Segment>> {
         let usage = self.segments.get(&number)?;
-        if usage.written.is_none() || usage.ledgers > 0 || usage.is_partly_unread {
+        if usage.written.is_none() || usage.ledgers > 0 || usage.is_partly_unreadable {
             return None;
         }
         Some(self.segments.remove(&number)?.segment)
@@ -163,87 +167,89 @@ impl Usages {
         self.segments.keys().copied().collect()
     }
 
-    /// The disk could not read all of it at the start.
-    pub(crate) fn partly_unread(&mut self, number: u64) {
+    pub(crate) fn mark_partly_unreadable(&mut self, number: u64) {
         if let Some(usage) = self.segments.get_mut(&number) {
-            usage.is_partly_unread = true;
+            usage.is_partly_unreadable = true;
             usage.is_damaged = true;
         }
     }
 
-    /// It is not to be written again.
-    pub(crate) fn damaged(&mut self, number: u64) {
+    /// Excludes a segment from compaction.
+    pub(crate) fn mark_damaged(&mut self, number: u64) {
         if let Some(usage) = self.segments.get_mut(&number) {
             usage.is_damaged = true;
         }
     }
 
-    /// It cannot be opened now. Says whether it is the first one of which that is said.
-    pub(crate) fn unopened(&mut self, number: u64) -> bool {
-        let is_first = !self.segments.values().any(|usage| usage.is_unopened);
+    /// Returns whether this is the first segment that failed to open.
+    pub(crate) fn mark_open_failed(&mut self, number: u64) -> bool {
+        let is_first = !self.segments.values().any(|usage| usage.open_failed);
         if let Some(usage) = self.segments.get_mut(&number) {
-            usage.is_unopened = true;
+            usage.open_failed = true;
         }
         is_first
     }
 
-    /// Time has passed: those that could not be opened are tried again.
-    pub(crate) fn may_open_again(&mut self) {
+    /// Makes segments that failed to open eligible for compaction again.
+    pub(crate) fn clear_open_failures(&mut self) {
         for usage in self.segments.values_mut() {
-            usage.is_unopened = false;
+            usage.open_failed = false;
         }
     }
 
-    /// Segments whose survivors are to be written into one of `segment_bytes`; empty: there is nothing to do.
+    /// Selects segments to compact into one of `segment_bytes`. Empty if no compaction is needed.
     ///
-    /// The files may take twice what lives in them, with a tenth of that for heads, footers and what is not full. Beyond that the emptiest go first, and only those that are at least
-    /// half dead: so no more is written again than has died. One of a time when segments were larger goes in parts. Small segments, such as survivors of many, and what each
-    /// start leaves behind, are put together when there are enough of them. A poisoned one goes before all others.
-    pub(crate) fn worth_rewriting(&self, segment_bytes: u32) -> BTreeMap<u64, Arc<Segment>> {
+    /// Files may use twice the live size, with a tenth of that allowed for headers, footers and
+    /// slack. Beyond that, the emptiest segments are selected first, and only if at least half
+    /// dead, so no more is rewritten than is reclaimed. A segment written with a larger segment
+    /// size is compacted in parts. Small segments, left by compactions and restarts, are merged
+    /// once there are enough. A poisoned segment has top priority.
+    pub(crate) fn compaction_candidates(&self, segment_bytes: u32) -> BTreeMap<u64, Arc<Segment>> {
         let closed = || {
-            let can_be_read = |usage: &&Usage| !usage.is_damaged && !usage.is_unopened;
+            let can_be_read = |usage: &&SegmentUsage| !usage.is_damaged && !usage.open_failed;
             let usages = self.segments.values().filter(can_be_read);
             usages.filter_map(|usage| Some((usage.written?, usage)))
         };
         if let Some((_, usage)) = closed().find(|(_, usage)| usage.segment.is_poisoned()) {
-            return fitting(std::iter::once(usage), segment_bytes);
+            return select_fitting(std::iter::once(usage), segment_bytes);
         }
         let written: u64 = closed().map(|(written, _)| written.bytes).sum();
         let live: u64 = closed().map(|(_, usage)| usage.live.bytes).sum();
         if written * 10 > live * 18 {
             let half_dead =
-                |(written, usage): &(Size, &Usage)| usage.live.bytes * 2 <= written.bytes;
+                |(written, usage): &(Size, &SegmentUsage)| usage.live.bytes * 2 <= written.bytes;
             let mut emptiest: Vec<_> = closed().filter(half_dead).collect();
             emptiest.sort_by_key(|(written, usage)| usage.live.bytes * 1024 / written.bytes.max(1));
-            return fitting(emptiest.into_iter().map(|(_, usage)| usage), segment_bytes);
+            return select_fitting(emptiest.into_iter().map(|(_, usage)| usage), segment_bytes);
         }
-        let small =
-            closed().filter(|(written, _)| written.room() < u64::from(segment_bytes) / SMALL_PART);
-        let small: Vec<&Usage> = small.map(|(_, usage)| usage).collect();
-        if small.len() < SMALL_ONES {
+        let small = closed().filter(|(written, _)| {
+            written.space_needed() < u64::from(segment_bytes) / SMALL_SEGMENT_DIVISOR
+        });
+        let small: Vec<&SegmentUsage> = small.map(|(_, usage)| usage).collect();
+        if small.len() < SMALL_SEGMENTS_MIN {
             return BTreeMap::new();
         }
-        fitting(small.into_iter(), segment_bytes)
+        select_fitting(small.into_iter(), segment_bytes)
     }
 }
 
-/// As many of them, the first ones before others, as fit into one segment. If the first fits into none, it goes alone: its
-/// survivors take several.
-fn fitting<'a>(
-    usages: impl Iterator<Item = &'a Usage>,
+/// Greedily selects segments whose live data fits into one segment. If the first is too large, it
+/// is selected alone and compacted in several passes.
+fn select_fitting<'a>(
+    usages: impl Iterator<Item = &'a SegmentUsage>,
     segment_bytes: u32,
 ) -> BTreeMap<u64, Arc<Segment>> {
-    let whole = u64::from(segment_bytes - HEADER_BYTES) - TRAILER_BYTES as u64;
-    let mut room = whole;
+    let capacity = u64::from(segment_bytes - HEADER_BYTES) - TRAILER_BYTES as u64;
+    let mut remaining = capacity;
     let mut chosen = BTreeMap::new();
     for usage in usages {
-        let needed = usage.live.room();
-        let goes_alone = needed > whole && chosen.is_empty();
-        if needed <= room || goes_alone {
-            room = room.saturating_sub(needed);
+        let needed = usage.live.space_needed();
+        let is_oversized = needed > capacity && chosen.is_empty();
+        if needed <= remaining || is_oversized {
+            remaining = remaining.saturating_sub(needed);
             chosen.insert(usage.segment.number(), Arc::clone(&usage.segment));
         }
-        if goes_alone {
+        if is_oversized {
             break;
         }
     }

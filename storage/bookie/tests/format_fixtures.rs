@@ -1,4 +1,4 @@
-//! Directories written by released formats open, whole, in this version.
+//! Checks that data written in every released format is fully readable.
 
 mod fixture_content;
 
@@ -16,14 +16,14 @@ fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
 }
 
-/// Opening changes a directory, so it is copied to a made-up disk.
-fn copied(from: &Path, disk: &SimDisk, below: &str) {
+/// Opening modifies a directory, so the fixture is copied to a simulated disk.
+fn copy_dir(from: &Path, disk: &SimDisk, prefix: &str) {
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
-        let name = format!("{below}{}", entry.file_name().to_str().unwrap());
+        let name = format!("{prefix}{}", entry.file_name().to_str().unwrap());
         if entry.file_type().unwrap().is_dir() {
             disk.create_dir(&name).unwrap();
-            copied(&entry.path(), disk, &format!("{name}/"));
+            copy_dir(&entry.path(), disk, &format!("{name}/"));
             continue;
         }
         let file = disk.open(&name, OpenMode::CreateNew).unwrap();
@@ -37,14 +37,14 @@ fn every_released_format_opens() {
     for version in 1..=FORMAT_VERSION {
         let directory = fixtures().join(format!("format-{version}"));
         let disk = SimDisk::new();
-        copied(&directory, &disk, "");
+        copy_dir(&directory, &disk, "");
         assert!(
             disk.list("segments").unwrap().len() >= 3,
             "{directory:?} has several segments"
         );
         for round in 0..2 {
             let bookie = Bookie::open(Arc::new(disk.clone()), settings()).unwrap();
-            let report = bookie.report();
+            let report = bookie.recovery_report();
             assert_eq!(
                 (report.damaged, report.damaged_headers),
                 (0, 0),

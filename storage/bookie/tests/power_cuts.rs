@@ -1,19 +1,19 @@
-//! The power goes at every operation of a random workload; afterwards nothing that was confirmed is missing.
+//! Cuts power at every operation of a random workload and checks that no confirmed entry is lost.
 
 mod workload;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use hulse_sim_io::{SimDisk, SyncKind, SyncWhat};
-use workload::{ENDINGS, is_opening, operations_of, violation_after_cut};
+use hulse_sim_io::{SimDisk, SyncInfo, SyncKind};
+use workload::{CRASH_MODES, is_opening, operations_of, violation_after_cut};
 
-/// Every operation of some workloads, every ending.
+/// Covers every operation and crash mode for several workloads.
 #[test]
-fn nothing_confirmed_is_lost_wherever_the_power_goes() {
+fn confirmed_entries_survive_every_power_cut() {
     let mut cuts = 0;
     for seed in 0..20 {
-        for ending in ENDINGS {
+        for ending in CRASH_MODES {
             for operation in 1..=operations_of(seed) {
                 let violation = violation_after_cut(seed, operation, seed, ending, None);
                 assert_eq!(
@@ -28,94 +28,94 @@ fn nothing_confirmed_is_lost_wherever_the_power_goes() {
     assert!(cuts > 10_000, "only {cuts} cuts");
 }
 
-/// A sync in the code: its name and how a call of it is recognised.
-type Line = (&'static str, fn(&SyncWhat) -> bool);
+/// A sync call site: its name and a predicate that recognises its calls.
+type SyncSite = (&'static str, fn(&SyncInfo) -> bool);
 
-/// Every sync in the code that writing, rolling, removing and recovering calls.
-const SYNCS: &[Line] = &[
-    ("group commit", |what| {
-        is_data(what) && !what.reaches_end && !is_opening()
+/// Every sync call site in writing, rollover, removal and recovery.
+const SYNCS: &[SyncSite] = &[
+    ("group commit", |sync| {
+        is_data(sync) && !sync.reaches_end && !is_opening()
     }),
-    ("footer of a full segment", |what| {
-        is_data(what) && what.reaches_end
+    ("footer of a full segment", |sync| {
+        is_data(sync) && sync.reaches_end
     }),
-    ("doubtful tail", |what| {
-        is_data(what) && !what.reaches_end && is_opening()
+    ("unproven tail", |sync| {
+        is_data(sync) && !sync.reaches_end && is_opening()
     }),
-    ("footer of a segment that is closed early", |what| {
-        what.kind == SyncKind::All && what.path.ends_with(".seg")
+    ("footer of a segment that is closed early", |sync| {
+        sync.kind == SyncKind::All && sync.path.ends_with(".seg")
     }),
-    ("segment header", |what| {
-        what.kind == SyncKind::All && what.path.ends_with(".spare")
+    ("segment header", |sync| {
+        sync.kind == SyncKind::All && sync.path.ends_with(".spare")
     }),
-    ("name of a new segment", |what| {
-        is_segments_directory(what) && is_start(what)
+    ("name of a new segment", |sync| {
+        is_segments_directory(sync) && is_start(sync)
     }),
-    ("names of segments that become spares", |what| {
-        is_segments_directory(what) && !is_start(what) && !is_survivors(what) && !is_poison(what)
+    ("names of segments that become spares", |sync| {
+        is_segments_directory(sync) && !is_start(sync) && !is_compaction(sync) && !is_poison(sync)
     }),
-    ("mark of a poisoned segment", |what| {
-        is_segments_directory(what) && is_poison(what)
+    ("marker of a poisoned segment", |sync| {
+        is_segments_directory(sync) && is_poison(sync)
     }),
-    ("survivors", |what| {
-        what.kind == SyncKind::All && what.path.ends_with(".survivors")
+    ("survivors", |sync| {
+        sync.kind == SyncKind::All && sync.path.ends_with(".survivors")
     }),
-    ("name of a segment of survivors", |what| {
-        is_segments_directory(what) && is_survivors(what)
+    ("name of a compacted segment", |sync| {
+        is_segments_directory(sync) && is_compaction(sync)
     }),
-    ("manifest", |what| {
-        what.kind == SyncKind::All && what.path.contains("MANIFEST")
+    ("manifest", |sync| {
+        sync.kind == SyncKind::All && sync.path.contains("MANIFEST")
     }),
-    ("names in the log's directory", |what| {
-        what.kind == SyncKind::Dir && what.path == workload::DIRECTORY
+    ("names in the log's directory", |sync| {
+        sync.kind == SyncKind::Dir && sync.path == workload::DIRECTORY
     }),
-    ("names above the log's directory", |what| {
-        what.kind == SyncKind::Dir && what.path.len() < workload::DIRECTORY.len()
+    ("names above the log's directory", |sync| {
+        sync.kind == SyncKind::Dir && sync.path.len() < workload::DIRECTORY.len()
     }),
 ];
 
-/// Not for safety: it only keeps the first commit into a segment from waiting for the whole file.
-const PREPARING: fn(&SyncWhat) -> bool = |what| what.path.ends_with(".prep");
+/// Not needed for durability. It only saves a segment's first commit from flushing the whole file.
+const PREPARING: fn(&SyncInfo) -> bool = |sync| sync.path.ends_with(".prep");
 
-fn is_data(what: &SyncWhat) -> bool {
-    what.kind == SyncKind::Data && what.path.ends_with(".seg")
+fn is_data(sync: &SyncInfo) -> bool {
+    sync.kind == SyncKind::Data && sync.path.ends_with(".seg")
 }
 
-fn is_segments_directory(what: &SyncWhat) -> bool {
-    what.kind == SyncKind::Dir && what.path.ends_with("segments")
+fn is_segments_directory(sync: &SyncInfo) -> bool {
+    sync.kind == SyncKind::Dir && sync.path.ends_with("segments")
 }
 
-/// A spare became a segment just before.
-fn is_start(what: &SyncWhat) -> bool {
-    let change = what.last_change.as_deref().unwrap_or_default();
+/// The last change renamed a spare to a segment.
+fn is_start(sync: &SyncInfo) -> bool {
+    let change = sync.last_change.as_deref().unwrap_or_default();
     change.contains(".spare to ") && change.ends_with(".seg")
 }
 
-/// Survivors of others became a segment just before.
-fn is_survivors(what: &SyncWhat) -> bool {
-    let change = what.last_change.as_deref().unwrap_or_default();
+/// The last change renamed a compaction output to a segment.
+fn is_compaction(sync: &SyncInfo) -> bool {
+    let change = sync.last_change.as_deref().unwrap_or_default();
     change.contains(".survivors to ")
 }
 
-/// A segment was marked just before.
-fn is_poison(what: &SyncWhat) -> bool {
-    let change = what.last_change.as_deref().unwrap_or_default();
+/// The last change concerns a poison marker.
+fn is_poison(sync: &SyncInfo) -> bool {
+    let change = sync.last_change.as_deref().unwrap_or_default();
     change.contains(".poisoned-")
 }
 
-/// The first violation that some cut shows when a sync is left out.
-fn violation_without(is_it: fn(&SyncWhat) -> bool, seeds: u64) -> Option<String> {
+/// The first violation that a power cut exposes when a sync is skipped.
+fn violation_without(predicate: fn(&SyncInfo) -> bool, seeds: u64) -> Option<String> {
     (0..seeds).find_map(|seed| {
         let operation = 1 + (seed * 7919) % operations_of(seed % 12);
-        let ending = ENDINGS[seed as usize % ENDINGS.len()];
-        violation_after_cut(seed % 12, operation, seed, ending, Some(is_it))
+        let ending = CRASH_MODES[seed as usize % CRASH_MODES.len()];
+        violation_after_cut(seed % 12, operation, seed, ending, Some(predicate))
     })
 }
 
 #[test]
-fn without_any_one_sync_something_breaks() {
-    for (name, is_it) in SYNCS {
-        let found = violation_without(*is_it, 8000);
+fn every_sync_is_necessary() {
+    for (name, predicate) in SYNCS {
+        let found = violation_without(*predicate, 8000);
         assert!(
             found.is_some(),
             "the sync of the {name} can be left out and no cut shows it"
@@ -125,25 +125,25 @@ fn without_any_one_sync_something_breaks() {
     assert_eq!(violation_without(PREPARING, 100), None);
 }
 
-/// Every call of a sync belongs to one line of the table, and every line is called.
+/// Every sync matches exactly one row of the table, and every row is exercised.
 #[test]
 fn the_table_of_syncs_is_complete() {
     let seen = Arc::new(Mutex::new(BTreeMap::new()));
     for seed in 0..36 {
         let (seen, disk) = (Arc::clone(&seen), SimDisk::new());
-        let watch = move |what: &SyncWhat| {
-            let lines = SYNCS
+        let watch = move |sync: &SyncInfo| {
+            let sites = SYNCS
                 .iter()
-                .filter(|(_, is_it)| is_it(what))
+                .filter(|(_, predicate)| predicate(sync))
                 .map(|(name, _)| *name);
-            let mut lines: Vec<&str> = lines.collect();
-            lines.extend(PREPARING(what).then_some("preparing"));
-            assert_eq!(lines.len(), 1, "{what:?} belongs to {lines:?}");
+            let mut sites: Vec<&str> = sites.collect();
+            sites.extend(PREPARING(sync).then_some("preparing"));
+            assert_eq!(sites.len(), 1, "{sync:?} belongs to {sites:?}");
             let mut seen = seen.lock().unwrap();
-            *seen.entry(lines[0]).or_insert(0) += 1;
+            *seen.entry(sites[0]).or_insert(0) += 1;
             false
         };
-        let ending = ENDINGS[seed as usize % ENDINGS.len()];
+        let ending = CRASH_MODES[seed as usize % CRASH_MODES.len()];
         assert_eq!(
             workload::violation_on(&disk, seed % 12, 40 + seed, seed, ending, Arc::new(watch)),
             None

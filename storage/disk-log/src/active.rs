@@ -1,4 +1,4 @@
-//! The segment that takes records, and the two ways in which it is closed.
+//! The active segment: appending groups and sealing.
 
 use std::sync::Arc;
 
@@ -7,61 +7,61 @@ use hulse_io::{DiskFile, Preallocation};
 use crate::error::LogError;
 use crate::footer::FooterBuilder;
 use crate::group::Group;
-use crate::log::Sealed;
-use crate::record::{HEAD_BYTES, Place, Record, align};
+use crate::log::SealedSegment;
+use crate::record::{Location, RECORD_HEADER_BYTES, Record, align};
 use crate::segment::Segment;
 
-/// Pages of the system's cache, bytes.
+/// Page size of the page cache.
 const PAGE_BYTES: u64 = 4096;
 
-/// Longest padding behind a group.
+/// The longest possible padding after a group.
 const ZEROS: [u8; PAGE_BYTES as usize + 8] = [0; PAGE_BYTES as usize + 8];
 
 /// The segment being written.
-pub(crate) struct Active {
+pub(crate) struct ActiveSegment {
     pub segment: Arc<Segment>,
     pub file: Arc<dyn DiskFile>,
-    /// How those of the file came to be.
+    /// How the file's blocks were preallocated.
     pub blocks: Preallocation,
     pub size: u32,
     pub end: u32,
     pub footer: FooterBuilder,
 }
 
-impl Active {
-    /// How many of the records fit before the footer that they would need.
-    pub fn fitting(&self, records: &[Record]) -> usize {
+impl ActiveSegment {
+    /// How many of the records fit, allowing for the footer.
+    pub fn fit_count(&self, records: &[Record]) -> usize {
         let mut end = u64::from(self.end);
         let fits = |(position, record): &(usize, &Record)| {
-            end = align(end + (HEAD_BYTES + record.body.len()) as u64);
+            end = align(end + (RECORD_HEADER_BYTES + record.body.len()) as u64);
             end + self.footer.bytes_with(position + 1) as u64 <= u64::from(self.size)
         };
         records.iter().enumerate().take_while(fits).count()
     }
 
     /// One vectored write and one sync.
-    pub fn write_group(&mut self, group: &[Record]) -> Result<Vec<Place>, LogError> {
+    pub fn write_group(&mut self, group: &[Record]) -> Result<Vec<Location>, LogError> {
         let start = self.end;
-        let laid = Group::lay(group, self.segment.seed(), start, start);
-        // Up to the end of the page: a page that is written whole need not be read first.
-        let end = align(laid.end);
+        let layout = Group::new(group, self.segment.seed(), start, start);
+        // Pad to the page boundary, so that the kernel does not need to read the page first.
+        let end = align(layout.end);
         let page_end = end.next_multiple_of(PAGE_BYTES);
-        let padding = (page_end.min(u64::from(self.size)).max(end) - laid.end) as usize;
-        let slices = laid.slices(&ZEROS[..padding]);
+        let padding = (page_end.min(u64::from(self.size)).max(end) - layout.end) as usize;
+        let slices = layout.slices(&ZEROS[..padding]);
         let written = self
             .file
             .write_at(&slices, u64::from(start))
             .and_then(|()| self.file.sync_data());
         written.map_err(|error| LogError::Io(error.to_string()))?;
         self.end = end as u32;
-        for (record, place) in group.iter().zip(&laid.places) {
-            self.footer.add(record.ledger, record.entry, *place);
+        for (record, location) in group.iter().zip(&layout.locations) {
+            self.footer.add(record.ledger, record.entry, *location);
         }
-        Ok(laid.places)
+        Ok(layout.locations)
     }
 
-    /// Writes the footer at the end of the pre-written file and syncs it.
-    pub fn close_full(&mut self) -> Result<Sealed, LogError> {
+    /// Writes the footer at the end of the preallocated file and syncs it.
+    pub fn seal_full(&mut self) -> Result<SealedSegment, LogError> {
         let start = self.size - self.footer.bytes_with(0) as u32;
         let (bytes, runs) =
             std::mem::take(&mut self.footer).encode(self.segment.seed(), start, self.end);
@@ -70,31 +70,31 @@ impl Active {
             .write_at(&[&bytes], u64::from(start))
             .and_then(|()| self.file.sync_data());
         written.map_err(|error| LogError::Io(error.to_string()))?;
-        Ok(Sealed {
+        Ok(SealedSegment {
             segment: Arc::clone(&self.segment),
             runs,
         })
     }
 
-    /// Closes it although it is not full.
-    pub fn close_early(&mut self) -> Result<Sealed, LogError> {
+    /// Seals the segment before it is full.
+    pub fn seal_early(&mut self) -> Result<SealedSegment, LogError> {
         let footer = std::mem::take(&mut self.footer);
-        write_footer_and_cut(Arc::clone(&self.segment), &*self.file, self.end, footer)
+        write_footer_and_truncate(Arc::clone(&self.segment), &*self.file, self.end, footer)
     }
 }
 
-/// Closes a segment that is not full: the footer follows the records and the rest of the file is given back.
-pub(crate) fn write_footer_and_cut(
+/// Seals a partly filled segment: writes the footer after the records and truncates the file.
+pub(crate) fn write_footer_and_truncate(
     segment: Arc<Segment>,
     file: &dyn DiskFile,
     end: u32,
     footer: FooterBuilder,
-) -> Result<Sealed, LogError> {
+) -> Result<SealedSegment, LogError> {
     let (bytes, runs) = footer.encode(segment.seed(), end, end);
     let written = file
         .write_at(&[&bytes], u64::from(end))
         .and_then(|()| file.set_len(u64::from(end) + bytes.len() as u64))
         .and_then(|()| file.sync_all());
-    written.map_err(|error| LogError::Io(format!("cannot close {}: {error}", segment.path())))?;
-    Ok(Sealed { segment, runs })
+    written.map_err(|error| LogError::Io(format!("cannot seal {}: {error}", segment.path())))?;
+    Ok(SealedSegment { segment, runs })
 }

@@ -1,38 +1,41 @@
-//! What can go wrong with a log.
+//! Error types.
 
 use std::io;
 
-/// Why the log refused something.
+/// An error from opening or writing the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
-    /// The disk has no room for another segment. Nothing was written; it may work later.
+    /// No space for another segment. Nothing was written, and a retry may succeed.
     #[error("no space for another log segment: {0}")]
     Full(String),
-    /// A write or sync failed earlier: nobody knows what the disk kept, so nothing more is written.
+    /// An earlier write or sync failed. The disk state is unknown, so all writes are rejected.
     #[error(
-        "the log takes no more entries since a write failed ({0}); what was confirmed is readable; restart once the disk is well"
+        "the log accepts no more entries because a write failed ({0}); confirmed entries are \
+         readable; fix the disk and restart"
     )]
     Poisoned(String),
-    /// The entry can never fit.
-    #[error("an entry of {bytes} bytes is too large: segments of this size take up to {bytes_max}")]
+    /// The entry exceeds the maximum size.
+    #[error(
+        "an entry of {bytes} bytes is too large: the limit for this segment size is {bytes_max}"
+    )]
     TooLarge {
-        /// Its body, in bytes.
+        /// The body size.
         bytes: usize,
-        /// The longest body, in bytes.
+        /// The maximum body size.
         bytes_max: usize,
     },
-    /// The directory is not one that this program may open.
+    /// The directory or the settings are invalid or incompatible.
     #[error("{0}")]
-    Refused(String),
-    /// The disk said no.
+    Rejected(String),
+    /// An I/O error occurred.
     #[error("log storage failed: {0}")]
     Io(String),
 }
 
 impl LogError {
-    /// Sorts an error of the disk: a full one may be tried again.
-    pub(crate) fn from_disk(what: &str, error: &io::Error) -> LogError {
-        let text = format!("{what}: {error}");
+    /// Classifies an I/O error. A full disk is retryable.
+    pub(crate) fn from_disk(context: &str, error: &io::Error) -> LogError {
+        let text = format!("{context}: {error}");
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => LogError::Full(text),
             _ => LogError::Io(text),
@@ -40,17 +43,17 @@ impl LogError {
     }
 }
 
-/// Why an entry could not be read. Others are not touched by it.
+/// An error from reading an entry. Other entries are unaffected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReadFault {
-    /// The bytes are there and are not what was written.
+pub enum ReadError {
+    /// The stored bytes are corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// The file could not be opened, as when this process has too many open files. That says nothing about what is in it:
-    /// it is to be read again later.
+    /// The file could not be opened, for example at the open file limit. Its contents may be
+    /// intact, so retry later.
     #[error("{0}")]
-    Unopened(String),
-    /// The disk said no.
+    OpenFailed(String),
+    /// An I/O error occurred.
     #[error("{0}")]
     Io(String),
 }

@@ -1,21 +1,21 @@
-//! The index at the end of a closed segment: which entries lie where.
+//! The entry index at the end of a sealed segment.
 //!
 //! ```text
 //! runs, sorted by ledger and first entry, each:
 //!   8  ledger
 //!   8  first entry
 //!   4  count
-//!      count times: 4 offset, 4 bytes of the record
+//!      count times: 4 offset, 4 record size
 //! trailer, the last 36 bytes of the file:
 //!   8  magic "HulseEnd"
-//!   8  number of the segment
+//!   8  segment number
 //!   4  offset of the first run
 //!   4  end of the records
-//!   4  count of runs
+//!   4  run count
 //!   4  CRC32C of store id, number, offset of the first run, and all runs
 //!   4  CRC32C of store id, number, 0, and the 32 bytes before it
 //! ```
-//! It is a copy of what a scan would find. A reader that finds it damaged scans.
+//! The footer is redundant. If it is damaged, recovery scans the segment instead.
 
 use std::collections::HashMap;
 use std::io;
@@ -25,14 +25,14 @@ use hulse_io::DiskFile;
 
 use crate::header::HEADER_BYTES;
 use crate::manifest::take;
-use crate::record::{Place, Seed};
+use crate::record::{ChecksumSeed, Location};
 
 /// Bytes of the trailer.
 pub const TRAILER_BYTES: usize = 36;
-/// Bytes of a run without its places.
+/// Encoded size of a run, excluding its locations.
 pub const RUN_BYTES: usize = 20;
-/// Bytes of one place.
-pub const PLACE_BYTES: usize = 8;
+/// Encoded size of one location.
+pub const LOCATION_BYTES: usize = 8;
 
 const MAGIC: &[u8; 8] = b"HulseEnd";
 
@@ -41,36 +41,37 @@ const MAGIC: &[u8; 8] = b"HulseEnd";
 pub struct Run {
     /// The ledger.
     pub ledger: i64,
-    /// Its first entry here.
+    /// The first entry id.
     pub first: i64,
-    /// How many.
+    /// The number of entries.
     pub count: u32,
-    /// Offset in the file at which their places are listed.
-    pub places_at: u32,
-    /// Bytes of their records.
+    /// File offset of the run's location list.
+    pub locations_offset: u32,
+    /// Total size of the records.
     pub bytes: u32,
 }
 
-/// Collects what a footer will say while its segment fills.
+/// Accumulates the footer while a segment is written.
 #[derive(Debug, Default)]
 pub struct FooterBuilder {
-    /// In the order in which they began; where their places will be listed is not known yet.
+    /// In creation order. `locations_offset` is not set yet.
     runs: Vec<Run>,
     /// Each ledger's newest run, as an index of `runs`.
     newest: HashMap<i64, u32, FixedState>,
-    /// With the run of each. One list for all: with thousands of ledgers, one for each would be cold whenever it is needed.
-    places: Vec<(u32, Place)>,
+    /// Run index and location of each entry. A list per ledger would cause cache misses with
+    /// thousands of ledgers.
+    locations: Vec<(u32, Location)>,
 }
 
 impl FooterBuilder {
     /// Adds an entry.
-    pub fn add(&mut self, ledger: i64, entry: i64, place: Place) {
+    pub fn add(&mut self, ledger: i64, entry: i64, location: Location) {
         let new = self.runs.len() as u32;
         let at = self.newest.entry(ledger).or_insert(new);
         match self.runs.get_mut(*at as usize) {
             Some(run) if run.first.checked_add(i64::from(run.count)) == Some(entry) => {
                 run.count += 1;
-                run.bytes += place.bytes;
+                run.bytes += location.bytes;
             }
             _ => {
                 *at = new;
@@ -78,46 +79,46 @@ impl FooterBuilder {
                     ledger,
                     first: entry,
                     count: 1,
-                    places_at: 0,
-                    bytes: place.bytes,
+                    locations_offset: 0,
+                    bytes: location.bytes,
                 });
             }
         }
-        self.places.push((*at, place));
+        self.locations.push((*at, location));
     }
 
-    /// Bytes of the footer, were it written after `more` further entries, each in a run of its own.
+    /// The footer size after `more` additional entries, assuming that each starts a new run.
     pub fn bytes_with(&self, more: usize) -> usize {
         (self.runs.len() + more) * RUN_BYTES
-            + (self.places.len() + more) * PLACE_BYTES
+            + (self.locations.len() + more) * LOCATION_BYTES
             + TRAILER_BYTES
     }
 
     /// Whether nothing was added.
     pub fn is_empty(&self) -> bool {
-        self.places.is_empty()
+        self.locations.is_empty()
     }
 
-    /// The footer as it stands at `start`, and its runs.
-    pub fn encode(self, seed: &Seed, start: u32, records_end: u32) -> (Vec<u8>, Vec<Run>) {
+    /// Encodes the footer for file offset `start`. Also returns its runs.
+    pub fn encode(self, seed: &ChecksumSeed, start: u32, records_end: u32) -> (Vec<u8>, Vec<Run>) {
         let mut bytes = Vec::with_capacity(self.bytes_with(0));
         let mut sorted: Vec<(usize, Run)> = self.runs.into_iter().enumerate().collect();
         sorted.sort_by_key(|(_, run)| (run.ledger, run.first));
-        // For each run, where in `bytes` its next place goes.
+        // For each run, the offset in `bytes` of its next location.
         let mut next = vec![0; sorted.len()];
         for (at, run) in &mut sorted {
             bytes.extend_from_slice(&run.ledger.to_be_bytes());
             bytes.extend_from_slice(&run.first.to_be_bytes());
             bytes.extend_from_slice(&run.count.to_be_bytes());
-            run.places_at = start + bytes.len() as u32;
+            run.locations_offset = start + bytes.len() as u32;
             next[*at] = bytes.len();
-            bytes.resize(bytes.len() + run.count as usize * PLACE_BYTES, 0);
+            bytes.resize(bytes.len() + run.count as usize * LOCATION_BYTES, 0);
         }
-        for (run, place) in self.places {
+        for (run, location) in self.locations {
             let at = &mut next[run as usize];
-            let listed = [place.offset.to_be_bytes(), place.bytes.to_be_bytes()];
-            bytes[*at..*at + PLACE_BYTES].copy_from_slice(listed.as_flattened());
-            *at += PLACE_BYTES;
+            let listed = [location.offset.to_be_bytes(), location.bytes.to_be_bytes()];
+            bytes[*at..*at + LOCATION_BYTES].copy_from_slice(listed.as_flattened());
+            *at += LOCATION_BYTES;
         }
         let listed: Vec<Run> = sorted.into_iter().map(|(_, run)| run).collect();
         let runs_crc = seed.crc(start, &[&bytes]);
@@ -144,11 +145,11 @@ pub struct Footer {
 }
 
 impl Footer {
-    /// Reads the footer of a file; `None`: there is none that belongs to this segment.
+    /// Reads a file's footer. `None` if it has no valid footer for this segment.
     ///
     /// # Errors
-    /// The disk said no.
-    pub fn load(file: &dyn DiskFile, seed: &Seed) -> io::Result<Option<Footer>> {
+    /// An I/O error occurred.
+    pub fn load(file: &dyn DiskFile, seed: &ChecksumSeed) -> io::Result<Option<Footer>> {
         let Some((trailer, bytes)) = read(file, seed)? else {
             return Ok(None);
         };
@@ -159,11 +160,11 @@ impl Footer {
         }))
     }
 
-    /// Writes the footer of a file, if it has one, where it is, and syncs it: it may have been seen in the system's memory only.
+    /// Rewrites any footer in place and syncs it, because it may exist only in the page cache.
     ///
     /// # Errors
-    /// The disk said no.
-    pub(crate) fn write_again(file: &dyn DiskFile, seed: &Seed) -> io::Result<()> {
+    /// An I/O error occurred.
+    pub(crate) fn rewrite(file: &dyn DiskFile, seed: &ChecksumSeed) -> io::Result<()> {
         let Some((trailer, _)) = read(file, seed)? else {
             return Ok(());
         };
@@ -176,7 +177,7 @@ impl Footer {
 }
 
 /// The trailer and the bytes of the runs, if both pass their checksums.
-fn read(file: &dyn DiskFile, seed: &Seed) -> io::Result<Option<(Trailer, Vec<u8>)>> {
+fn read(file: &dyn DiskFile, seed: &ChecksumSeed) -> io::Result<Option<(Trailer, Vec<u8>)>> {
     let file_bytes = file.len()?;
     let Some(trailer_at) = file_bytes.checked_sub(TRAILER_BYTES as u64) else {
         return Ok(None);
@@ -192,8 +193,8 @@ fn read(file: &dyn DiskFile, seed: &Seed) -> io::Result<Option<(Trailer, Vec<u8>
     };
     let mut bytes = vec![0; runs_bytes as usize];
     file.read_at(&mut bytes, u64::from(trailer.start))?;
-    let passes = seed.crc(trailer.start, &[&bytes]) == trailer.runs_crc;
-    Ok(passes.then_some((trailer, bytes)))
+    let is_valid = seed.crc(trailer.start, &[&bytes]) == trailer.runs_crc;
+    Ok(is_valid.then_some((trailer, bytes)))
 }
 
 struct Trailer {
@@ -204,7 +205,7 @@ struct Trailer {
 }
 
 impl Trailer {
-    fn decode(bytes: &[u8; TRAILER_BYTES], seed: &Seed) -> Option<Trailer> {
+    fn decode(bytes: &[u8; TRAILER_BYTES], seed: &ChecksumSeed) -> Option<Trailer> {
         let (checked, crc) = bytes.split_at(TRAILER_BYTES - 4);
         let mut rest = checked;
         if &take::<8>(&mut rest)? != MAGIC || seed.crc(0, &[checked]).to_be_bytes() != crc {
@@ -227,30 +228,32 @@ fn decode_runs(bytes: &[u8], trailer: &Trailer) -> Option<Vec<Run>> {
         let ledger = i64::from_be_bytes(take(&mut rest)?);
         let first = i64::from_be_bytes(take(&mut rest)?);
         let count = u32::from_be_bytes(take(&mut rest)?);
-        let places_at = trailer.start + (bytes.len() - rest.len()) as u32;
-        let (places, others) = rest.split_at_checked((count as usize).checked_mul(PLACE_BYTES)?)?;
-        let of_places = places.as_chunks::<PLACE_BYTES>().0.iter();
-        let bytes_of = |[.., a, b, c, d]: &[u8; PLACE_BYTES]| u32::from_be_bytes([*a, *b, *c, *d]);
+        let locations_offset = trailer.start + (bytes.len() - rest.len()) as u32;
+        let (locations, others) =
+            rest.split_at_checked((count as usize).checked_mul(LOCATION_BYTES)?)?;
+        let encoded_locations = locations.as_chunks::<LOCATION_BYTES>().0.iter();
+        let bytes_of =
+            |[.., a, b, c, d]: &[u8; LOCATION_BYTES]| u32::from_be_bytes([*a, *b, *c, *d]);
         rest = others;
         first.checked_add(i64::from(count))?;
         runs.push(Run {
             ledger,
             first,
             count,
-            places_at,
-            // A footer that passed its checksum has no more bytes in it than a segment.
-            bytes: of_places.map(bytes_of).fold(0, u32::wrapping_add),
+            locations_offset,
+            // Cannot overflow for a valid footer, because the records fit in one segment.
+            bytes: encoded_locations.map(bytes_of).fold(0, u32::wrapping_add),
         });
     }
     rest.is_empty().then_some(runs)
 }
 
-/// Reads places as a footer lists them.
-pub(crate) fn decode_places(bytes: &[u8]) -> Vec<Place> {
-    let (places, _) = bytes.as_chunks::<PLACE_BYTES>();
-    places
+/// Decodes a footer's location list.
+pub(crate) fn decode_locations(bytes: &[u8]) -> Vec<Location> {
+    let (locations, _) = bytes.as_chunks::<LOCATION_BYTES>();
+    locations
         .iter()
-        .map(|[a, b, c, d, e, f, g, h]| Place {
+        .map(|[a, b, c, d, e, f, g, h]| Location {
             offset: u32::from_be_bytes([*a, *b, *c, *d]),
             bytes: u32::from_be_bytes([*e, *f, *g, *h]),
         })

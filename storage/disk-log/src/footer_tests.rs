@@ -2,9 +2,9 @@ use hulse_io::{Disk, OpenMode};
 use hulse_sim_io::SimDisk;
 
 use crate::footer::{Footer, FooterBuilder};
-use crate::record::{Place, Seed};
+use crate::record::{ChecksumSeed, Location};
 
-const SEED: Seed = Seed {
+const SEED: ChecksumSeed = ChecksumSeed {
     store_id: [9; 16],
     number: 5,
 };
@@ -15,16 +15,16 @@ fn builder() -> FooterBuilder {
         .into_iter()
         .enumerate()
     {
-        let place = Place {
+        let location = Location {
             offset: 4096 + position as u32 * 64,
             bytes: 60,
         };
-        footer.add(ledger, entry, place);
+        footer.add(ledger, entry, location);
     }
     footer
 }
 
-fn load(bytes: &[u8], seed: &Seed) -> Option<Footer> {
+fn load(bytes: &[u8], seed: &ChecksumSeed) -> Option<Footer> {
     let disk = SimDisk::new();
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[bytes], 0).unwrap();
@@ -39,7 +39,7 @@ fn file() -> Vec<u8> {
     assert_eq!(
         footer.len(),
         expected,
-        "the room set aside is the room taken"
+        "the encoded size matches the estimate"
     );
     bytes.extend_from_slice(&footer);
     bytes
@@ -59,21 +59,25 @@ fn it_lists_runs_by_ledger() {
 }
 
 #[test]
-fn a_footer_of_another_life_does_not_pass() {
-    assert_eq!(load(&file(), &Seed { number: 4, ..SEED }), None);
+fn stale_or_moved_footer_is_rejected() {
+    assert_eq!(load(&file(), &ChecksumSeed { number: 4, ..SEED }), None);
     let mut moved = file();
     moved.insert(0, 0);
-    assert_eq!(load(&moved, &SEED), None, "it knows where it lies");
+    assert_eq!(
+        load(&moved, &SEED),
+        None,
+        "the footer is bound to its offset"
+    );
     assert_eq!(load(&[], &SEED), None);
     assert_eq!(load(&[0; 5000], &SEED), None);
 }
 
 #[test]
-fn no_flipped_byte_passes() {
+fn every_flipped_byte_is_detected() {
     let whole = file();
     for offset in 5000..whole.len() {
-        let mut bent = whole.clone();
-        bent[offset] ^= 0x10;
-        assert_eq!(load(&bent, &SEED), None, "byte {offset}");
+        let mut corrupted = whole.clone();
+        corrupted[offset] ^= 0x10;
+        assert_eq!(load(&corrupted, &SEED), None, "byte {offset}");
     }
 }

@@ -1,32 +1,34 @@
 //! Records laid out one after another, ready for one vectored write.
 
-use crate::record::{HEAD_BYTES, Place, Record, Seed, align, encode_head};
+use crate::record::{
+    ChecksumSeed, Location, RECORD_HEADER_BYTES, Record, align, encode_record_header,
+};
 
-/// Some records and what lies between their bodies. Bodies are written from where they lie.
+/// The on-disk layout of a group of records. Bodies are borrowed, not copied.
 pub(crate) struct Group<'a> {
     records: &'a [Record],
-    /// For each record the padding of the one before and its own head.
+    /// For each record, the previous record's padding followed by its own header.
     frames: Vec<u8>,
     frame_ends: Vec<usize>,
-    /// Where each record will lie.
-    pub(crate) places: Vec<Place>,
-    /// Where the last one ends, before any padding.
+    /// The location of each record.
+    pub(crate) locations: Vec<Location>,
+    /// End offset of the last record, excluding padding.
     pub(crate) end: u64,
 }
 
 impl<'a> Group<'a> {
-    /// Lays records out from `start` on. `group_start`: everything before it had been synced.
-    pub(crate) fn lay(
+    /// Lays out records from offset `start`. Everything before `group_start` must be synced.
+    pub(crate) fn new(
         records: &'a [Record],
-        seed: &Seed,
+        seed: &ChecksumSeed,
         start: u32,
         group_start: u32,
     ) -> Group<'a> {
         let mut group = Group {
             records,
-            frames: Vec::with_capacity(records.len() * (HEAD_BYTES + 8)),
+            frames: Vec::with_capacity(records.len() * (RECORD_HEADER_BYTES + 8)),
             frame_ends: Vec::with_capacity(records.len()),
-            places: Vec::with_capacity(records.len()),
+            locations: Vec::with_capacity(records.len()),
             end: u64::from(start),
         };
         for record in records {
@@ -34,17 +36,17 @@ impl<'a> Group<'a> {
             let offset = align(group.end) as u32;
             let padding = (u64::from(offset) - group.end) as usize;
             group.frames.extend(std::iter::repeat_n(0, padding));
-            let head = encode_head(record, seed, offset, group_start);
+            let head = encode_record_header(record, seed, offset, group_start);
             group.frames.extend_from_slice(&head);
             group.frame_ends.push(group.frames.len());
-            let bytes = (HEAD_BYTES + record.body.len()) as u32;
-            group.places.push(Place { offset, bytes });
+            let bytes = (RECORD_HEADER_BYTES + record.body.len()) as u32;
+            group.locations.push(Location { offset, bytes });
             group.end = u64::from(offset) + u64::from(bytes);
         }
         group
     }
 
-    /// What is to be written, in order, with `padding` behind it.
+    /// The slices to write, followed by `padding`.
     pub(crate) fn slices<'b>(&'b self, padding: &'b [u8]) -> Vec<&'b [u8]> {
         let mut slices: Vec<&[u8]> = Vec::with_capacity(self.records.len() * 2 + 1);
         let mut frame_start = 0;

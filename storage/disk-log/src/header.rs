@@ -1,13 +1,13 @@
-//! The first block of a segment.
+//! The segment header block.
 //!
 //! ```text
 //! 0   8  magic "HulseSeg"
-//! 8   4  layout version of the segment (1)
-//! 12  4  flags; 1: survivors of older segments, sorted by ledger
-//! 16  8  number, which is the generation
-//! 24  4  size of the file when pre-written, in bytes
-//! 28  8  number of the segment before it (0: none)
-//! 36  4  offset at which the records of that one ended
+//! 8   4  segment layout version (1)
+//! 12  4  flags; 1: compacted segment, sorted by ledger
+//! 16  8  segment number (generation)
+//! 24  4  preallocated file size, in bytes
+//! 28  8  number of the previous segment (0: none)
+//! 36  4  end offset of the previous segment's records
 //! 40 16  store id
 //! 56  4  CRC32C of the 56 bytes before it
 //! 60     zeros up to 4096
@@ -17,33 +17,34 @@ use crc_fast::crc32_iscsi;
 
 use crate::manifest::take;
 
-/// Flag of a segment of survivors: it was whole when it got its name, and says nothing about other segments.
-pub const SURVIVORS: u32 = 1;
+/// Marks a compacted segment, which was complete before it was renamed and proves nothing about
+/// other segments.
+pub const FLAG_COMPACTED: u32 = 1;
 
 /// Bytes before the first record.
 pub const HEADER_BYTES: u32 = 4096;
 
 const MAGIC: &[u8; 8] = b"HulseSeg";
 const VERSION: u32 = 1;
-const CHECKED: usize = 56;
+const CHECKSUMMED_BYTES: usize = 56;
 
-/// What a segment says about itself.
+/// A segment header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// [`SURVIVORS`] or 0.
+    /// [`FLAG_COMPACTED`] or 0.
     pub flags: u32,
-    /// Its number.
+    /// The segment number.
     pub number: u64,
-    /// Its size in bytes when it was made.
+    /// The file size at creation, in bytes.
     pub size: u32,
-    /// The segment that ended when this one began (0: none), and the end of its records.
+    /// The previous segment's number (0 if none) and the end offset of its records.
     pub predecessor: (u64, u32),
     /// The store it belongs to.
     pub store_id: [u8; 16],
 }
 
 impl Header {
-    /// The whole block.
+    /// Encodes the whole header block.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(HEADER_BYTES as usize);
         bytes.extend_from_slice(MAGIC);
@@ -60,10 +61,10 @@ impl Header {
         bytes
     }
 
-    /// `None`: no header of a version that this program knows.
+    /// Decodes a header. `None` if it is invalid or has an unknown version.
     pub fn decode(bytes: &[u8]) -> Option<Header> {
-        let crc = bytes.get(CHECKED..CHECKED + 4)?;
-        if crc32_iscsi(&bytes[..CHECKED]).to_be_bytes() != crc {
+        let crc = bytes.get(CHECKSUMMED_BYTES..CHECKSUMMED_BYTES + 4)?;
+        if crc32_iscsi(&bytes[..CHECKSUMMED_BYTES]).to_be_bytes() != crc {
             return None;
         }
         let mut rest = bytes;

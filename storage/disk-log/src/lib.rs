@@ -1,89 +1,95 @@
-//! Owns: checksummed append segments with group commit over `world::Disk`; the only code that reasons about syncs.
-//! Never: decides which ledgers live; talks to anyone but the disk.
-//! Told: entries to append, commits, segments nobody needs. Says: where each entry lies, and what recovery found.
-//! Read first: below; then [`record`], [`log`], [`recover`].
+//! The bookie's entry log: checksummed append-only segments with group commit, on the `Disk` trait.
+//!
+//! This crate is responsible for the durability of entries. It reports each entry's location and
+//! the results of recovery; the caller decides which ledgers and segments are live. Read this page,
+//! then [`record`], [`log`] and [`recover`].
 //!
 //! # Files
 //! ```text
-//! MANIFEST                      format version, features, store id, lowest segment number never used
+//! MANIFEST                      format version, features, store id, segment number ceiling
 //! segments/%016x.seg            a segment: header block, records, index footer
-//! segments/%016x.spare          a pre-written file that may become a segment
-//! segments/%016x.prep           a spare in the making; removed at the next start
-//! segments/%016x.survivors      a segment of survivors in the making; removed at the next start
-//! segments/%016x.unread         empty; the end of that segment could not be read yet
-//! segments/%016x.poisoned-%08x  empty; a write to that segment failed, and its confirmed records end at this offset
+//! segments/%016x.spare          a spare: a preallocated file for a future segment
+//! segments/%016x.prep           a spare being created; removed at startup
+//! segments/%016x.survivors      a compacted segment being written; removed at startup
+//! segments/%016x.unread         empty marker: the segment's tail was unreadable
+//! segments/%016x.poisoned-%08x  empty marker: a write failed; confirmed records end at this offset
 //! ```
-//! A segment's number is its generation: it comes from a counter whose ceiling is made to last before any
-//! number below it is used, so no number is ever used twice, whatever was lost.
+//! A segment's number is also its generation. The counter's ceiling is made durable before any
+//! number below it is used, so numbers are never reused, even after a crash.
 //!
-//! # Why recovery is right
-//! **A group** is everything appended between two commits that lies in one segment: one vectored write, one
-//! sync. A commit is answered after that sync returned. The next group is written only after the sync of the
-//! one before it returned; a segment is started only after the one before it was closed by a synced footer, or
-//! marked as poisoned.
+//! # Why recovery is correct
+//! **A group** is the part of one commit that falls into one segment: one vectored write and one
+//! sync. A commit is confirmed only after that sync returns, and only then is the next group
+//! written. A segment is started only after the previous one has a synced footer or a poison
+//! marker.
 //!
-//! **Vouching.** Every record names the offset at which its group began. So a valid record vouches that
-//! everything before that offset in its segment, and every earlier segment, had been synced. A valid footer
-//! vouches for all records of its segment, a valid header for the segment it names as predecessor.
+//! **Proof of sync.** Every record stores the offset at which its group starts. A valid record
+//! therefore proves that everything before that offset, and every earlier segment, was synced. A
+//! valid footer proves this for all records of its segment, and a valid header for the segment it
+//! names as predecessor.
 //!
-//! **Damage at offset `x`** is therefore one of two things. If anything vouches for `x`, the disk lost bytes
-//! that it had promised to keep: that entry is an error, everything else stays readable. If nothing does,
-//! `x` lies in the last group of the last segment, whose commit was never answered (its answer would have
-//! been followed by a group, a footer, or nothing; in the last case rot cannot be told from a torn write):
-//! the log ends at `x`. Records of that group behind `x` were never answered either and are dropped, so that
-//! no ledger gets a hole.
+//! **Damage at offset `x`** therefore has two cases. If `x` is proven synced, the disk lost durable
+//! data: that entry returns an error and all others stay readable. Otherwise `x` is in the last
+//! group of the last segment, which is treated as unconfirmed, and the log is truncated at `x`. (If
+//! nothing was written after a confirmed group, bit rot in it cannot be distinguished from a torn
+//! write.) Records of that group after `x` are dropped too, so that no ledger has a gap.
 //!
-//! **The doubtful tail.** What is kept of the last group may be in the page cache only (the process died, or
-//! its sync failed, and a later sync would not mend that). Recovery writes these bytes once more in place and
-//! syncs before it lets anybody see them.
+//! **The unproven tail.** The retained part of the last group may exist only in the page cache: the
+//! process crashed, or its sync failed, which a later sync does not repair. Recovery rewrites these
+//! bytes in place and syncs them before exposing them.
 //!
-//! **An end that cannot be read.** A group begins where the one before it ended. So if the disk can read what lies
-//! at `x`, and it is no record, nothing confirmed lies behind it, whatever else cannot be read. If it cannot, confirmed entries
-//! may lie there. The segment stays as it is, bears a mark, and later ones go on without it; at each start
-//! it is looked at anew as if it were the last one, until its end can be read (`unread_ends`).
+//! **An unreadable tail.** Groups are contiguous. If the data at `x` is readable and is not a
+//! record, nothing confirmed follows it, even if later data is unreadable. If the data at `x` is
+//! unreadable, confirmed entries may follow. The segment is then left unsealed with a marker file,
+//! and the log continues in a new segment. Every startup recovers it as if it were the last
+//! segment, until its tail is readable (`unreadable_tails`).
 //!
-//! **A failed write or sync** says nothing about what the disk kept, and a later sync of that file does not mend it. But the group
-//! is still in memory. So the file is marked with the end of what was confirmed in it, and the group is written to a new one
-//! (`poisoned`). If that fails too, it is the disk and not the file, and the log takes no more.
+//! **A failed write or sync** leaves the file's contents unknown, and a later sync does not repair
+//! that. The group is still in memory, so a marker records where the file's confirmed records end,
+//! and the group is written to a new file (`poisoned`). If that also fails, the disk is considered
+//! faulty and the log rejects further writes.
 //!
-//! **Survivors** of segments that are mostly dead are written again into a segment of their own. It gets its name when it is
-//! whole and synced, so it needs nobody's word; it bears a number like others, but gives its word for nobody
-//! ([`survivors`]). Until the old segments are gone, entries lie in both places and either will do.
+//! **Compaction** copies the live entries of mostly dead segments into a separate segment. It gets
+//! its final name only when complete and synced, so it needs no proof of sync. It is numbered like
+//! other segments but proves nothing about them ([`compaction`]). Until the sources are removed,
+//! either copy of an entry is valid.
 //!
-//! **No second life.** A recovered segment gets its footer and is never written again; new records go to a
-//! segment with a fresh number. Checksums are seeded with store, number and offset, so records left behind
-//! `x`, records of a recycled file's former life and records copied elsewhere never pass. A client cannot
-//! forge one inside a message body without guessing the store's random id.
+//! **Stale records.** A recovered segment is sealed and never appended to; new records go to a
+//! segment with a new number. Checksums are seeded with the store id, segment number and offset, so
+//! records left after `x`, left in a recycled file or copied elsewhere are never accepted. A client
+//! cannot forge a record inside a message body without guessing the random store id.
 
 mod active;
+pub mod compaction;
 pub mod error;
+mod file_cache;
+pub mod file_names;
 pub mod footer;
 mod group;
 pub mod header;
 pub mod log;
 pub mod manifest;
-pub mod names;
-mod open_files;
 mod poisoned;
 pub mod record;
 pub mod recover;
 mod scan;
 pub mod segment;
 pub mod settings;
-pub mod spares;
-pub mod survivors;
-mod unread_ends;
+pub mod spare_pool;
+mod unreadable_tails;
 
-pub use error::{LogError, ReadFault};
+pub use compaction::CompactionWriter;
+pub use error::{LogError, ReadError};
 pub use footer::Run;
-pub use log::{Committed, DiskLog, Sealed};
-pub use record::{Place, Record, Stored};
+pub use log::{CommitResult, DiskLog, SealedSegment};
+pub use record::{Location, Record, StoredEntry};
 pub use recover::{RecoveredSegment, Recovery};
 pub use segment::Segment;
 pub use settings::LogSettings;
-pub use spares::Spares;
-pub use survivors::Survivors;
+pub use spare_pool::SparePool;
 
+#[cfg(test)]
+mod file_cache_tests;
 #[cfg(test)]
 mod footer_tests;
 #[cfg(test)]
@@ -91,10 +97,8 @@ mod log_tests;
 #[cfg(test)]
 mod manifest_tests;
 #[cfg(test)]
-mod open_files_tests;
-#[cfg(test)]
 mod record_tests;
 #[cfg(test)]
 mod recover_tests;
 #[cfg(test)]
-mod unread_ends_tests;
+mod unreadable_tails_tests;

@@ -1,71 +1,72 @@
-//! The writer: collects entries, writes them as groups, starts and closes segments.
+//! The log writer: queues entries, commits them in groups, and starts and seals segments.
 
 use std::io;
 use std::sync::Arc;
 
 use hulse_io::{OpenMode, Preallocation};
 
-use crate::active::Active;
+use crate::active::ActiveSegment;
 use crate::error::LogError;
+use crate::file_cache::FileCache;
+use crate::file_names::{FileName, SEGMENTS, path};
 use crate::footer::{FooterBuilder, Run};
 use crate::header::{HEADER_BYTES, Header};
 use crate::manifest::Manifest;
-use crate::names::{Named, SEGMENTS, path};
-use crate::open_files::OpenFiles;
 use crate::poisoned;
-use crate::record::{Place, Record, Seed};
+use crate::record::{ChecksumSeed, Location, Record};
 use crate::segment::Segment;
 use crate::settings::LogSettings;
-use crate::spares::{Spare, Spares};
+use crate::spare_pool::{Spare, SparePool};
 
-/// Segment numbers set aside by one write of the manifest.
-const NUMBERS_AT_ONCE: u64 = 64;
+/// Segment numbers reserved per manifest write.
+const NUMBER_BLOCK_SIZE: u64 = 64;
 
-/// A log. One owner writes; what it hands out may be read from any thread.
+/// The entry log. Has a single writer; its segments can be read from any thread.
 pub struct DiskLog {
-    files: Arc<OpenFiles>,
+    files: Arc<FileCache>,
     settings: LogSettings,
     manifest: Manifest,
     next_number: u64,
-    spares: Spares,
-    active: Option<Active>,
-    /// The segment closed last and the end of its records.
+    spares: SparePool,
+    active: Option<ActiveSegment>,
+    /// The previous segment's number and the end offset of its records.
     predecessor: (u64, u32),
     queued: Vec<Record>,
     removed: Vec<Arc<Segment>>,
-    /// Files that have the names of spares, which is not on disk yet.
+    /// Files renamed to spares, awaiting a directory sync.
     renamed: Vec<u64>,
-    poison: Option<String>,
+    poison_reason: Option<String>,
 }
 
-/// What a commit made last.
+/// The result of a commit.
 #[derive(Debug, Default)]
-pub struct Committed {
-    /// Where the entries lie, in the order of their appends. Fewer than were appended if `failed` says why.
-    pub placed: Vec<(Arc<Segment>, Place)>,
-    /// Segments closed on the way: their places are in their footers now.
-    pub sealed: Vec<Sealed>,
-    /// A segment given up on the way: it takes no more entries, and has no footer.
+pub struct CommitResult {
+    /// Locations of the durable entries, in append order. Only a prefix if `failed` is set.
+    pub located: Vec<(Arc<Segment>, Location)>,
+    /// Segments sealed during the commit.
+    pub sealed: Vec<SealedSegment>,
+    /// A segment abandoned after a failed write. It has no footer.
     pub poisoned: Option<Arc<Segment>>,
-    /// Why the rest was not written. It may or may not show up after a restart.
+    /// The error that stopped the commit. The remaining entries may or may not exist after a
+    /// restart.
     pub failed: Option<LogError>,
 }
 
-/// A segment that got its footer.
+/// A segment whose footer has been written.
 #[derive(Debug)]
-pub struct Sealed {
+pub struct SealedSegment {
     /// The segment.
     pub segment: Arc<Segment>,
-    /// What its footer lists.
+    /// The runs in its footer.
     pub runs: Vec<Run>,
 }
 
 impl DiskLog {
     pub(crate) fn new(
-        files: Arc<OpenFiles>,
+        files: Arc<FileCache>,
         settings: LogSettings,
         manifest: Manifest,
-        spares: Spares,
+        spares: SparePool,
         predecessor: (u64, u32),
     ) -> DiskLog {
         DiskLog {
@@ -79,11 +80,11 @@ impl DiskLog {
             queued: Vec::new(),
             removed: Vec::new(),
             renamed: Vec::new(),
-            poison: None,
+            poison_reason: None,
         }
     }
 
-    /// Queues an entry for the next commit. What waits is bounded by the caller alone.
+    /// Queues an entry for the next commit. The caller must bound the queue.
     ///
     /// # Errors
     /// [`LogError::Poisoned`] or [`LogError::TooLarge`]; nothing was queued.
@@ -100,69 +101,69 @@ impl DiskLog {
         Ok(())
     }
 
-    /// Entries that wait for a commit.
+    /// Number of entries awaiting a commit.
     pub fn queued(&self) -> usize {
         self.queued.len()
     }
 
-    /// Writes and syncs everything queued. What is listed as placed survives a power cut. A failed write or
-    /// sync poisons its file, and the rest goes to a new one; if that fails too, the log is poisoned for good. A full disk
-    /// only leaves the rest unwritten.
-    pub fn commit(&mut self) -> Committed {
-        let mut done = Committed::default();
+    /// Writes and syncs all queued entries. A failed write or sync poisons its segment, and the
+    /// remaining entries go to a new one. If that also fails, the whole log is poisoned. A full
+    /// disk only leaves the remaining entries unwritten.
+    pub fn commit(&mut self) -> CommitResult {
+        let mut done = CommitResult::default();
         let queued = std::mem::take(&mut self.queued);
         if queued.is_empty() {
             return done;
         }
         if let Err(error) = self.write_queued(&queued, &mut done) {
-            done.failed = Some(self.poisoned_by(error));
+            done.failed = Some(self.poison_on_io_error(error));
         }
         done
     }
 
-    /// Closes the segment being written, so that a start after this has nothing to scan. A later commit
-    /// begins another one.
+    /// Seals the active segment, so that the next startup needs no scan. A later commit starts a
+    /// new segment.
     ///
     /// # Errors
-    /// The disk said no; the log is poisoned then, and nothing confirmed is lost.
-    pub fn seal(&mut self) -> Result<Option<Sealed>, LogError> {
+    /// An I/O error poisons the log. No confirmed entry is lost.
+    pub fn seal(&mut self) -> Result<Option<SealedSegment>, LogError> {
         self.check_poison()?;
-        let sealed = self.close(Active::close_early);
-        sealed.map_err(|error| self.poisoned_by(error))
+        let sealed = self.seal_active(ActiveSegment::seal_early);
+        sealed.map_err(|error| self.poison_on_io_error(error))
     }
 
-    /// Takes a closed segment that nobody needs: its file becomes a spare or is deleted, once the last reader
-    /// let go of it, by [`DiskLog::tidy`].
+    /// Schedules an unused sealed segment for removal. [`DiskLog::process_removals`] recycles or
+    /// deletes it once no reader holds it.
     pub fn remove(&mut self, segment: Arc<Segment>) {
         self.removed.push(segment);
     }
 
-    /// Some removals were not carried out yet.
+    /// Whether any removals are pending.
     pub fn has_removals(&self) -> bool {
         !(self.removed.is_empty() && self.renamed.is_empty())
     }
 
-    /// Carries out removals that no reader is in the way of.
+    /// Recycles or deletes the scheduled segments that no reader holds.
     ///
     /// # Errors
-    /// The disk said no to one of them; all others were carried out, and that one is tried again the next time.
-    pub fn tidy(&mut self) -> Result<(), LogError> {
+    /// A removal failed and is retried on the next call. The others were still processed.
+    pub fn process_removals(&mut self) -> Result<(), LogError> {
         if !self.has_removals() {
             return Ok(());
         }
         let mut kept = Vec::new();
         let mut reusable = std::mem::take(&mut self.renamed);
         let mut failed = Ok(());
-        let room = self.spares.room();
+        let capacity = self.spares.capacity();
         for segment in std::mem::take(&mut self.removed) {
             if Arc::strong_count(&segment) > 1 {
                 kept.push(segment);
                 continue;
             }
-            let has_room = self.spares.ready() + reusable.len() < room;
-            match self.reuse_or_delete(&segment, has_room) {
+            let has_capacity = self.spares.ready() + reusable.len() < capacity;
+            match self.reuse_or_delete(&segment, has_capacity) {
                 Ok(made) => reusable.extend(made),
-                // An earlier try that failed had done it after all.
+                // An earlier attempt took effect although it reported an error.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
                     let error = LogError::from_disk("cannot remove a segment", &error);
@@ -175,114 +176,121 @@ impl DiskLog {
         if reusable.is_empty() {
             return failed;
         }
-        // A spare is overwritten soon. Its old name has to be gone for good by then, or a cut could leave
+        // The rename must be durable before the spare is overwritten, or a power cut could leave
         // both names on one file.
         let segments = self.settings.path(SEGMENTS);
         if let Err(error) = self.files.disk().sync_dir(&segments) {
             self.renamed = reusable;
-            let doing = "cannot sync the directory of segments";
-            return Err(LogError::from_disk(doing, &error));
+            let context = "cannot sync the segments directory";
+            return Err(LogError::from_disk(context, &error));
         }
         for number in reusable {
-            // It was full of records.
+            // A recycled segment's blocks are already written.
             let blocks = Preallocation::ZeroFill;
             self.spares.put(Spare { number, blocks });
         }
         failed
     }
 
-    /// For a thread that makes spares ahead of time.
-    pub fn spares(&self) -> Spares {
+    /// Returns the spare pool, for the preallocation thread.
+    pub fn spares(&self) -> SparePool {
         self.spares.clone()
     }
 
-    /// Why nothing can be written any more, if so.
-    pub fn poison(&self) -> Option<&str> {
-        self.poison.as_deref()
+    /// The error that permanently stopped writes, if any.
+    pub fn poison_reason(&self) -> Option<&str> {
+        self.poison_reason.as_deref()
     }
 
-    /// Bytes of a new segment.
+    /// The size of new segments.
     pub fn segment_bytes(&self) -> u32 {
         self.settings.segment_bytes
     }
 
-    /// The longest body of an entry, in bytes.
+    /// The maximum entry body size.
     pub fn body_bytes_max(&self) -> usize {
         self.settings.body_bytes_max()
     }
 
-    fn write_queued(&mut self, queued: &[Record], done: &mut Committed) -> Result<(), LogError> {
+    fn write_queued(&mut self, queued: &[Record], done: &mut CommitResult) -> Result<(), LogError> {
         self.check_poison()?;
         match self.write(queued, done) {
             Err(LogError::Io(reason)) => {
-                self.give_up_file(reason, done)?;
-                self.write(&queued[done.placed.len()..], done)
+                self.poison_active(reason, done)?;
+                self.write(&queued[done.located.len()..], done)
             }
             outcome => outcome,
         }
     }
 
-    /// A segment to which something could not be written stays the active one.
-    fn write(&mut self, mut rest: &[Record], done: &mut Committed) -> Result<(), LogError> {
-        if self.has_better_file() {
-            self.spares.leave_early();
-            done.sealed.extend(self.close(Active::close_early)?);
+    /// On a write error, the failed segment stays active.
+    fn write(&mut self, mut rest: &[Record], done: &mut CommitResult) -> Result<(), LogError> {
+        if self.should_switch_to_zeroed() {
+            self.spares.record_early_rollover();
+            done.sealed
+                .extend(self.seal_active(ActiveSegment::seal_early)?);
         }
         while !rest.is_empty() {
             let Some(active) = &mut self.active else {
                 self.active = Some(self.start_segment()?);
                 continue;
             };
-            let count = active.fitting(rest);
+            let count = active.fit_count(rest);
             if count > 0 {
                 let (group, others) = rest.split_at(count);
-                let places = active.write_group(group)?;
+                let locations = active.write_group(group)?;
                 let segment = &active.segment;
-                done.placed
-                    .extend(places.into_iter().map(|place| (Arc::clone(segment), place)));
+                done.located.extend(
+                    locations
+                        .into_iter()
+                        .map(|location| (Arc::clone(segment), location)),
+                );
                 rest = others;
             }
-            // Invariant: an empty segment has room for the largest entry that `append` lets in.
+            // Invariant: the largest entry that `append` accepts fits into an empty segment.
             assert!(
                 count > 0 || active.end > HEADER_BYTES,
                 "an entry does not fit into an empty segment"
             );
             if !rest.is_empty() {
-                done.sealed.extend(self.close(Active::close_full)?);
+                done.sealed
+                    .extend(self.seal_active(ActiveSegment::seal_full)?);
             }
         }
         Ok(())
     }
 
-    fn close(
+    fn seal_active(
         &mut self,
-        how: fn(&mut Active) -> Result<Sealed, LogError>,
-    ) -> Result<Option<Sealed>, LogError> {
-        let sealed = self.active.as_mut().map(how).transpose()?;
-        self.leave();
+        seal: fn(&mut ActiveSegment) -> Result<SealedSegment, LogError>,
+    ) -> Result<Option<SealedSegment>, LogError> {
+        let sealed = self.active.as_mut().map(seal).transpose()?;
+        self.take_active();
         Ok(sealed)
     }
 
-    /// Nothing more is written to the active segment.
-    fn leave(&mut self) -> Option<Active> {
+    /// Stops writing to the active segment.
+    fn take_active(&mut self) -> Option<ActiveSegment> {
         let active = self.active.take()?;
-        // Who writes needs more of the system for a file than who reads: readers open it anew.
-        self.files.forget(active.segment.number());
+        // A write handle uses more OS resources than a read handle, so let readers reopen the file.
+        self.files.remove(active.segment.number());
         self.predecessor = (active.segment.number(), active.end);
         Some(active)
     }
 
-    /// A write failed. Without an active segment it was one for a new file, and there is nothing better to turn to.
-    fn give_up_file(&mut self, reason: String, done: &mut Committed) -> Result<(), LogError> {
-        let Some(Active { segment, end, .. }) = self.leave() else {
+    /// Abandons the active segment after a failed write. If there is none, starting a new segment
+    /// failed and there is no fallback.
+    fn poison_active(&mut self, reason: String, done: &mut CommitResult) -> Result<(), LogError> {
+        let Some(ActiveSegment { segment, end, .. }) = self.take_active() else {
             return Err(LogError::Io(reason));
         };
         poisoned::mark(self.files.disk(), &self.settings, segment.number(), end)
             .map_err(|error| LogError::Io(format!("{reason}; then {error}")))?;
         tracing::error!(
             reason,
-            "{} is poisoned, since a write to it failed: entries without a receipt are written to a new file, \
-             those that were confirmed are moved out of it, then it is deleted. Check the disk (errors in the system's log)",
+            "{} is poisoned because a write to it failed. Unconfirmed entries are written to a \
+             new file, confirmed entries are moved out, and the file is then deleted. Check the \
+             system log for disk errors",
             segment.path()
         );
         segment.poison();
@@ -290,26 +298,26 @@ impl DiskLog {
         Ok(())
     }
 
-    /// The first segment after a start may be one whose blocks were only promised, since somebody waited for it. Each sync in
-    /// such a file makes a note in the journal of the file system and takes half as long again. So it is left as soon as there
-    /// is a file with written blocks.
-    fn has_better_file(&self) -> bool {
+    /// The first segment after startup may be allocated but not zero-filled, because a commit was
+    /// waiting for it. Each sync of such a file updates the file system journal and takes 50%
+    /// longer, so switch as soon as a zero-filled spare is ready.
+    fn should_switch_to_zeroed(&self) -> bool {
         let blocks = self.active.as_ref().map(|active| active.blocks);
         blocks == Some(Preallocation::Fallocate) && self.spares.has_written()
     }
 
-    fn start_segment(&mut self) -> Result<Active, LogError> {
+    fn start_segment(&mut self) -> Result<ActiveSegment, LogError> {
         let spare = self.spares.take()?;
-        let number = match self.take_number() {
+        let number = match self.allocate_number() {
             Ok(number) => number,
             Err(error) => {
                 self.spares.put(spare);
                 return Err(error);
             }
         };
-        let spare_path = self.settings.path(&path(Named::Spare(spare.number)));
-        let segment_path = self.settings.path(&path(Named::Segment(number)));
-        let seed = Seed {
+        let spare_path = self.settings.path(&path(FileName::Spare(spare.number)));
+        let segment_path = self.settings.path(&path(FileName::Segment(number)));
+        let seed = ChecksumSeed {
             store_id: self.manifest.store_id,
             number,
         };
@@ -320,28 +328,29 @@ impl DiskLog {
             predecessor: self.predecessor,
             store_id: self.manifest.store_id,
         };
-        // A file system may need room for a name, too. Until it has one it is a spare.
-        let unnamed = |error: io::Error| {
+        // Even a rename can fail on a full disk. Until it succeeds, the file is still a spare.
+        let on_setup_error = |error: io::Error| {
             let error = LogError::from_disk("cannot start a segment", &error);
             if matches!(error, LogError::Full(_)) {
                 self.spares.put(spare);
             }
             error
         };
-        // Whatever a sync says, nobody knows what it kept.
-        let unsynced = |error| LogError::Io(format!("cannot start a segment: {error}"));
+        // After any sync error, including a full disk, the file's state is unknown.
+        let on_sync_error = |error| LogError::Io(format!("cannot start a segment: {error}"));
         let file = self
             .files
             .open(&spare_path, OpenMode::ReadWriteOnce)
             .and_then(|file| file.write_at(&[&header.encode()], 0).map(|()| file))
-            .map_err(unnamed)?;
-        file.sync_all().map_err(unsynced)?;
+            .map_err(on_setup_error)?;
+        file.sync_all().map_err(on_sync_error)?;
         let disk = self.files.disk();
-        disk.rename(&spare_path, &segment_path).map_err(unnamed)?;
-        let lasts = disk.sync_dir(&self.settings.path(SEGMENTS));
-        lasts.map_err(unsynced)?;
-        self.files.keep(number, &file, true);
-        Ok(Active {
+        disk.rename(&spare_path, &segment_path)
+            .map_err(on_setup_error)?;
+        let synced = disk.sync_dir(&self.settings.path(SEGMENTS));
+        synced.map_err(on_sync_error)?;
+        self.files.insert(number, &file, true);
+        Ok(ActiveSegment {
             segment: Segment::new(seed, segment_path, &self.files),
             file,
             blocks: spare.blocks,
@@ -351,16 +360,16 @@ impl DiskLog {
         })
     }
 
-    /// What a segment is made with: the files, the settings, the store's id.
-    pub(crate) fn surroundings(&self) -> (Arc<OpenFiles>, LogSettings, [u8; 16]) {
+    /// The file cache, settings and store id needed to create a segment.
+    pub(crate) fn segment_context(&self) -> (Arc<FileCache>, LogSettings, [u8; 16]) {
         let files = Arc::clone(&self.files);
         (files, self.settings.clone(), self.manifest.store_id)
     }
 
-    pub(crate) fn take_number(&mut self) -> Result<u64, LogError> {
+    pub(crate) fn allocate_number(&mut self) -> Result<u64, LogError> {
         if self.next_number >= self.manifest.number_ceiling {
             let mut manifest = self.manifest;
-            manifest.number_ceiling = self.next_number + NUMBERS_AT_ONCE;
+            manifest.number_ceiling = self.next_number + NUMBER_BLOCK_SIZE;
             manifest.segment_bytes = self.settings.segment_bytes;
             manifest.store(self.files.disk(), &self.settings)?;
             self.manifest = manifest;
@@ -369,32 +378,32 @@ impl DiskLog {
         Ok(self.next_number - 1)
     }
 
-    fn reuse_or_delete(&self, segment: &Segment, has_room: bool) -> io::Result<Option<u64>> {
-        // One that cannot be opened can still be removed.
+    fn reuse_or_delete(&self, segment: &Segment, has_capacity: bool) -> io::Result<Option<u64>> {
+        // A file that cannot be opened can still be deleted.
         let bytes = segment.file_bytes().ok();
-        let is_whole = bytes == Some(u64::from(self.settings.segment_bytes));
-        if !is_whole || !has_room || segment.is_poisoned() {
-            // Or its file would be closed last here, which may take long.
-            self.files.forget(segment.number());
+        let is_full_size = bytes == Some(u64::from(self.settings.segment_bytes));
+        if !is_full_size || !has_capacity || segment.is_poisoned() {
+            // Close the file first. Otherwise the slow last close would happen on this thread.
+            self.files.remove(segment.number());
             self.files.disk().remove(segment.path())?;
             return Ok(None);
         }
-        let spare = self.spares.name();
-        let spare_path = self.settings.path(&path(Named::Spare(spare)));
+        let spare = self.spares.next_number();
+        let spare_path = self.settings.path(&path(FileName::Spare(spare)));
         self.files.disk().rename(segment.path(), &spare_path)?;
         Ok(Some(spare))
     }
 
     fn check_poison(&self) -> Result<(), LogError> {
-        let poisoned = self.poison.clone().map(LogError::Poisoned);
+        let poisoned = self.poison_reason.clone().map(LogError::Poisoned);
         poisoned.map_or(Ok(()), Err)
     }
 
-    /// A full disk is no reason to distrust it; everything else is.
-    fn poisoned_by(&mut self, error: LogError) -> LogError {
+    /// Poisons the log on any I/O error except a full disk.
+    fn poison_on_io_error(&mut self, error: LogError) -> LogError {
         if let LogError::Io(text) = &error {
-            tracing::error!(reason = %text, "the log takes no more entries: a write failed");
-            self.poison.get_or_insert_with(|| text.clone());
+            tracing::error!(reason = %text, "the log accepts no more entries: a write failed");
+            self.poison_reason.get_or_insert_with(|| text.clone());
         }
         error
     }

@@ -1,4 +1,4 @@
-//! The file that says what a directory is, and whether this program may open it.
+//! The manifest, which identifies a log directory and its format.
 //!
 //! ```text
 //! 0   8  magic "HulseLog"
@@ -6,11 +6,11 @@
 //! 12  8  incompatible features, one bit each
 //! 20 16  store id, random
 //! 36  4  size of new segments when this was written, in bytes
-//! 40  8  ceiling: no segment number from here on has ever been used
+//! 40  8  ceiling: this and all higher segment numbers are unused
 //! 48  4  CRC32C of the 48 bytes before it
 //! ```
-//! All numbers are big-endian. It is replaced whole: written under another name, synced, renamed, and the
-//! directory synced.
+//! All numbers are big-endian. The file is replaced atomically: write a temporary file, sync it,
+//! rename it and sync the directory.
 
 use std::io;
 
@@ -22,7 +22,7 @@ use crate::settings::LogSettings;
 
 /// The version that this program writes, and the newest it reads.
 pub const FORMAT_VERSION: u32 = 1;
-/// Features that a reader must know; none so far.
+/// The incompatible features that this version supports; none so far.
 pub const KNOWN_FEATURES: u64 = 0;
 
 const MAGIC: &[u8; 8] = b"HulseLog";
@@ -44,7 +44,7 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// The bytes of the file.
+    /// Encodes the manifest.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(BYTES);
         bytes.extend_from_slice(MAGIC);
@@ -58,19 +58,20 @@ impl Manifest {
         bytes
     }
 
-    /// Reads the bytes of the file; `directory` is for messages.
+    /// Decodes a manifest. `directory` is used in error messages.
     ///
     /// # Errors
-    /// [`LogError::Refused`]: no manifest, a newer one, or a damaged one; the message says what to do.
+    /// [`LogError::Rejected`] if the file is not a manifest, is too new or is damaged.
     pub fn decode(bytes: &[u8], directory: &str) -> Result<Manifest, LogError> {
-        let refused = |text: String| Err(LogError::Refused(format!("{directory}/{NAME}: {text}")));
+        let rejected =
+            |text: String| Err(LogError::Rejected(format!("{directory}/{NAME}: {text}")));
         let mut rest = bytes;
         if take::<8>(&mut rest).as_ref() != Some(MAGIC) {
-            return refused("this is not a log of hulse; choose another directory or restore the file from a backup".into());
+            return rejected("this is not a Hulse log; choose another directory or restore the file from a backup".into());
         }
         let version = take::<4>(&mut rest).map_or(0, u32::from_be_bytes);
         if version > FORMAT_VERSION {
-            return refused(format!(
+            return rejected(format!(
                 "the data has format version {version}, this program reads up to version {FORMAT_VERSION}; start the newer program that wrote it"
             ));
         }
@@ -78,12 +79,12 @@ impl Manifest {
         if whole.is_none_or(|(checked, crc)| crc32_iscsi(checked).to_be_bytes() != crc)
             || version == 0
         {
-            return refused("the file is damaged; restore it from a backup".into());
+            return rejected("the file is damaged; restore it from a backup".into());
         }
         let features = take::<8>(&mut rest).map_or(0, u64::from_be_bytes);
         let unknown = features & !KNOWN_FEATURES;
         if unknown != 0 {
-            return refused(format!(
+            return rejected(format!(
                 "the data uses features {features:#x}, this program knows {KNOWN_FEATURES:#x}; start the newer program that wrote it"
             ));
         }
@@ -95,10 +96,10 @@ impl Manifest {
         })
     }
 
-    /// The manifest of a directory; `None`: there is none.
+    /// Loads a directory's manifest, if it has one.
     ///
     /// # Errors
-    /// See [`Manifest::decode`]; or the disk said no.
+    /// An I/O error, or see [`Manifest::decode`].
     pub fn load(disk: &dyn Disk, settings: &LogSettings) -> Result<Option<Manifest>, LogError> {
         let path = settings.path(NAME);
         let file = match disk.open(&path, OpenMode::Read) {
@@ -113,10 +114,10 @@ impl Manifest {
         Manifest::decode(&bytes[..count], &settings.directory).map(Some)
     }
 
-    /// Replaces the manifest of a directory; it lasts once this returns.
+    /// Atomically and durably replaces a directory's manifest.
     ///
     /// # Errors
-    /// The disk said no; the old manifest or the new one is in place.
+    /// An I/O error occurred. Either the old or the new manifest is in place.
     pub fn store(&self, disk: &dyn Disk, settings: &LogSettings) -> Result<(), LogError> {
         let failed = |error: io::Error| LogError::from_disk("cannot write the manifest", &error);
         let temporary = settings.path(TEMPORARY_NAME);
@@ -132,7 +133,7 @@ impl Manifest {
     }
 }
 
-/// The first bytes of a slice, which is moved on.
+/// Consumes the first `N` bytes of a slice.
 pub(crate) fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     let (first, others) = rest.split_first_chunk::<N>()?;
     *rest = others;

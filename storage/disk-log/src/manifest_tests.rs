@@ -13,9 +13,9 @@ const MANIFEST: Manifest = Manifest {
     number_ceiling: 65,
 };
 
-fn refusal(bytes: &[u8]) -> String {
+fn decode_error(bytes: &[u8]) -> String {
     match Manifest::decode(bytes, "data") {
-        Err(LogError::Refused(text)) => text,
+        Err(LogError::Rejected(text)) => text,
         other => panic!("{other:?}"),
     }
 }
@@ -28,16 +28,16 @@ fn with_crc(mut bytes: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn it_reads_back() {
+fn round_trip() {
     assert_eq!(Manifest::decode(&MANIFEST.encode(), "data"), Ok(MANIFEST));
 }
 
 #[test]
-fn a_newer_format_is_refused_with_both_versions() {
+fn newer_format_is_rejected_with_both_versions() {
     let mut bytes = MANIFEST.encode();
     bytes[8..12].copy_from_slice(&(FORMAT_VERSION + 1).to_be_bytes());
     bytes.extend_from_slice(b"whatever a newer program puts here");
-    let text = refusal(&bytes);
+    let text = decode_error(&bytes);
     assert!(
         text.contains("format version 2") && text.contains("up to version 1"),
         "{text}"
@@ -49,12 +49,12 @@ fn a_newer_format_is_refused_with_both_versions() {
 }
 
 #[test]
-fn an_unknown_feature_is_refused_with_both_sets() {
+fn unknown_feature_is_rejected_with_both_sets() {
     let newer = Manifest {
         features: 4,
         ..MANIFEST
     };
-    let text = refusal(&newer.encode());
+    let text = decode_error(&newer.encode());
     assert!(
         text.contains("0x4") && text.contains("0x0") && text.contains("newer program"),
         "{text}"
@@ -62,29 +62,29 @@ fn an_unknown_feature_is_refused_with_both_sets() {
 }
 
 #[test]
-fn damage_is_named_and_never_believed() {
+fn damaged_manifest_is_rejected() {
     let whole = MANIFEST.encode();
     for cut in 0..whole.len() {
-        refusal(&whole[..cut]);
+        decode_error(&whole[..cut]);
     }
     for bit in 0..whole.len() * 8 {
-        let mut bent = whole.clone();
-        bent[bit / 8] ^= 1 << (bit % 8);
-        refusal(&bent);
+        let mut corrupted = whole.clone();
+        corrupted[bit / 8] ^= 1 << (bit % 8);
+        decode_error(&corrupted);
     }
     let mut zero = whole;
     zero[8..12].fill(0);
-    assert!(refusal(&with_crc(zero)).contains("damaged"));
+    assert!(decode_error(&with_crc(zero)).contains("damaged"));
 }
 
 #[test]
-fn segments_without_their_manifest_are_left_alone() {
+fn segments_without_a_manifest_are_rejected() {
     let disk = SimDisk::new();
     disk.create_dir("segments").unwrap();
     drop(disk.open("segments/0000000000000001.seg", OpenMode::CreateNew));
     let opened = DiskLog::open(Arc::new(disk.clone()), LogSettings::new("", [1; 16]));
-    let Err(LogError::Refused(text)) = opened.map(drop) else {
-        panic!("it must be refused");
+    let Err(LogError::Rejected(text)) = opened.map(drop) else {
+        panic!("opening must fail");
     };
     assert!(
         text.contains("MANIFEST") && text.contains("backup"),
@@ -94,7 +94,7 @@ fn segments_without_their_manifest_are_left_alone() {
 }
 
 #[test]
-fn the_store_keeps_its_id_whatever_is_offered_later() {
+fn store_id_is_kept_on_reopen() {
     let disk = SimDisk::new();
     let id_after = |offered| {
         DiskLog::open(Arc::new(disk.clone()), LogSettings::new("a/b", offered)).unwrap();
@@ -106,7 +106,7 @@ fn the_store_keeps_its_id_whatever_is_offered_later() {
 }
 
 #[test]
-fn sizes_that_make_no_sense_are_refused() {
+fn invalid_segment_sizes_are_rejected() {
     for segment_bytes in [0, 4096, 65_537, 2 * 1024 * 1024 * 1024] {
         let settings = LogSettings {
             segment_bytes,
@@ -114,7 +114,7 @@ fn sizes_that_make_no_sense_are_refused() {
         };
         let opened = DiskLog::open(Arc::new(SimDisk::new()), settings);
         assert!(
-            matches!(opened.map(drop), Err(LogError::Refused(_))),
+            matches!(opened.map(drop), Err(LogError::Rejected(_))),
             "{segment_bytes}"
         );
     }

@@ -1,44 +1,46 @@
-//! Segments that were given up because a write or a sync failed.
+//! Markers for segments abandoned after a failed write or sync.
 //!
-//! Behind the last confirmed record of such a file the system may show bytes that the disk does not have, a footer even. An empty
-//! file beside it says by its name where that record ends. Nothing behind it is ever looked at, and nothing is written there again.
+//! After the last confirmed record of such a file, the page cache may hold data that is not on
+//! disk, even a footer. The name of an empty marker file records where that record ends. Data after
+//! that offset is never read or written.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use hulse_io::{Disk, OpenMode};
 
-use crate::names::{Named, SEGMENTS, path};
+use crate::file_names::{FileName, SEGMENTS, path};
 use crate::settings::LogSettings;
 
-/// The confirmed records of this segment end at `end`. That lasts when this returns.
+/// Durably records that this segment's confirmed records end at `end`.
 pub(crate) fn mark(
     disk: &dyn Disk,
     settings: &LogSettings,
     number: u64,
     end: u32,
 ) -> io::Result<()> {
-    let mark = settings.path(&path(Named::Poisoned(number, end)));
+    let mark = settings.path(&path(FileName::Poisoned(number, end)));
     disk.open(&mark, OpenMode::CreateOrOpen)?;
     disk.sync_dir(&settings.path(SEGMENTS))
 }
 
-/// The end of each poisoned segment among `names`, which have to be synced. Marks of segments that are gone are removed.
-pub(crate) fn ends(
+/// Returns the end offset of each poisoned segment in `names`, and removes the markers of deleted
+/// segments. The directory must have been synced.
+pub(crate) fn confirmed_ends(
     disk: &dyn Disk,
     settings: &LogSettings,
-    names: &[Named],
+    names: &[FileName],
 ) -> io::Result<BTreeMap<u64, u32>> {
-    let mut ends = BTreeMap::new();
-    for named in names {
-        let Named::Poisoned(number, end) = *named else {
+    let mut confirmed_ends = BTreeMap::new();
+    for file_name in names {
+        let FileName::Poisoned(number, end) = *file_name else {
             continue;
         };
-        if names.contains(&Named::Segment(number)) {
-            ends.insert(number, end);
+        if names.contains(&FileName::Segment(number)) {
+            confirmed_ends.insert(number, end);
         } else {
-            disk.remove(&settings.path(&path(*named)))?;
+            disk.remove(&settings.path(&path(*file_name)))?;
         }
     }
-    Ok(ends)
+    Ok(confirmed_ends)
 }

@@ -1,9 +1,9 @@
 use std::sync::Arc;
 
 use hulse_io::{Disk, OpenMode, Rng};
-use hulse_sim_io::{OpKind, SimDice, SimDisk};
+use hulse_sim_io::{OpKind, SimDisk, SimRng};
 
-use crate::record::{Place, Record, Stored};
+use crate::record::{Location, Record, StoredEntry};
 use crate::{DiskLog, LogSettings, Recovery, Segment};
 
 pub(crate) fn settings() -> LogSettings {
@@ -18,14 +18,14 @@ pub(crate) fn open(disk: &SimDisk) -> (DiskLog, Recovery) {
 }
 
 fn record(entry: i64) -> Record {
-    let mut dice = SimDice::new(entry as u64);
-    let bytes = 20 + dice.below(200) as usize;
+    let mut rng = SimRng::new(entry as u64);
+    let bytes = 20 + rng.below(200) as usize;
     Record {
         ledger: 1,
         entry,
         last_confirmed: entry - 1,
         length: 0,
-        body: std::iter::repeat_with(|| dice.next_u64() as u8)
+        body: std::iter::repeat_with(|| rng.next_u64() as u8)
             .take(bytes)
             .collect(),
     }
@@ -34,25 +34,27 @@ fn record(entry: i64) -> Record {
 pub(crate) fn commit(
     log: &mut DiskLog,
     entries: std::ops::Range<i64>,
-) -> Vec<(Arc<Segment>, Place)> {
+) -> Vec<(Arc<Segment>, Location)> {
     let count = entries.clone().count();
     entries.for_each(|entry| log.append(record(entry)).unwrap());
     let done = log.commit();
-    assert_eq!((done.placed.len(), done.failed), (count, None));
-    done.placed
+    assert_eq!((done.located.len(), done.failed), (count, None));
+    done.located
 }
 
 /// Every entry that recovery lists, read back.
-pub(crate) fn found(recovery: &Recovery) -> Vec<Stored> {
+pub(crate) fn read_all(recovery: &Recovery) -> Vec<StoredEntry> {
     let mut all = Vec::new();
     for recovered in &recovery.segments {
         let segment = &recovered.segment;
         let in_footer = recovered.runs.iter().map(|run| {
-            let places = segment.places(run.places_at, 0, run.count).unwrap();
-            (run.ledger, run.first, places)
+            let locations = segment
+                .locations(run.locations_offset, 0, run.count)
+                .unwrap();
+            (run.ledger, run.first, locations)
         });
-        for (ledger, first, places) in in_footer.chain(recovered.listed.iter().cloned()) {
-            let (stored, fault) = segment.read(ledger, first, &places, usize::MAX);
+        for (ledger, first, locations) in in_footer.chain(recovered.scanned_runs.iter().cloned()) {
+            let (stored, fault) = segment.read(ledger, first, &locations, usize::MAX);
             assert_eq!(fault, None);
             all.extend(stored);
         }
@@ -61,14 +63,15 @@ pub(crate) fn found(recovery: &Recovery) -> Vec<Stored> {
 }
 
 pub(crate) fn assert_holds(recovery: &Recovery, last: i64) {
-    let stored = found(recovery);
+    let stored = read_all(recovery);
     assert_eq!(stored.len() as i64, last + 1);
     for (entry, stored) in (0..).zip(stored) {
         assert_eq!((stored.entry, stored.body), (entry, record(entry).body));
     }
 }
 
-/// A disk whose first segment holds `bytes`, with a manifest from a process that was killed.
+/// Commits `groups` and kills the process. Returns the disk, the segment path and the offset of the
+/// last group.
 pub(crate) fn killed_with(groups: &[std::ops::Range<i64>]) -> (SimDisk, String, u32) {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk);
@@ -98,7 +101,7 @@ fn a_tail_torn_at_any_byte_is_cut_at_the_first_incomplete_record() {
         overwrite(&disk, &path, torn_at, &vec![0; (end - torn_at) as usize]);
         let (mut log, recovery) = open(&disk);
         assert_eq!(recovery.damaged, 0);
-        let last = found(&recovery).len() as i64 - 1;
+        let last = read_all(&recovery).len() as i64 - 1;
         assert!((3..7).contains(&last), "torn at {torn_at}: up to {last}");
         assert_holds(&recovery, last);
         lasts.insert(last);
@@ -110,17 +113,17 @@ fn a_tail_torn_at_any_byte_is_cut_at_the_first_incomplete_record() {
 }
 
 #[test]
-fn what_lies_behind_a_cut_never_comes_back() {
+fn truncated_records_never_reappear() {
     let (disk, path, group) = killed_with(&[0..3, 3..9]);
-    // The first record of the last group is torn, the five behind it are whole.
+    // The first record of the last group is torn; the five after it are intact.
     overwrite(&disk, &path, group + 30, &[0xaa; 8]);
     let (mut log, recovery) = open(&disk);
-    assert!(recovery.tail_cut);
+    assert!(recovery.tail_truncated);
     assert_holds(&recovery, 2);
     commit(&mut log, 3..5);
     drop(log);
     for seed in 0..10 {
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         assert_holds(&open(&disk).1, 4);
     }
 }
@@ -137,19 +140,19 @@ fn the_first_group_of_a_segment_may_be_torn_too() {
 }
 
 #[test]
-fn damage_that_a_later_group_vouches_for_takes_only_its_entry() {
+fn damage_in_proven_data_affects_only_its_entry() {
     let (disk, path, group) = killed_with(&[0..1, 1..2, 2..3]);
     overwrite(&disk, &path, 4096 + 60, &[0xaa; 4]);
     let (_, recovery) = open(&disk);
-    assert_eq!((recovery.damaged, recovery.tail_cut), (1, false));
+    assert_eq!((recovery.damaged, recovery.tail_truncated), (1, false));
     let recovered = &recovery.segments[0];
     let run = recovered.runs[0];
-    let places = recovered
+    let locations = recovered
         .segment
-        .places(run.places_at, 0, run.count)
+        .locations(run.locations_offset, 0, run.count)
         .unwrap();
-    assert_eq!(places.last().unwrap().offset, group);
-    let (stored, fault) = recovered.segment.read(1, 0, &places, usize::MAX);
+    assert_eq!(locations.last().unwrap().offset, group);
+    let (stored, fault) = recovered.segment.read(1, 0, &locations, usize::MAX);
     assert!(
         stored.is_empty()
             && fault
@@ -157,7 +160,7 @@ fn damage_that_a_later_group_vouches_for_takes_only_its_entry() {
                 .to_string()
                 .contains("offset 4096 of segments/")
     );
-    let (stored, fault) = recovered.segment.read(1, 1, &places[1..], usize::MAX);
+    let (stored, fault) = recovered.segment.read(1, 1, &locations[1..], usize::MAX);
     assert_eq!((stored.len(), fault), (2, None));
 }
 
@@ -167,7 +170,7 @@ fn damage_over_a_group_boundary_cuts_only_the_last_group() {
     overwrite(&disk, &path, group - 20, &[0xaa; 60]);
     let (_, recovery) = open(&disk);
     assert_eq!(recovery.damaged, 1, "entry 2 was confirmed");
-    assert!(recovery.tail_cut);
+    assert!(recovery.tail_truncated);
     let entries: u32 = recovery.segments[0].runs.iter().map(|run| run.count).sum();
     assert_eq!(entries, 3, "two good ones and the damaged one");
 }
@@ -182,32 +185,32 @@ fn a_damaged_footer_is_replaced_by_a_scan() {
     disk.kill();
     let path = "segments/0000000000000001.seg";
     let len = disk.bytes_of(path).unwrap().len();
-    disk.flip(path, len as u64 - 1, 1);
+    disk.flip_bits(path, len as u64 - 1, 1);
     let (_, recovery) = open(&disk);
     assert_eq!((recovery.scanned, recovery.damaged), (2, 0));
     let first = &recovery.segments[0];
     assert!(first.runs.is_empty());
-    let (ledger, from, places) = &first.listed[0];
-    let (stored, fault) = first.segment.read(*ledger, *from, places, usize::MAX);
-    assert_eq!((stored.len(), fault), (places.len(), None));
-    assert_eq!(first.listed.len(), 1);
+    let (ledger, from, locations) = &first.scanned_runs[0];
+    let (stored, fault) = first.segment.read(*ledger, *from, locations, usize::MAX);
+    assert_eq!((stored.len(), fault), (locations.len(), None));
+    assert_eq!(first.scanned_runs.len(), 1);
     assert_eq!(
-        *from + places.len() as i64,
+        *from + locations.len() as i64,
         recovery.segments[1].runs[0].first
     );
 }
 
 #[test]
-fn a_damaged_header_costs_nothing() {
+fn damaged_header_loses_no_entries() {
     let (disk, path, _) = killed_with(&[0..2, 2..4]);
-    disk.flip(&path, 20, 0xff);
+    disk.flip_bits(&path, 20, 0xff);
     let (_, recovery) = open(&disk);
     assert_eq!(recovery.damaged_headers, 1);
     assert_holds(&recovery, 3);
 }
 
 #[test]
-fn an_end_that_cannot_be_read_is_not_cut() {
+fn unreadable_tail_is_not_truncated() {
     let (disk, path, _) = killed_with(&[0..2, 2..4]);
     let before = disk.bytes_of(&path);
     disk.inject(Box::new(|op| {
@@ -215,17 +218,17 @@ fn an_end_that_cannot_be_read_is_not_cut() {
         hits.then(|| std::io::Error::other("bad sector"))
     }));
     let (log, recovery) = open(&disk);
-    assert!(recovery.segments[0].is_partly_unread);
+    assert!(recovery.segments[0].is_partly_unreadable);
     drop(log);
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     assert_eq!(disk.bytes_of(&path), before);
     assert_holds(&open(&disk).1, 3);
 }
 
-/// A footer would say that what could not be read was never there.
+/// A footer would permanently hide the unreadable entries.
 #[test]
-fn a_piece_of_the_newest_segment_that_cannot_be_read_is_back_when_it_can() {
+fn unreadable_block_is_recovered_later() {
     let groups: Vec<_> = (0..35).map(|entry| entry..entry + 1).collect();
     let (disk, _, _) = killed_with(&groups);
     let mut reads = 0;
@@ -233,23 +236,23 @@ fn a_piece_of_the_newest_segment_that_cannot_be_read_is_back_when_it_can() {
         if op.kind != hulse_sim_io::OpKind::Read || !op.path.ends_with(".seg") {
             return None;
         }
-        // The whole window, then its first piece.
+        // Fail the window read, then the retry of its first block.
         reads += 1;
         (3..=4)
             .contains(&reads)
             .then(|| std::io::Error::other("bad sector"))
     }));
     let (log, recovery) = open(&disk);
-    let unread = |recovered: &crate::RecoveredSegment| recovered.is_partly_unread;
+    let unread = |recovered: &crate::RecoveredSegment| recovered.is_partly_unreadable;
     assert!(recovery.segments.iter().any(unread));
     drop(log);
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     assert_holds(&open(&disk).1, 34);
 }
 
 #[test]
-fn records_of_a_files_former_life_never_pass() {
+fn stale_records_in_a_recycled_file_are_ignored() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk);
     let mut first: Vec<Arc<Segment>> = Vec::new();
@@ -265,7 +268,7 @@ fn records_of_a_files_former_life_never_pass() {
     let used = first.swap_remove(0);
     drop(first);
     log.remove(used);
-    log.tidy().unwrap();
+    log.process_removals().unwrap();
     assert_eq!(log.spares().ready(), 1);
     log.seal().unwrap();
     commit(&mut log, 1000..1001);
@@ -281,7 +284,7 @@ fn records_of_a_files_former_life_never_pass() {
     );
     disk.kill();
     let (_, recovery) = open(&disk);
-    assert_eq!((recovery.damaged, recovery.tail_cut), (0, false));
+    assert_eq!((recovery.damaged, recovery.tail_truncated), (0, false));
     let last = recovery.segments.last().unwrap();
     assert_eq!(last.segment.path(), path);
     assert_eq!(
@@ -294,16 +297,19 @@ fn records_of_a_files_former_life_never_pass() {
 }
 
 #[test]
-fn a_newest_segment_that_was_cut_is_told_from_one_that_a_crash_left() {
+fn external_truncation_is_distinguished_from_a_crash() {
     let (disk, path, last_group) = killed_with(&[0..2, 2..4]);
     let (log, recovery) = open(&disk);
-    assert_eq!(recovery.cut_short, 0, "the file has its full length");
+    assert_eq!(
+        recovery.externally_truncated, 0,
+        "the file has its full length"
+    );
     drop(log);
     let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
     let closed = file.len().unwrap();
     overwrite(&disk, &path, closed as u32 - 8, &[0; 8]);
     assert_eq!(
-        open(&disk).1.cut_short,
+        open(&disk).1.externally_truncated,
         0,
         "closed, and its footer was lost"
     );
@@ -317,15 +323,19 @@ fn a_newest_segment_that_was_cut_is_told_from_one_that_a_crash_left() {
         let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
         file.set_len(length).unwrap();
         file.sync_all().unwrap();
-        assert_eq!(open(&disk).1.cut_short, 1, "{length} of {closed} bytes");
+        assert_eq!(
+            open(&disk).1.externally_truncated,
+            1,
+            "{length} of {closed} bytes"
+        );
     }
 }
 
 #[test]
-fn a_segment_that_was_given_up_does_not_come_back_beside_the_next_one() {
+fn discarded_segment_does_not_reappear() {
     let torn = || {
         let (disk, path, _) = killed_with(std::slice::from_ref(&(0..6)));
-        // The records behind the first one are whole.
+        // The records after the first are intact.
         overwrite(&disk, &path, 4096 + 30, &[0xaa; 8]);
         let (log, recovery) = open(&disk);
         assert!(recovery.segments.is_empty());
@@ -344,9 +354,9 @@ fn a_segment_that_was_given_up_does_not_come_back_beside_the_next_one() {
             log.append(record(6)).unwrap();
             log.commit();
             drop(log);
-            disk.restart(&mut SimDice::new(seed));
+            disk.restart(&mut SimRng::new(seed));
             let (_, recovery) = open(&disk);
-            let stored = found(&recovery).into_iter().map(|stored| stored.entry);
+            let stored = read_all(&recovery).into_iter().map(|stored| stored.entry);
             let entries: Vec<i64> = stored.collect();
             let is_right = recovery.damaged == 0 && (entries.is_empty() || entries == [6]);
             assert!(
@@ -358,9 +368,9 @@ fn a_segment_that_was_given_up_does_not_come_back_beside_the_next_one() {
     }
 }
 
-/// That is what the message about a missing manifest advises.
+/// The error for a missing manifest recommends restoring it from a backup.
 #[test]
-fn a_manifest_from_a_backup_gives_no_number_twice() {
+fn stale_manifest_does_not_reuse_numbers() {
     let disk = SimDisk::new();
     drop(open(&disk));
     let backup = disk.bytes_of("MANIFEST").unwrap();
@@ -378,37 +388,37 @@ fn a_manifest_from_a_backup_gives_no_number_twice() {
 fn an_older_segment_cut_between_two_records_is_reported() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk);
-    let placed: Vec<_> = (0..100)
+    let located: Vec<_> = (0..100)
         .flat_map(|entry| commit(&mut log, entry..entry + 1))
         .collect();
     disk.kill();
-    let (first, cut) = &placed[7];
-    assert!(placed[99].0.number() > first.number());
+    let (first, cut) = &located[7];
+    assert!(located[99].0.number() > first.number());
     let file = disk.open(first.path(), OpenMode::ReadWrite).unwrap();
     file.set_len(u64::from(cut.offset)).unwrap();
     assert_eq!(open(&disk).1.damaged, 1);
 }
 
-/// Counting on from it would begin again at 0, on top of what is there.
+/// Counting on from that number would wrap around and overwrite existing segments.
 #[test]
-fn a_file_with_a_number_that_no_log_reaches_is_none_of_ours() {
+fn out_of_range_segment_number_is_ignored() {
     let disk = SimDisk::new();
     commit(&mut open(&disk).0, 0..5);
     disk.kill();
-    let strange = "segments/ffffffffffffffff.seg";
-    disk.open(strange, OpenMode::CreateNew).unwrap();
+    let foreign = "segments/ffffffffffffffff.seg";
+    disk.open(foreign, OpenMode::CreateNew).unwrap();
     let (mut log, recovery) = open(&disk);
     assert_holds(&recovery, 4);
     commit(&mut log, 5..8);
     drop(log);
     disk.kill();
     assert_holds(&open(&disk).1, 7);
-    assert!(disk.exists(strange).unwrap());
+    assert!(disk.exists(foreign).unwrap());
 }
 
-/// The process was killed after it had made a spare of a segment, and before that was synced.
+/// The process is killed after renaming a segment to a spare, before the directory sync.
 #[test]
-fn a_spare_is_not_overwritten_before_its_old_name_is_gone_for_good() {
+fn spare_is_not_overwritten_before_its_rename_is_durable() {
     let mut cuts = 0;
     for operation in 0.. {
         let disk = SimDisk::new();
@@ -420,9 +430,9 @@ fn a_spare_is_not_overwritten_before_its_old_name_is_gone_for_good() {
         }));
         log.remove(sealed.swap_remove(0).segment);
         drop(sealed);
-        assert!(log.tidy().is_err());
+        assert!(log.process_removals().is_err());
         drop(log);
-        disk.heal();
+        disk.clear_faults();
         disk.kill();
         disk.cut_at(disk.operations() + operation);
         if let Ok((mut log, _)) = DiskLog::open(Arc::new(disk.clone()), settings()) {
@@ -433,36 +443,37 @@ fn a_spare_is_not_overwritten_before_its_old_name_is_gone_for_good() {
             break;
         }
         cuts += 1;
-        disk.restart(&mut SimDice::new(operation));
+        disk.restart(&mut SimRng::new(operation));
         assert_eq!(open(&disk).1.damaged_headers, 0, "cut at {operation}");
     }
     assert!(cuts > 5, "{cuts}");
 }
 
-/// Its records have checksums of their own, so that they would look like none, and what holds none is removed.
+/// With another store id all records fail their checksums, and the segment would be deleted as
+/// empty.
 #[test]
-fn segments_beside_the_manifest_of_another_log_are_left_alone() {
+fn foreign_manifest_is_rejected_without_data_loss() {
     let disk = SimDisk::new();
     commit(&mut open(&disk).0, 0..5);
     disk.kill();
     let own = disk.bytes_of("MANIFEST").unwrap();
     let other = SimDisk::new();
-    let strange = LogSettings {
+    let foreign = LogSettings {
         store_id: [6; 16],
         ..settings()
     };
-    drop(DiskLog::open(Arc::new(other.clone()), strange.clone()).unwrap());
+    drop(DiskLog::open(Arc::new(other.clone()), foreign.clone()).unwrap());
     overwrite(&disk, "MANIFEST", 0, &other.bytes_of("MANIFEST").unwrap());
-    let refused = DiskLog::open(Arc::new(disk.clone()), strange).map(|_| ());
-    let refused = refused.unwrap_err().to_string();
-    assert!(refused.contains("belongs to another log"), "{refused}");
+    let rejected = DiskLog::open(Arc::new(disk.clone()), foreign).map(|_| ());
+    let rejected = rejected.unwrap_err().to_string();
+    assert!(rejected.contains("belongs to another log"), "{rejected}");
     overwrite(&disk, "MANIFEST", 0, &own);
     assert_holds(&open(&disk).1, 4);
 }
 
-/// After a failed sync the system may show what it could not write, and forget it later.
+/// After a failed sync, the page cache may hold data that never reaches the disk.
 #[test]
-fn what_a_start_trusts_is_on_the_disk_though_a_sync_had_failed() {
+fn recovered_data_is_durable_after_a_failed_sync() {
     for (failing, seed) in (0..6).flat_map(|failing| (0..5).map(move |seed| (failing, seed))) {
         let disk = SimDisk::new();
         let (mut log, _) = open(&disk);
@@ -470,28 +481,28 @@ fn what_a_start_trusts_is_on_the_disk_though_a_sync_had_failed() {
         let mut syncs = 0;
         disk.inject(Box::new(move |operation| {
             syncs += usize::from(operation.kind == OpKind::Sync);
-            let is_meant = operation.kind == OpKind::Sync && syncs == failing + 1;
-            is_meant.then(|| std::io::Error::other("not now"))
+            let should_fail = operation.kind == OpKind::Sync && syncs == failing + 1;
+            should_fail.then(|| std::io::Error::other("not now"))
         }));
         (20..200).for_each(|entry| log.append(record(entry)).unwrap());
         let done = log.commit();
         assert_ne!(done.failed.is_some(), done.poisoned.is_some());
         drop(log);
-        disk.heal();
+        disk.clear_faults();
         disk.kill();
         let first = open(&disk).1;
         let mut poisoned = first.segments.iter().filter(|it| it.segment.is_poisoned());
         assert_eq!(poisoned.clone().count(), done.poisoned.iter().count());
         assert!(poisoned.all(|it| it.runs.is_empty()), "a footer is trusted");
-        let found_first = found(&first);
-        disk.restart(&mut SimDice::new(seed));
+        let found_first = read_all(&first);
+        disk.restart(&mut SimRng::new(seed));
         let (_, recovery) = open(&disk);
         assert_eq!(recovery.scanned, 0, "sync {failing} had failed");
-        assert_eq!(found(&recovery), found_first);
+        assert_eq!(read_all(&recovery), found_first);
     }
 }
 
-/// Whoever closes the log goes on in no other file, and leaves no mark.
+/// A failed seal at shutdown starts no new segment and writes no poison marker.
 #[test]
 fn a_footer_whose_sync_failed_at_the_end_is_written_again() {
     for seed in 0..10 {
@@ -502,16 +513,16 @@ fn a_footer_whose_sync_failed_at_the_end_is_written_again() {
             (operation.kind == OpKind::Sync).then(|| std::io::Error::other("not now"))
         }));
         assert!(log.seal().is_err());
-        disk.heal();
+        disk.clear_faults();
         disk.kill();
         assert_holds(&open(&disk).1, 19);
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         assert_eq!(open(&disk).1.scanned, 0);
     }
 }
 
 #[test]
-fn a_first_start_that_was_killed_at_any_point_keeps_no_later_one_from_opening() {
+fn log_opens_after_a_crash_during_creation() {
     for (operation, seed) in (1..12).flat_map(|at| (0..20).map(move |seed| (at, seed))) {
         let disk = SimDisk::new();
         disk.cut_at(operation);
@@ -525,7 +536,7 @@ fn a_first_start_that_was_killed_at_any_point_keeps_no_later_one_from_opening() 
             .spares()
             .prepare(hulse_io::Preallocation::ZeroFill)
             .unwrap();
-        disk.restart(&mut SimDice::new(seed));
+        disk.restart(&mut SimRng::new(seed));
         open(&disk);
     }
 }

@@ -1,23 +1,26 @@
-//! Walks a segment that has no good footer and decides what of it counts (the rule is in the crate's text).
+//! Scans a segment without a valid footer and decides which records to keep. See the crate
+//! documentation for the rules.
 
 use std::io;
 
 use hulse_io::DiskFile;
 
 use crate::header::HEADER_BYTES;
-use crate::record::{ALIGNMENT, HEAD_BYTES, Head, MAGIC, Place, Seed, align};
+use crate::record::{
+    ALIGNMENT, ChecksumSeed, Location, MAGIC, RECORD_HEADER_BYTES, RecordHeader, align,
+};
 
 /// Bytes read at once.
 const WINDOW_BYTES: usize = 256 * 1024;
-/// Where the disk fails to read a window, it is read in pieces of this many bytes.
-const PIECE_BYTES: usize = 4096;
+/// After a read error, the window is retried in blocks of this size.
+const RETRY_BLOCK_BYTES: usize = 4096;
 
-/// What others say about a segment.
+/// How much of a segment other files prove to have been synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Vouch {
-    /// Nothing: it is the last one.
-    Nobody,
-    /// Its successor, or its mark of poison, says where its records end.
+pub(crate) enum SyncProof {
+    /// Nothing: this is the last segment.
+    Unproven,
+    /// Up to this offset, given by its successor or its poison marker.
     UpTo(u32),
     /// Later segments exist, but where its records end is not known.
     All,
@@ -25,39 +28,40 @@ pub(crate) enum Vouch {
 
 /// An entry found by a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct ScannedEntry {
     pub(crate) ledger: i64,
     pub(crate) entry: i64,
-    pub(crate) place: Place,
+    pub(crate) location: Location,
 }
 
-/// What counts of a segment.
+/// The result of scanning a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Scan {
-    /// In the order of the file; those with a damaged body are among them, so that reading them says so.
-    pub(crate) entries: Vec<Found>,
+pub(crate) struct ScanResult {
+    /// In file order. Includes entries with a damaged body, so that reading them reports the
+    /// damage.
+    pub(crate) entries: Vec<ScannedEntry>,
     /// Where the records end.
     pub(crate) end: u32,
-    /// From here to `end` nobody vouches.
-    pub(crate) doubtful_from: u32,
-    /// Places where bytes were lost that the disk had promised to keep.
+    /// The range from here to `end` is not proven synced.
+    pub(crate) unproven_from: u32,
+    /// Number of regions where synced data was lost.
     pub(crate) damaged: u32,
     /// Records of a group that was never confirmed were dropped.
-    pub(crate) tail_cut: bool,
-    /// The disk failed to read some of it, which it may do better another time.
-    pub(crate) is_partly_unread: bool,
-    /// Of the last segment: it failed to read what lies at `end`, where confirmed entries may go on.
-    pub(crate) is_end_unread: bool,
+    pub(crate) tail_truncated: bool,
+    /// Part of the file was unreadable. A later attempt may succeed.
+    pub(crate) is_partly_unreadable: bool,
+    /// Last segment only: the data at `end` was unreadable, so more confirmed entries may follow.
+    pub(crate) is_tail_unreadable: bool,
 }
 
-/// One stretch of a segment.
+/// A record or a damaged byte range.
 #[derive(Clone, Copy)]
-enum Stretch {
+enum Region {
     Record {
-        found: Found,
+        found: ScannedEntry,
         group_start: u32,
         is_entry: bool,
-        whole: bool,
+        is_intact: bool,
     },
     Damage {
         from: u32,
@@ -65,124 +69,128 @@ enum Stretch {
     },
 }
 
-/// Walks a segment.
+/// Scans a segment.
 ///
 /// # Errors
-/// The disk cannot say how long the file is.
-pub(crate) fn scan(file: &dyn DiskFile, seed: &Seed, vouch: Vouch) -> io::Result<Scan> {
+/// The file length cannot be read.
+pub(crate) fn scan(
+    file: &dyn DiskFile,
+    seed: &ChecksumSeed,
+    proof: SyncProof,
+) -> io::Result<ScanResult> {
     let file_end = u32::try_from(file.len()?).unwrap_or(u32::MAX);
-    let end = match vouch {
-        Vouch::UpTo(end) => end.min(file_end),
-        Vouch::Nobody | Vouch::All => file_end,
+    let end = match proof {
+        SyncProof::UpTo(end) => end.min(file_end),
+        SyncProof::Unproven | SyncProof::All => file_end,
     };
     let mut window = Window::new(file, end);
-    let mut stretches = walk(&mut window, seed, end);
-    if let Vouch::UpTo(vouched) = vouch
-        && vouched > end
+    let mut regions = walk(&mut window, seed, end);
+    if let SyncProof::UpTo(synced_end) = proof
+        && synced_end > end
     {
-        add_missing_end(&mut stretches, end.max(HEADER_BYTES), vouched);
+        add_missing_end(&mut regions, end.max(HEADER_BYTES), synced_end);
     }
-    let vouched = match vouch {
-        Vouch::UpTo(end) => end,
-        Vouch::All => u32::MAX,
-        Vouch::Nobody => stretches
+    let synced_end = match proof {
+        SyncProof::UpTo(end) => end,
+        SyncProof::All => u32::MAX,
+        SyncProof::Unproven => regions
             .iter()
             .map(group_start)
             .max()
             .unwrap_or(0)
             .max(HEADER_BYTES),
     };
-    let mut result = judge(&stretches, vouched, vouch);
-    result.is_partly_unread = window.unreadable.is_some();
+    let mut result = evaluate(&regions, synced_end, proof);
+    result.is_partly_unreadable = window.unreadable.is_some();
     if let Some(first) = window.unreadable
-        && vouch == Vouch::Nobody
+        && proof == SyncProof::Unproven
     {
-        result.is_end_unread = !ends_at(file, seed, result.end);
-        result.is_partly_unread = first < result.end || result.is_end_unread;
+        result.is_tail_unreadable = !ends_at(file, seed, result.end);
+        result.is_partly_unreadable = first < result.end || result.is_tail_unreadable;
     }
     Ok(result)
 }
 
-/// Whether the log ends here for certain: the disk can read what lies at `at`, and it is no record that counts. One that does
-/// was taken for damage because reads failed that work now.
-fn ends_at(file: &dyn DiskFile, seed: &Seed, at: u32) -> bool {
-    let mut head = [0; HEAD_BYTES];
-    let Ok(count) = file.read_at(&mut head, u64::from(at)) else {
+/// Whether the log definitely ends at `at`: the data there is readable and is not an intact record.
+/// An intact record means that a transient read error was mistaken for damage.
+fn ends_at(file: &dyn DiskFile, seed: &ChecksumSeed, at: u32) -> bool {
+    let mut header = [0; RECORD_HEADER_BYTES];
+    let Ok(count) = file.read_at(&mut header, u64::from(at)) else {
         return false;
     };
-    let found = Head::decode(&head, seed, at).filter(|_| count == HEAD_BYTES);
-    found.is_none_or(|head| {
-        let place = Place {
+    let found = RecordHeader::decode(&header, seed, at).filter(|_| count == RECORD_HEADER_BYTES);
+    found.is_none_or(|header| {
+        let location = Location {
             offset: at,
-            bytes: head.bytes,
+            bytes: header.bytes,
         };
-        let mut body = vec![0; place.body_bytes() as usize];
-        let read = file.read_at(&mut body, u64::from(at) + HEAD_BYTES as u64);
-        read.is_ok() && head.is_entry() && !head.fits(&body)
+        let mut body = vec![0; location.body_bytes() as usize];
+        let read = file.read_at(&mut body, u64::from(at) + RECORD_HEADER_BYTES as u64);
+        read.is_ok() && header.is_entry() && !header.matches_body(&body)
     })
 }
 
-fn walk(window: &mut Window<'_>, seed: &Seed, end: u32) -> Vec<Stretch> {
-    let mut stretches = Vec::new();
+fn walk(window: &mut Window<'_>, seed: &ChecksumSeed, end: u32) -> Vec<Region> {
+    let mut regions = Vec::new();
     let mut at = HEADER_BYTES;
     while at < end {
-        if let Some(head) = head_at(window, seed, at) {
-            let place = Place {
+        if let Some(header) = header_at(window, seed, at) {
+            let location = Location {
                 offset: at,
-                bytes: head.bytes,
+                bytes: header.bytes,
             };
-            let body = u64::from(at) + HEAD_BYTES as u64;
-            let whole = match window.bytes(body, place.body_bytes() as usize) {
-                Some(body) => !head.is_entry() || head.fits(body),
+            let body = u64::from(at) + RECORD_HEADER_BYTES as u64;
+            let is_intact = match window.bytes(body, location.body_bytes() as usize) {
+                Some(body) => !header.is_entry() || header.matches_body(body),
                 None => false,
             };
-            let found = Found {
-                ledger: head.ledger,
-                entry: head.entry,
-                place,
+            let found = ScannedEntry {
+                ledger: header.ledger,
+                entry: header.entry,
+                location,
             };
-            stretches.push(Stretch::Record {
+            regions.push(Region::Record {
                 found,
-                group_start: head.group_start,
-                is_entry: head.is_entry(),
-                whole,
+                group_start: header.group_start,
+                is_entry: header.is_entry(),
+                is_intact,
             });
-            at = u32::try_from(place.end()).unwrap_or(end).min(end);
+            at = u32::try_from(location.end()).unwrap_or(end).min(end);
             continue;
         }
         let from = at;
-        at = next_head(window, seed, at + ALIGNMENT, end);
-        stretches.push(Stretch::Damage { from, to: at });
+        at = next_header(window, seed, at + ALIGNMENT, end);
+        regions.push(Region::Damage { from, to: at });
     }
-    stretches
+    regions
 }
 
-/// The file is shorter than its successor says.
-fn add_missing_end(stretches: &mut Vec<Stretch>, from: u32, end: u32) {
-    match stretches.last_mut() {
-        Some(Stretch::Damage { to, .. }) => *to = end,
-        _ => stretches.push(Stretch::Damage { from, to: end }),
+/// Records as damage the range by which the file is shorter than its proven end.
+fn add_missing_end(regions: &mut Vec<Region>, from: u32, end: u32) {
+    match regions.last_mut() {
+        Some(Region::Damage { to, .. }) => *to = end,
+        _ => regions.push(Region::Damage { from, to: end }),
     }
 }
 
-fn head_at(window: &mut Window<'_>, seed: &Seed, at: u32) -> Option<Head> {
-    let bytes = window.bytes(u64::from(at), HEAD_BYTES)?;
-    Head::decode(bytes, seed, at)
+fn header_at(window: &mut Window<'_>, seed: &ChecksumSeed, at: u32) -> Option<RecordHeader> {
+    let bytes = window.bytes(u64::from(at), RECORD_HEADER_BYTES)?;
+    RecordHeader::decode(bytes, seed, at)
 }
 
-/// The next offset at which a record of this segment lies; `end` if none does.
-fn next_head(window: &mut Window<'_>, seed: &Seed, from: u32, end: u32) -> u32 {
+/// The offset of the next valid record header, or `end` if there is none.
+fn next_header(window: &mut Window<'_>, seed: &ChecksumSeed, from: u32, end: u32) -> u32 {
     let mut at = from;
     while at < end {
-        let Some(ahead) = window.ahead(u64::from(at)) else {
+        let Some(buffered) = window.buffered_from(u64::from(at)) else {
             break;
         };
-        let mut steps = ahead.chunks(ALIGNMENT as usize);
+        let mut steps = buffered.chunks(ALIGNMENT as usize);
         match steps.position(|step| step.starts_with(MAGIC)) {
-            None => at = align(u64::from(at) + ahead.len() as u64) as u32,
+            None => at = align(u64::from(at) + buffered.len() as u64) as u32,
             Some(steps) => {
                 at += steps as u32 * ALIGNMENT;
-                if head_at(window, seed, at).is_some() {
+                if header_at(window, seed, at).is_some() {
                     return at;
                 }
                 at += ALIGNMENT;
@@ -192,65 +200,68 @@ fn next_head(window: &mut Window<'_>, seed: &Seed, from: u32, end: u32) -> u32 {
     end
 }
 
-fn group_start(stretch: &Stretch) -> u32 {
-    match stretch {
-        Stretch::Record { group_start, .. } => *group_start,
-        Stretch::Damage { .. } => 0,
+fn group_start(region: &Region) -> u32 {
+    match region {
+        Region::Record { group_start, .. } => *group_start,
+        Region::Damage { .. } => 0,
     }
 }
 
-/// Applies the rule: damage before `vouched` is real, at or after it the log ends.
-fn judge(stretches: &[Stretch], vouched: u32, vouch: Vouch) -> Scan {
-    let mut scan = Scan {
+/// Damage before `synced_end` is corruption. Damage at or after it is a torn write and ends the
+/// log.
+fn evaluate(regions: &[Region], synced_end: u32, proof: SyncProof) -> ScanResult {
+    let mut scan = ScanResult {
         end: HEADER_BYTES,
-        ..Scan::default()
+        ..ScanResult::default()
     };
-    for (position, stretch) in stretches.iter().enumerate() {
-        let is_last = position + 1 == stretches.len();
-        match *stretch {
-            Stretch::Record { found, whole, .. } if !whole && found.place.offset >= vouched => {
-                scan.tail_cut = true;
+    for (position, region) in regions.iter().enumerate() {
+        let is_last = position + 1 == regions.len();
+        match *region {
+            Region::Record {
+                found, is_intact, ..
+            } if !is_intact && found.location.offset >= synced_end => {
+                scan.tail_truncated = true;
                 break;
             }
-            Stretch::Record {
+            Region::Record {
                 found,
                 is_entry,
-                whole,
+                is_intact,
                 ..
             } => {
-                scan.damaged += u32::from(!whole);
-                scan.end = u32::try_from(found.place.end()).unwrap_or(u32::MAX);
+                scan.damaged += u32::from(!is_intact);
+                scan.end = u32::try_from(found.location.end()).unwrap_or(u32::MAX);
                 if is_entry {
                     scan.entries.push(found);
                 }
             }
-            Stretch::Damage { from, .. } if from >= vouched => {
-                scan.tail_cut = !is_last;
+            Region::Damage { from, .. } if from >= synced_end => {
+                scan.tail_truncated = !is_last;
                 break;
             }
-            // Where the end is not known, the last stretch is taken for what was never written.
-            Stretch::Damage { .. } if is_last && vouch == Vouch::All => break,
-            Stretch::Damage { to, .. } => {
+            // If the end is unknown, treat the last region as unwritten space.
+            Region::Damage { .. } if is_last && proof == SyncProof::All => break,
+            Region::Damage { to, .. } => {
                 scan.damaged += 1;
-                scan.end = to.min(vouched);
-                if to > vouched {
-                    scan.tail_cut = !is_last;
+                scan.end = to.min(synced_end);
+                if to > synced_end {
+                    scan.tail_truncated = !is_last;
                     break;
                 }
             }
         }
     }
-    scan.doubtful_from = vouched.min(scan.end);
+    scan.unproven_from = synced_end.min(scan.end);
     scan
 }
 
-/// A moving view of a file, so that a segment is read once and not held whole.
+/// A sliding read buffer, so that a segment is read once without being loaded whole.
 struct Window<'a> {
     file: &'a dyn DiskFile,
     end: u64,
     start: u64,
     buffer: Vec<u8>,
-    /// The first piece that the disk could not read; zeros stand for it and others like it.
+    /// Offset of the first unreadable block. Unreadable blocks are filled with zeros.
     unreadable: Option<u32>,
 }
 
@@ -265,22 +276,22 @@ impl<'a> Window<'a> {
         }
     }
 
-    /// That many bytes; `None` if they do not all lie before the end.
+    /// Returns `count` bytes at `offset`, or `None` if they extend past the end.
     fn bytes(&mut self, offset: u64, count: usize) -> Option<&[u8]> {
         if offset + count as u64 > self.end {
             return None;
         }
-        let have =
+        let is_buffered =
             offset >= self.start && offset + count as u64 <= self.start + self.buffer.len() as u64;
-        if !have {
+        if !is_buffered {
             self.load(offset, count.max(WINDOW_BYTES));
         }
         let from = (offset - self.start) as usize;
         self.buffer.get(from..from + count)
     }
 
-    /// As many bytes from an offset on as are at hand, at least one; `None` at the end.
-    fn ahead(&mut self, offset: u64) -> Option<&[u8]> {
+    /// Returns the buffered bytes from `offset` (at least one), or `None` at the end.
+    fn buffered_from(&mut self, offset: u64) -> Option<&[u8]> {
         self.bytes(offset, 1)?;
         let from = (offset - self.start) as usize;
         self.buffer.get(from..)
@@ -297,12 +308,12 @@ impl<'a> Window<'a> {
         let mut rest = self.buffer.as_mut_slice();
         let mut at = offset;
         while !rest.is_empty() {
-            // Pieces end where blocks do, so that a bad one costs no other.
-            let bytes = (PIECE_BYTES - at as usize % PIECE_BYTES).min(rest.len());
-            let (piece, others) = rest.split_at_mut(bytes);
-            piece.fill(0);
-            if self.file.read_at(piece, at).is_err() {
-                piece.fill(0);
+            // Align the reads, so that a bad block does not affect its neighbours.
+            let bytes = (RETRY_BLOCK_BYTES - at as usize % RETRY_BLOCK_BYTES).min(rest.len());
+            let (block, others) = rest.split_at_mut(bytes);
+            block.fill(0);
+            if self.file.read_at(block, at).is_err() {
+                block.fill(0);
                 let at = u32::try_from(at).unwrap_or(u32::MAX);
                 let first = self.unreadable.unwrap_or(at);
                 self.unreadable = Some(first.min(at));

@@ -1,4 +1,4 @@
-//! A segment as readers see it: a file and what its checksums are seeded with. Any number of threads may read.
+//! Read access to a segment, from any number of threads.
 
 use std::io;
 use std::sync::Arc;
@@ -7,22 +7,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use hulse_io::DiskFile;
 
-use crate::error::ReadFault;
-use crate::footer::{Footer, PLACE_BYTES, Run, decode_places};
-use crate::open_files::OpenFiles;
-use crate::record::{HEAD_BYTES, Head, Place, Seed, Stored};
+use crate::error::ReadError;
+use crate::file_cache::FileCache;
+use crate::footer::{Footer, LOCATION_BYTES, Run, decode_locations};
+use crate::record::{ChecksumSeed, Location, RECORD_HEADER_BYTES, RecordHeader, StoredEntry};
 
-/// Records this near to each other are read at once, in bytes.
+/// Records separated by at most this gap are fetched in one read.
 const GAP_BYTES_MAX: u64 = 16 * 1024;
-/// No more than this is read at once, unless one record is larger, in bytes. With the blocks in which it begins and ends that
-/// is a megabyte.
+/// Maximum size of one read, unless a single record is larger. With block alignment at both ends
+/// this is 1 MiB.
 const SPAN_BYTES_MAX: u64 = 1024 * 1024 - 8192;
 
-/// One segment. Holding it keeps its file from being reused; the file is open while somebody reads it, and a while longer.
+/// A segment handle. Holding it prevents the file from being recycled. The file is opened on demand
+/// and cached.
 pub struct Segment {
-    seed: Seed,
+    seed: ChecksumSeed,
     path: String,
-    files: Arc<OpenFiles>,
+    files: Arc<FileCache>,
     is_poisoned: AtomicBool,
 }
 
@@ -33,7 +34,7 @@ impl std::fmt::Debug for Segment {
 }
 
 impl Segment {
-    pub(crate) fn new(seed: Seed, path: String, files: &Arc<OpenFiles>) -> Arc<Segment> {
+    pub(crate) fn new(seed: ChecksumSeed, path: String, files: &Arc<FileCache>) -> Arc<Segment> {
         let files = Arc::clone(files);
         Arc::new(Segment {
             seed,
@@ -43,7 +44,7 @@ impl Segment {
         })
     }
 
-    /// Its number: unique in the store, growing.
+    /// The segment number: increasing and unique within the store.
     pub fn number(&self) -> u64 {
         self.seed.number
     }
@@ -53,7 +54,8 @@ impl Segment {
         &self.path
     }
 
-    /// A write to it failed. What was confirmed in it can be read, but it has no footer, and its file never serves again.
+    /// Whether a write to this segment failed. Its confirmed entries are readable, but it has no
+    /// footer and is never recycled.
     pub fn is_poisoned(&self) -> bool {
         self.is_poisoned.load(Ordering::Relaxed)
     }
@@ -62,63 +64,67 @@ impl Segment {
         self.is_poisoned.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn seed(&self) -> &Seed {
+    pub(crate) fn seed(&self) -> &ChecksumSeed {
         &self.seed
     }
 
-    /// Its file, which whoever reads keeps until done.
-    fn file(&self) -> Result<Arc<dyn DiskFile>, ReadFault> {
-        let opened = self.files.of(self);
-        opened.map_err(|error| ReadFault::Unopened(error.to_string()))
+    fn file(&self) -> Result<Arc<dyn DiskFile>, ReadError> {
+        let opened = self.files.get_or_open(self);
+        opened.map_err(|error| ReadError::OpenFailed(error.to_string()))
     }
 
-    /// Bytes of its file.
+    /// The file length.
     pub(crate) fn file_bytes(&self) -> io::Result<u64> {
-        self.files.of(self)?.len()
+        self.files.get_or_open(self)?.len()
     }
 
-    /// What its footer lists.
+    /// Reads the runs from the footer.
     ///
     /// # Errors
-    /// The disk said no, or the footer is damaged.
-    pub fn runs(&self) -> Result<Vec<Run>, ReadFault> {
+    /// An I/O error occurred, or the footer is damaged.
+    pub fn runs(&self) -> Result<Vec<Run>, ReadError> {
         match Footer::load(&*self.file()?, &self.seed) {
             Ok(Some(footer)) => Ok(footer.runs),
-            Ok(None) => Err(ReadFault::Damaged(format!(
+            Ok(None) => Err(ReadError::Damaged(format!(
                 "the footer of {} is damaged",
                 self.path
             ))),
-            Err(error) => Err(ReadFault::Io(error.to_string())),
+            Err(error) => Err(ReadError::Io(error.to_string())),
         }
     }
 
-    /// Places from the list of a run in this segment's footer: `count` of them after `skip`.
+    /// Reads `count` locations from a run's list in the footer, skipping the first `skip`.
     ///
     /// # Errors
-    /// The disk said no, or the file ends before the list.
-    pub fn places(&self, places_at: u32, skip: u32, count: u32) -> Result<Vec<Place>, ReadFault> {
-        let mut bytes = vec![0; count as usize * PLACE_BYTES];
-        let offset = u64::from(places_at) + u64::from(skip) * PLACE_BYTES as u64;
-        self.fill(&*self.file()?, &mut bytes, offset)?;
-        Ok(decode_places(&bytes))
+    /// An I/O error occurred, or the file is truncated.
+    pub fn locations(
+        &self,
+        locations_offset: u32,
+        skip: u32,
+        count: u32,
+    ) -> Result<Vec<Location>, ReadError> {
+        let mut bytes = vec![0; count as usize * LOCATION_BYTES];
+        let offset = u64::from(locations_offset) + u64::from(skip) * LOCATION_BYTES as u64;
+        self.read_exact(&*self.file()?, &mut bytes, offset)?;
+        Ok(decode_locations(&bytes))
     }
 
-    /// Reads consecutive entries of a ledger from where they lie. Stops before an entry at which the bodies
-    /// would exceed `bytes_max` (not before the first), and at the first that cannot be read.
+    /// Reads consecutive entries of a ledger, limited to `bytes_max` body bytes but at least one
+    /// entry. Stops at the first unreadable entry.
     pub fn read(
         &self,
         ledger: i64,
         first: i64,
-        places: &[Place],
+        locations: &[Location],
         bytes_max: usize,
-    ) -> (Vec<Stored>, Option<ReadFault>) {
+    ) -> (Vec<StoredEntry>, Option<ReadError>) {
         let file = match self.file() {
             Ok(file) => file,
             Err(fault) => return (Vec::new(), Some(fault)),
         };
-        let places = within(places, bytes_max);
-        let mut found = Vec::with_capacity(places.len());
-        let mut rest = places;
+        let locations = limit_to_bytes(locations, bytes_max);
+        let mut found = Vec::with_capacity(locations.len());
+        let mut rest = locations;
         while !rest.is_empty() {
             let count = span(rest);
             let entry = first + found.len() as i64;
@@ -130,37 +136,37 @@ impl Segment {
         (found, None)
     }
 
-    /// How many reads these are worth.
-    pub fn pieces(places: &[Place]) -> usize {
-        let mut rest = places;
-        let mut pieces = 0;
+    /// The number of disk reads needed for these locations.
+    pub fn span_count(locations: &[Location]) -> usize {
+        let mut rest = locations;
+        let mut span_count = 0;
         while !rest.is_empty() {
             rest = &rest[span(rest)..];
-            pieces += 1;
+            span_count += 1;
         }
-        pieces
+        span_count
     }
 
-    /// Tells the disk that these will be read.
-    pub fn will_read(&self, places: &[Place]) {
-        // Whoever reads hears why it cannot be opened.
+    /// Issues read-ahead hints for these locations.
+    pub fn read_ahead(&self, locations: &[Location]) {
+        // The read itself reports the error.
         let Ok(file) = self.file() else {
             return;
         };
-        let mut rest = places;
+        let mut rest = locations;
         while let Some(first) = rest.first() {
             let (span, others) = rest.split_at(span(rest));
-            let end = span.last().map_or(first.end(), |place| place.end());
+            let end = span.last().map_or(first.end(), |location| location.end());
             let start = u64::from(first.offset);
             file.read_ahead(start, end.saturating_sub(start));
             rest = others;
         }
     }
 
-    /// Tells the disk that [`Segment::places`] will be called.
-    pub fn will_read_places(&self, places_at: u32, skip: u32, count: u32) {
-        let offset = u64::from(places_at) + u64::from(skip) * PLACE_BYTES as u64;
-        let bytes = u64::from(count) * PLACE_BYTES as u64;
+    /// Issues a read-ahead hint for [`Segment::locations`].
+    pub fn read_ahead_locations(&self, locations_offset: u32, skip: u32, count: u32) {
+        let offset = u64::from(locations_offset) + u64::from(skip) * LOCATION_BYTES as u64;
+        let bytes = u64::from(count) * LOCATION_BYTES as u64;
         if let Ok(file) = self.file() {
             file.read_ahead(offset, bytes);
         }
@@ -171,35 +177,39 @@ impl Segment {
         file: &dyn DiskFile,
         ledger: i64,
         first: i64,
-        places: &[Place],
-        found: &mut Vec<Stored>,
-    ) -> Result<(), ReadFault> {
-        let Some((start, end)) = places.first().zip(places.last()) else {
+        locations: &[Location],
+        found: &mut Vec<StoredEntry>,
+    ) -> Result<(), ReadError> {
+        let Some((start, end)) = locations.first().zip(locations.last()) else {
             return Ok(());
         };
         let base = u64::from(start.offset);
         let end = u64::from(end.offset) + u64::from(end.bytes);
         let wanted = end.saturating_sub(base) as usize;
-        let bytes = match self.piece(file, base, wanted) {
+        let bytes = match self.read_shared(file, base, wanted) {
             Ok(bytes) => bytes,
-            Err(fault) if places.len() == 1 => return Err(fault),
+            Err(fault) if locations.len() == 1 => return Err(fault),
             Err(_) => {
-                // One bad spot must not take its neighbours along.
-                for (entry, place) in (first..).zip(places) {
-                    self.read_span(file, ledger, entry, std::slice::from_ref(place), found)?;
+                // Retry each record separately, so that a bad sector does not affect its
+                // neighbours.
+                for (entry, location) in (first..).zip(locations) {
+                    self.read_span(file, ledger, entry, std::slice::from_ref(location), found)?;
                 }
                 return Ok(());
             }
         };
-        // Whoever holds one of them holds all that was read with it, and would count only its own. Those that lie far apart are
-        // small, and copied.
-        let own: usize = places.iter().map(|place| place.bytes as usize).sum();
-        let is_mostly_others = own * 2 < wanted;
-        for (entry, place) in (first..).zip(places) {
-            let from = (u64::from(place.offset) - base) as usize;
-            let record = bytes.slice(from..from + place.bytes as usize);
-            let mut stored = self.check(ledger, entry, *place, &record)?;
-            if is_mostly_others {
+        // Each body pins the whole read buffer, but only its own size is accounted for. Copy the
+        // bodies if they use less than half of the buffer.
+        let own: usize = locations
+            .iter()
+            .map(|location| location.bytes as usize)
+            .sum();
+        let is_sparse = own * 2 < wanted;
+        for (entry, location) in (first..).zip(locations) {
+            let from = (u64::from(location.offset) - base) as usize;
+            let record = bytes.slice(from..from + location.bytes as usize);
+            let mut stored = self.decode_record(ledger, entry, *location, &record)?;
+            if is_sparse {
                 stored.body = Bytes::copy_from_slice(&stored.body);
             }
             found.push(stored);
@@ -207,54 +217,64 @@ impl Segment {
         Ok(())
     }
 
-    fn check(
+    fn decode_record(
         &self,
         ledger: i64,
         entry: i64,
-        place: Place,
+        location: Location,
         record: &Bytes,
-    ) -> Result<Stored, ReadFault> {
+    ) -> Result<StoredEntry, ReadError> {
         let damaged = |what: &str| {
-            let text = format!("{what} at offset {} of {}", place.offset, self.path);
-            Err(ReadFault::Damaged(text))
+            let text = format!("{what} at offset {} of {}", location.offset, self.path);
+            Err(ReadError::Damaged(text))
         };
-        let Some(head) = Head::decode(record, &self.seed, place.offset) else {
-            return damaged("the head of the record does not match its checksum");
+        let Some(header) = RecordHeader::decode(record, &self.seed, location.offset) else {
+            return damaged("the record header does not match its checksum");
         };
-        if head.ledger != ledger || head.entry != entry || head.bytes != place.bytes {
-            return damaged("another record lies where the index says");
+        if header.ledger != ledger || header.entry != entry || header.bytes != location.bytes {
+            return damaged("the record does not match the index");
         }
-        let body = record.slice(HEAD_BYTES..);
-        if !head.fits(&body) {
+        let body = record.slice(RECORD_HEADER_BYTES..);
+        if !header.matches_body(&body) {
             return damaged("the body does not match its checksum");
         }
-        Ok(Stored {
+        Ok(StoredEntry {
             entry,
-            last_confirmed: head.last_confirmed,
-            length: head.length,
+            last_confirmed: header.last_confirmed,
+            length: header.length,
             body,
         })
     }
 
-    fn fill(&self, file: &dyn DiskFile, into: &mut [u8], offset: u64) -> Result<(), ReadFault> {
+    fn read_exact(
+        &self,
+        file: &dyn DiskFile,
+        into: &mut [u8],
+        offset: u64,
+    ) -> Result<(), ReadError> {
         let read = file.read_at(into, offset);
-        let count = read.map_err(|error| ReadFault::Io(error.to_string()))?;
-        self.expect_whole(count, into.len(), offset)
+        let count = read.map_err(|error| ReadError::Io(error.to_string()))?;
+        self.check_read_length(count, into.len(), offset)
     }
 
-    /// As many bytes as are wanted, which several entries may share.
-    fn piece(&self, file: &dyn DiskFile, offset: u64, wanted: usize) -> Result<Bytes, ReadFault> {
+    /// Reads exactly `wanted` bytes into a buffer that several entries can share.
+    fn read_shared(
+        &self,
+        file: &dyn DiskFile,
+        offset: u64,
+        wanted: usize,
+    ) -> Result<Bytes, ReadError> {
         let read = file.read_bytes(offset, wanted);
-        let bytes = read.map_err(|error| ReadFault::Io(error.to_string()))?;
-        self.expect_whole(bytes.len(), wanted, offset)?;
+        let bytes = read.map_err(|error| ReadError::Io(error.to_string()))?;
+        self.check_read_length(bytes.len(), wanted, offset)?;
         Ok(bytes)
     }
 
-    fn expect_whole(&self, count: usize, wanted: usize, offset: u64) -> Result<(), ReadFault> {
+    fn check_read_length(&self, count: usize, wanted: usize, offset: u64) -> Result<(), ReadError> {
         match count == wanted {
             true => Ok(()),
-            false => Err(ReadFault::Damaged(format!(
-                "{} is cut short at offset {offset}",
+            false => Err(ReadError::Damaged(format!(
+                "{} is truncated at offset {offset}",
                 self.path
             ))),
         }
@@ -263,27 +283,27 @@ impl Segment {
 
 impl Drop for Segment {
     fn drop(&mut self) {
-        self.files.forget(self.seed.number);
+        self.files.remove(self.seed.number);
     }
 }
 
-/// The places whose bodies fit, at least one.
-fn within(places: &[Place], bytes_max: usize) -> &[Place] {
+/// The prefix of `locations` whose bodies fit into `bytes_max`; at least one.
+fn limit_to_bytes(locations: &[Location], bytes_max: usize) -> &[Location] {
     let mut sum = 0;
-    let fitting = places.iter().take_while(|place| {
-        sum += place.body_bytes();
+    let fit_count = locations.iter().take_while(|location| {
+        sum += location.body_bytes();
         sum <= bytes_max as u64
     });
-    let count = fitting.count().max(1).min(places.len());
-    &places[..count]
+    let count = fit_count.count().max(1).min(locations.len());
+    &locations[..count]
 }
 
-/// How many of the places, at least one, are worth one read.
-fn span(places: &[Place]) -> usize {
-    let Some(first) = places.first() else {
+/// How many leading locations to fetch in one read; at least one.
+fn span(locations: &[Location]) -> usize {
+    let Some(first) = locations.first() else {
         return 0;
     };
-    let near = |pair: &&[Place]| match pair {
+    let near = |pair: &&[Location]| match pair {
         [before, after] => {
             let starts = u64::from(after.offset);
             let ends = starts + u64::from(after.bytes);
@@ -293,5 +313,5 @@ fn span(places: &[Place]) -> usize {
         }
         _ => false,
     };
-    1 + places.windows(2).take_while(near).count()
+    1 + locations.windows(2).take_while(near).count()
 }

@@ -1,23 +1,23 @@
-//! The store of one machine: a redb file on the [`hulse_io::Disk`], one durable commit per batch.
+//! The embedded metadata store: a redb file on a `Disk`, with one durable commit per batch.
 //!
-//! What it relies on:
-//! - redb writes copy-on-write pages, then its header, then syncs, then flips the header's primary
-//!   bit, then syncs again (two-phase commit, which `quick_repair` implies). The header and both
-//!   commit slots lie in the first 320 bytes of the file, that is in one 512-byte block, which the
-//!   disk's contract never tears. So a cut leaves the old tree or the new one.
-//! - A batch is one transaction: after a cut either all of its changes are there or none.
-//! - Replies of a batch with changes leave after its commit, reads included, since they may have
-//!   seen the batch's own changes.
-//! - After a failed sync nothing is known about the file, so the store refuses everything until
-//!   it is opened again; the changes of the failed batch may then be there or not.
-//! - redb refuses everything after any error of the disk. A full disk is none that lasts: the batch fails,
-//!   nothing of it was kept, and the file is opened again at once, or as soon as there is room for that.
-//! - The pages are verified once, when the file is opened; afterwards redb trusts what it reads, and
-//!   only the values are checked, each by its own record's checksum.
-//! - Nobody else has the file open: the lock of the data directory sees to that.
+//! Guarantees and assumptions:
+//! - redb writes copy-on-write pages and its header, syncs, flips the header's primary bit and
+//!   syncs again (two-phase commit, implied by `quick_repair`). The header and both commit slots
+//!   are in the first 320 bytes, within one 512-byte block, which the disk contract never tears. A
+//!   power cut therefore leaves the old or the new tree.
+//! - A batch is one atomic transaction.
+//! - All replies of a batch with changes wait for its commit, including reads, which may have
+//!   observed those changes.
+//! - After a failed sync the file's state is unknown, so the store rejects all requests until it is
+//!   reopened. The failed batch may or may not have been applied.
+//! - redb rejects all operations after any I/O error. A full disk is transient: the batch fails
+//!   without effect, and the file is reopened immediately or as soon as there is space.
+//! - Pages are verified once, on open. After that, only values are verified, each by its record
+//!   checksum.
+//! - The data directory lock ensures that no other process has the file open.
 //!
-//! The session of an asker is this opening of the file: ephemeral keys of earlier ones are removed
-//! by the next [`EmbeddedStore::open`]. It is never lost while the store is open.
+//! A session lasts as long as the store is open and is never lost. [`EmbeddedStore::open`] removes
+//! the ephemeral keys of earlier sessions.
 
 mod backend;
 mod batch;
@@ -25,20 +25,20 @@ mod open;
 pub mod record;
 
 #[cfg(test)]
-mod cut_tests;
-#[cfg(test)]
 mod damage_tests;
 #[cfg(test)]
 mod embedded_tests;
 #[cfg(test)]
 mod model_tests;
+#[cfg(test)]
+mod power_cut_tests;
 
 pub use open::OpenError;
 
-use crate::seam::{MetadataError, MetadataReply, MetadataRequest};
+use crate::api::{MetadataError, MetadataReply, MetadataRequest};
 use crate::watch::Watches;
-use backend::{FirstError, Weight};
-use batch::Changes;
+use backend::{FirstError, Severity};
+use batch::WriteBatch;
 use hulse_io::DiskFile;
 use hulse_model::WallTime;
 use redb::{Database, ReadableDatabase, TableDefinition};
@@ -54,7 +54,7 @@ const COUNTERS: TableDefinition<&str, &[u8]> = TableDefinition::new("counters");
 /// One row, the head record.
 const HEAD: TableDefinition<(), &[u8]> = TableDefinition::new("head");
 
-/// Where the store is and how much memory it may take.
+/// Settings of the embedded store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The file, relative to the disk.
@@ -63,8 +63,8 @@ pub struct Settings {
     pub cache_bytes: usize,
     /// A missing file is an error instead of an empty store.
     pub must_exist: bool,
-    /// Opening reads the whole file and verifies every page, so that damage is an error with a name.
-    /// Without it redb trusts the pages and may panic on damaged ones. About 3 ms per megabyte.
+    /// Verify every page on open, so that corruption is reported as an error. Without this, redb
+    /// may panic on damaged pages. Takes about 3 ms per megabyte.
     pub check_on_open: bool,
 }
 
@@ -79,21 +79,21 @@ impl Default for Settings {
     }
 }
 
-/// The store. Blocking: whoever calls [`turn`](EmbeddedStore::turn) waits for the disk.
+/// The embedded store. [`step`](EmbeddedStore::step) blocks on disk I/O.
 pub struct EmbeddedStore {
-    /// `None`: it could not be opened again yet after an error that passes.
+    /// `None` until the file can be reopened after a transient error.
     database: Option<Database>,
     file: Arc<dyn DiskFile>,
     settings: Settings,
     owner: u64,
     watches: Watches,
     first_error: FirstError,
-    /// What the first failed commit said.
+    /// The error that permanently stopped the store.
     poison: Option<String>,
 }
 
 impl EmbeddedStore {
-    /// Opens the file, or makes it; removes the ephemeral keys of earlier openings.
+    /// Opens or creates the file, and removes the ephemeral keys of earlier sessions.
     pub fn open(
         disk: &dyn hulse_io::Disk,
         settings: &Settings,
@@ -101,68 +101,67 @@ impl EmbeddedStore {
         open::open(disk, settings)
     }
 
-    /// Carries out all the requests, in order, and makes their changes last with one commit; then
-    /// answers each, in order, and adds a `Changed` for every changed key under a watched prefix.
-    pub fn turn(&mut self, now: WallTime, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
+    /// Applies the requests in order with one durable commit. Returns their replies in order,
+    /// followed by a `Changed` for every changed key under a watched prefix.
+    pub fn step(&mut self, now: WallTime, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
         if requests.is_empty() {
             return Vec::new();
         }
         if let Some(poison) = &self.poison {
-            return refuse(&requests, poison);
+            return fail_all(&requests, poison);
         }
-        if let Err(trouble) = self.open_again() {
-            return refuse(&requests, &trouble);
+        if let Err(message) = self.ensure_open() {
+            return fail_all(&requests, &message);
         }
         let is_change = requests.iter().any(MetadataRequest::is_change);
         let outcome = match is_change {
-            true => self.change(now, &requests),
+            true => self.write(now, &requests),
             false => self.read(&requests),
         };
-        if let Err(trouble) = &outcome
+        if let Err(message) = &outcome
             && self.poison.is_none()
-            && self.first_error.weight() == Some(Weight::Lasting)
+            && self.first_error.severity() == Some(Severity::Fatal)
         {
-            // Not only a commit syncs: the file may have grown before.
-            self.end(trouble);
+            // redb also syncs when it grows the file, before the commit.
+            self.set_poisoned(message);
         }
         if self.poison.is_none() && (outcome.is_err() || !is_change) {
-            self.mend();
+            self.recover_from_transient_error();
         }
-        // What redb could do without is no error of the next batch.
-        self.first_error.forget();
+        // Do not attribute an error that redb tolerated to the next batch.
+        self.first_error.clear();
         match outcome {
             Ok(replies) => replies,
-            Err(trouble) => refuse(&requests, self.poison.as_deref().unwrap_or(&trouble)),
+            Err(message) => fail_all(&requests, self.poison.as_deref().unwrap_or(&message)),
         }
     }
 
-    /// Nobody knows what was kept of the last changes.
-    fn end(&mut self, trouble: &str) {
+    /// Stops the store because the durability of the last changes is unknown.
+    fn set_poisoned(&mut self, message: &str) {
         let poison = format!(
-            "{trouble}; no change is accepted any more, and whether the last ones were kept shows after a restart"
+            "{message}; no more changes are accepted, and the outcome of the last changes is \
+             unknown until a restart"
         );
-        tracing::error!(file = %self.settings.path, "a change of metadata failed: {poison}");
+        tracing::error!(file = %self.settings.path, "a metadata write failed: {poison}");
         self.poison = Some(poison);
     }
 
-    /// After an error of the disk redb refuses everything; where that error passes, the file is opened again.
-    fn mend(&mut self) {
-        if self.first_error.weight() == Some(Weight::Passing) {
-            // First of all the old one has to let go of the file.
+    /// Reopens the file after a transient error, because redb rejects all operations after any I/O
+    /// error.
+    fn recover_from_transient_error(&mut self) {
+        if self.first_error.severity() == Some(Severity::Transient) {
+            // The old instance must release the file first.
             self.database = None;
-            if let Err(trouble) = self.open_again() {
-                tracing::warn!(
-                    "metadata can be neither read nor changed until the disk allows it: {trouble}"
-                );
+            if let Err(message) = self.ensure_open() {
+                tracing::warn!("metadata is unavailable until the disk recovers: {message}");
             }
         }
     }
 
-    /// Nothing to do if it is open.
-    fn open_again(&mut self) -> Result<(), String> {
+    fn ensure_open(&mut self) -> Result<(), String> {
         if self.database.is_none() {
             let first_error = FirstError::default();
-            let opened = open::open_again(Arc::clone(&self.file), &self.settings, &first_error);
+            let opened = open::reopen(Arc::clone(&self.file), &self.settings, &first_error);
             self.database = Some(opened.map_err(|error| error.to_string())?);
             self.first_error = first_error;
         }
@@ -174,23 +173,23 @@ impl EmbeddedStore {
         self.database.as_ref().ok_or_else(closed)
     }
 
-    /// Tells of changes under a prefix from now on; see [`Watches`]. Not kept over an opening.
+    /// Watches a prefix; see [`Watches`]. Watches are not persisted.
     pub fn watch(&mut self, prefix: &str) -> Result<(), MetadataError> {
         self.watches.watch(prefix)
     }
 
-    /// No longer tells of changes under this prefix.
+    /// Stops watching a prefix.
     pub fn unwatch(&mut self, prefix: &str) {
         self.watches.unwatch(prefix);
     }
 
-    /// How often the file has been opened: the owner of the ephemeral keys made now.
+    /// The session id that owns new ephemeral keys: the number of times the store has been opened.
     #[must_use]
     pub fn owner(&self) -> u64 {
         self.owner
     }
 
-    /// Why it refuses everything, if it does.
+    /// The error that permanently stopped the store, if any.
     #[must_use]
     pub fn poisoned(&self) -> Option<&str> {
         self.poison.as_deref()
@@ -208,7 +207,7 @@ impl EmbeddedStore {
             .collect())
     }
 
-    fn change(
+    fn write(
         &mut self,
         now: WallTime,
         requests: &[MetadataRequest],
@@ -217,30 +216,30 @@ impl EmbeddedStore {
         let describe = |e: &dyn fmt::Display| self.describe(e);
         let mut replies = Vec::with_capacity(requests.len());
         let changed = {
-            let mut changes = Changes::new(&transaction, self.owner, now, &describe)?;
+            let mut changes = WriteBatch::new(&transaction, self.owner, now, &describe)?;
             for request in requests {
-                replies.push(changes.carry_out(request)?);
+                replies.push(changes.apply(request)?);
             }
             changes.into_changed()
         };
         if changed.is_empty() {
-            // Nothing to keep, so nothing to wait for.
+            // Nothing changed, so skip the sync.
             transaction.abort().map_err(|e| self.describe(&e))?;
             return Ok(replies);
         }
         if let Err(error) = transaction.commit() {
-            let trouble = self.describe(&error);
-            if self.first_error.weight() != Some(Weight::Passing) {
-                self.end(&trouble);
+            let message = self.describe(&error);
+            if self.first_error.severity() != Some(Severity::Transient) {
+                self.set_poisoned(&message);
             }
-            return Err(trouble);
+            return Err(message);
         }
-        let told = changed.into_iter().filter(|path| self.watches.covers(path));
-        replies.extend(told.map(|path| MetadataReply::Changed { path }));
+        let watched = changed.into_iter().filter(|path| self.watches.covers(path));
+        replies.extend(watched.map(|path| MetadataReply::Changed { path }));
         Ok(replies)
     }
 
-    /// An error of redb with the disk's own words, which redb drops after the first time.
+    /// Formats a redb error with the underlying I/O error, which redb reports only once.
     fn describe(&self, error: &dyn fmt::Display) -> String {
         self.first_error.describe(&self.settings.path, error)
     }
@@ -262,9 +261,12 @@ impl fmt::Debug for EmbeddedStore {
     }
 }
 
-fn refuse(requests: &[MetadataRequest], why: &str) -> Vec<MetadataReply> {
+fn fail_all(requests: &[MetadataRequest], reason: &str) -> Vec<MetadataReply> {
     let failed = |request: &MetadataRequest| {
-        request.failed(MetadataError::Io(request.path().to_owned(), why.to_owned()))
+        request.failed(MetadataError::Io(
+            request.path().to_owned(),
+            reason.to_owned(),
+        ))
     };
     requests.iter().map(failed).collect()
 }

@@ -1,9 +1,10 @@
-//! Owns: the seam for small shared truths: versioned values with compare-and-set, sequential and session-bound keys, watches.
-//! Never: knows what a topic is.
-//! Told: [`MetadataRequest`]s. Says: [`MetadataReply`]s.
-//! Read first: [`seam`], then [`tree`] (the rules in their simplest form) and [`suite`] (what every provider must pass).
+//! The metadata store interface and its implementations: versioned values with compare-and-set,
+//! sequential and ephemeral keys, and watches. Values are opaque.
+//!
+//! Each [`MetadataRequest`] gets a [`MetadataReply`]. Start with [`api`], then [`tree`] (the
+//! reference model) and [`suite`] (the conformance tests).
 
-pub mod seam;
+pub mod api;
 
 pub mod path;
 pub mod rules;
@@ -16,12 +17,12 @@ pub mod memory;
 
 pub mod suite;
 
-pub use embedded::{EmbeddedStore, OpenError, Settings};
-pub use memory::{MemoryStore, Trouble};
-pub use seam::{
-    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, Stat,
-    Ticket,
+pub use api::{
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, OpId,
+    Stat,
 };
+pub use embedded::{EmbeddedStore, OpenError, Settings};
+pub use memory::{Faults, MemoryStore};
 pub use suite::StoreUnderTest;
 pub use tree::Tree;
 pub use watch::Watches;

@@ -1,11 +1,11 @@
-//! A store in memory that keeps every promise of the seam and not one more.
+//! An in-memory store that provides exactly the guarantees of the interface.
 //!
-//! [`MemoryStore::well_behaved`] answers at once and in order. [`MemoryStore::adversary`] does all
-//! that a real store may do to its asker: late answers, answers out of order across paths, time-outs
-//! of calls that happened, will happen or never happen, other writers in between, lost sessions.
-//! What it does is decided by the dice it is handed, so a seed repeats it.
+//! [`MemoryStore::reliable`] replies immediately and in order. [`MemoryStore::with_faults`] injects
+//! what a real store may do: delays, reordering across paths, timeouts of requests that take effect
+//! earlier, later or never, concurrent writers and session loss. Faults are deterministic for a
+//! given RNG seed.
 
-use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore};
 use crate::tree::{SessionId, Tree};
 use crate::watch::Watches;
 use bytes::Bytes;
@@ -13,165 +13,172 @@ use hulse_io::Rng;
 use hulse_model::WallTime;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The session of the other writer that [`MemoryStore::interfere`] plays.
+/// The session used by [`MemoryStore::write_externally`].
 const OTHER_WRITER: SessionId = SessionId::MAX;
 
-/// How much trouble an adversary makes; all numbers are chances out of 1000.
+/// Fault probabilities, each out of 1000.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Trouble {
-    /// A request, a reply or a notification waits one more turn. More than 900 counts as 900.
+pub struct Faults {
+    /// A request, reply or notification is delayed by one more step. Capped at 900.
     pub delay: u64,
-    /// A call is answered with `Timeout`: two thirds of them happen, by then or later (but before any
-    /// later request on the same path), a third never happens.
+    /// A request fails with `Timeout`. Two thirds of these still take effect, before any later
+    /// request on the same path.
     pub timeout: u64,
-    /// Another writer rewrites the key, with the same value, right before a change of it is carried out.
+    /// Another writer rewrites the key with the same value just before a change is applied.
     pub other_writer: u64,
-    /// The session is lost, per turn.
+    /// The session is lost, per step.
     pub session_loss: u64,
-    /// A notification comes once more.
-    pub doubled_notice: u64,
+    /// A notification is delivered again.
+    pub duplicate_notification: u64,
 }
 
-impl Trouble {
-    /// Late and out of order, but every answer is a straight one.
+impl Faults {
+    /// Delays, reordering and duplicate notifications, but no failures.
     #[must_use]
-    pub fn only_late() -> Trouble {
-        Trouble {
+    pub fn delays_only() -> Faults {
+        Faults {
             delay: 400,
             timeout: 0,
             other_writer: 0,
             session_loss: 0,
-            doubled_notice: 200,
+            duplicate_notification: 200,
         }
     }
 
-    /// All of it.
+    /// All kinds of fault.
     #[must_use]
-    pub fn everything() -> Trouble {
-        Trouble {
+    pub fn all() -> Faults {
+        Faults {
             delay: 400,
             timeout: 150,
             other_writer: 100,
             session_loss: 10,
-            doubled_notice: 200,
+            duplicate_notification: 200,
         }
     }
 }
 
-struct Waiting {
+struct PendingRequest {
     request: MetadataRequest,
-    /// A `Timeout` has gone out already; the effect is still to come.
-    answered: bool,
+    /// A `Timeout` was already sent, but the request has yet to take effect.
+    replied: bool,
 }
 
-/// The store. One asker; see [`MemoryStore::interfere`] for what others do.
+/// An in-memory store for one client. [`MemoryStore::write_externally`] simulates other clients.
 pub struct MemoryStore {
     tree: Tree,
-    /// `None`: well behaved.
-    trouble: Option<Trouble>,
+    /// `None` disables fault injection.
+    faults: Option<Faults>,
     watches: Watches,
     wall: WallTime,
     session: SessionId,
     connected: bool,
-    /// Sessions that are lost, with ephemeral keys that still show.
-    going: Vec<SessionId>,
-    /// Requests in the order they came (well behaved).
+    /// Lost sessions whose ephemeral keys still exist.
+    expiring: Vec<SessionId>,
+    /// Requests in arrival order (without fault injection).
     inbox: Vec<MetadataRequest>,
-    /// By path asked about: requests not yet carried out (adversary).
-    lanes: BTreeMap<String, VecDeque<Waiting>>,
-    /// By path asked about: answers not yet handed out (adversary).
-    answers: BTreeMap<String, VecDeque<MetadataReply>>,
-    /// Paths of keys that changed, not yet told.
-    notices: Vec<String>,
-    /// `SessionLost` and `SessionEstablished`, to be told in the next turn.
-    session_news: Vec<MetadataReply>,
+    /// Pending requests by path (with fault injection).
+    queues: BTreeMap<String, VecDeque<PendingRequest>>,
+    /// Undelivered replies by path.
+    pending_replies: BTreeMap<String, VecDeque<MetadataReply>>,
+    /// Paths with undelivered change notifications.
+    notifications: Vec<String>,
+    /// `SessionLost` and `SessionEstablished` events for the next step.
+    session_events: Vec<MetadataReply>,
 }
 
 impl MemoryStore {
-    /// Answers everything in the next turn, in order.
+    /// Creates a store that replies to all requests in the next step, in order.
     #[must_use]
-    pub fn well_behaved() -> MemoryStore {
+    pub fn reliable() -> MemoryStore {
         MemoryStore::new(None)
     }
 
-    /// Makes trouble.
+    /// Creates a store that injects faults.
     #[must_use]
-    pub fn adversary(trouble: Trouble) -> MemoryStore {
-        MemoryStore::new(Some(Trouble {
-            delay: trouble.delay.min(900),
-            ..trouble
+    pub fn with_faults(faults: Faults) -> MemoryStore {
+        MemoryStore::new(Some(Faults {
+            delay: faults.delay.min(900),
+            ..faults
         }))
     }
 
-    fn new(trouble: Option<Trouble>) -> MemoryStore {
+    fn new(faults: Option<Faults>) -> MemoryStore {
         MemoryStore {
             tree: Tree::default(),
-            trouble,
+            faults,
             watches: Watches::default(),
             wall: WallTime(0),
             session: 1,
             connected: true,
-            going: Vec::new(),
+            expiring: Vec::new(),
             inbox: Vec::new(),
-            lanes: BTreeMap::new(),
-            answers: BTreeMap::new(),
-            notices: Vec::new(),
-            session_news: Vec::new(),
+            queues: BTreeMap::new(),
+            pending_replies: BTreeMap::new(),
+            notifications: Vec::new(),
+            session_events: Vec::new(),
         }
     }
 
-    /// What time keys are written at from now on (0 until told).
-    pub fn tell_time(&mut self, wall: WallTime) {
+    /// Sets the timestamp for subsequent writes. Initially 0.
+    pub fn set_time(&mut self, wall: WallTime) {
         self.wall = wall;
     }
 
-    /// Tells of changes under a prefix from now on; see [`Watches`].
+    /// Watches a prefix; see [`Watches`].
     pub fn watch(&mut self, prefix: &str) -> Result<(), MetadataError> {
         self.watches.watch(prefix)
     }
 
-    /// Takes requests; they are answered in some later [`turn`](MemoryStore::turn).
+    /// Queues requests. A later [`step`](MemoryStore::step) returns their replies.
     pub fn submit(&mut self, requests: Vec<MetadataRequest>) {
-        if self.trouble.is_none() {
+        if self.faults.is_none() {
             self.inbox.extend(requests);
             return;
         }
         for request in requests {
-            let lane = self.lanes.entry(request.path().to_owned()).or_default();
-            lane.push_back(Waiting {
+            let queue = self.queues.entry(request.path().to_owned()).or_default();
+            queue.push_back(PendingRequest {
                 request,
-                answered: false,
+                replied: false,
             });
         }
     }
 
-    /// Carries out what its mood lets it, and answers. The dice are rolled by an adversary only.
-    pub fn turn(&mut self, dice: &mut dyn Rng) -> Vec<MetadataReply> {
-        match self.trouble {
-            None => self.straight_turn(),
-            Some(trouble) => self.troubled_turn(trouble, dice),
+    /// Processes requests and returns the replies that are due. `rng` is used only for fault
+    /// injection.
+    pub fn step(&mut self, rng: &mut dyn Rng) -> Vec<MetadataReply> {
+        match self.faults {
+            None => self.step_reliably(),
+            Some(faults) => self.step_with_faults(faults, rng),
         }
     }
 
-    /// Nothing waits in it: every request is answered, every notification told, every lost session cleaned up.
+    /// Whether no requests, replies, notifications or session changes are pending.
     #[must_use]
-    pub fn is_quiet(&self) -> bool {
-        let at_rest = self.inbox.is_empty() && self.lanes.is_empty() && self.answers.is_empty();
-        at_rest
-            && self.notices.is_empty()
-            && self.session_news.is_empty()
+    pub fn is_idle(&self) -> bool {
+        let is_drained =
+            self.inbox.is_empty() && self.queues.is_empty() && self.pending_replies.is_empty();
+        is_drained
+            && self.notifications.is_empty()
+            && self.session_events.is_empty()
             && self.connected
-            && self.going.is_empty()
+            && self.expiring.is_empty()
     }
 
-    /// What is really in it, for tests that compare.
+    /// The actual contents, for test assertions.
     #[must_use]
     pub fn tree(&self) -> &Tree {
         &self.tree
     }
 
-    /// Another asker writes (`Some`) or removes (`None`) a key, right now and whatever is there.
-    pub fn interfere(&mut self, path: &str, value: Option<Bytes>) -> Result<(), MetadataError> {
+    /// Writes (`Some`) or deletes (`None`) a key immediately and unconditionally, as another
+    /// client.
+    pub fn write_externally(
+        &mut self,
+        path: &str,
+        value: Option<Bytes>,
+    ) -> Result<(), MetadataError> {
         match value {
             Some(value) => {
                 self.tree.put(
@@ -182,191 +189,191 @@ impl MemoryStore {
                     OTHER_WRITER,
                     self.wall,
                 )?;
-                self.note_change(path.to_owned());
+                self.notify_change(path.to_owned());
             }
             None => {
                 if self.tree.delete(path, Expect::Anything)? {
-                    self.note_change(path.to_owned());
+                    self.notify_change(path.to_owned());
                 }
             }
         }
         Ok(())
     }
 
-    /// The session is lost, right now. Requests that were not carried out yet time out and never
-    /// happen; the session's ephemeral keys go (an adversary takes its time); a new session follows.
+    /// Expires the session. Pending requests time out without effect, the ephemeral keys are
+    /// removed (with a delay under fault injection), and a new session follows.
     pub fn lose_session(&mut self) {
         if !self.connected {
             return;
         }
         self.connected = false;
-        self.going.push(self.session);
-        self.session_news.push(MetadataReply::SessionLost);
-        for (path, lane) in std::mem::take(&mut self.lanes) {
-            for waiting in lane.into_iter().filter(|waiting| !waiting.answered) {
-                self.answer(&path, timed_out(&waiting.request));
+        self.expiring.push(self.session);
+        self.session_events.push(MetadataReply::SessionLost);
+        for (path, queue) in std::mem::take(&mut self.queues) {
+            for pending in queue.into_iter().filter(|pending| !pending.replied) {
+                self.queue_reply(&path, timed_out(&pending.request));
             }
         }
         for request in std::mem::take(&mut self.inbox) {
             let path = request.path().to_owned();
-            self.answer(&path, timed_out(&request));
+            self.queue_reply(&path, timed_out(&request));
         }
     }
 
-    fn straight_turn(&mut self) -> Vec<MetadataReply> {
-        let mut replies: Vec<MetadataReply> = std::mem::take(&mut self.answers)
+    fn step_reliably(&mut self) -> Vec<MetadataReply> {
+        let mut replies: Vec<MetadataReply> = std::mem::take(&mut self.pending_replies)
             .into_values()
             .flatten()
             .collect();
         if !self.connected {
-            self.clean_up(|_| true);
-            self.establish();
+            self.expire_sessions(|_| true);
+            self.establish_session();
         }
-        replies.append(&mut self.session_news);
+        replies.append(&mut self.session_events);
         for request in std::mem::take(&mut self.inbox) {
-            replies.push(self.carry_out(&request));
+            replies.push(self.apply(&request));
         }
         replies.extend(
-            std::mem::take(&mut self.notices)
+            std::mem::take(&mut self.notifications)
                 .into_iter()
                 .map(|path| MetadataReply::Changed { path }),
         );
         replies
     }
 
-    fn troubled_turn(&mut self, trouble: Trouble, dice: &mut dyn Rng) -> Vec<MetadataReply> {
-        if self.connected && dice.chance(trouble.session_loss, 1000) {
+    fn step_with_faults(&mut self, faults: Faults, rng: &mut dyn Rng) -> Vec<MetadataReply> {
+        if self.connected && rng.chance(faults.session_loss, 1000) {
             self.lose_session();
-        } else if !self.connected && !dice.chance(trouble.delay, 1000) {
-            self.establish();
+        } else if !self.connected && !rng.chance(faults.delay, 1000) {
+            self.establish_session();
         }
-        self.clean_up(|_| !dice.chance(trouble.delay, 1000));
-        let mut paths: Vec<String> = self.lanes.keys().cloned().collect();
-        shuffle(&mut paths, dice);
+        self.expire_sessions(|_| !rng.chance(faults.delay, 1000));
+        let mut paths: Vec<String> = self.queues.keys().cloned().collect();
+        shuffle(&mut paths, rng);
         for path in paths {
-            self.run_lane(&path, trouble, dice);
+            self.process_queue(&path, faults, rng);
         }
-        let mut replies = std::mem::take(&mut self.session_news);
-        self.hand_out_answers(&mut replies, trouble, dice);
-        self.hand_out_notices(&mut replies, trouble, dice);
+        let mut replies = std::mem::take(&mut self.session_events);
+        self.deliver_replies(&mut replies, faults, rng);
+        self.deliver_notifications(&mut replies, faults, rng);
         replies
     }
 
-    fn run_lane(&mut self, path: &str, trouble: Trouble, dice: &mut dyn Rng) {
-        let mut lane = self.lanes.remove(path).unwrap_or_default();
-        while !dice.chance(trouble.delay, 1000) {
-            let Some(mut waiting) = lane.pop_front() else {
+    fn process_queue(&mut self, path: &str, faults: Faults, rng: &mut dyn Rng) {
+        let mut queue = self.queues.remove(path).unwrap_or_default();
+        while !rng.chance(faults.delay, 1000) {
+            let Some(mut pending) = queue.pop_front() else {
                 break;
             };
-            if waiting.answered {
-                self.carry_out(&waiting.request);
+            if pending.replied {
+                self.apply(&pending.request);
             } else if !self.connected {
-                self.answer(path, timed_out(&waiting.request));
-            } else if dice.chance(trouble.timeout, 1000) {
-                self.answer(path, timed_out(&waiting.request));
-                if dice.chance(2, 3) {
-                    // Its effect is still to come, perhaps within this turn.
-                    waiting.answered = true;
-                    lane.push_front(waiting);
+                self.queue_reply(path, timed_out(&pending.request));
+            } else if rng.chance(faults.timeout, 1000) {
+                self.queue_reply(path, timed_out(&pending.request));
+                if rng.chance(2, 3) {
+                    // The request still takes effect, possibly in this step.
+                    pending.replied = true;
+                    queue.push_front(pending);
                 }
             } else {
-                if waiting.request.is_change() && dice.chance(trouble.other_writer, 1000) {
-                    self.rewrite_by_another(path);
+                if pending.request.is_change() && rng.chance(faults.other_writer, 1000) {
+                    self.bump_version(path);
                 }
-                let reply = self.carry_out(&waiting.request);
-                self.answer(path, reply);
+                let reply = self.apply(&pending.request);
+                self.queue_reply(path, reply);
             }
         }
-        if !lane.is_empty() {
-            self.lanes.insert(path.to_owned(), lane);
+        if !queue.is_empty() {
+            self.queues.insert(path.to_owned(), queue);
         }
     }
 
-    fn rewrite_by_another(&mut self, path: &str) {
+    fn bump_version(&mut self, path: &str) {
         if let Ok(Some((value, _))) = self.tree.get(path) {
-            // The key is there and its path is one, so this cannot fail.
-            let _ = self.interfere(path, Some(value));
+            // The key exists and its path is valid, so this cannot fail.
+            let _ = self.write_externally(path, Some(value));
         }
     }
 
-    fn hand_out_answers(
+    fn deliver_replies(
         &mut self,
         replies: &mut Vec<MetadataReply>,
-        trouble: Trouble,
-        dice: &mut dyn Rng,
+        faults: Faults,
+        rng: &mut dyn Rng,
     ) {
-        let mut paths: Vec<String> = self.answers.keys().cloned().collect();
-        shuffle(&mut paths, dice);
+        let mut paths: Vec<String> = self.pending_replies.keys().cloned().collect();
+        shuffle(&mut paths, rng);
         for path in paths {
-            let mut answers = self.answers.remove(&path).unwrap_or_default();
-            while !dice.chance(trouble.delay, 1000) {
-                let Some(answer) = answers.pop_front() else {
+            let mut pending_replies = self.pending_replies.remove(&path).unwrap_or_default();
+            while !rng.chance(faults.delay, 1000) {
+                let Some(reply) = pending_replies.pop_front() else {
                     break;
                 };
-                replies.push(answer);
+                replies.push(reply);
             }
-            if !answers.is_empty() {
-                self.answers.insert(path, answers);
+            if !pending_replies.is_empty() {
+                self.pending_replies.insert(path, pending_replies);
             }
         }
     }
 
-    fn hand_out_notices(
+    fn deliver_notifications(
         &mut self,
         replies: &mut Vec<MetadataReply>,
-        trouble: Trouble,
-        dice: &mut dyn Rng,
+        faults: Faults,
+        rng: &mut dyn Rng,
     ) {
-        let mut notices = std::mem::take(&mut self.notices);
-        shuffle(&mut notices, dice);
-        for path in notices {
-            if dice.chance(trouble.delay, 1000) {
-                self.notices.push(path);
+        let mut notifications = std::mem::take(&mut self.notifications);
+        shuffle(&mut notifications, rng);
+        for path in notifications {
+            if rng.chance(faults.delay, 1000) {
+                self.notifications.push(path);
                 continue;
             }
-            if dice.chance(trouble.doubled_notice, 1000) {
-                self.notices.push(path.clone());
+            if rng.chance(faults.duplicate_notification, 1000) {
+                self.notifications.push(path.clone());
             }
             replies.push(MetadataReply::Changed { path });
         }
     }
 
-    fn carry_out(&mut self, request: &MetadataRequest) -> MetadataReply {
-        let (reply, changed) = self.tree.carry_out(request, self.session, self.wall);
+    fn apply(&mut self, request: &MetadataRequest) -> MetadataReply {
+        let (reply, changed) = self.tree.apply(request, self.session, self.wall);
         if let Some(path) = changed {
-            self.note_change(path);
+            self.notify_change(path);
         }
         reply
     }
 
-    fn establish(&mut self) {
+    fn establish_session(&mut self) {
         self.session += 1;
         self.connected = true;
-        self.session_news.push(MetadataReply::SessionEstablished);
+        self.session_events.push(MetadataReply::SessionEstablished);
     }
 
-    fn clean_up(&mut self, mut now: impl FnMut(SessionId) -> bool) {
-        for session in std::mem::take(&mut self.going) {
-            if !now(session) {
-                self.going.push(session);
+    fn expire_sessions(&mut self, mut is_due: impl FnMut(SessionId) -> bool) {
+        for session in std::mem::take(&mut self.expiring) {
+            if !is_due(session) {
+                self.expiring.push(session);
                 continue;
             }
             for path in self.tree.end_session(session) {
-                self.note_change(path);
+                self.notify_change(path);
             }
         }
     }
 
-    fn answer(&mut self, path: &str, reply: MetadataReply) {
-        self.answers
+    fn queue_reply(&mut self, path: &str, reply: MetadataReply) {
+        self.pending_replies
             .entry(path.to_owned())
             .or_default()
             .push_back(reply);
     }
 
-    fn note_change(&mut self, path: String) {
+    fn notify_change(&mut self, path: String) {
         if self.watches.covers(&path) {
-            self.notices.push(path);
+            self.notifications.push(path);
         }
     }
 }
@@ -381,9 +388,9 @@ fn timed_out(request: &MetadataRequest) -> MetadataReply {
     request.failed(MetadataError::Timeout(request.path().to_owned()))
 }
 
-fn shuffle<T>(items: &mut [T], dice: &mut dyn Rng) {
+fn shuffle<T>(items: &mut [T], rng: &mut dyn Rng) {
     for upper in (1..items.len()).rev() {
-        let other = usize::try_from(dice.below(upper as u64 + 1)).unwrap_or(0);
+        let other = usize::try_from(rng.below(upper as u64 + 1)).unwrap_or(0);
         items.swap(upper, other);
     }
 }

@@ -1,39 +1,42 @@
 use super::*;
 use crate::suite::{self, StoreUnderTest};
 use crate::tree::Tree;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use std::collections::{BTreeMap, BTreeSet};
 
-struct Driven {
+struct Fixture {
     store: MemoryStore,
-    dice: SimDice,
+    rng: SimRng,
 }
 
-impl StoreUnderTest for Driven {
-    fn ask(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
+impl StoreUnderTest for Fixture {
+    fn execute(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
         let mut open = requests.len();
         self.store.submit(requests);
         let mut replies = Vec::new();
         for _ in 0..10_000 {
-            let said = self.store.turn(&mut self.dice);
-            open -= said.iter().filter(|reply| reply.ticket().is_some()).count();
-            replies.extend(said);
+            let received = self.store.step(&mut self.rng);
+            open -= received
+                .iter()
+                .filter(|reply| reply.op_id().is_some())
+                .count();
+            replies.extend(received);
             if open == 0 {
                 return replies;
             }
         }
-        panic!("{open} requests were never answered");
+        panic!("{open} requests got no reply");
     }
 
     fn end_session(&mut self) {
         self.store.lose_session();
-        let mut news = Vec::new();
-        while !self.store.is_quiet() {
-            news.extend(self.store.turn(&mut self.dice));
+        let mut events = Vec::new();
+        while !self.store.is_idle() {
+            events.extend(self.store.step(&mut self.rng));
         }
-        news.retain(|reply| !matches!(reply, MetadataReply::Changed { .. }));
+        events.retain(|reply| !matches!(reply, MetadataReply::Changed { .. }));
         assert_eq!(
-            news,
+            events,
             [
                 MetadataReply::SessionLost,
                 MetadataReply::SessionEstablished
@@ -47,11 +50,11 @@ impl StoreUnderTest for Driven {
 }
 
 #[test]
-fn well_behaved_passes_the_suite() {
+fn reliable_store_passes_the_suite() {
     suite::run(
-        &mut Driven {
-            store: MemoryStore::well_behaved(),
-            dice: SimDice::new(0),
+        &mut Fixture {
+            store: MemoryStore::reliable(),
+            rng: SimRng::new(0),
         },
         "/suite",
     );
@@ -60,28 +63,28 @@ fn well_behaved_passes_the_suite() {
 #[test]
 fn late_and_out_of_order_passes_the_suite() {
     for seed in 0..20 {
-        let store = MemoryStore::adversary(Trouble::only_late());
+        let store = MemoryStore::with_faults(Faults::delays_only());
         suite::run(
-            &mut Driven {
+            &mut Fixture {
                 store,
-                dice: SimDice::new(seed),
+                rng: SimRng::new(seed),
             },
             "/suite",
         );
     }
 }
 
-fn get(ticket: u64, path: &str) -> MetadataRequest {
+fn get(op_id: u64, path: &str) -> MetadataRequest {
     MetadataRequest::Get {
-        ticket,
+        op_id,
         path: path.to_owned(),
     }
 }
 
-fn put(ticket: u64, path: &str, expect: Expect, kind: KeyKind) -> MetadataRequest {
-    let value = Bytes::from(ticket.to_string());
+fn put(op_id: u64, path: &str, expect: Expect, kind: KeyKind) -> MetadataRequest {
+    let value = Bytes::from(op_id.to_string());
     MetadataRequest::Put {
-        ticket,
+        op_id,
         path: path.to_owned(),
         value,
         expect,
@@ -89,32 +92,32 @@ fn put(ticket: u64, path: &str, expect: Expect, kind: KeyKind) -> MetadataReques
     }
 }
 
-/// A random request on one of a few paths; the ticket is its value.
-fn some_request(ticket: u64, dice: &mut SimDice) -> MetadataRequest {
-    let path = format!("/k/{}", dice.below(4));
-    let expect = match dice.below(4) {
+/// A random request on one of a few paths. The value is the operation id.
+fn random_request(op_id: u64, rng: &mut SimRng) -> MetadataRequest {
+    let path = format!("/k/{}", rng.below(4));
+    let expect = match rng.below(4) {
         0 => Expect::Absent,
-        1 => Expect::Version(i64::try_from(dice.below(3)).unwrap()),
+        1 => Expect::Version(i64::try_from(rng.below(3)).unwrap()),
         _ => Expect::Anything,
     };
-    match dice.below(5) {
+    match rng.below(5) {
         0 => MetadataRequest::Delete {
-            ticket,
+            op_id,
             path,
             expect,
         },
-        1 | 2 => get(ticket, &path),
-        _ => put(ticket, &path, expect, KeyKind::Persistent),
+        1 | 2 => get(op_id, &path),
+        _ => put(op_id, &path, expect, KeyKind::Persistent),
     }
 }
 
-/// All that an asker may know of one path: every state that it may be in.
-struct Beliefs(BTreeMap<String, BTreeSet<Belief>>);
-type Belief = Option<(Bytes, i64)>;
+/// For each path, all states that are consistent with the replies so far.
+struct PossibleStates(BTreeMap<String, BTreeSet<KeyState>>);
+type KeyState = Option<(Bytes, i64)>;
 
-impl Beliefs {
+impl PossibleStates {
     /// Another writer may have rewritten the key, with the same value, before a change.
-    fn rewritten_or_not(&self, path: &str) -> BTreeSet<Belief> {
+    fn rewritten_or_not(&self, path: &str) -> BTreeSet<KeyState> {
         let known = self
             .0
             .get(path)
@@ -127,8 +130,8 @@ impl Beliefs {
         rewritten.chain(known.iter().cloned()).collect()
     }
 
-    /// Narrows (an answer) or widens (a time-out) what is known.
-    fn learn(&mut self, request: &MetadataRequest, reply: &MetadataReply) {
+    /// A definite reply narrows the possible states; a timeout widens them.
+    fn observe(&mut self, request: &MetadataRequest, reply: &MetadataReply) {
         let path = request.path();
         let before = if request.is_change() {
             self.rewritten_or_not(path)
@@ -137,12 +140,12 @@ impl Beliefs {
         };
         let timed_out = *reply == timed_out(request);
         let mut after = BTreeSet::new();
-        for belief in before {
-            let (answer, left) = carry_out(&belief, request);
+        for state in before {
+            let (expected, left) = apply(&state, request);
             if timed_out {
-                after.insert(belief);
+                after.insert(state);
                 after.insert(left);
-            } else if agrees(&answer, reply) {
+            } else if agrees(&expected, reply) {
                 after.insert(left);
             }
         }
@@ -153,7 +156,7 @@ impl Beliefs {
         self.0.insert(path.to_owned(), after);
     }
 
-    fn before(&self, path: &str) -> BTreeSet<Belief> {
+    fn before(&self, path: &str) -> BTreeSet<KeyState> {
         self.0
             .get(path)
             .cloned()
@@ -161,10 +164,10 @@ impl Beliefs {
     }
 }
 
-fn carry_out(belief: &Belief, request: &MetadataRequest) -> (MetadataReply, Belief) {
+fn apply(state: &KeyState, request: &MetadataRequest) -> (MetadataReply, KeyState) {
     let mut tree = Tree::default();
     let path = request.path();
-    if let Some((value, version)) = belief {
+    if let Some((value, version)) = state {
         for _ in 0..=*version {
             tree.put(
                 path,
@@ -177,7 +180,7 @@ fn carry_out(belief: &Belief, request: &MetadataRequest) -> (MetadataReply, Beli
             .unwrap();
         }
     }
-    let (reply, _) = tree.carry_out(request, 1, WallTime(0));
+    let (reply, _) = tree.apply(request, 1, WallTime(0));
     let left = tree
         .get(path)
         .unwrap()
@@ -185,9 +188,9 @@ fn carry_out(belief: &Belief, request: &MetadataRequest) -> (MetadataReply, Beli
     (reply, left)
 }
 
-/// The same answer; of a refusal only that it is one, as it names what it found.
+/// Compares replies, ignoring the text of `BadVersion` errors, which includes the version found.
 fn agrees(expected: &MetadataReply, got: &MetadataReply) -> bool {
-    let refused = |reply: &MetadataReply| {
+    let rejected = |reply: &MetadataReply| {
         matches!(
             reply,
             MetadataReply::Put {
@@ -199,119 +202,119 @@ fn agrees(expected: &MetadataReply, got: &MetadataReply) -> bool {
             }
         )
     };
-    expected == got || (refused(expected) && refused(got))
+    expected == got || (rejected(expected) && rejected(got))
 }
 
-/// One long conversation under all troubles; what was asked and what was said.
-fn conversation(seed: u64) -> (Vec<MetadataRequest>, Vec<MetadataReply>, MemoryStore) {
-    let mut dice = SimDice::new(seed);
-    let mut store = MemoryStore::adversary(Trouble::everything());
+/// Runs a random workload with all faults. Returns the requests, the replies and the store.
+fn run_workload(seed: u64) -> (Vec<MetadataRequest>, Vec<MetadataReply>, MemoryStore) {
+    let mut rng = SimRng::new(seed);
+    let mut store = MemoryStore::with_faults(Faults::all());
     store.watch("/k").unwrap();
-    let (mut asked, mut said) = (Vec::new(), Vec::new());
+    let (mut sent, mut received) = (Vec::new(), Vec::new());
     for round in 0..100 {
-        let burst = dice.below(4);
+        let burst = rng.below(4);
         let requests: Vec<_> = (0..burst)
-            .map(|at| some_request(round * 10 + at, &mut dice))
+            .map(|at| random_request(round * 10 + at, &mut rng))
             .collect();
-        asked.extend(requests.iter().cloned());
+        sent.extend(requests.iter().cloned());
         store.submit(requests);
-        said.extend(store.turn(&mut dice));
+        received.extend(store.step(&mut rng));
     }
     for _ in 0..10_000 {
-        if store.is_quiet() {
-            return (asked, said, store);
+        if store.is_idle() {
+            return (sent, received, store);
         }
-        said.extend(store.turn(&mut dice));
+        received.extend(store.step(&mut rng));
     }
-    panic!("it never came to rest");
+    panic!("the store never became idle");
 }
 
 #[test]
-fn whatever_it_does_some_course_of_events_explains_it() {
+fn replies_are_consistent_with_a_valid_history() {
     for seed in 0..200 {
-        let (asked, said, store) = conversation(seed);
-        let answers: Vec<&MetadataReply> = said
+        let (sent, received, store) = run_workload(seed);
+        let replies: Vec<&MetadataReply> = received
             .iter()
-            .filter(|reply| reply.ticket().is_some())
+            .filter(|reply| reply.op_id().is_some())
             .collect();
-        assert_eq!(answers.len(), asked.len(), "one request, one answer");
-        let mut beliefs = Beliefs(BTreeMap::new());
-        // Across paths the order is lost, on each path it is kept; so each path is followed alone.
-        for request in &asked {
-            let answer = answers
+        assert_eq!(replies.len(), sent.len(), "one reply per request");
+        let mut possible = PossibleStates(BTreeMap::new());
+        // Order is only guaranteed per path, so each path is tracked separately.
+        for request in &sent {
+            let reply = replies
                 .iter()
-                .find(|reply| reply.ticket() == Some(request.ticket()))
+                .find(|reply| reply.op_id() == Some(request.op_id()))
                 .unwrap();
-            beliefs.learn(request, answer);
+            possible.observe(request, reply);
         }
-        let path_of = |ticket| asked.iter().find(|r| r.ticket() == ticket).unwrap().path();
+        let path_of = |op_id| sent.iter().find(|r| r.op_id() == op_id).unwrap().path();
         let mut last: BTreeMap<&str, u64> = BTreeMap::new();
-        for ticket in answers.iter().filter_map(|reply| reply.ticket()) {
-            let earlier = last.insert(path_of(ticket), ticket);
+        for op_id in replies.iter().filter_map(|reply| reply.op_id()) {
+            let earlier = last.insert(path_of(op_id), op_id);
             assert!(
-                earlier < Some(ticket),
-                "answers about one path keep their order"
+                earlier < Some(op_id),
+                "replies for one path keep their order"
             );
         }
-        for (path, states) in &beliefs.0 {
-            let really = store
+        for (path, states) in &possible.0 {
+            let actual = store
                 .tree()
                 .get(path)
                 .unwrap()
                 .map(|(value, stat)| (value, stat.version));
             assert!(
-                states.contains(&really),
-                "{path} is {really:?}, believed {states:?}"
+                states.contains(&actual),
+                "{path} is {actual:?}, expected one of {states:?}"
             );
         }
     }
 }
 
 #[test]
-fn the_same_seed_tells_the_same_story() {
-    assert_eq!(conversation(7).1, conversation(7).1);
-    assert_ne!(conversation(7).1, conversation(8).1);
+fn same_seed_gives_the_same_replies() {
+    assert_eq!(run_workload(7).1, run_workload(7).1);
+    assert_ne!(run_workload(7).1, run_workload(8).1);
 }
 
 #[test]
-fn every_trouble_comes_up() {
+fn every_fault_occurs() {
     let mut seen = BTreeSet::new();
     for seed in 0..50 {
-        let (asked, said, store) = conversation(seed);
-        let order: Vec<u64> = said.iter().filter_map(MetadataReply::ticket).collect();
+        let (sent, received, store) = run_workload(seed);
+        let order: Vec<u64> = received.iter().filter_map(MetadataReply::op_id).collect();
         if !order.is_sorted() {
             seen.insert("answers out of order");
         }
-        let changed: Vec<&MetadataReply> = said
+        let changed: Vec<&MetadataReply> = received
             .iter()
             .filter(|reply| matches!(reply, MetadataReply::Changed { .. }))
             .collect();
         assert!(!changed.is_empty());
-        for reply in &said {
+        for reply in &received {
             match reply {
                 MetadataReply::SessionLost => drop(seen.insert("session lost")),
                 MetadataReply::SessionEstablished => drop(seen.insert("session established")),
                 MetadataReply::Put {
-                    ticket,
+                    op_id,
                     result: Err(MetadataError::Timeout(path)),
                 } => {
-                    let value = Bytes::from(ticket.to_string());
-                    let there = store
+                    let value = Bytes::from(op_id.to_string());
+                    let exists = store
                         .tree()
                         .get(path)
                         .unwrap()
                         .is_some_and(|(kept, _)| kept == value);
-                    seen.insert(if there {
+                    seen.insert(if exists {
                         "timed out and happened"
                     } else {
                         "timed out and not there"
                     });
                 }
                 MetadataReply::Put {
-                    ticket,
+                    op_id,
                     result: Ok((_, stat)),
                 } => {
-                    let first = asked.iter().find(|r| r.ticket() == *ticket);
+                    let first = sent.iter().find(|r| r.op_id() == *op_id);
                     if stat.version > 0 && matches!(first, Some(MetadataRequest::Put { .. })) {
                         seen.insert("rewritten");
                     }
@@ -333,19 +336,19 @@ fn every_trouble_comes_up() {
 
 #[test]
 fn another_writer_makes_an_expectation_fail() {
-    let trouble = Trouble {
+    let faults = Faults {
         other_writer: 1000,
         delay: 0,
         timeout: 0,
         session_loss: 0,
-        doubled_notice: 0,
+        duplicate_notification: 0,
     };
-    let mut driven = Driven {
-        store: MemoryStore::adversary(trouble),
-        dice: SimDice::new(1),
+    let mut fixture = Fixture {
+        store: MemoryStore::with_faults(faults),
+        rng: SimRng::new(1),
     };
-    driven.ask(vec![put(1, "/a", Expect::Absent, KeyKind::Persistent)]);
-    let replies = driven.ask(vec![put(2, "/a", Expect::Version(0), KeyKind::Persistent)]);
+    fixture.execute(vec![put(1, "/a", Expect::Absent, KeyKind::Persistent)]);
+    let replies = fixture.execute(vec![put(2, "/a", Expect::Version(0), KeyKind::Persistent)]);
     let [
         MetadataReply::Put {
             result: Err(error), ..
@@ -361,139 +364,147 @@ fn another_writer_makes_an_expectation_fail() {
 }
 
 #[test]
-fn on_request_another_writer_writes_and_removes() {
-    let mut driven = Driven {
-        store: MemoryStore::well_behaved(),
-        dice: SimDice::new(1),
+fn external_writer_puts_and_deletes() {
+    let mut fixture = Fixture {
+        store: MemoryStore::reliable(),
+        rng: SimRng::new(1),
     };
-    driven.watch("/a");
-    driven
+    fixture.watch("/a");
+    fixture
         .store
-        .interfere("/a/b", Some(Bytes::from_static(b"theirs")))
+        .write_externally("/a/b", Some(Bytes::from_static(b"theirs")))
         .unwrap();
-    let replies = driven.ask(vec![get(1, "/a/b")]);
+    let replies = fixture.execute(vec![get(1, "/a/b")]);
     assert!(replies.contains(&MetadataReply::Changed {
         path: "/a/b".to_owned()
     }));
     assert!(
         matches!(&replies[0], MetadataReply::Got { result: Ok(Some((value, _))), .. } if value == "theirs")
     );
-    driven.store.interfere("/a/b", None).unwrap();
+    fixture.store.write_externally("/a/b", None).unwrap();
     assert!(matches!(
-        &driven.ask(vec![get(2, "/a/b")])[0],
+        &fixture.execute(vec![get(2, "/a/b")])[0],
         MetadataReply::Got {
             result: Ok(None),
             ..
         }
     ));
-    assert!(driven.store.interfere("a/b", None).is_err());
+    assert!(fixture.store.write_externally("a/b", None).is_err());
 }
 
 #[test]
-fn what_waits_when_the_session_is_lost_times_out_and_never_happens() {
+fn session_loss_times_out_pending_requests_without_effect() {
     for store in [
-        MemoryStore::well_behaved(),
-        MemoryStore::adversary(Trouble::only_late()),
+        MemoryStore::reliable(),
+        MemoryStore::with_faults(Faults::delays_only()),
     ] {
-        let mut driven = Driven {
+        let mut fixture = Fixture {
             store,
-            dice: SimDice::new(3),
+            rng: SimRng::new(3),
         };
-        driven.ask(vec![put(1, "/mine", Expect::Absent, KeyKind::Ephemeral)]);
-        driven
+        fixture.execute(vec![put(1, "/mine", Expect::Absent, KeyKind::Ephemeral)]);
+        fixture
             .store
             .submit(vec![put(2, "/lost", Expect::Absent, KeyKind::Ephemeral)]);
-        driven.store.lose_session();
-        driven.store.lose_session();
-        let mut said = Vec::new();
-        while !driven.store.is_quiet() {
-            said.extend(driven.store.turn(&mut driven.dice));
+        fixture.store.lose_session();
+        fixture.store.lose_session();
+        let mut received = Vec::new();
+        while !fixture.store.is_idle() {
+            received.extend(fixture.store.step(&mut fixture.rng));
         }
-        said.retain(|reply| !matches!(reply, MetadataReply::Changed { .. }));
-        assert_eq!(said.len(), 3, "{said:?}");
-        assert!(said.contains(&MetadataReply::Put {
-            ticket: 2,
+        received.retain(|reply| !matches!(reply, MetadataReply::Changed { .. }));
+        assert_eq!(received.len(), 3, "{received:?}");
+        assert!(received.contains(&MetadataReply::Put {
+            op_id: 2,
             result: Err(MetadataError::Timeout("/lost".to_owned()))
         }));
         assert_eq!(
-            driven.store.tree().iter().count(),
+            fixture.store.tree().iter().count(),
             0,
             "ephemeral keys are gone"
         );
     }
 }
 
-/// Times out everything; whether the key was there when the answer came, and whether it was in the end.
-fn fate_of_a_timed_out_put(seed: u64) -> (bool, bool) {
-    let trouble = Trouble {
+/// Times out a put. Returns whether the key existed when the reply arrived, and whether it existed
+/// eventually.
+fn timed_out_put_outcome(seed: u64) -> (bool, bool) {
+    let faults = Faults {
         delay: 500,
         timeout: 1000,
         other_writer: 0,
         session_loss: 0,
-        doubled_notice: 0,
+        duplicate_notification: 0,
     };
-    let mut driven = Driven {
-        store: MemoryStore::adversary(trouble),
-        dice: SimDice::new(seed),
+    let mut fixture = Fixture {
+        store: MemoryStore::with_faults(faults),
+        rng: SimRng::new(seed),
     };
-    let said = driven.ask(vec![put(1, "/a", Expect::Absent, KeyKind::Persistent)]);
+    let received = fixture.execute(vec![put(1, "/a", Expect::Absent, KeyKind::Persistent)]);
     assert!(matches!(
-        said[0],
+        received[0],
         MetadataReply::Put {
             result: Err(MetadataError::Timeout(_)),
             ..
         }
     ));
-    let there = |driven: &Driven| driven.store.tree().get("/a").unwrap().is_some();
-    let at_once = there(&driven);
-    while !driven.store.is_quiet() {
-        driven.store.turn(&mut driven.dice);
+    let exists = |fixture: &Fixture| fixture.store.tree().get("/a").unwrap().is_some();
+    let at_once = exists(&fixture);
+    while !fixture.store.is_idle() {
+        fixture.store.step(&mut fixture.rng);
     }
-    (at_once, there(&driven))
+    (at_once, exists(&fixture))
 }
 
 #[test]
 fn a_timed_out_call_happened_happens_later_or_never_happens() {
-    let fates: BTreeSet<(bool, bool)> = (0..50).map(fate_of_a_timed_out_put).collect();
+    let outcomes: BTreeSet<(bool, bool)> = (0..50).map(timed_out_put_outcome).collect();
     assert_eq!(
-        fates,
+        outcomes,
         BTreeSet::from([(false, false), (false, true), (true, true)])
     );
 }
 
 #[test]
-fn answers_of_one_turn_come_in_any_order_and_notices_twice() {
-    let trouble = Trouble {
+fn replies_are_reordered_and_notifications_duplicated() {
+    let faults = Faults {
         delay: 0,
         timeout: 0,
         other_writer: 0,
         session_loss: 0,
-        doubled_notice: 500,
+        duplicate_notification: 500,
     };
     let mut orders = BTreeSet::new();
-    let mut notices = BTreeSet::new();
+    let mut notifications = BTreeSet::new();
     for seed in 0..50 {
-        let mut driven = Driven {
-            store: MemoryStore::adversary(trouble),
-            dice: SimDice::new(seed),
+        let mut fixture = Fixture {
+            store: MemoryStore::with_faults(faults),
+            rng: SimRng::new(seed),
         };
-        driven.watch("/");
+        fixture.watch("/");
         let puts = ["/a", "/b", "/c"].into_iter().zip(1..);
-        driven.store.submit(
-            puts.map(|(path, ticket)| put(ticket, path, Expect::Absent, KeyKind::Persistent))
+        fixture.store.submit(
+            puts.map(|(path, op_id)| put(op_id, path, Expect::Absent, KeyKind::Persistent))
                 .collect(),
         );
-        let mut said = driven.store.turn(&mut driven.dice);
+        let mut received = fixture.store.step(&mut fixture.rng);
         orders.insert(
-            said.iter()
-                .filter_map(MetadataReply::ticket)
+            received
+                .iter()
+                .filter_map(MetadataReply::op_id)
                 .collect::<Vec<_>>(),
         );
-        while !driven.store.is_quiet() {
-            said.extend(driven.store.turn(&mut driven.dice));
+        while !fixture.store.is_idle() {
+            received.extend(fixture.store.step(&mut fixture.rng));
         }
-        notices.insert(said.iter().filter(|reply| reply.ticket().is_none()).count() > 3);
+        notifications.insert(
+            received
+                .iter()
+                .filter(|reply| reply.op_id().is_none())
+                .count()
+                > 3,
+        );
     }
     assert_eq!(orders.len(), 6, "{orders:?}");
-    assert_eq!(notices.len(), 2);
+    assert_eq!(notifications.len(), 2);
 }

@@ -1,9 +1,9 @@
-//! Paths: which strings are one, what lies below which, and the names of sequential keys.
+//! Path validation, subtree ranges and sequential key names.
 //!
-//! A path accepted here is accepted by every store that stands behind the seam, so the strictest
-//! of them, ZooKeeper, sets the characters (its `PathUtils`).
+//! A valid path must be accepted by every backend, so the character rules follow the strictest one,
+//! ZooKeeper (`PathUtils`).
 
-use crate::seam::MetadataError;
+use crate::api::MetadataError;
 
 /// The longest path, in bytes. ZooKeeper has no such limit of its own; ours keeps a key well below a page run.
 pub const MAX_PATH_BYTES: usize = 8192;
@@ -11,28 +11,28 @@ pub const MAX_PATH_BYTES: usize = 8192;
 /// Digits of a sequential key's number; a number that needs more gets more.
 pub const SEQUENCE_DIGITS: usize = 10;
 
-/// Checks that a path can name a key: starts with `/`, no empty, `.` or `..` segment, no `/` at the
-/// end, no character that a store refuses, at most [`MAX_PATH_BYTES`].
+/// Validates a key path: a leading `/`, no trailing `/`, no empty, `.` or `..` segment, no
+/// forbidden character, and at most [`MAX_PATH_BYTES`].
 pub fn check_key(path: &str) -> Result<(), MetadataError> {
     if path == "/" {
-        return bad(path, "the root holds no value");
+        return bad_path(path, "the root holds no value");
     }
-    check_shape(path)
+    check_syntax(path)
 }
 
-/// Checks that a path can be asked for its children: as [`check_key`], or the root `/`.
+/// Like [`check_key`], but also accepts the root `/`.
 pub fn check_parent(path: &str) -> Result<(), MetadataError> {
     if path == "/" {
         Ok(())
     } else {
-        check_shape(path)
+        check_syntax(path)
     }
 }
 
-fn check_shape(path: &str) -> Result<(), MetadataError> {
+fn check_syntax(path: &str) -> Result<(), MetadataError> {
     if path.len() > MAX_PATH_BYTES {
         let shown: String = path.chars().take(64).collect();
-        return bad(
+        return bad_path(
             &format!("{shown}…"),
             &format!(
                 "{} bytes long, at most {MAX_PATH_BYTES} are allowed",
@@ -40,18 +40,18 @@ fn check_shape(path: &str) -> Result<(), MetadataError> {
             ),
         );
     }
-    let Some(below) = path.strip_prefix('/') else {
-        return bad(path, "it does not start with '/'");
+    let Some(relative) = path.strip_prefix('/') else {
+        return bad_path(path, "it does not start with '/'");
     };
-    for segment in below.split('/') {
+    for segment in relative.split('/') {
         match segment {
-            "" => return bad(path, "it has an empty name between or after slashes"),
-            "." | ".." => return bad(path, "names '.' and '..' are not allowed"),
+            "" => return bad_path(path, "it has an empty name between or after slashes"),
+            "." | ".." => return bad_path(path, "names '.' and '..' are not allowed"),
             _ => {}
         }
     }
-    match path.chars().find(|c| refused(*c)) {
-        Some(c) => bad(
+    match path.chars().find(|c| is_forbidden(*c)) {
+        Some(c) => bad_path(
             &path.escape_debug().to_string(),
             &format!("character U+{:04X} is not allowed", u32::from(c)),
         ),
@@ -60,15 +60,15 @@ fn check_shape(path: &str) -> Result<(), MetadataError> {
 }
 
 /// Control characters, the private-use area and the specials block, as in ZooKeeper.
-fn refused(c: char) -> bool {
+fn is_forbidden(c: char) -> bool {
     c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..='\u{ffff}')
 }
 
-fn bad(path: &str, why: &str) -> Result<(), MetadataError> {
-    Err(MetadataError::BadPath(path.to_owned(), why.to_owned()))
+fn bad_path(path: &str, reason: &str) -> Result<(), MetadataError> {
+    Err(MetadataError::BadPath(path.to_owned(), reason.to_owned()))
 }
 
-/// The path above a valid one; `/` for a top-level path.
+/// The parent of a valid path; `/` for a top-level path.
 #[must_use]
 pub fn parent(path: &str) -> &str {
     match path.rfind('/') {
@@ -77,9 +77,9 @@ pub fn parent(path: &str) -> &str {
     }
 }
 
-/// What all keys below `path` start with: the path and a slash.
+/// The common prefix of all keys under `path`.
 #[must_use]
-pub fn below(path: &str) -> String {
+pub fn subtree_prefix(path: &str) -> String {
     if path == "/" {
         "/".to_owned()
     } else {
@@ -89,7 +89,7 @@ pub fn below(path: &str) -> String {
 
 /// The first string after all keys below `path`, in byte order (`0` follows `/`).
 #[must_use]
-pub fn after_below(path: &str) -> String {
+pub fn subtree_end(path: &str) -> String {
     if path == "/" {
         "0".to_owned()
     } else {
@@ -99,7 +99,7 @@ pub fn after_below(path: &str) -> String {
 
 /// The path of a sequential key: the number with [`SEQUENCE_DIGITS`] digits appended, like ZooKeeper's `%010d`.
 #[must_use]
-pub fn numbered(path: &str, number: u64) -> String {
+pub fn sequential(path: &str, number: u64) -> String {
     format!("{path}{number:0width$}", width = SEQUENCE_DIGITS)
 }
 

@@ -1,12 +1,12 @@
 use super::*;
 
 #[test]
-fn parents_and_what_lies_below() {
+fn parents_and_subtree_ranges() {
     assert_eq!(parent("/a"), "/");
     assert_eq!(parent("/a/b"), "/a");
-    assert_eq!(below("/"), "/");
-    assert_eq!(below("/a"), "/a/");
-    let (from, to) = (below("/a"), after_below("/a"));
+    assert_eq!(subtree_prefix("/"), "/");
+    assert_eq!(subtree_prefix("/a"), "/a/");
+    let (from, to) = (subtree_prefix("/a"), subtree_end("/a"));
     for inside in ["/a/0", "/a/\u{10ffff}", "/a/b/c"] {
         assert!((from.as_str()..to.as_str()).contains(&inside), "{inside}");
     }
@@ -16,17 +16,17 @@ fn parents_and_what_lies_below() {
             "{outside}"
         );
     }
-    assert!((below("/")..after_below("/")).contains(&"/\u{10ffff}".to_owned()));
+    assert!((subtree_prefix("/")..subtree_end("/")).contains(&"/\u{10ffff}".to_owned()));
 }
 
 #[test]
 fn numbers_have_ten_digits_or_more() {
-    assert_eq!(numbered("/a/n-", 7), "/a/n-0000000007");
-    assert_eq!(numbered("/a/n-", 12_345_678_901), "/a/n-12345678901");
+    assert_eq!(sequential("/a/n-", 7), "/a/n-0000000007");
+    assert_eq!(sequential("/a/n-", 12_345_678_901), "/a/n-12345678901");
 }
 
 #[test]
-fn a_refusal_says_why_and_stays_short() {
+fn errors_are_short_and_give_a_reason() {
     let error = check_key(&format!("/{}", "x".repeat(1 << 20)))
         .unwrap_err()
         .to_string();

@@ -1,6 +1,6 @@
-//! The verdicts that every provider of ours shares.
+//! Version checks and helpers shared by all implementations.
 
-use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat, Ticket};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, OpId, Stat};
 use hulse_model::WallTime;
 use std::fmt;
 
@@ -15,13 +15,13 @@ impl fmt::Display for Expect {
 }
 
 impl KeyKind {
-    /// Bound to a session.
+    /// Whether the key is bound to a session.
     #[must_use]
     pub fn is_ephemeral(self) -> bool {
         matches!(self, KeyKind::Ephemeral | KeyKind::EphemeralSequential)
     }
 
-    /// Gets a number appended.
+    /// Whether a sequence number is appended to the path.
     #[must_use]
     pub fn is_sequential(self) -> bool {
         matches!(self, KeyKind::Sequential | KeyKind::EphemeralSequential)
@@ -29,7 +29,7 @@ impl KeyKind {
 }
 
 impl Stat {
-    /// Of a key written for the first time.
+    /// The stat of a new key.
     #[must_use]
     pub fn created(now: WallTime, ephemeral: bool) -> Stat {
         Stat {
@@ -40,9 +40,9 @@ impl Stat {
         }
     }
 
-    /// Of a key written once more.
+    /// The stat after another write.
     #[must_use]
-    pub fn rewritten(self, now: WallTime) -> Stat {
+    pub fn updated(self, now: WallTime) -> Stat {
         Stat {
             version: self.version.saturating_add(1),
             modified_ms: now.0,
@@ -51,7 +51,7 @@ impl Stat {
     }
 }
 
-/// Whether a key whose version is `found` is as expected.
+/// Checks a key's version `found` against `expect`.
 pub fn check_expect(path: &str, expect: Expect, found: Option<i64>) -> Result<(), MetadataError> {
     let met = match expect {
         Expect::Anything => true,
@@ -72,19 +72,19 @@ pub fn check_expect(path: &str, expect: Expect, found: Option<i64>) -> Result<()
 }
 
 impl MetadataRequest {
-    /// The number the asker chose.
+    /// The caller's operation id.
     #[must_use]
-    pub fn ticket(&self) -> Ticket {
+    pub fn op_id(&self) -> OpId {
         match self {
-            MetadataRequest::Get { ticket, .. }
-            | MetadataRequest::Put { ticket, .. }
-            | MetadataRequest::Delete { ticket, .. }
-            | MetadataRequest::Children { ticket, .. } => *ticket,
-            MetadataRequest::OnlyIf { change, .. } => change.ticket(),
+            MetadataRequest::Get { op_id, .. }
+            | MetadataRequest::Put { op_id, .. }
+            | MetadataRequest::Delete { op_id, .. }
+            | MetadataRequest::Children { op_id, .. } => *op_id,
+            MetadataRequest::OnlyIf { change, .. } => change.op_id(),
         }
     }
 
-    /// The path asked about.
+    /// The target path.
     #[must_use]
     pub fn path(&self) -> &str {
         match self {
@@ -96,7 +96,7 @@ impl MetadataRequest {
         }
     }
 
-    /// Whether carrying it out may change the store.
+    /// Whether the request can modify the store.
     #[must_use]
     pub fn is_change(&self) -> bool {
         !matches!(
@@ -105,27 +105,27 @@ impl MetadataRequest {
         )
     }
 
-    /// The reply that says it failed.
+    /// Builds the error reply for this request.
     #[must_use]
     pub fn failed(&self, error: MetadataError) -> MetadataReply {
-        let (ticket, path) = (self.ticket(), self.path().to_owned());
+        let (op_id, path) = (self.op_id(), self.path().to_owned());
         match self {
             MetadataRequest::Get { .. } => MetadataReply::Got {
-                ticket,
+                op_id,
                 path,
                 result: Err(error),
             },
             MetadataRequest::Put { .. } => MetadataReply::Put {
-                ticket,
+                op_id,
                 result: Err(error),
             },
             MetadataRequest::Delete { .. } => MetadataReply::Deleted {
-                ticket,
+                op_id,
                 path,
                 result: Err(error),
             },
             MetadataRequest::Children { .. } => MetadataReply::Children {
-                ticket,
+                op_id,
                 path,
                 result: Err(error),
             },
@@ -135,14 +135,14 @@ impl MetadataRequest {
 }
 
 impl MetadataReply {
-    /// The ticket it answers; none for a notification.
+    /// The operation id of the request, or `None` for a notification.
     #[must_use]
-    pub fn ticket(&self) -> Option<Ticket> {
+    pub fn op_id(&self) -> Option<OpId> {
         match self {
-            MetadataReply::Got { ticket, .. }
-            | MetadataReply::Put { ticket, .. }
-            | MetadataReply::Deleted { ticket, .. }
-            | MetadataReply::Children { ticket, .. } => Some(*ticket),
+            MetadataReply::Got { op_id, .. }
+            | MetadataReply::Put { op_id, .. }
+            | MetadataReply::Deleted { op_id, .. }
+            | MetadataReply::Children { op_id, .. } => Some(*op_id),
             MetadataReply::Changed { .. }
             | MetadataReply::SessionLost
             | MetadataReply::SessionEstablished => None,

@@ -1,8 +1,8 @@
-//! What every provider must pass: the seam's contract as checks that need nothing but a store.
+//! The conformance suite for metadata stores.
 //!
-//! A provider implements [`StoreUnderTest`] in its tests and calls [`run`]. A check panics with a
-//! message that names what was promised. Requests of one call to `ask` that are about different
-//! paths may be carried out in any order, so the checks depend on order within one path only.
+//! An implementation provides [`StoreUnderTest`] in its tests and calls [`run`]. A failing check
+//! panics with the violated guarantee. Requests on different paths in one `execute` call may be
+//! reordered, so checks only rely on per-path order.
 
 mod children;
 mod paths;
@@ -10,80 +10,77 @@ mod sequential;
 mod sessions;
 mod values;
 mod versions;
-mod watching;
+mod watches;
 
-use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat, Ticket};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, OpId, Stat};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// A store as the suite drives it.
+/// The adapter through which the suite drives a store.
 pub trait StoreUnderTest {
-    /// Hands over requests and drives the store until each is answered. Notifications that came are
-    /// in the result too. With no requests: drives the store a little, for late notifications.
-    fn ask(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply>;
+    /// Submits requests and drives the store until all have replies. The result includes
+    /// notifications. With no requests, drives the store briefly to collect late notifications.
+    fn execute(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply>;
 
-    /// Ends the asker's session in the way the store knows (an expiry, a restart) and returns once a
-    /// new one exists and the old one's ephemeral keys are gone. Watches need not survive.
+    /// Ends the session, by expiry or restart. Returns once a new session exists and the old
+    /// ephemeral keys are deleted. Watches need not survive.
     fn end_session(&mut self);
 
     /// Watches a prefix.
     fn watch(&mut self, prefix: &str);
 
-    /// The largest value it is promised to keep.
+    /// The largest value size that the store supports.
     fn largest_value_bytes(&self) -> usize {
         1 << 20
     }
 }
 
-/// A check's name and what it does.
-type Check = (&'static str, fn(&mut Bench<'_>));
+/// A named check.
+type Check = (&'static str, fn(&mut Fixture<'_>));
 
-/// In an order in which a beginner's provider should make them pass.
+/// In a suitable order for developing a new implementation.
 const CHECKS: &[Check] = &[
-    ("absent", versions::an_absent_key_is_certainly_absent),
-    ("versions", versions::each_write_counts_one),
-    ("compare", versions::a_write_happens_exactly_when_expected),
+    ("absent", versions::absent_key_has_no_value_or_children),
+    ("versions", versions::each_write_increments_the_version),
+    ("compare", versions::put_checks_the_expected_version),
     (
         "compare-delete",
-        versions::a_delete_happens_exactly_when_expected,
+        versions::delete_checks_the_expected_version,
     ),
     ("recreate", versions::a_recreated_key_starts_over),
     ("order", versions::requests_on_one_path_keep_their_order),
-    ("racers", versions::one_of_many_racers_wins),
+    ("racers", versions::one_concurrent_writer_wins),
     ("stats", versions::times_and_kind_are_kept),
-    ("values", values::values_come_back_as_they_were),
-    ("large", values::a_large_value_comes_back),
+    ("values", values::values_round_trip),
+    ("large", values::large_value_round_trips),
     ("names", values::unusual_names_are_kept),
     ("children", children::children_are_the_names_directly_below),
     ("implied", children::a_parent_without_value_is_listed),
-    ("look-alikes", children::look_alikes_are_not_children),
-    ("crowded", children::a_crowded_child_hides_nobody),
-    (
-        "conditions",
-        versions::a_change_happens_only_if_others_are_as_expected,
-    ),
+    ("look-alikes", children::similar_names_are_not_children),
+    ("crowded", children::large_subtree_does_not_hide_siblings),
+    ("conditions", versions::only_if_checks_all_conditions),
     ("many", children::many_children_are_listed),
-    ("not-empty", children::a_key_with_children_stays),
+    ("not-empty", children::key_with_children_cannot_be_deleted),
     ("sequential", sequential::numbers_are_unique_and_grow),
-    (
-        "sequential-deleted",
-        sequential::a_number_is_not_given_twice,
-    ),
+    ("sequential-deleted", sequential::numbers_are_not_reused),
     ("sequential-session", sequential::numbers_grow_over_sessions),
     (
         "sequential-compare",
-        sequential::a_numbered_key_is_always_new,
+        sequential::sequential_key_is_always_new,
     ),
-    ("ephemeral", sessions::ephemeral_keys_go_with_the_session),
     (
-        "ephemeral-kind",
-        sessions::the_kind_counts_only_when_created,
+        "ephemeral",
+        sessions::ephemeral_keys_are_deleted_with_the_session,
     ),
-    ("ephemeral-sequential", sessions::both_at_once),
-    ("persistent", sessions::other_keys_stay),
-    ("watch", watching::changes_below_a_prefix_are_told),
-    ("watch-look-alikes", watching::look_alikes_are_not_told),
-    ("paths", paths::what_is_no_path_is_refused),
+    ("ephemeral-kind", sessions::kind_applies_only_on_creation),
+    ("ephemeral-sequential", sessions::ephemeral_sequential_keys),
+    ("persistent", sessions::persistent_keys_outlive_the_session),
+    ("watch", watches::changes_under_a_prefix_are_notified),
+    (
+        "watch-look-alikes",
+        watches::similar_prefixes_are_not_notified,
+    ),
+    ("paths", paths::invalid_paths_are_rejected),
 ];
 
 /// Runs all checks against a store that has no keys below `root` yet; each check stays below
@@ -92,75 +89,72 @@ const CHECKS: &[Check] = &[
 /// # Panics
 /// When the store breaks the contract.
 pub fn run(store: &mut dyn StoreUnderTest, root: &str) {
-    let mut next_ticket = 1;
+    let mut next_op_id = 1;
     for (name, check) in CHECKS {
-        let mut bench = Bench {
+        let mut fixture = Fixture {
             store,
             root: format!("{root}/{name}"),
-            next_ticket,
-            told: Vec::new(),
+            next_op_id,
+            notified: Vec::new(),
         };
-        check(&mut bench);
-        next_ticket = bench.next_ticket;
+        check(&mut fixture);
+        next_op_id = fixture.next_op_id;
     }
 }
 
-/// Where a check works: a store, a place in it, and shorthands.
-struct Bench<'a> {
+/// A store, the root path of one check, and helpers.
+struct Fixture<'a> {
     store: &'a mut dyn StoreUnderTest,
     root: String,
-    next_ticket: Ticket,
+    next_op_id: OpId,
     /// Paths of `Changed` so far.
-    told: Vec<String>,
+    notified: Vec<String>,
 }
 
-impl Bench<'_> {
-    /// A path of this check.
+impl Fixture<'_> {
+    /// A path under this check's root.
     fn path(&self, rest: &str) -> String {
         format!("{}/{rest}", self.root)
     }
 
-    fn ticket(&mut self) -> Ticket {
-        self.next_ticket += 1;
-        self.next_ticket
+    fn new_op_id(&mut self) -> OpId {
+        self.next_op_id += 1;
+        self.next_op_id
     }
 
-    /// Asks, and checks that each request gets exactly one answer and nothing else is answered.
-    fn ask(&mut self, requests: Vec<MetadataRequest>) -> BTreeMap<Ticket, MetadataReply> {
-        let expected: Vec<Ticket> = requests.iter().map(MetadataRequest::ticket).collect();
-        let mut answers = BTreeMap::new();
-        for reply in self.store.ask(requests) {
-            match (reply.ticket(), reply) {
-                (Some(ticket), reply) => {
-                    assert!(expected.contains(&ticket), "nobody asked for {reply:?}");
-                    let earlier = answers.insert(ticket, reply);
-                    assert!(
-                        earlier.is_none(),
-                        "one request, one answer; also got {earlier:?}"
-                    );
+    /// Executes requests and asserts that each gets exactly one reply, with no extra replies.
+    fn execute(&mut self, requests: Vec<MetadataRequest>) -> BTreeMap<OpId, MetadataReply> {
+        let expected: Vec<OpId> = requests.iter().map(MetadataRequest::op_id).collect();
+        let mut replies = BTreeMap::new();
+        for reply in self.store.execute(requests) {
+            match (reply.op_id(), reply) {
+                (Some(op_id), reply) => {
+                    assert!(expected.contains(&op_id), "unexpected reply {reply:?}");
+                    let earlier = replies.insert(op_id, reply);
+                    assert!(earlier.is_none(), "duplicate reply; also got {earlier:?}");
                 }
-                (None, MetadataReply::Changed { path }) => self.told.push(path),
+                (None, MetadataReply::Changed { path }) => self.notified.push(path),
                 (None, _) => {}
             }
         }
-        let answered: Vec<Ticket> = answers.keys().copied().collect();
+        let replied: Vec<OpId> = replies.keys().copied().collect();
         let mut sorted = expected;
         sorted.sort_unstable();
-        assert_eq!(answered, sorted, "each request is answered");
-        answers
+        assert_eq!(replied, sorted, "each request gets a reply");
+        replies
     }
 
-    fn ask_one(&mut self, request: MetadataRequest) -> MetadataReply {
-        let (shown, ticket) = (format!("{request:?}"), request.ticket());
-        self.ask(vec![request])
-            .remove(&ticket)
-            .unwrap_or_else(|| panic!("no answer to {shown}"))
+    fn execute_one(&mut self, request: MetadataRequest) -> MetadataReply {
+        let (shown, op_id) = (format!("{request:?}"), request.op_id());
+        self.execute(vec![request])
+            .remove(&op_id)
+            .unwrap_or_else(|| panic!("no reply to {shown}"))
     }
 
     fn try_get(&mut self, path: &str) -> Result<Option<(Bytes, Stat)>, MetadataError> {
-        let ticket = self.ticket();
-        match self.ask_one(MetadataRequest::Get {
-            ticket,
+        let op_id = self.new_op_id();
+        match self.execute_one(MetadataRequest::Get {
+            op_id,
             path: path.to_owned(),
         }) {
             MetadataReply::Got {
@@ -168,10 +162,10 @@ impl Bench<'_> {
                 result,
                 ..
             } => {
-                assert_eq!(echoed, path, "the answer to Get names the path");
+                assert_eq!(echoed, path, "the reply to Get names the path");
                 result
             }
-            other => panic!("Get answered with {other:?}"),
+            other => panic!("Get returned {other:?}"),
         }
     }
 
@@ -193,21 +187,21 @@ impl Bench<'_> {
         expect: Expect,
         kind: KeyKind,
     ) -> Result<(String, Stat), MetadataError> {
-        let ticket = self.ticket();
+        let op_id = self.new_op_id();
         let request = MetadataRequest::Put {
-            ticket,
+            op_id,
             path: path.to_owned(),
             value: value.into(),
             expect,
             kind,
         };
-        match self.ask_one(request) {
+        match self.execute_one(request) {
             MetadataReply::Put { result, .. } => result,
-            other => panic!("Put answered with {other:?}"),
+            other => panic!("Put returned {other:?}"),
         }
     }
 
-    /// Writes whatever is there; the path as written.
+    /// Writes unconditionally and returns the written path.
     fn put(&mut self, path: &str, value: &'static str, kind: KeyKind) -> String {
         match self.try_put(path, value, Expect::Anything, kind) {
             Ok((written, _)) => written,
@@ -215,15 +209,15 @@ impl Bench<'_> {
         }
     }
 
-    fn put_plain(&mut self, path: &str, value: &'static str) {
+    fn put_persistent(&mut self, path: &str, value: &'static str) {
         let written = self.put(path, value, KeyKind::Persistent);
         assert_eq!(written, path, "a plain key keeps its path");
     }
 
     fn try_delete(&mut self, path: &str, expect: Expect) -> Result<(), MetadataError> {
-        let ticket = self.ticket();
-        match self.ask_one(MetadataRequest::Delete {
-            ticket,
+        let op_id = self.new_op_id();
+        match self.execute_one(MetadataRequest::Delete {
+            op_id,
             path: path.to_owned(),
             expect,
         }) {
@@ -232,10 +226,10 @@ impl Bench<'_> {
                 result,
                 ..
             } => {
-                assert_eq!(echoed, path, "the answer to Delete names the path");
+                assert_eq!(echoed, path, "the reply to Delete names the path");
                 result
             }
-            other => panic!("Delete answered with {other:?}"),
+            other => panic!("Delete returned {other:?}"),
         }
     }
 
@@ -245,9 +239,9 @@ impl Bench<'_> {
     }
 
     fn try_children(&mut self, path: &str) -> Result<Vec<String>, MetadataError> {
-        let ticket = self.ticket();
-        match self.ask_one(MetadataRequest::Children {
-            ticket,
+        let op_id = self.new_op_id();
+        match self.execute_one(MetadataRequest::Children {
+            op_id,
             path: path.to_owned(),
         }) {
             MetadataReply::Children {
@@ -255,10 +249,10 @@ impl Bench<'_> {
                 result,
                 ..
             } => {
-                assert_eq!(echoed, path, "the answer to Children names the path");
+                assert_eq!(echoed, path, "the reply to Children names the path");
                 result
             }
-            other => panic!("Children answered with {other:?}"),
+            other => panic!("Children returned {other:?}"),
         }
     }
 
@@ -267,19 +261,18 @@ impl Bench<'_> {
             .unwrap_or_else(|e| panic!("Children of {path} failed: {e}"))
     }
 
-    /// Drives the store until a `Changed` of this path came since `told` was last cleared.
-    fn await_told(&mut self, path: &str) {
+    /// Drives the store until `notified` contains this path.
+    fn await_notification(&mut self, path: &str) {
         for _ in 0..1000 {
-            if self.told.iter().any(|told| told == path) {
+            if self.notified.iter().any(|notified| notified == path) {
                 return;
             }
-            self.ask(Vec::new());
+            self.execute(Vec::new());
         }
-        panic!("the change of {path}, under a watched prefix, was never told");
+        panic!("no notification for {path}, which is under a watched prefix");
     }
 }
 
-/// That a change was refused because the key was not as expected.
 fn assert_bad_version<T: std::fmt::Debug>(
     result: Result<T, MetadataError>,
     path: &str,

@@ -1,19 +1,17 @@
-//! The store as a value: the rules in their simplest form, nothing kept, nothing late.
+//! The reference model of a metadata store: synchronous and not persistent.
 //!
-//! It is what the memory provider serves and what the tests hold other providers against; so it
-//! favours the obvious way over the fast one.
+//! It backs the in-memory store, and tests compare other implementations against it, so it favours
+//! clarity over speed.
 
+use crate::api::{Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat};
 use crate::path;
 use crate::rules::check_expect;
-use crate::seam::{
-    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
-};
 use bytes::Bytes;
 use hulse_model::WallTime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Whose ephemeral keys these are.
+/// Identifies the owner of ephemeral keys.
 pub type SessionId = u64;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,25 +26,25 @@ struct Key {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tree {
     keys: BTreeMap<String, Key>,
-    /// Parent path to the next number of a sequential key below it. Never goes back, so that a
-    /// number is not given twice even after its key was deleted.
+    /// The next sequence number by parent path. Never decreases, so numbers are not reused after a
+    /// deletion.
     next_numbers: BTreeMap<String, u64>,
 }
 
 impl Tree {
-    /// Carries out one request for a session. Beside the reply: the path of the key it changed, if it changed one.
-    pub fn carry_out(
+    /// Applies one request for a session. Returns the reply and the changed path, if any.
+    pub fn apply(
         &mut self,
         request: &MetadataRequest,
         session: SessionId,
         now: WallTime,
     ) -> (MetadataReply, Option<String>) {
         match request {
-            MetadataRequest::Get { ticket, path } => {
+            MetadataRequest::Get { op_id, path } => {
                 let result = self.get(path);
                 (
                     MetadataReply::Got {
-                        ticket: *ticket,
+                        op_id: *op_id,
                         path: path.clone(),
                         result,
                     },
@@ -54,7 +52,7 @@ impl Tree {
                 )
             }
             MetadataRequest::Put {
-                ticket,
+                op_id,
                 path,
                 value,
                 expect,
@@ -64,14 +62,14 @@ impl Tree {
                 let changed = result.as_ref().ok().map(|(written, _)| written.clone());
                 (
                     MetadataReply::Put {
-                        ticket: *ticket,
+                        op_id: *op_id,
                         result,
                     },
                     changed,
                 )
             }
             MetadataRequest::Delete {
-                ticket,
+                op_id,
                 path,
                 expect,
             } => {
@@ -80,18 +78,18 @@ impl Tree {
                 let result = outcome.map(|_| ());
                 (
                     MetadataReply::Deleted {
-                        ticket: *ticket,
+                        op_id: *op_id,
                         path: path.clone(),
                         result,
                     },
                     changed,
                 )
             }
-            MetadataRequest::Children { ticket, path } => {
+            MetadataRequest::Children { op_id, path } => {
                 let result = self.children(path);
                 (
                     MetadataReply::Children {
-                        ticket: *ticket,
+                        op_id: *op_id,
                         path: path.clone(),
                         result,
                     },
@@ -99,8 +97,11 @@ impl Tree {
                 )
             }
             MetadataRequest::OnlyIf { conditions, change } => {
-                match conditions.iter().try_for_each(|one| self.check(one)) {
-                    Ok(()) => self.carry_out(change, session, now),
+                match conditions
+                    .iter()
+                    .try_for_each(|condition| self.check(condition))
+                {
+                    Ok(()) => self.apply(change, session, now),
                     Err(error) => (change.failed(error), None),
                 }
             }
@@ -113,7 +114,7 @@ impl Tree {
                 let found = self.get(path)?;
                 check_expect(path, *expect, found.map(|(_, stat)| stat.version))
             }
-            Condition::NothingBelow(path) => match self.children(path)?.is_empty() {
+            Condition::NoChildren(path) => match self.children(path)?.is_empty() {
                 true => Ok(()),
                 false => Err(MetadataError::NotEmpty(path.clone())),
             },
@@ -139,9 +140,9 @@ impl Tree {
         path::check_key(path)?;
         let owner = kind.is_ephemeral().then_some(session);
         if kind.is_sequential() {
-            // A key that gets a new number never existed before.
+            // A sequential key is always new.
             check_expect(path, expect, None)?;
-            let path = self.take_number(path);
+            let path = self.next_sequential_path(path);
             let stat = Stat::created(now, owner.is_some());
             self.keys.insert(path.clone(), Key { value, stat, owner });
             return Ok((path, stat));
@@ -149,7 +150,7 @@ impl Tree {
         let found = self.keys.get(path);
         check_expect(path, expect, found.map(|key| key.stat.version))?;
         let (stat, owner) = match found {
-            Some(key) => (key.stat.rewritten(now), key.owner),
+            Some(key) => (key.stat.updated(now), key.owner),
             None => (Stat::created(now, owner.is_some()), owner),
         };
         self.keys
@@ -157,7 +158,7 @@ impl Tree {
         Ok((path.to_owned(), stat))
     }
 
-    /// Removes a key; see [`MetadataRequest::Delete`]. Whether there was one.
+    /// Removes a key and returns whether it existed; see [`MetadataRequest::Delete`].
     pub fn delete(&mut self, path: &str, expect: Expect) -> Result<bool, MetadataError> {
         path::check_key(path)?;
         check_expect(
@@ -165,7 +166,7 @@ impl Tree {
             expect,
             self.keys.get(path).map(|key| key.stat.version),
         )?;
-        if self.keys_below(path).next().is_some() {
+        if self.descendants(path).next().is_some() {
             return Err(MetadataError::NotEmpty(path.to_owned()));
         }
         Ok(self.keys.remove(path).is_some())
@@ -174,29 +175,29 @@ impl Tree {
     /// The names directly below a path; see [`MetadataRequest::Children`].
     pub fn children(&self, path: &str) -> Result<Vec<String>, MetadataError> {
         path::check_parent(path)?;
-        let below = path::below(path);
+        let prefix = path::subtree_prefix(path);
         let deeper = self
-            .keys_below(path)
-            .filter_map(|key| key.strip_prefix(&below));
+            .descendants(path)
+            .filter_map(|key| key.strip_prefix(&prefix));
         let names: BTreeSet<&str> = deeper.filter_map(|rest| rest.split('/').next()).collect();
         Ok(names.into_iter().map(str::to_owned).collect())
     }
 
-    fn keys_below(&self, path: &str) -> impl Iterator<Item = &str> {
-        let below = path::below(path);
+    fn descendants(&self, path: &str) -> impl Iterator<Item = &str> {
+        let prefix = path::subtree_prefix(path);
         let from = self
             .keys
-            .range::<str, _>((Bound::Included(below.as_str()), Bound::Unbounded));
+            .range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         from.map(|(key, _)| key.as_str())
-            .take_while(move |key| key.starts_with(&below))
+            .take_while(move |key| key.starts_with(&prefix))
     }
 
-    /// Removes the ephemeral keys of a session and names them. Keys below one of them stay.
+    /// Removes a session's ephemeral keys and returns their paths. Their descendants are kept.
     pub fn end_session(&mut self, session: SessionId) -> Vec<String> {
         self.end_sessions_where(|owner| owner == session)
     }
 
-    /// Removes the ephemeral keys of all sessions but one and names them.
+    /// Removes the ephemeral keys of all other sessions and returns their paths.
     pub fn end_other_sessions(&mut self, session: SessionId) -> Vec<String> {
         self.end_sessions_where(|owner| owner != session)
     }
@@ -215,15 +216,15 @@ impl Tree {
             .map(|(path, key)| (path.as_str(), &key.value, key.stat))
     }
 
-    fn take_number(&mut self, path: &str) -> String {
+    fn next_sequential_path(&mut self, path: &str) -> String {
         let next = self
             .next_numbers
             .entry(path::parent(path).to_owned())
             .or_insert(0);
         loop {
-            let candidate = path::numbered(path, *next);
+            let candidate = path::sequential(path, *next);
             *next += 1;
-            // Somebody may have written a key of that very name without asking for a number.
+            // A non-sequential put may already have created this name.
             if !self.keys.contains_key(&candidate) {
                 return candidate;
             }

@@ -9,7 +9,7 @@ fn put(tree: &mut Tree, path: &str, kind: KeyKind, session: SessionId) -> String
 }
 
 #[test]
-fn a_number_that_somebody_wrote_by_hand_is_skipped() {
+fn sequential_put_skips_existing_names() {
     let mut tree = Tree::default();
     put(&mut tree, "/q/n-0000000001", KeyKind::Persistent, 1);
     assert_eq!(
@@ -27,7 +27,7 @@ fn a_number_that_somebody_wrote_by_hand_is_skipped() {
 }
 
 #[test]
-fn each_session_ends_alone() {
+fn sessions_end_independently() {
     let mut tree = Tree::default();
     for (path, session) in [("/e/1", 1), ("/e/2", 2), ("/e/3", 3)] {
         put(&mut tree, path, KeyKind::Ephemeral, session);
@@ -39,7 +39,7 @@ fn each_session_ends_alone() {
 }
 
 #[test]
-fn times_come_from_outside() {
+fn timestamps_come_from_the_caller() {
     let mut tree = Tree::default();
     put(&mut tree, "/a", KeyKind::Persistent, 1);
     let (_, stat) = tree

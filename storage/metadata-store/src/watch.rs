@@ -1,29 +1,29 @@
-//! Which changes somebody wants to hear of.
+//! Prefix watches.
 
-use crate::{path, seam::MetadataError};
+use crate::{api::MetadataError, path};
 use std::collections::BTreeSet;
 
-/// The watched prefixes of one asker. A prefix covers the key of that very path and all keys below
-/// it, at any depth; `/` covers everything. `/a/b` does not cover `/a/bc`.
+/// One client's watched prefixes. A prefix covers its own path and all descendants; `/` covers
+/// everything. `/a/b` does not cover `/a/bc`.
 #[derive(Clone, Debug, Default)]
 pub struct Watches {
     prefixes: BTreeSet<String>,
 }
 
 impl Watches {
-    /// From now on, changes under the prefix count. Twice is as once.
+    /// Watches a prefix. Idempotent.
     pub fn watch(&mut self, prefix: &str) -> Result<(), MetadataError> {
         path::check_parent(prefix)?;
         self.prefixes.insert(prefix.to_owned());
         Ok(())
     }
 
-    /// No longer. Other prefixes that cover the same keys stay.
+    /// Stops watching a prefix. Overlapping watches are unaffected.
     pub fn unwatch(&mut self, prefix: &str) {
         self.prefixes.remove(prefix);
     }
 
-    /// Whether a change of this key is to be told.
+    /// Whether a key is under a watched prefix.
     #[must_use]
     pub fn covers(&self, key: &str) -> bool {
         let mut at = key;

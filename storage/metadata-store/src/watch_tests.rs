@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn a_prefix_covers_itself_and_what_is_below() {
+fn prefix_covers_itself_and_descendants() {
     let mut watches = Watches::default();
     assert!(!watches.covers("/a/b"));
     watches.watch("/a/b").unwrap();
@@ -16,7 +16,7 @@ fn a_prefix_covers_itself_and_what_is_below() {
 }
 
 #[test]
-fn the_root_covers_everything_and_bad_prefixes_are_refused() {
+fn root_covers_everything_and_bad_prefixes_are_rejected() {
     let mut watches = Watches::default();
     assert!(watches.watch("/a/").is_err());
     watches.watch("/").unwrap();

@@ -1,31 +1,31 @@
-//! A disk on which a write that finds no room gets some of what was held back, and is tried again.
+//! A disk wrapper that releases reserved space and retries when a write hits a full disk.
 
-use crate::{Claim, Reserve};
+use crate::{Reserve, ReserveAccess};
 use bytes::Bytes;
 use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
 use std::io;
 use std::sync::Arc;
 
-/// The disk as one of its users sees it. Everything but the end of a full disk is as it is below.
+/// A disk that draws on the reserve when full, and otherwise behaves like the underlying disk.
 pub struct ReservedDisk {
     disk: Arc<dyn Disk>,
-    purse: Purse,
+    handle: ReserveHandle,
 }
 
-/// What its owner may have of the reserve.
+/// One writer's access to the reserve.
 #[derive(Clone)]
-struct Purse {
+struct ReserveHandle {
     reserve: Arc<Reserve>,
-    claim: Claim,
+    access: ReserveAccess,
 }
 
-impl Purse {
-    /// Does it, and does it again with more room, as long as that is what is missing and there is some.
-    fn pay<T>(&self, mut work: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+impl ReserveHandle {
+    /// Runs `operation`, releasing space and retrying while the disk is full and the reserve lasts.
+    fn retry_on_full<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
         loop {
-            match work() {
-                Err(error) if is_full(&error) && self.reserve.give(0, self.claim) => {}
-                done => return done,
+            match operation() {
+                Err(error) if is_full(&error) && self.reserve.release(0, self.access) => {}
+                result => return result,
             }
         }
     }
@@ -39,13 +39,18 @@ fn is_full(error: &io::Error) -> bool {
 }
 
 impl ReservedDisk {
-    pub(crate) fn new(disk: Arc<dyn Disk>, reserve: Arc<Reserve>, claim: Claim) -> ReservedDisk {
-        let purse = Purse { reserve, claim };
-        ReservedDisk { disk, purse }
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        reserve: Arc<Reserve>,
+        access: ReserveAccess,
+    ) -> ReservedDisk {
+        let handle = ReserveHandle { reserve, access };
+        ReservedDisk { disk, handle }
     }
 
-    /// Everything that is missing is given at once, or nothing: zeros are not written for nothing.
-    fn make(
+    /// Creates a preallocated file. Releases all the missing space at once or none, to avoid wasted
+    /// zero-filling.
+    fn create_with_reserve(
         &self,
         path: &str,
         bytes: u64,
@@ -54,18 +59,18 @@ impl ReservedDisk {
         loop {
             let error = match attempt(&*self.disk) {
                 Err(error) if is_full(&error) => error,
-                done => return done,
+                result => return result,
             };
-            // It has to begin anew, and what is there of it takes room.
+            // Remove the partial file before retrying.
             if self.disk.exists(path)? {
-                // A disk may give back the room of a removed file a little later.
+                // Truncate first, because the space of a deleted file may be freed asynchronously.
                 let emptied = self.disk.open(path, OpenMode::ReadWrite);
                 emptied.and_then(|file| file.set_len(0)).ok();
                 self.disk.remove(path)?;
             }
             let free = self.disk.free_bytes()?.unwrap_or(0);
             let missing = bytes.saturating_sub(free).max(1);
-            if !self.purse.reserve.give(missing, self.purse.claim) {
+            if !self.handle.reserve.release(missing, self.handle.access) {
                 return Err(error);
             }
         }
@@ -73,10 +78,10 @@ impl ReservedDisk {
 }
 
 impl Disk for ReservedDisk {
-    fn open(&self, path: &str, how: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.purse.pay(|| self.disk.open(path, how))?;
-        let purse = self.purse.clone();
-        Ok(Arc::new(ReservedFile { file, purse }))
+    fn open(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.handle.retry_on_full(|| self.disk.open(path, mode))?;
+        let handle = self.handle.clone();
+        Ok(Arc::new(ReservedFile { file, handle }))
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -84,19 +89,19 @@ impl Disk for ReservedDisk {
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.purse.pay(|| self.disk.create_dir(dir))
+        self.handle.retry_on_full(|| self.disk.create_dir(dir))
     }
 
     fn preallocate(&self, path: &str, bytes: u64, blocks: Preallocation) -> io::Result<()> {
-        self.make(path, bytes, |disk| disk.preallocate(path, bytes, blocks))
+        self.create_with_reserve(path, bytes, |disk| disk.preallocate(path, bytes, blocks))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.purse.pay(|| self.disk.rename(from, to))
+        self.handle.retry_on_full(|| self.disk.rename(from, to))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
-        self.purse.pay(|| self.disk.remove(path))
+        self.handle.retry_on_full(|| self.disk.remove(path))
     }
 
     fn exists(&self, path: &str) -> io::Result<bool> {
@@ -114,10 +119,10 @@ impl Disk for ReservedDisk {
 
 struct ReservedFile {
     file: Arc<dyn DiskFile>,
-    purse: Purse,
+    handle: ReserveHandle,
 }
 
-/// Syncs are as they are: one that finds no room has lost something, and is not tried again.
+/// Syncs are not retried: one that fails on a full disk has already lost data.
 impl DiskFile for ReservedFile {
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
         self.file.read_at(into, offset)
@@ -132,11 +137,13 @@ impl DiskFile for ReservedFile {
     }
 
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {
-        self.purse.pay(|| self.file.write_at(slices, offset))
+        self.handle
+            .retry_on_full(|| self.file.write_at(slices, offset))
     }
 
     fn allocate(&self, offset: u64, bytes: u64) -> io::Result<()> {
-        self.purse.pay(|| self.file.allocate(offset, bytes))
+        self.handle
+            .retry_on_full(|| self.file.allocate(offset, bytes))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -152,6 +159,6 @@ impl DiskFile for ReservedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.purse.pay(|| self.file.set_len(len))
+        self.handle.retry_on_full(|| self.file.set_len(len))
     }
 }

@@ -1,12 +1,12 @@
-//! Owns: a file that holds room on the disk, for those who must write although everything else is taken.
-//! Never: decides who may publish; knows what is written.
-//! Told: how much is free ([`Reserve::refill`]). Says: how much it holds.
-//! Read first: [`Reserve`]; then [`disk`], through which the room is used.
+//! A ballast file that reserves space for writes that must succeed on a full disk.
 //!
-//! Who reads, acknowledges, trims and deletes writes, too: a little metadata, records of cursors, and what is left of
-//! segments that are to go. A threshold keeps our own producers away from the room for that, but not other programs: those
-//! can only be kept away from blocks that are taken. So they are taken, by a file that nobody reads. When a write finds no
-//! room the file gives up a piece, and the write is tried again. When there is room, the file grows back.
+//! Consuming, acknowledging, trimming and deleting all write data: metadata, cursor records and
+//! compacted segments. A usage threshold stops producers from taking that space, but only allocated
+//! blocks stop other programs. When a write fails for lack of space, the file shrinks and the write
+//! is retried. [`Reserve::refill`] grows it again when space is available. Blocking producers is
+//! the broker's job.
+//!
+//! Start with [`Reserve`], then [`disk`].
 
 pub mod disk;
 
@@ -19,41 +19,41 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[cfg(test)]
 mod reserve_tests;
 
-/// The room held back.
+/// Reserved disk space.
 pub struct Reserve {
     disk: Arc<dyn Disk>,
     path: String,
-    sizes: Sizes,
-    held: Mutex<u64>,
+    sizes: ReserveSizes,
+    reserved: Mutex<u64>,
 }
 
-/// How much is held back, bytes.
+/// Sizes of the reserve, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sizes {
-    /// As long as there is room for it.
-    pub whole: u64,
-    /// What is left for those who may have all of it, when others have taken theirs.
-    pub last: u64,
-    /// What a small write gets at a time.
-    pub piece: u64,
+pub struct ReserveSizes {
+    /// The target size, if space allows.
+    pub total: u64,
+    /// The part available only to writers with full access.
+    pub critical: u64,
+    /// The amount released at a time for a small write.
+    pub chunk: u64,
 }
 
-/// Who asks.
+/// How much of the reserve a writer may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Claim {
-    /// Writes little, and nothing goes on without it.
-    Everything,
-    /// Leaves the last part alone.
-    AllButTheLast,
+pub enum ReserveAccess {
+    /// All of it. For small, essential writes.
+    Full,
+    /// All except the critical part.
+    ExceptCritical,
 }
 
 impl Reserve {
-    /// The file of an earlier life, or none yet: it grows with [`Reserve::refill`].
+    /// Opens the reserve. If the file does not exist, [`Reserve::refill`] creates it.
     ///
     /// # Errors
-    /// The disk said no.
-    pub fn open(disk: Arc<dyn Disk>, path: &str, sizes: Sizes) -> io::Result<Arc<Reserve>> {
-        let held = match disk.exists(path)? {
+    /// An I/O error occurred.
+    pub fn open(disk: Arc<dyn Disk>, path: &str, sizes: ReserveSizes) -> io::Result<Arc<Reserve>> {
+        let reserved = match disk.exists(path)? {
             true => disk.open(path, OpenMode::Read)?.len()?,
             false => 0,
         };
@@ -61,60 +61,61 @@ impl Reserve {
             disk,
             path: path.to_owned(),
             sizes,
-            held: Mutex::new(held),
+            reserved: Mutex::new(reserved),
         }))
     }
 
-    /// The disk, for somebody whose writes may use what is held back.
+    /// Returns a disk whose writes can draw on the reserve.
     #[must_use]
-    pub fn disk(self: &Arc<Reserve>, claim: Claim) -> ReservedDisk {
-        ReservedDisk::new(Arc::clone(&self.disk), Arc::clone(self), claim)
+    pub fn disk(self: &Arc<Reserve>, access: ReserveAccess) -> ReservedDisk {
+        ReservedDisk::new(Arc::clone(&self.disk), Arc::clone(self), access)
     }
 
-    /// How much it holds now, bytes.
+    /// The number of bytes currently reserved.
     #[must_use]
-    pub fn held(&self) -> u64 {
+    pub fn reserved(&self) -> u64 {
         *self.lock()
     }
 
-    /// Takes back what was given up, as far as there is room: `free` bytes are left on the disk. A piece of those is left for
-    /// the next one who writes.
+    /// Resizes the reserve towards its target, given `free` bytes on the disk. Leaves one chunk
+    /// free for the next writer.
     pub fn refill(&self, free: u64) {
-        let mut held = self.lock();
-        let missing = self.sizes.whole.saturating_sub(*held);
-        let there_is = free.saturating_sub(self.sizes.piece);
-        let more = missing.min(there_is);
-        let is_too_large = *held > self.sizes.whole;
-        if !is_too_large && (more == 0 || more < missing.min(self.sizes.piece)) {
+        let mut reserved = self.lock();
+        let missing = self.sizes.total.saturating_sub(*reserved);
+        let available = free.saturating_sub(self.sizes.chunk);
+        let more = missing.min(available);
+        let is_too_large = *reserved > self.sizes.total;
+        if !is_too_large && (more == 0 || more < missing.min(self.sizes.chunk)) {
             return;
         }
-        let wanted = held.min(self.sizes.whole) + more;
-        if let Err(error) = self.resize(*held, wanted) {
-            // Somebody else was quicker. What there is of the new part is not counted on, and goes.
-            tracing::debug!(%error, "the reserve did not get its room back yet");
-            let _ = self.resize(wanted, *held);
+        let wanted = reserved.min(self.sizes.total) + more;
+        if let Err(error) = self.resize(*reserved, wanted) {
+            // Another writer took the space first. Undo any partial allocation.
+            tracing::debug!(%error, "cannot refill the disk reserve yet");
+            let _ = self.resize(wanted, *reserved);
             return;
         }
-        *held = wanted;
+        *reserved = wanted;
     }
 
-    /// Gives up so many bytes, at least a piece; says whether it did. Less than what is wanted would help nobody.
-    fn give(&self, wanted: u64, claim: Claim) -> bool {
-        let mut held = self.lock();
-        let left = match claim {
-            Claim::Everything => 0,
-            Claim::AllButTheLast => self.sizes.last,
+    /// Releases `wanted` bytes, and at least one chunk if available. If less than `wanted` is
+    /// available, releases nothing and returns false.
+    fn release(&self, wanted: u64, access: ReserveAccess) -> bool {
+        let mut reserved = self.lock();
+        let left = match access {
+            ReserveAccess::Full => 0,
+            ReserveAccess::ExceptCritical => self.sizes.critical,
         };
-        let there_is = held.saturating_sub(left);
-        if there_is == 0 || there_is < wanted {
+        let available = reserved.saturating_sub(left);
+        if available == 0 || available < wanted {
             return false;
         }
-        let rest = *held - wanted.max(self.sizes.piece).min(there_is);
-        if let Err(error) = self.resize(*held, rest) {
-            tracing::warn!(%error, "what was held back for a full disk could not be given up");
+        let rest = *reserved - wanted.max(self.sizes.chunk).min(available);
+        if let Err(error) = self.resize(*reserved, rest) {
+            tracing::warn!(%error, "cannot release space from the disk reserve");
             return false;
         }
-        *held = rest;
+        *reserved = rest;
         true
     }
 
@@ -124,12 +125,12 @@ impl Reserve {
             true => file.allocate(from, to - from)?,
             false => file.set_len(to)?,
         }
-        // Some file systems give blocks to others only when it is certain that the file has lost them.
+        // Some file systems reuse freed blocks only after the truncation is durable.
         file.sync_all()
     }
 
     fn lock(&self) -> MutexGuard<'_, u64> {
-        // A number is whole at any time.
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        // A panic cannot leave the counter inconsistent.
+        self.reserved.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

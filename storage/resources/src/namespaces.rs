@@ -139,7 +139,7 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
             );
         }
         // A client may create a topic concurrently.
-        only_if.push(Condition::NothingBelow(parent));
+        only_if.push(Condition::NoChildren(parent));
     }
     for write in &mut writes {
         write.only_if.clone_from(&only_if);

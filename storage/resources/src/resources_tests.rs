@@ -4,13 +4,13 @@ use bytes::Bytes;
 use hulse_metadata_store::memory::MemoryStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
 use hulse_model::{NamespaceName, TopicName};
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use serde_json::{Map, Value, json};
 
 /// Runs resource requests against an in-memory store.
 pub(crate) struct Fixture {
     store: MemoryStore,
-    rng: SimDice,
+    rng: SimRng,
     /// The number of successful puts.
     written: usize,
 }
@@ -18,8 +18,8 @@ pub(crate) struct Fixture {
 impl Fixture {
     pub fn new() -> Fixture {
         let mut fixture = Fixture {
-            store: MemoryStore::well_behaved(),
-            rng: SimDice::new(1),
+            store: MemoryStore::reliable(),
+            rng: SimRng::new(1),
             written: 0,
         };
         fixture.put("/admin/clusters/standalone", "{}");
@@ -33,7 +33,7 @@ impl Fixture {
 
     fn step(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
         self.store.submit(requests);
-        let replies = self.store.turn(&mut self.rng);
+        let replies = self.store.step(&mut self.rng);
         let is_written =
             |reply: &&MetadataReply| matches!(reply, MetadataReply::Put { result: Ok(_), .. });
         self.written += replies.iter().filter(is_written).count();
@@ -42,7 +42,7 @@ impl Fixture {
 
     pub fn put(&mut self, path: &str, value: &'static str) {
         self.step(vec![MetadataRequest::Put {
-            ticket: 0,
+            op_id: 0,
             path: path.to_owned(),
             value: Bytes::from_static(value.as_bytes()),
             expect: Expect::Anything,
@@ -458,7 +458,7 @@ fn adding_partitions_recreates_deleted_ones() {
     let mut fixture = Fixture::new();
     fixture.run(partitioned("p", 2)).unwrap();
     fixture.step(vec![MetadataRequest::Delete {
-        ticket: 0,
+        op_id: 0,
         path: "/managed-ledgers/public/default/persistent/p-partition-0".to_owned(),
         expect: Expect::Anything,
     }]);
@@ -747,7 +747,7 @@ fn concurrent_creation_leaves_no_extra_partitions() {
     assert!(rejected, "{decided:?}");
     // Extra partitions would prevent deleting the namespace.
     let logs = fixture.step(vec![MetadataRequest::Children {
-        ticket: 0,
+        op_id: 0,
         path: "/managed-ledgers/public/default/persistent".to_owned(),
     }]);
     let [MetadataReply::Children { result, .. }] = &logs[..] else {

@@ -127,14 +127,14 @@ impl Write {
     fn change(&self, op_id: u64) -> MetadataRequest {
         match &self.value {
             Some(value) => MetadataRequest::Put {
-                ticket: op_id,
+                op_id,
                 path: self.path.clone(),
                 value: value.clone(),
                 expect: self.expect,
                 kind: KeyKind::Persistent,
             },
             None => MetadataRequest::Delete {
-                ticket: op_id,
+                op_id,
                 path: self.path.clone(),
                 expect: self.expect,
             },
@@ -177,7 +177,7 @@ impl View {
             Some(node) => Ok(node.clone()),
             None => {
                 self.pending_reads.push(MetadataRequest::Get {
-                    ticket: 0,
+                    op_id: 0,
                     path: path.to_owned(),
                 });
                 Err(Halt::NeedsRead)
@@ -214,7 +214,7 @@ impl View {
             Some(names) => Ok(names.clone()),
             None => {
                 self.pending_reads.push(MetadataRequest::Children {
-                    ticket: 0,
+                    op_id: 0,
                     path: path.to_owned(),
                 });
                 Err(Halt::NeedsRead)

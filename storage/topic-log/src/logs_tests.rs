@@ -93,27 +93,22 @@ impl Fixture {
                     other => other,
                 };
                 let reply = match effect {
-                    Effect::Metadata(MetadataRequest::Get {
-                        ticket: op_id,
-                        path,
-                    }) => {
+                    Effect::Metadata(MetadataRequest::Get { op_id, path }) => {
                         let found = path
                             .starts_with("/admin/policies")
                             .then(|| (Bytes::from_static(b"{}"), stat));
                         MetadataReply::Got {
-                            ticket: op_id,
+                            op_id,
                             path,
                             result: Ok(found),
                         }
                     }
-                    Effect::Metadata(MetadataRequest::Put {
-                        ticket: op_id,
-                        path,
-                        ..
-                    }) => MetadataReply::Put {
-                        ticket: op_id,
-                        result: Ok((path, stat)),
-                    },
+                    Effect::Metadata(MetadataRequest::Put { op_id, path, .. }) => {
+                        MetadataReply::Put {
+                            op_id,
+                            result: Ok((path, stat)),
+                        }
+                    }
                     Effect::Ledger(LedgerRequest::Create { op_id, .. }) => {
                         let reply = LedgerReply::Created {
                             op_id,
@@ -466,18 +461,14 @@ fn partition_metadata_errors_name_the_path() {
         let mut fixture = Fixture::new(Settings::default());
         let mut effects = Vec::new();
         for effect in fixture.send(LogRequest::Find { op_id: 1 }) {
-            let Effect::Metadata(MetadataRequest::Get {
-                ticket: op_id,
-                path,
-            }) = effect
-            else {
+            let Effect::Metadata(MetadataRequest::Get { op_id, path }) = effect else {
                 panic!("{effect:?}")
             };
             let found = path
                 .contains("partitioned")
                 .then(|| (Bytes::copy_from_slice(value), stat));
             let reply = MetadataReply::Got {
-                ticket: op_id,
+                op_id,
                 path,
                 result: Ok(found),
             };

@@ -127,7 +127,7 @@ pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
             ledger,
         }),
         StorageCall::GetNode { call_id, path } => Effect::Metadata(MetadataRequest::Get {
-            ticket: op_id(call_id),
+            op_id: op_id(call_id),
             path,
         }),
         StorageCall::PutNode {
@@ -139,7 +139,7 @@ pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
         } => {
             let version = |expect: Option<i64>| expect.map_or(Expect::Absent, Expect::Version);
             let put = MetadataRequest::Put {
-                ticket: op_id(call_id),
+                op_id: op_id(call_id),
                 path,
                 value,
                 expect: version(expect),
@@ -162,13 +162,13 @@ pub fn request(call: StorageCall, op_id: impl Fn(CallId) -> u64) -> Effect {
         } => {
             let expect = Expect::Version(expect);
             Effect::Metadata(MetadataRequest::Delete {
-                ticket: op_id(call_id),
+                op_id: op_id(call_id),
                 path,
                 expect,
             })
         }
         StorageCall::ListNodes { call_id, path } => Effect::Metadata(MetadataRequest::Children {
-            ticket: op_id(call_id),
+            op_id: op_id(call_id),
             path,
         }),
     }
@@ -264,10 +264,10 @@ pub fn ledger_op_id(reply: &LedgerReply) -> Option<u64> {
 /// The operation id of a metadata store reply; `None` for a notification.
 pub fn metadata_op_id(reply: &MetadataReply) -> Option<u64> {
     match reply {
-        MetadataReply::Got { ticket: op_id, .. }
-        | MetadataReply::Put { ticket: op_id, .. }
-        | MetadataReply::Deleted { ticket: op_id, .. }
-        | MetadataReply::Children { ticket: op_id, .. } => Some(*op_id),
+        MetadataReply::Got { op_id, .. }
+        | MetadataReply::Put { op_id, .. }
+        | MetadataReply::Deleted { op_id, .. }
+        | MetadataReply::Children { op_id, .. } => Some(*op_id),
         MetadataReply::Changed { .. }
         | MetadataReply::SessionLost
         | MetadataReply::SessionEstablished => None,

@@ -2,13 +2,13 @@
 
 use hulse_events::{LogReply, LogRequest};
 use hulse_model::{NamespaceName, TopicName};
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use hulse_topic_log::memory::{Faults, MemoryLogs};
 use hulse_topic_log::suite::{self, LogsUnderTest};
 
 struct Memory {
     logs: MemoryLogs,
-    rng: SimDice,
+    rng: SimRng,
 }
 
 impl LogsUnderTest for Memory {
@@ -37,11 +37,11 @@ impl LogsUnderTest for Memory {
 fn passes_the_suite() {
     suite::run(|| Memory {
         logs: MemoryLogs::reliable(),
-        rng: SimDice::new(1),
+        rng: SimRng::new(1),
     });
     suite::run(|| Memory {
         logs: MemoryLogs::with_faults(Faults::delays_only()),
-        rng: SimDice::new(2),
+        rng: SimRng::new(2),
     });
 }
 
@@ -52,9 +52,9 @@ fn loses_nothing_under_faults() {
         let logs = MemoryLogs::with_faults(Faults::all());
         let mut memory = Memory {
             logs,
-            rng: SimDice::new(seed),
+            rng: SimRng::new(seed),
         };
-        let stats = suite::run_with_faults(&mut memory, &mut SimDice::new(!seed));
+        let stats = suite::run_with_faults(&mut memory, &mut SimRng::new(!seed));
         stored += stats.stored;
         interruptions += stats.interruptions;
     }

@@ -2,7 +2,7 @@
 
 mod support;
 
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use hulse_topic_log::{Settings, suite};
 use support::disk::OnDisk;
 use support::memory::InMemory;
@@ -25,7 +25,7 @@ fn loses_nothing_under_faults_in_memory() {
     let (mut stored, mut not_stored, mut interruptions) = (0, 0, 0);
     for seed in 0..150 {
         let mut fixture = Fixture::new(InMemory::with_all_faults(seed), small_ledgers());
-        let stats = suite::run_with_faults(&mut fixture, &mut SimDice::new(!seed));
+        let stats = suite::run_with_faults(&mut fixture, &mut SimRng::new(!seed));
         stored += stats.stored;
         not_stored += stats.not_stored;
         interruptions += stats.interruptions;
@@ -41,7 +41,7 @@ fn loses_nothing_across_crashes_on_disk() {
     let mut stored = 0;
     for seed in 0..15 {
         let mut fixture = Fixture::new(OnDisk::new(seed), small_ledgers());
-        stored += suite::run_with_faults(&mut fixture, &mut SimDice::new(!seed)).stored;
+        stored += suite::run_with_faults(&mut fixture, &mut SimRng::new(!seed)).stored;
     }
     assert!(stored > 1_000, "{stored}");
 }

@@ -88,7 +88,7 @@ fn a_recorder_that_cannot_work_says_why() {
     assert!(text.contains("expected pulsar://host:port"), "{text}");
     let (code, text) = run_failing(&["record", "--to", "pulsar+ssl://localhost:6651"]);
     assert_eq!(code, Some(2));
-    assert!(text.contains("speaks no TLS"), "{text}");
+    assert!(text.contains("does not support TLS"), "{text}");
     let (code, text) = run_failing(&["record", "--listen", "203.0.113.1:1"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot listen on 203.0.113.1:1"), "{text}");

@@ -2,17 +2,17 @@
 //! does not starve publishes and reads.
 
 use super::queue::{Queue, QueueStatus};
-use hulse_bookie::{Rewriting, Rewritten};
+use hulse_bookie::{Compaction, CompactionResult};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Runs until the queue is closed, then safely abandons any compaction in progress. `is_urgent`
 /// lifts the rate limit when the disk is nearly full.
 pub(super) fn run_compactions(
-    work: &Queue<Rewriting>,
+    work: &Queue<Compaction>,
     bytes_per_second: u64,
     is_urgent: &AtomicBool,
-    mut on_done: impl FnMut(Rewritten),
+    mut on_done: impl FnMut(CompactionResult),
 ) {
     let mut waiting = Vec::new();
     while work.take(&mut waiting, None) == QueueStatus::Open {

@@ -16,8 +16,8 @@ use super::reader::{ReadWork, read};
 use super::shard_inbox::ShardInbox;
 use crate::counters::Counters;
 use crate::supervisor::Supervisor;
-use hulse_bookie::{Bookie, BookieRequest, Rewriting, Rewritten};
-use hulse_disk_log::Spares;
+use hulse_bookie::{Bookie, BookieRequest, Compaction, CompactionResult};
+use hulse_disk_log::SparePool;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -40,7 +40,7 @@ enum JournalRequest {
     /// One shard's requests in order, and the size of their entries.
     Requests(Vec<BookieRequest>, u64, Arc<ShardInbox>),
     /// Compaction has copied live entries to a new segment.
-    Compacted(Box<Rewritten>),
+    Compacted(Box<CompactionResult>),
     /// A health check.
     Ping(oneshot::Sender<()>),
 }
@@ -49,7 +49,7 @@ enum JournalRequest {
 pub struct Journal {
     handle: JournalHandle,
     preallocation_requests: Arc<Queue<()>>,
-    compactions: Arc<Queue<Rewriting>>,
+    compactions: Arc<Queue<Compaction>>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -199,10 +199,10 @@ impl JournalHandle {
 /// The journal thread's state.
 struct JournalThread {
     bookie: Bookie,
-    spares: Spares,
+    spares: SparePool,
     handle: JournalHandle,
     preallocation_requests: Arc<Queue<()>>,
-    compactions: Arc<Queue<Rewriting>>,
+    compactions: Arc<Queue<Compaction>>,
     counters: Arc<Counters>,
     supervisor: Supervisor,
     last_cleanup: Instant,
@@ -216,7 +216,7 @@ impl JournalThread {
         while self.handle.work.take(&mut waiting, self.cleanup_deadline()) == QueueStatus::Open {
             if self.last_cleanup.elapsed() >= CLEANUP_INTERVAL {
                 self.last_cleanup = Instant::now();
-                self.bookie.finish();
+                self.bookie.retry_cleanup();
             }
             self.step(waiting.drain(..));
             self.request_preallocation();
@@ -232,7 +232,7 @@ impl JournalThread {
 
     /// Cleanup needs its own timer because no publish wakes the thread when the disk is full.
     fn cleanup_deadline(&self) -> Option<Instant> {
-        let is_wanted = self.bookie.has_unfinished();
+        let is_wanted = self.bookie.has_pending_cleanup();
         is_wanted.then(|| self.last_cleanup + CLEANUP_INTERVAL)
     }
 
@@ -250,7 +250,7 @@ impl JournalThread {
         }
         if !batch.requests.is_empty() {
             let started = Instant::now();
-            let replies = self.bookie.turn(std::mem::take(&mut batch.requests));
+            let replies = self.bookie.step(std::mem::take(&mut batch.requests));
             self.counters.journal_commit.record(started.elapsed());
             self.handle
                 .backlog_bytes
@@ -259,10 +259,10 @@ impl JournalThread {
                 self.handle.backlog_bytes() < INLINE_BACKLOG_BYTES_MAX
             });
         }
-        if let Some(work) = self.bookie.rewriting() {
+        if let Some(work) = self.bookie.start_compaction() {
             self.compactions.push(work);
         }
-        if let Some(poison) = self.bookie.poison() {
+        if let Some(poison) = self.bookie.poison_reason() {
             self.supervisor.fail(format!(
                 "the entry log failed and accepts no more writes: {poison}. The process is \
                  exiting. Confirmed writes are safe; unconfirmed ones are resolved after the \
@@ -276,14 +276,17 @@ impl JournalThread {
     }
 
     /// Applies the result incrementally so that queued appends can interleave.
-    fn apply_compaction(&mut self, mut done: Box<Rewritten>) {
-        if !self.bookie.take_over(&mut done, LEDGERS_PER_ITERATION) {
+    fn apply_compaction(&mut self, mut done: Box<CompactionResult>) {
+        if !self
+            .bookie
+            .apply_compaction(&mut done, LEDGERS_PER_ITERATION)
+        {
             self.handle.work.push(JournalRequest::Compacted(done));
         }
     }
 
     fn request_preallocation(&mut self) {
-        let had_many = std::mem::replace(&mut self.has_many_spares, self.spares.has_many());
+        let had_many = std::mem::replace(&mut self.has_many_spares, self.spares.has_excess());
         // The preallocation thread also releases surplus segments.
         if self.spares.ready() == 0 || (self.has_many_spares && !had_many) {
             self.preallocation_requests.push(());

@@ -66,7 +66,7 @@ fn each_shard_gets_its_own_replies() {
     for entry in 0..50 {
         for (inbox, ledger) in inboxes.iter().zip(10..) {
             let request = BookieRequest::LastEntry {
-                ticket: entry as u64,
+                op_id: entry as u64,
                 ledger,
                 is_new: false,
             };
@@ -88,7 +88,7 @@ fn each_shard_gets_its_own_replies() {
                     appended += 1;
                 }
                 BookieReply::LastEntry {
-                    ticket: op_id,
+                    op_id,
                     ledger,
                     result,
                 } => {
@@ -100,7 +100,7 @@ fn each_shard_gets_its_own_replies() {
         }
         assert_eq!(appended, 50);
         let read = BookieRequest::Read {
-            ticket: 1,
+            op_id: 1,
             ledger: own,
             first: 0,
             last: 49,

@@ -93,7 +93,7 @@ fn run(
         topic_watches.sync_store_watch(&mut store, &mut is_watching);
         let count = requests.len();
         let now = WallTime(clock.wall_ms());
-        let mut replies = store.turn(now, requests);
+        let mut replies = store.step(now, requests);
         counters.metadata_commit.record(started.elapsed());
         if let Some(poison) = store.poisoned() {
             // The store rejects writes until it is reopened, so continuing would only hide the

@@ -1,7 +1,7 @@
 //! The thread that preallocates segment files for the journal.
 
 use super::queue::{Queue, QueueStatus};
-use hulse_disk_log::{LogError, Spares};
+use hulse_disk_log::{LogError, SparePool};
 use hulse_io::Preallocation;
 use std::time::{Duration, Instant};
 
@@ -15,17 +15,17 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs until the queue is closed. `check_disk` is called after allocating or releasing space.
-pub fn preallocate_segments(spares: &Spares, requests: &Queue<()>, check_disk: &dyn Fn()) {
+pub fn preallocate_segments(spares: &SparePool, requests: &Queue<()>, check_disk: &dyn Fn()) {
     let mut waiting = Vec::new();
     let mut preallocator = Preallocator::default();
-    let idle_deadline = || spares.has_many().then(|| Instant::now() + IDLE_TIMEOUT);
+    let idle_deadline = || spares.has_excess().then(|| Instant::now() + IDLE_TIMEOUT);
     while requests.take(&mut waiting, preallocator.retry_at.or_else(idle_deadline))
         == QueueStatus::Open
     {
         let is_requested = !waiting.is_empty();
         waiting.clear();
         if !is_requested && preallocator.retry_at.is_none() {
-            if let Err(error) = spares.rest() {
+            if let Err(error) = spares.shrink() {
                 tracing::warn!("cannot release unused preallocated segments: {error}");
             }
             check_disk();

@@ -44,7 +44,7 @@ pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &At
         throttle.begin_batch();
         for (request, inbox) in waiting.drain(..) {
             let started = Instant::now();
-            let reply = reader.answer(&request);
+            let reply = reader.handle_read(&request);
             let time = started..Instant::now();
             let bytes = reply.as_ref().map_or(0, BookieReply::entry_bytes);
             inbox.push_read(reply.map(ShardInput::Bookie), bytes);

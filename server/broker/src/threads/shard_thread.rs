@@ -12,7 +12,7 @@ use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
 use hulse_model::Now;
 use hulse_os_io::OsClock;
-use hulse_os_io::clock::thread_worked;
+use hulse_os_io::clock::thread_cpu_time;
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest};
 use std::io;
 use std::sync::{Arc, Mutex, Weak};
@@ -161,7 +161,7 @@ impl ShardContext {
         let mut waiting = inputs.drain(..);
         loop {
             let now = context::read_clock(&self.clock);
-            let (started, cpu_time_before) = (Instant::now(), thread_worked());
+            let (started, cpu_time_before) = (Instant::now(), thread_cpu_time());
             if is_due(outputs.next_deadline, now) {
                 chunk.push(ShardInput::Timeout);
             }
@@ -176,7 +176,7 @@ impl ShardContext {
             // Use CPU time for long iterations, because the thread may have been preempted.
             let elapsed = match started.elapsed() {
                 elapsed if elapsed > ITERATION_MAX => {
-                    thread_worked().saturating_sub(cpu_time_before)
+                    thread_cpu_time().saturating_sub(cpu_time_before)
                 }
                 elapsed => elapsed,
             };

@@ -32,7 +32,7 @@ impl Fixture {
     }
 
     fn ledgers(&mut self) -> usize {
-        let replies = self.bookie.turn(vec![BookieRequest::Ledgers { ticket: 0 }]);
+        let replies = self.bookie.step(vec![BookieRequest::Ledgers { op_id: 0 }]);
         let ledgers = replies.into_iter().find_map(|reply| match reply {
             BookieReply::Ledgers { ledgers, .. } => Some(ledgers.len()),
             _ => None,

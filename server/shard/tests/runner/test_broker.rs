@@ -22,7 +22,7 @@ use hulse_session::{
     AllowAll, Session, SessionEffect, SessionInput, SessionSettings, WriteToken, WrittenFrames,
 };
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardSettings};
-use hulse_sim_io::{OpKind, SimDice, SimDisk};
+use hulse_sim_io::{OpKind, SimDisk, SimRng};
 use hulse_topic::{ProducerNameGenerator, Topic, TopicSettings};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub struct TestBroker {
     pub topic_settings: TopicSettings,
     pub session_settings: SessionSettings,
     disk: SimDisk,
-    rng: SimDice,
+    rng: SimRng,
     metadata: MemoryStore,
     instant: Instant,
     start_count: u32,
@@ -93,16 +93,16 @@ const STEPS_MAX: usize = 10_000;
 
 impl TestBroker {
     pub fn new(shard_count: usize) -> TestBroker {
-        let mut metadata = MemoryStore::well_behaved();
-        let mut rng = SimDice::new(1);
+        let mut metadata = MemoryStore::reliable();
+        let mut rng = SimRng::new(1);
         metadata.submit(vec![MetadataRequest::Put {
-            ticket: 0,
+            op_id: 0,
             path: "/admin/policies/public/default".to_owned(),
             value: Bytes::from_static(b"{}"),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         }]);
-        metadata.turn(&mut rng);
+        metadata.step(&mut rng);
         let url = "pulsar://localhost:6650".to_owned();
         TestBroker {
             shard_count,
@@ -418,7 +418,7 @@ impl TestBroker {
     pub fn corrupt(&self, text: &[u8]) -> bool {
         let found = self.find_on_disk(text);
         found.is_some_and(|(path, at)| {
-            self.disk.flip(&path, at, 1);
+            self.disk.flip_bits(&path, at, 1);
             true
         })
     }
@@ -437,7 +437,7 @@ impl TestBroker {
 
     /// Removes injected disk faults.
     pub fn heal_disk(&self) {
-        self.disk.heal();
+        self.disk.clear_faults();
     }
 
     fn find_on_disk(&self, text: &[u8]) -> Option<(String, u64)> {
@@ -460,7 +460,7 @@ impl TestBroker {
     /// Simulates a metadata write by another process.
     pub fn overwrite_metadata(&mut self, path: &str, value: &'static [u8]) {
         let value = Some(Bytes::from_static(value));
-        self.metadata.interfere(path, value).expect("a path");
+        self.metadata.write_externally(path, value).expect("a path");
     }
 
     pub fn now(&self) -> Now {
@@ -502,9 +502,9 @@ impl TestBroker {
         state.next_deadline = outputs.next_deadline;
         let requests = outputs.bookie.into_iter().map(|request| (number, request));
         self.bookie_inbox.extend(requests);
-        self.metadata.tell_time(now.wall);
+        self.metadata.set_time(now.wall);
         self.metadata.submit(outputs.metadata);
-        let replies = self.metadata.turn(&mut self.rng);
+        let replies = self.metadata.step(&mut self.rng);
         state
             .inputs
             .extend(replies.into_iter().map(ShardInput::Metadata));
@@ -536,8 +536,8 @@ impl TestBroker {
             .partition(|(_, request)| matches!(request, BookieRequest::Append { .. }));
         let (callers, requests): (Vec<usize>, Vec<BookieRequest>) =
             appends.into_iter().chain(others).unzip();
-        let replies = bookie.turn(requests);
-        bookie.rewrite_now();
+        let replies = bookie.step(requests);
+        bookie.compact_now();
         assert_eq!(replies.len(), callers.len(), "replies of the bookie");
         for (caller, reply) in callers.into_iter().zip(replies) {
             if let Some(state) = self.shards.get_mut(caller) {
@@ -640,7 +640,7 @@ impl TestBroker {
             match operation.advance(replies) {
                 Step::Send(requests) => {
                     self.metadata.submit(requests);
-                    replies = self.metadata.turn(&mut self.rng);
+                    replies = self.metadata.step(&mut self.rng);
                 }
                 Step::Done(response) => return response.expect("a successful response"),
             }

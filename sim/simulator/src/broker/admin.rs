@@ -91,7 +91,7 @@ impl SimBroker {
         let mut replies = Vec::new();
         loop {
             match operation.advance(replies) {
-                Step::Send(requests) => replies = self.metadata.turn(now.wall, requests),
+                Step::Send(requests) => replies = self.metadata.step(now.wall, requests),
                 Step::Done(response) => return response.ok(),
             }
         }

@@ -143,13 +143,13 @@ impl SimBroker {
     fn has_expired_entry(&self, from: Position, last: Position, time_ms: u64) -> bool {
         let in_ledger = |ledger, first| {
             let request = BookieRequest::Read {
-                ticket: 0,
+                op_id: 0,
                 ledger,
                 first,
                 last: i64::MAX,
                 bytes_max: usize::MAX,
             };
-            match self.reader.answer(&request) {
+            match self.reader.handle_read(&request) {
                 Some(BookieReply::Read {
                     result: Ok(entries),
                     ..

@@ -118,8 +118,8 @@ impl SimBroker {
 
     fn read_node(&mut self, path: &str, now: Now) -> Option<Bytes> {
         let path = path.to_owned();
-        let get = MetadataRequest::Get { ticket: 0, path };
-        match self.metadata.turn(now.wall, vec![get]).pop() {
+        let get = MetadataRequest::Get { op_id: 0, path };
+        match self.metadata.step(now.wall, vec![get]).pop() {
             Some(MetadataReply::Got { result, .. }) => result.ok()?.map(|(value, _)| value),
             _ => None,
         }
@@ -127,8 +127,8 @@ impl SimBroker {
 
     fn list_children(&mut self, path: &str, now: Now) -> Vec<String> {
         let path = path.to_owned();
-        let children = MetadataRequest::Children { ticket: 0, path };
-        match self.metadata.turn(now.wall, vec![children]).pop() {
+        let children = MetadataRequest::Children { op_id: 0, path };
+        match self.metadata.step(now.wall, vec![children]).pop() {
             Some(MetadataReply::Children { result, .. }) => result.unwrap_or_default(),
             _ => Vec::new(),
         }

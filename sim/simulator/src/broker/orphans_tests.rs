@@ -34,13 +34,13 @@ fn orphaned_cursor_is_detected() {
     let mut create_cursor = |cursor: &str| {
         let topic = plan.topics[0].local();
         let put = MetadataRequest::Put {
-            ticket: 0,
+            op_id: 0,
             path: format!("{TOPICS}/{topic}/{cursor}"),
             value: Bytes::new(),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         };
-        broker.metadata.turn(NOW.wall, vec![put]);
+        broker.metadata.step(NOW.wall, vec![put]);
         broker.check_no_orphans(&plan, NOW, FAULT_HISTORY)
     };
     assert!(create_cursor("a").is_ok());

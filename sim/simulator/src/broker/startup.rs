@@ -53,7 +53,7 @@ impl SimBroker {
         bootstrap::prepare(&mut metadata, now.wall).map_err(|error| error.to_string())?;
         let bookie =
             Bookie::open(Arc::new(disk.clone()), log).map_err(|error| error.to_string())?;
-        let report = bookie.report();
+        let report = bookie.recovery_report();
         if report.damaged + report.damaged_headers > 0 {
             return Err(format!("the log lost synced data: {report:?}"));
         }

@@ -3,7 +3,7 @@
 use super::Plan;
 use hulse_io::Rng;
 use hulse_model::TopicName;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 
 /// An admin action that is repeated during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Plan {
 
     /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn add_exclusive_producers(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x7269_7661_6c73_0000);
+        let rng = &mut SimRng::new(seed ^ 0x7269_7661_6c73_0000);
         let name = TopicName::parse("persistent://public/default/exclusive");
         if let (true, Ok(name)) = (rng.chance(1, 4), name) {
             self.exclusive_producers = 2 + rng.below(3) as usize;
@@ -43,7 +43,7 @@ impl Plan {
 
     /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn choose_admin_actions(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x6f70_6572_6174_0000);
+        let rng = &mut SimRng::new(seed ^ 0x6f70_6572_6174_0000);
         let admin_actions = [AdminAction::Unload, AdminAction::Policies];
         let chosen = admin_actions.into_iter().filter(|_| rng.chance(1, 4));
         self.admin_actions = chosen.collect();

@@ -4,12 +4,12 @@
 use super::{AdminAction, Plan};
 use crate::checks::SubscriptionName;
 use hulse_io::Rng;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 
 impl Plan {
     /// Never picks the first topic, so that the run still reaches its message target.
     pub(super) fn choose_terminated_topic(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x0066_696e_616c_0000);
+        let rng = &mut SimRng::new(seed ^ 0x0066_696e_616c_0000);
         let producers = self.clients.iter().flat_map(|client| &client.producers);
         let last = producers.map(|producer| producer.topic).max();
         let last = last.unwrap_or_default() as u64;
@@ -21,7 +21,7 @@ impl Plan {
 
     /// Picks a topic to delete repeatedly. Reconnecting clients recreate it.
     pub(super) fn choose_recreated_topic(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x7368_6f72_7400_0000);
+        let rng = &mut SimRng::new(seed ^ 0x7368_6f72_7400_0000);
         let producers = self.clients.iter().flat_map(|client| &client.producers);
         let last = producers.map(|producer| producer.topic).max();
         let last = last.unwrap_or_default() as u64;
@@ -59,7 +59,7 @@ impl Plan {
 
     /// Picks a subscription to delete repeatedly.
     pub(super) fn choose_recreated_subscription(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x6669_636b_6c65_0000);
+        let rng = &mut SimRng::new(seed ^ 0x6669_636b_6c65_0000);
         let all = self.clients.iter().flat_map(|client| &client.consumers);
         // Exclude subscriptions involved in dead-lettering, where origins would become untraceable.
         let eligible =

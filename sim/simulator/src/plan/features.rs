@@ -5,7 +5,7 @@ use crate::checks::{MessageName, SubscriptionName};
 use hulse_events::{InitialPosition, SubscriptionType};
 use hulse_io::Rng;
 use hulse_model::TopicName;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use std::time::Duration;
 
 /// Number of distinct values of the color property.
@@ -94,7 +94,7 @@ impl DeadLetterPolicy {
 impl Plan {
     /// Picks the features. Dead-lettering and chunking may be combined. TTL excludes both, because
     /// missing messages could not be detected.
-    pub(super) fn add_features(&mut self, rng: &mut SimDice) {
+    pub(super) fn add_features(&mut self, rng: &mut SimRng) {
         self.add_filters(rng);
         match rng.below(8) {
             0 => {
@@ -111,7 +111,7 @@ impl Plan {
         }
     }
 
-    fn add_filters(&mut self, rng: &mut SimDice) {
+    fn add_filters(&mut self, rng: &mut SimRng) {
         for subscription in self.subscriptions.clone() {
             if !rng.chance(1, 5) {
                 continue;
@@ -134,7 +134,7 @@ impl Plan {
         }
     }
 
-    fn add_dead_letter_policies(&mut self, rng: &mut SimDice) {
+    fn add_dead_letter_policies(&mut self, rng: &mut SimRng) {
         for subscription in self.subscriptions.clone() {
             let mut consumers = self.consumers_of(&subscription);
             let is_shared = consumers.any(|item| {
@@ -158,7 +158,7 @@ impl Plan {
         }
     }
 
-    fn add_dead_letter_consumer(&mut self, origin: &SubscriptionName, rng: &mut SimDice) {
+    fn add_dead_letter_consumer(&mut self, origin: &SubscriptionName, rng: &mut SimRng) {
         let name = self.topics.get(origin.topic).map(TopicName::as_str);
         let name = name.map(|topic| TopicName::parse(&format!("{topic}-{}-DLQ", origin.name)));
         let Some(Ok(name)) = name else { return };
@@ -191,7 +191,7 @@ impl Plan {
         self.clients[client].consumers.push(reader);
     }
 
-    fn enable_chunking(&mut self, rng: &mut SimDice) {
+    fn enable_chunking(&mut self, rng: &mut SimRng) {
         let producers = self
             .clients
             .iter_mut()

@@ -3,7 +3,7 @@
 use hulse_events::Rate;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 use hulse_io::Rng;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 use std::time::Duration;
 
 /// Memory and rate limits of a topic; see `TopicSettings`.
@@ -32,9 +32,9 @@ pub struct Limits {
 impl Limits {
     /// Uses separate RNGs, so the rest of the plan is unaffected.
     pub(super) fn from_seed(seed: u64) -> Limits {
-        let rng = &mut SimDice::new(seed ^ 0x6c69_6d69_7473_0000);
-        let has_small_buffers = SimDice::new(seed ^ 0x6e61_7272_6f77_0000).chance(1, 4);
-        let packs = SimDice::new(seed ^ 0x7061_636b_6564_0000).chance(1, 2);
+        let rng = &mut SimRng::new(seed ^ 0x6c69_6d69_7473_0000);
+        let has_small_buffers = SimRng::new(seed ^ 0x6e61_7272_6f77_0000).chance(1, 4);
+        let packs = SimRng::new(seed ^ 0x7061_636b_6564_0000).chance(1, 2);
         let mut one_of = |low: usize, high: usize| if rng.chance(1, 2) { low } else { high };
         Limits {
             delayed_bucket_entries: one_of(8, 50_000),

@@ -3,12 +3,12 @@
 use super::{ClientPlan, KeySharedPolicy, Plan, hash_range};
 use hulse_events::SubscriptionType;
 use hulse_io::Rng;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 
 impl Plan {
     /// Uses a separate RNG, so the rest of the plan is unaffected.
     pub(super) fn add_many_consumers(&mut self, seed: u64) {
-        let rng = &mut SimDice::new(seed ^ 0x0063_726f_7764_0000);
+        let rng = &mut SimRng::new(seed ^ 0x0063_726f_7764_0000);
         let all = self.clients.iter().flat_map(|client| &client.consumers);
         let mut shared = all.filter(|item| {
             let kinds = [SubscriptionType::Shared, SubscriptionType::KeyShared];

@@ -79,7 +79,7 @@ impl Simulation {
         const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
         const QUIET_PERIOD: Duration = Duration::from_millis(1500);
         self.draining = true;
-        self.disk.heal();
+        self.disk.clear_faults();
         self.free_disk_space();
         self.events.set_wall_offset(0);
         if self.has_policies {

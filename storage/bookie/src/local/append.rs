@@ -1,17 +1,19 @@
-//! Appending: only by the writer that created the ledger in this process, until it is sealed or fenced.
+//! Appends. Only the writer that created a ledger in this process can append, until the ledger is
+//! sealed or fenced.
 
 use hulse_ledger_store::{LedgerError, LedgerReply};
 
 use super::{LocalEffect, LocalLedgerStore};
 
 impl LocalLedgerStore {
-    /// Appends to these ledgers will be asked for, or answered, soon; see [`shelving::prefetch()`].
+    /// Prefetches these ledgers' writers into the CPU cache before handling appends or their
+    /// replies.
     pub fn prefetch(&self, ledgers: impl Iterator<Item = i64>) {
         let writers = ledgers.filter_map(|ledger| self.writers.get(&ledger));
         writers.for_each(hulse_collections::prefetch);
     }
 
-    pub(super) fn may_append(&self, ledger: i64) -> Result<(), LedgerError> {
+    pub(super) fn check_writable(&self, ledger: i64) -> Result<(), LedgerError> {
         if self.fenced.contains(&ledger) {
             return Err(LedgerError::Fenced(ledger));
         }
@@ -24,7 +26,7 @@ impl LocalLedgerStore {
         }
     }
 
-    pub(super) fn appended(
+    pub(super) fn on_appended(
         &mut self,
         ledger: i64,
         entry: i64,
@@ -34,7 +36,7 @@ impl LocalLedgerStore {
         if result.is_ok()
             && let Some(writer) = self.writers.get_mut(&ledger)
         {
-            writer.confirmed = entry;
+            writer.last_confirmed = entry;
         }
         effects.push(LocalEffect::Reply(LedgerReply::Appended {
             ledger,

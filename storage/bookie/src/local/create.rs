@@ -1,8 +1,8 @@
-//! Creating a ledger: an id nobody ever had, then its key.
+//! Ledger creation: allocates a unique id, then writes the ledger metadata.
 //!
-//! Ids come from a counter in the metadata store, taken in blocks: the counter is moved first, so an id that
-//! was handed out is never handed out again, whatever happened to the process. What is left of a block at a
-//! restart is never used.
+//! Ids are reserved in blocks from a counter in the metadata store. The counter is advanced before
+//! any id is used, so ids are never reused after a crash. The rest of a block is discarded on
+//! restart.
 
 use std::collections::VecDeque;
 
@@ -10,48 +10,52 @@ use bytes::Bytes;
 use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
-use super::{LocalEffect, LocalLedgerStore, Step, Writer, ledger_error};
+use super::{LocalEffect, LocalLedgerStore, PendingOp, Writer, ledger_error};
 use crate::metadata;
 use crate::paths::ledger_path;
 
-/// The key of the counter: the lowest id that nobody has, in decimal.
+/// Path of the counter, which holds the lowest unreserved ledger id in decimal.
 pub const COUNTER_PATH: &str = "/hulse/next-ledger-id";
-/// Ids taken at once.
-const BLOCK: i64 = 1000;
+/// Number of ids reserved at a time.
+const ID_BLOCK_SIZE: i64 = 1000;
 
-/// A ledger's custom metadata.
-type Custom = Vec<(String, Vec<u8>)>;
+type CustomMetadata = Vec<(String, Vec<u8>)>;
 
-/// Ids taken and not used, and who waits for one.
+/// Reserved ids and the requests waiting for one.
 #[derive(Debug, Default)]
-pub(super) struct Ids {
-    /// The first one that this process took: what has it, or a higher one, was made here.
+pub(super) struct IdAllocator {
+    /// The first id reserved by this process. Ledgers with this or a higher id were created by it.
     pub(super) first: Option<i64>,
     next: i64,
     end: i64,
-    waiting: VecDeque<(OpId, Custom)>,
+    waiting: VecDeque<(OpId, CustomMetadata)>,
 }
 
 impl LocalLedgerStore {
-    pub(super) fn create(&mut self, ticket: OpId, custom: Custom, effects: &mut Vec<LocalEffect>) {
-        let someone_waits = !self.ids.waiting.is_empty();
-        self.ids.waiting.push_back((ticket, custom));
+    pub(super) fn create(
+        &mut self,
+        op_id: OpId,
+        custom: CustomMetadata,
+        effects: &mut Vec<LocalEffect>,
+    ) {
+        let is_reserving = !self.ids.waiting.is_empty();
+        self.ids.waiting.push_back((op_id, custom));
         if self.ids.next < self.ids.end {
-            self.use_ids(effects);
-        } else if !someone_waits {
+            self.assign_ids(effects);
+        } else if !is_reserving {
             self.read_counter(effects);
         }
     }
 
     fn read_counter(&mut self, effects: &mut Vec<LocalEffect>) {
-        let ticket = self.ticket_for(Step::ReadCounter);
+        let op_id = self.register_op(PendingOp::ReadCounter);
         effects.push(LocalEffect::Metadata(MetadataRequest::Get {
-            ticket,
+            op_id,
             path: COUNTER_PATH.into(),
         }));
     }
 
-    pub(super) fn counter_read(
+    pub(super) fn on_counter_read(
         &mut self,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
         effects: &mut Vec<LocalEffect>,
@@ -61,17 +65,16 @@ impl LocalLedgerStore {
             Ok(Some((value, stat))) => match parse_counter(&value) {
                 Some(next) => (next, Expect::Version(stat.version)),
                 None => {
-                    let text =
-                        format!("{COUNTER_PATH} holds no number that ledger ids can go on from");
-                    return self.refuse_waiting(&LedgerError::Io(text), effects);
+                    let text = format!("{COUNTER_PATH} does not hold a valid ledger id");
+                    return self.fail_waiting(&LedgerError::Io(text), effects);
                 }
             },
-            Err(error) => return self.refuse_waiting(&ledger_error(error), effects),
+            Err(error) => return self.fail_waiting(&ledger_error(error), effects),
         };
-        let to = from + BLOCK;
-        let ticket = self.ticket_for(Step::MoveCounter { from, to });
+        let to = from + ID_BLOCK_SIZE;
+        let op_id = self.register_op(PendingOp::AdvanceCounter { from, to });
         effects.push(LocalEffect::Metadata(MetadataRequest::Put {
-            ticket,
+            op_id,
             path: COUNTER_PATH.into(),
             value: Bytes::from(to.to_string()),
             expect,
@@ -79,7 +82,7 @@ impl LocalLedgerStore {
         }));
     }
 
-    pub(super) fn counter_moved(
+    pub(super) fn on_counter_advanced(
         &mut self,
         from: i64,
         to: i64,
@@ -91,29 +94,29 @@ impl LocalLedgerStore {
                 self.ids.first.get_or_insert(from);
                 self.ids.next = from;
                 self.ids.end = to;
-                self.use_ids(effects);
+                self.assign_ids(effects);
             }
             Err(MetadataError::BadVersion(..)) => self.read_counter(effects),
-            // It may have been moved: then this block is never used.
-            Err(error) => self.refuse_waiting(&ledger_error(error), effects),
+            // If the write took effect anyway, this block of ids is skipped.
+            Err(error) => self.fail_waiting(&ledger_error(error), effects),
         }
     }
 
-    fn use_ids(&mut self, effects: &mut Vec<LocalEffect>) {
+    fn assign_ids(&mut self, effects: &mut Vec<LocalEffect>) {
         while self.ids.next < self.ids.end {
-            let Some((asker, custom)) = self.ids.waiting.pop_front() else {
+            let Some((caller, custom)) = self.ids.waiting.pop_front() else {
                 return;
             };
             let ledger = self.ids.next;
             self.ids.next += 1;
             let key = metadata::encode(&metadata::open_ledger(&self.bookie_id, custom));
-            let ticket = self.ticket_for(Step::WriteKey {
-                asker,
+            let op_id = self.register_op(PendingOp::WriteKey {
+                caller,
                 ledger,
                 key: key.clone(),
             });
             effects.push(LocalEffect::Metadata(MetadataRequest::Put {
-                ticket,
+                op_id,
                 path: ledger_path(ledger),
                 value: key,
                 expect: Expect::Absent,
@@ -125,9 +128,9 @@ impl LocalLedgerStore {
         }
     }
 
-    pub(super) fn key_written(
+    pub(super) fn on_key_written(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         key: Bytes,
         result: Result<i64, MetadataError>,
@@ -138,35 +141,34 @@ impl LocalLedgerStore {
                 let writer = Writer {
                     key,
                     version,
-                    confirmed: -1,
+                    last_confirmed: -1,
                     sealing: false,
                 };
                 self.writers.insert(ledger, writer);
                 Ok(ledger)
             }
-            // An empty ledger may be left behind that nobody knows of; it costs a key.
+            // This may leak the metadata of an empty ledger.
             Err(error) => Err(ledger_error(error)),
         };
         effects.push(LocalEffect::Reply(LedgerReply::Created {
-            op_id: asker,
+            op_id: caller,
             result,
         }));
     }
 
-    fn refuse_waiting(&mut self, error: &LedgerError, effects: &mut Vec<LocalEffect>) {
-        for (ticket, _) in self.ids.waiting.drain(..) {
+    fn fail_waiting(&mut self, error: &LedgerError, effects: &mut Vec<LocalEffect>) {
+        for (op_id, _) in self.ids.waiting.drain(..) {
             let result = Err(error.clone());
-            effects.push(LocalEffect::Reply(LedgerReply::Created {
-                op_id: ticket,
-                result,
-            }));
+            effects.push(LocalEffect::Reply(LedgerReply::Created { op_id, result }));
         }
     }
 }
 
-/// What the counter says, if that is a number that ids can go on from.
+/// Parses the ledger id counter. `None` if it is malformed or out of range.
 #[must_use]
 pub fn parse_counter(value: &[u8]) -> Option<i64> {
     let next: i64 = std::str::from_utf8(value).ok()?.trim().parse().ok()?;
-    (1..i64::MAX - BLOCK).contains(&next).then_some(next)
+    (1..i64::MAX - ID_BLOCK_SIZE)
+        .contains(&next)
+        .then_some(next)
 }

@@ -1,27 +1,27 @@
-//! Deleting a ledger: its key first. If the process dies in between, the collection at the next start drops
-//! the entries, because no key names them.
+//! Ledger deletion: metadata first, then entries. After a crash in between, garbage collection
+//! removes the entries at the next startup.
 
 use hulse_ledger_store::{LedgerReply, OpId};
 use hulse_metadata_store::{Expect, MetadataError, MetadataRequest};
 
-use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
-use crate::desk::BookieRequest;
+use super::{LocalEffect, LocalLedgerStore, PendingOp, ledger_error};
 use crate::paths::ledger_path;
+use crate::requests::BookieRequest;
 
 impl LocalLedgerStore {
-    pub(super) fn delete(&mut self, asker: OpId, ledger: i64, effects: &mut Vec<LocalEffect>) {
+    pub(super) fn delete(&mut self, caller: OpId, ledger: i64, effects: &mut Vec<LocalEffect>) {
         self.writers.remove(&ledger);
-        let ticket = self.ticket_for(Step::DeleteKey { asker, ledger });
+        let op_id = self.register_op(PendingOp::DeleteKey { caller, ledger });
         effects.push(LocalEffect::Metadata(MetadataRequest::Delete {
-            ticket,
+            op_id,
             path: ledger_path(ledger),
             expect: Expect::Anything,
         }));
     }
 
-    pub(super) fn key_deleted(
+    pub(super) fn on_key_deleted(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         result: Result<(), MetadataError>,
         effects: &mut Vec<LocalEffect>,
@@ -29,16 +29,16 @@ impl LocalLedgerStore {
         if let Err(error) = result {
             let result = Err(ledger_error(error));
             effects.push(LocalEffect::Reply(LedgerReply::Deleted {
-                op_id: asker,
+                op_id: caller,
                 ledger,
                 result,
             }));
             return;
         }
         self.fenced.remove(&ledger);
-        let ticket = self.ticket_for(Step::DeleteEntries { asker, ledger });
-        effects.push(LocalEffect::Bookie(BookieRequest::Forget {
-            ticket,
+        let op_id = self.register_op(PendingOp::DeleteEntries { caller, ledger });
+        effects.push(LocalEffect::Bookie(BookieRequest::DeleteLedger {
+            op_id,
             ledger,
         }));
     }

@@ -1,39 +1,40 @@
-//! Reading: the bookie's answer, unless it knows nothing of the ledger; then the key says whether there is one.
+//! Reads. If the bookie has no entries for a ledger, the ledger metadata determines which error to
+//! return.
 
 use bytes::Bytes;
 use hulse_ledger_store::{Entry, LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{MetadataError, MetadataRequest, Stat};
 
-use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
+use super::{LocalEffect, LocalLedgerStore, PendingOp, ledger_error};
 use crate::metadata;
 use crate::paths::ledger_path;
 
 impl LocalLedgerStore {
-    pub(super) fn read(
+    pub(super) fn on_read(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         first: i64,
         result: Result<Vec<Entry>, LedgerError>,
         effects: &mut Vec<LocalEffect>,
     ) {
         if result != Err(LedgerError::NoSuchLedger(ledger)) {
-            return reply(asker, ledger, first, result, effects);
+            return reply(caller, ledger, first, result, effects);
         }
-        let ticket = self.ticket_for(Step::ReadCheck {
-            asker,
+        let op_id = self.register_op(PendingOp::ReadCheck {
+            caller,
             ledger,
             first,
         });
         effects.push(LocalEffect::Metadata(MetadataRequest::Get {
-            ticket,
+            op_id,
             path: ledger_path(ledger),
         }));
     }
 
-    pub(super) fn read_checked(
+    pub(super) fn on_read_checked(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         first: i64,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
@@ -43,12 +44,12 @@ impl LocalLedgerStore {
             Ok(None) => LedgerError::NoSuchLedger(ledger),
             Ok(Some((value, _))) => match metadata::decode(&value) {
                 Ok(metadata)
-                    if metadata::end_of(&metadata).is_some_and(|(last, _)| first <= last) =>
+                    if metadata::sealed_end(&metadata).is_some_and(|(last, _)| first <= last) =>
                 {
                     LedgerError::Corrupt(
                         ledger,
                         first,
-                        "none of the ledger's entries are to be found".into(),
+                        "all entries of the ledger are missing".into(),
                     )
                 }
                 Ok(_) => LedgerError::NoSuchEntry(ledger, first),
@@ -56,19 +57,19 @@ impl LocalLedgerStore {
             },
             Err(error) => ledger_error(error),
         };
-        reply(asker, ledger, first, Err(error), effects);
+        reply(caller, ledger, first, Err(error), effects);
     }
 }
 
 fn reply(
-    ticket: OpId,
+    op_id: OpId,
     ledger: i64,
     first: i64,
     result: Result<Vec<Entry>, LedgerError>,
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Read {
-        op_id: ticket,
+        op_id,
         ledger,
         first,
         result,

@@ -1,53 +1,52 @@
-//! Taking over a ledger: fence its writer, find its end, seal it.
+//! Ledger recovery: fence the writer, find the last entry, seal the ledger.
 //!
-//! On one machine the only writer there can be is in this process, so fencing is a note in memory. The
-//! question for the last entry is put to the bookie behind every append that was let through before, so the
-//! answer covers them.
+//! The only possible writer is in this process, so fencing is an in-memory flag. The last-entry
+//! request reaches the bookie after all accepted appends, so the reply includes them.
 
 use bytes::Bytes;
 use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
-use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
-use crate::desk::BookieRequest;
+use super::{LocalEffect, LocalLedgerStore, PendingOp, ledger_error};
 use crate::metadata::{self, LedgerMetadataFormat};
 use crate::paths::ledger_path;
+use crate::requests::BookieRequest;
 
-/// How often a key that others write is tried.
+/// Maximum retries after a version conflict.
 const ATTEMPTS_MAX: u32 = 5;
 
-/// A recovery on its way.
+/// A recovery in progress.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Recover {
-    asker: OpId,
+pub(super) struct RecoverOp {
+    caller: OpId,
     ledger: i64,
     attempts: u32,
 }
 
 impl LocalLedgerStore {
-    pub(super) fn recover(&mut self, asker: OpId, ledger: i64, effects: &mut Vec<LocalEffect>) {
+    pub(super) fn recover(&mut self, caller: OpId, ledger: i64, effects: &mut Vec<LocalEffect>) {
         if self.writers.remove(&ledger).is_some() {
             self.fenced.insert(ledger);
         }
-        let recover = Recover {
-            asker,
+        let recover = RecoverOp {
+            caller,
             ledger,
             attempts: 0,
         };
         self.read_key(recover, effects);
     }
 
-    fn read_key(&mut self, recover: Recover, effects: &mut Vec<LocalEffect>) {
-        let ticket = self.ticket_for(Step::RecoverRead(recover));
+    fn read_key(&mut self, recover: RecoverOp, effects: &mut Vec<LocalEffect>) {
+        let op_id = self.register_op(PendingOp::RecoverRead(recover));
         effects.push(LocalEffect::Metadata(MetadataRequest::Get {
-            ticket,
+            op_id,
             path: ledger_path(recover.ledger),
         }));
     }
 
-    pub(super) fn recover_read(
+    pub(super) fn on_recovery_metadata(
         &mut self,
-        recover: Recover,
+        recover: RecoverOp,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
         effects: &mut Vec<LocalEffect>,
     ) {
@@ -66,21 +65,21 @@ impl LocalLedgerStore {
             Ok(metadata) => metadata,
             Err(text) => return reply(recover, Err(LedgerError::Io(text)), effects),
         };
-        if let Some(end) = metadata::end_of(&metadata) {
+        if let Some(end) = metadata::sealed_end(&metadata) {
             return reply(recover, Ok(end), effects);
         }
         let ledger = recover.ledger;
-        let ticket = self.ticket_for(Step::RecoverLast(recover, metadata, stat.version));
+        let op_id = self.register_op(PendingOp::RecoverLast(recover, metadata, stat.version));
         effects.push(LocalEffect::Bookie(BookieRequest::LastEntry {
-            ticket,
+            op_id,
             ledger,
             is_new: self.ids.first.is_some_and(|first| ledger >= first),
         }));
     }
 
-    pub(super) fn recover_last(
+    pub(super) fn on_recovery_last_entry(
         &mut self,
-        recover: Recover,
+        recover: RecoverOp,
         metadata: LedgerMetadataFormat,
         version: i64,
         result: Result<(i64, u64), LedgerError>,
@@ -90,9 +89,9 @@ impl LocalLedgerStore {
             Ok(end) => end,
             Err(error) => return reply(recover, Err(error), effects),
         };
-        let ticket = self.ticket_for(Step::RecoverClose(recover, last, length));
+        let op_id = self.register_op(PendingOp::RecoverClose(recover, last, length));
         effects.push(LocalEffect::Metadata(MetadataRequest::Put {
-            ticket,
+            op_id,
             path: ledger_path(recover.ledger),
             value: metadata::encode(&metadata::closed(metadata, last, length)),
             expect: Expect::Version(version),
@@ -100,16 +99,16 @@ impl LocalLedgerStore {
         }));
     }
 
-    pub(super) fn recover_closed(
+    pub(super) fn on_recovery_sealed(
         &mut self,
-        mut recover: Recover,
+        mut recover: RecoverOp,
         end: (i64, u64),
         result: Result<(), MetadataError>,
         effects: &mut Vec<LocalEffect>,
     ) {
         match result {
             Ok(()) => reply(recover, Ok(end), effects),
-            // Another recovery or the writer's own seal was quicker: what it wrote is the truth.
+            // Another recovery or the writer sealed the ledger first. Use its result.
             Err(MetadataError::BadVersion(..)) if recover.attempts < ATTEMPTS_MAX => {
                 recover.attempts += 1;
                 self.read_key(recover, effects);
@@ -120,12 +119,12 @@ impl LocalLedgerStore {
 }
 
 fn reply(
-    recover: Recover,
+    recover: RecoverOp,
     result: Result<(i64, u64), LedgerError>,
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Recovered {
-        op_id: recover.asker,
+        op_id: recover.caller,
         ledger: recover.ledger,
         result,
     }));

@@ -3,35 +3,35 @@
 use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest};
 
-use super::{LocalEffect, LocalLedgerStore, Step, ledger_error};
+use super::{LocalEffect, LocalLedgerStore, PendingOp, ledger_error};
 use crate::metadata;
 use crate::paths::ledger_path;
 
 impl LocalLedgerStore {
     pub(super) fn seal(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         last_entry: i64,
         length: u64,
         effects: &mut Vec<LocalEffect>,
     ) {
-        if let Err(error) = self.may_seal(ledger, last_entry) {
-            return reply(asker, ledger, Err(error), effects);
+        if let Err(error) = self.check_sealable(ledger, last_entry) {
+            return reply(caller, ledger, Err(error), effects);
         }
         let Some(writer) = self.writers.get_mut(&ledger) else {
             return;
         };
         let metadata = match metadata::decode(&writer.key) {
             Ok(metadata) => metadata,
-            Err(text) => return reply(asker, ledger, Err(LedgerError::Io(text)), effects),
+            Err(text) => return reply(caller, ledger, Err(LedgerError::Io(text)), effects),
         };
         writer.sealing = true;
         let expect = Expect::Version(writer.version);
         let value = metadata::encode(&metadata::closed(metadata, last_entry, length));
-        let ticket = self.ticket_for(Step::Seal { asker, ledger });
+        let op_id = self.register_op(PendingOp::Seal { caller, ledger });
         effects.push(LocalEffect::Metadata(MetadataRequest::Put {
-            ticket,
+            op_id,
             path: ledger_path(ledger),
             value,
             expect,
@@ -39,13 +39,13 @@ impl LocalLedgerStore {
         }));
     }
 
-    fn may_seal(&self, ledger: i64, last_entry: i64) -> Result<(), LedgerError> {
-        self.may_append(ledger)?;
+    fn check_sealable(&self, ledger: i64, last_entry: i64) -> Result<(), LedgerError> {
+        self.check_writable(ledger)?;
         match self.writers.get(&ledger) {
-            Some(writer) if writer.confirmed != last_entry => {
+            Some(writer) if writer.last_confirmed != last_entry => {
                 let text = format!(
                     "it cannot be sealed after entry {last_entry}: the last confirmed one is {}",
-                    writer.confirmed
+                    writer.last_confirmed
                 );
                 Err(LedgerError::NotAllowed(ledger, text))
             }
@@ -53,11 +53,11 @@ impl LocalLedgerStore {
         }
     }
 
-    /// Whatever the answer, this writer is done: if it is not known whether the key was written, a recovery
-    /// finds out.
-    pub(super) fn sealed(
+    /// Removes the writer regardless of the result. If the outcome is unknown, a later recovery
+    /// resolves it.
+    pub(super) fn on_sealed(
         &mut self,
-        asker: OpId,
+        caller: OpId,
         ledger: i64,
         result: Result<(), MetadataError>,
         effects: &mut Vec<LocalEffect>,
@@ -67,18 +67,18 @@ impl LocalLedgerStore {
             MetadataError::BadVersion(..) => LedgerError::Fenced(ledger),
             other => ledger_error(other),
         });
-        reply(asker, ledger, result, effects);
+        reply(caller, ledger, result, effects);
     }
 }
 
 fn reply(
-    ticket: OpId,
+    op_id: OpId,
     ledger: i64,
     result: Result<(), LedgerError>,
     effects: &mut Vec<LocalEffect>,
 ) {
     effects.push(LocalEffect::Reply(LedgerReply::Sealed {
-        op_id: ticket,
+        op_id,
         ledger,
         result,
     }));

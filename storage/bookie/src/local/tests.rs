@@ -3,48 +3,48 @@ use std::sync::Arc;
 use hulse_disk_log::LogSettings;
 use hulse_io::Rng;
 use hulse_ledger_store::{LedgerError, LedgerReply, LedgerRequest, StoreUnderTest, suite};
-use hulse_metadata_store::{MemoryStore, MetadataReply, MetadataRequest, Trouble};
-use hulse_sim_io::{SimDice, SimDisk};
+use hulse_metadata_store::{Faults, MemoryStore, MetadataReply, MetadataRequest};
+use hulse_sim_io::{SimDisk, SimRng};
 
-use super::{LocalEffect, LocalLedgerStore, OWN_TICKETS};
+use super::{INTERNAL_OP_BIT, LocalEffect, LocalLedgerStore};
 use crate::bookie::Bookie;
-use crate::desk::BookieRequest;
 use crate::paths::ledger_path;
+use crate::requests::BookieRequest;
 
-/// The machine between a bookie on a made-up disk and a metadata store in memory.
-struct House {
+/// The ledger store with a bookie on a simulated disk and an in-memory metadata store.
+struct Fixture {
     disk: SimDisk,
     bookie: Bookie,
     metadata: MemoryStore,
-    machine: LocalLedgerStore,
-    dice: SimDice,
-    for_bookie: Vec<BookieRequest>,
+    store: LocalLedgerStore,
+    rng: SimRng,
+    bookie_requests: Vec<BookieRequest>,
     replies: Vec<LedgerReply>,
 }
 
-impl House {
-    fn new(metadata: MemoryStore, seed: u64) -> House {
+impl Fixture {
+    fn new(metadata: MemoryStore, seed: u64) -> Fixture {
         let disk = SimDisk::new();
-        let mut house = House {
+        let mut fixture = Fixture {
             bookie: open(&disk),
             disk,
             metadata,
-            machine: LocalLedgerStore::new("127.0.0.1:3181"),
-            dice: SimDice::new(seed),
-            for_bookie: Vec::new(),
+            store: LocalLedgerStore::new("127.0.0.1:3181"),
+            rng: SimRng::new(seed),
+            bookie_requests: Vec::new(),
             replies: Vec::new(),
         };
-        house.with_machine(LocalLedgerStore::start);
-        house
+        fixture.with_store(LocalLedgerStore::start);
+        fixture
     }
 
-    fn with_machine(&mut self, act: impl FnOnce(&mut LocalLedgerStore, &mut Vec<LocalEffect>)) {
+    fn with_store(&mut self, act: impl FnOnce(&mut LocalLedgerStore, &mut Vec<LocalEffect>)) {
         let mut effects = Vec::new();
-        act(&mut self.machine, &mut effects);
+        act(&mut self.store, &mut effects);
         for effect in effects {
             match effect {
                 LocalEffect::Metadata(request) => self.metadata.submit(vec![request]),
-                LocalEffect::Bookie(request) => self.for_bookie.push(request),
+                LocalEffect::Bookie(request) => self.bookie_requests.push(request),
                 LocalEffect::Reply(reply) => self.replies.push(reply),
             }
         }
@@ -67,69 +67,74 @@ fn open(disk: &SimDisk) -> Bookie {
     Bookie::open(Arc::new(disk.clone()), settings).unwrap()
 }
 
-impl StoreUnderTest for House {
+impl StoreUnderTest for Fixture {
     fn submit(&mut self, requests: Vec<LedgerRequest>) {
         for request in requests {
-            self.with_machine(|machine, effects| machine.handle_request(request, effects));
+            self.with_store(|store, effects| store.handle_request(request, effects));
         }
     }
 
     fn step(&mut self) -> Vec<LedgerReply> {
-        let requests = std::mem::take(&mut self.for_bookie);
-        for reply in self.bookie.turn(requests) {
-            self.with_machine(|machine, effects| machine.handle_bookie(reply, effects));
+        let requests = std::mem::take(&mut self.bookie_requests);
+        for reply in self.bookie.step(requests) {
+            self.with_store(|store, effects| store.handle_bookie(reply, effects));
         }
-        for reply in self.metadata.turn(&mut self.dice) {
-            self.with_machine(|machine, effects| machine.handle_metadata(reply, effects));
+        for reply in self.metadata.step(&mut self.rng) {
+            self.with_store(|store, effects| store.handle_metadata(reply, effects));
         }
         std::mem::take(&mut self.replies)
     }
 
     fn restart(&mut self) {
-        // Some of what waits may still be carried out; nobody will hear of it.
-        let kept = self.dice.below(self.for_bookie.len() as u64 + 1) as usize;
-        self.for_bookie.truncate(kept);
-        let requests = std::mem::take(&mut self.for_bookie);
-        self.bookie.turn(requests);
-        while !self.metadata.is_quiet() {
-            self.metadata.turn(&mut self.dice);
+        // Some queued requests may still execute, but their replies are lost.
+        let kept = self.rng.below(self.bookie_requests.len() as u64 + 1) as usize;
+        self.bookie_requests.truncate(kept);
+        let requests = std::mem::take(&mut self.bookie_requests);
+        self.bookie.step(requests);
+        while !self.metadata.is_idle() {
+            self.metadata.step(&mut self.rng);
         }
-        self.disk.restart(&mut self.dice);
+        self.disk.restart(&mut self.rng);
         self.bookie = open(&self.disk);
-        self.machine = LocalLedgerStore::new("127.0.0.1:3181");
+        self.store = LocalLedgerStore::new("127.0.0.1:3181");
         self.replies.clear();
-        self.with_machine(LocalLedgerStore::start);
+        self.with_store(LocalLedgerStore::start);
     }
 }
 
 #[test]
-fn it_keeps_the_contract() {
-    suite::run(|| Box::new(House::new(MemoryStore::well_behaved(), 1)));
+fn passes_the_conformance_suite() {
+    suite::run(|| Box::new(Fixture::new(MemoryStore::reliable(), 1)));
 }
 
 #[test]
-fn it_keeps_the_contract_over_late_metadata() {
-    suite::run(|| Box::new(House::new(MemoryStore::adversary(Trouble::only_late()), 2)));
+fn passes_the_conformance_suite_with_delayed_metadata() {
+    suite::run(|| {
+        Box::new(Fixture::new(
+            MemoryStore::with_faults(Faults::delays_only()),
+            2,
+        ))
+    });
 }
 
 #[test]
-fn confirmed_entries_survive_whatever_the_metadata_store_does() {
+fn confirmed_entries_survive_metadata_faults() {
     let make = |seed| -> Box<dyn StoreUnderTest> {
-        let metadata = MemoryStore::adversary(Trouble {
+        let metadata = MemoryStore::with_faults(Faults {
             other_writer: 0,
-            ..Trouble::everything()
+            ..Faults::all()
         });
-        Box::new(House::new(metadata, seed))
+        Box::new(Fixture::new(metadata, seed))
     };
-    suite::run_with_faults(40, make, |seed| Box::new(SimDice::new(seed + 500)));
+    suite::run_with_faults(40, make, |seed| Box::new(SimRng::new(seed + 500)));
 }
 
-fn create(house: &mut House) -> i64 {
-    house.submit(vec![LedgerRequest::Create {
+fn create(fixture: &mut Fixture) -> i64 {
+    fixture.submit(vec![LedgerRequest::Create {
         op_id: 1,
         custom: vec![("component".into(), b"test".to_vec())],
     }]);
-    match &house.settle()[..] {
+    match &fixture.settle()[..] {
         [
             LedgerReply::Created {
                 op_id: 1,
@@ -140,15 +145,15 @@ fn create(house: &mut House) -> i64 {
     }
 }
 
-fn append(house: &mut House, ledger: i64, entry: i64) {
-    house.submit(vec![LedgerRequest::Append {
+fn append(fixture: &mut Fixture, ledger: i64, entry: i64) {
+    fixture.submit(vec![LedgerRequest::Append {
         ledger,
         entry,
         last_confirmed: entry - 1,
         length: 5 * (entry as u64 + 1),
         body: "hello".into(),
     }]);
-    let replies = house.settle();
+    let replies = fixture.settle();
     assert_eq!(
         replies,
         [LedgerReply::Appended {
@@ -161,65 +166,65 @@ fn append(house: &mut House, ledger: i64, entry: i64) {
 
 #[test]
 fn entries_of_a_ledger_whose_deletion_was_interrupted_are_dropped_at_the_next_start() {
-    let mut house = House::new(MemoryStore::well_behaved(), 4);
-    let gone = create(&mut house);
-    append(&mut house, gone, 0);
-    let kept = create(&mut house);
-    append(&mut house, kept, 0);
-    // The key goes, then the process dies before the bookie hears of it.
-    house.submit(vec![LedgerRequest::Delete {
+    let mut fixture = Fixture::new(MemoryStore::reliable(), 4);
+    let gone = create(&mut fixture);
+    append(&mut fixture, gone, 0);
+    let kept = create(&mut fixture);
+    append(&mut fixture, kept, 0);
+    // The metadata is deleted, then the process crashes before the entries are.
+    fixture.submit(vec![LedgerRequest::Delete {
         op_id: 9,
         ledger: gone,
     }]);
-    let replies: Vec<MetadataReply> = house.metadata.turn(&mut house.dice);
+    let replies: Vec<MetadataReply> = fixture.metadata.step(&mut fixture.rng);
     assert!(!replies.is_empty());
-    house.restart();
-    assert_eq!(house.bookie.ledgers(), [gone, kept]);
-    house.settle();
-    assert!(house.machine.has_collected());
-    assert_eq!(house.bookie.ledgers(), [kept]);
+    fixture.restart();
+    assert_eq!(fixture.bookie.ledgers(), [gone, kept]);
+    fixture.settle();
+    assert!(fixture.store.is_gc_finished());
+    assert_eq!(fixture.bookie.ledgers(), [kept]);
 }
 
 #[test]
-fn a_listing_that_fails_drops_nothing() {
-    let mut house = House::new(MemoryStore::well_behaved(), 5);
-    let kept = create(&mut house);
-    append(&mut house, kept, 0);
+fn failed_listing_aborts_gc() {
+    let mut fixture = Fixture::new(MemoryStore::reliable(), 5);
+    let kept = create(&mut fixture);
+    append(&mut fixture, kept, 0);
     let stray = kept + 77;
-    house.bookie.append(stray, 0, -1, 1, "x".into());
-    house.bookie.commit();
-    house.restart();
+    fixture.bookie.append(stray, 0, -1, 1, "x".into());
+    fixture.bookie.commit();
+    fixture.restart();
     let mut effects = Vec::new();
-    let ledgers = house
+    let ledgers = fixture
         .bookie
-        .turn(std::mem::take(&mut house.for_bookie))
+        .step(std::mem::take(&mut fixture.bookie_requests))
         .remove(0);
-    house.machine.handle_bookie(ledgers, &mut effects);
-    let Some(LocalEffect::Metadata(MetadataRequest::Children { ticket, path })) = effects.pop()
+    fixture.store.handle_bookie(ledgers, &mut effects);
+    let Some(LocalEffect::Metadata(MetadataRequest::Children { op_id, path })) = effects.pop()
     else {
         panic!("{effects:?}");
     };
-    assert!(ticket & OWN_TICKETS != 0);
+    assert!(op_id & INTERNAL_OP_BIT != 0);
     let failed = MetadataReply::Children {
-        ticket,
+        op_id,
         path: path.clone(),
         result: Err(hulse_metadata_store::MetadataError::Timeout(path)),
     };
-    house.machine.handle_metadata(failed, &mut effects);
+    fixture.store.handle_metadata(failed, &mut effects);
     assert_eq!(effects, []);
-    assert!(house.machine.has_collected());
-    assert_eq!(house.bookie.ledgers(), [kept, stray]);
+    assert!(fixture.store.is_gc_finished());
+    assert_eq!(fixture.bookie.ledgers(), [kept, stray]);
 }
 
 #[test]
 fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
-    let mut house = House::new(MemoryStore::well_behaved(), 6);
-    let ledger = create(&mut house);
-    append(&mut house, ledger, 0);
-    house.submit(vec![LedgerRequest::Recover { op_id: 2, ledger }]);
-    house.settle();
-    house.bookie.forget(ledger);
-    house.submit(vec![LedgerRequest::Read {
+    let mut fixture = Fixture::new(MemoryStore::reliable(), 6);
+    let ledger = create(&mut fixture);
+    append(&mut fixture, ledger, 0);
+    fixture.submit(vec![LedgerRequest::Recover { op_id: 2, ledger }]);
+    fixture.settle();
+    fixture.bookie.delete_ledger(ledger);
+    fixture.submit(vec![LedgerRequest::Read {
         op_id: 3,
         ledger,
         first: 0,
@@ -227,7 +232,7 @@ fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
         bytes_max: 10,
     }]);
     assert!(matches!(
-        house.settle()[..],
+        fixture.settle()[..],
         [LedgerReply::Read {
             result: Err(LedgerError::Corrupt(..)),
             ..
@@ -236,14 +241,14 @@ fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
 }
 
 #[test]
-fn the_key_is_one_that_bookkeeper_reads() {
-    let mut house = House::new(MemoryStore::well_behaved(), 7);
-    let ledger = create(&mut house);
+fn ledger_metadata_is_bookkeeper_compatible() {
+    let mut fixture = Fixture::new(MemoryStore::reliable(), 7);
+    let ledger = create(&mut fixture);
     let path = ledger_path(ledger);
-    house
+    fixture
         .metadata
-        .submit(vec![MetadataRequest::Get { ticket: 8, path }]);
-    let mut replies = house.metadata.turn(&mut house.dice);
+        .submit(vec![MetadataRequest::Get { op_id: 8, path }]);
+    let mut replies = fixture.metadata.step(&mut fixture.rng);
     let Some(MetadataReply::Got {
         result: Ok(Some((value, _))),
         ..
@@ -265,14 +270,14 @@ fn the_key_is_one_that_bookkeeper_reads() {
 }
 
 #[test]
-fn replies_to_others_are_left_alone() {
-    let ours = |ticket| {
+fn only_internal_replies_are_owned() {
+    let ours = |op_id| {
         LocalLedgerStore::owns(&MetadataReply::Children {
-            ticket,
+            op_id,
             path: String::new(),
             result: Ok(Vec::new()),
         })
     };
-    assert!(ours(OWN_TICKETS) && ours(OWN_TICKETS | 7) && !ours(7));
+    assert!(ours(INTERNAL_OP_BIT) && ours(INTERNAL_OP_BIT | 7) && !ours(7));
     assert!(!LocalLedgerStore::owns(&MetadataReply::SessionLost));
 }

@@ -1,4 +1,4 @@
-//! What the fixtures of the disk format hold, for the program that writes one and the test that reads them.
+//! The contents of the disk format fixtures, shared by their generator and their test.
 
 use bytes::Bytes;
 use hulse_disk_log::LogSettings;

@@ -1,4 +1,4 @@
-//! A random workload on a bookie and the check of what is left after it was cut short.
+//! A random bookie workload and the checks that run after it crashes.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,56 +9,57 @@ use bytes::Bytes;
 use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
 use hulse_io::{Preallocation, Rng};
-use hulse_sim_io::{DiskOp, OpKind, SimDice, SimDisk, SyncWhat};
+use hulse_sim_io::{DiskOp, OpKind, SimDisk, SimRng, SyncInfo};
 
 pub const DIRECTORY: &str = "data/bookie";
 const ROUNDS: u64 = 24;
 const SEGMENT_BYTES: u32 = 12 * 1024;
 
-/// How the process ends before the power goes.
+/// How the workload crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// The power goes in the middle of an operation.
+pub enum CrashMode {
+    /// Power is cut during the chosen operation.
     PowerCut,
-    /// The process dies there, starts again, shows what it found, and then the power goes.
+    /// The process is killed at the operation, restarts and exposes the recovered entries. Then
+    /// power is cut.
     KillThenCut,
-    /// The sync there fails (or the next one after), then as before.
+    /// Syncs fail from the operation on, followed by a restart and a power cut.
     FailedSyncThenCut,
-    /// The sync there fails, and the power goes while the next process recovers.
+    /// Syncs fail from the operation on, and power is cut during the next recovery.
     FailedSyncThenCutInRecovery,
-    /// Only the sync there fails; the process goes on, and the power goes some operations later.
+    /// One sync fails, the process continues, and power is cut some operations later.
     OneFailedSyncThenCut,
 }
 
-/// All of them.
-pub const ENDINGS: [Ending; 5] = [
-    Ending::PowerCut,
-    Ending::KillThenCut,
-    Ending::FailedSyncThenCut,
-    Ending::FailedSyncThenCutInRecovery,
-    Ending::OneFailedSyncThenCut,
+/// All crash modes.
+pub const CRASH_MODES: [CrashMode; 5] = [
+    CrashMode::PowerCut,
+    CrashMode::KillThenCut,
+    CrashMode::FailedSyncThenCut,
+    CrashMode::FailedSyncThenCutInRecovery,
+    CrashMode::OneFailedSyncThenCut,
 ];
 
-/// What the workload was told.
+/// The expected state of the bookie.
 #[derive(Default)]
-struct Told {
+struct Model {
     /// Last confirmed entry of each ledger.
     confirmed: BTreeMap<i64, i64>,
-    /// Last entry handed over.
+    /// Last submitted entry of each ledger.
     sent: BTreeMap<i64, i64>,
-    forgotten: BTreeSet<i64>,
+    deleted: BTreeSet<i64>,
 }
 
-/// Changing operations of a workload that nobody disturbs.
+/// Number of mutating disk operations in a fault-free run.
 pub fn operations_of(seed: u64) -> u64 {
     let disk = SimDisk::new();
-    let mut told = Told::default();
-    run(&disk, seed, &mut told);
+    let mut model = Model::default();
+    run(&disk, seed, &mut model);
     disk.operations()
 }
 
-/// Decides whether a sync is left out.
-pub type Skip = Arc<dyn Fn(&SyncWhat) -> bool + Send + Sync>;
+/// Decides whether a sync is skipped.
+pub type Skip = Arc<dyn Fn(&SyncInfo) -> bool + Send + Sync>;
 
 thread_local! {
     static OPENING: Cell<bool> = const { Cell::new(false) };
@@ -69,102 +70,104 @@ pub fn is_opening() -> bool {
     OPENING.get()
 }
 
-/// Runs a workload until an operation, ends it there, starts again and checks. `skip`: syncs left out.
+/// Crashes a workload at an operation, restarts and checks the result. `skip` selects syncs to
+/// disable.
 pub fn violation_after_cut(
     seed: u64,
     operation: u64,
     outcome: u64,
-    ending: Ending,
-    skip: Option<fn(&SyncWhat) -> bool>,
+    mode: CrashMode,
+    skip: Option<fn(&SyncInfo) -> bool>,
 ) -> Option<String> {
-    let skip = move |what: &SyncWhat| skip.is_some_and(|skip| skip(what));
+    let skip = move |sync: &SyncInfo| skip.is_some_and(|skip| skip(sync));
     violation_on(
         &SimDisk::new(),
         seed,
         operation,
         outcome,
-        ending,
+        mode,
         Arc::new(skip),
     )
 }
 
-/// The same on a given disk.
+/// Like `violation_after_cut`, on a given disk.
 pub fn violation_on(
     disk: &SimDisk,
     seed: u64,
     operation: u64,
     outcome: u64,
-    ending: Ending,
+    mode: CrashMode,
     skip: Skip,
 ) -> Option<String> {
     disable(disk, &skip);
-    let mut told = Told::default();
-    let mut dice = SimDice::new(outcome.wrapping_mul(1_000_003) ^ operation);
-    if ending == Ending::PowerCut {
+    let mut model = Model::default();
+    let mut rng = SimRng::new(outcome.wrapping_mul(1_000_003) ^ operation);
+    if mode == CrashMode::PowerCut {
         disk.cut_at(operation);
-        run(disk, seed, &mut told);
-    } else if ending == Ending::OneFailedSyncThenCut {
-        fail_from(disk, operation, ending);
-        disk.cut_at(operation + 1 + dice.below(60));
-        run(disk, seed, &mut told);
-        disk.heal();
+        run(disk, seed, &mut model);
+    } else if mode == CrashMode::OneFailedSyncThenCut {
+        fail_from(disk, operation, mode);
+        disk.cut_at(operation + 1 + rng.below(60));
+        run(disk, seed, &mut model);
+        disk.clear_faults();
         disable(disk, &skip);
     } else {
-        fail_from(disk, operation, ending);
-        run(disk, seed, &mut told);
+        fail_from(disk, operation, mode);
+        run(disk, seed, &mut model);
         disk.kill();
-        disk.heal();
+        disk.clear_faults();
         disable(disk, &skip);
-        if ending == Ending::FailedSyncThenCutInRecovery {
-            disk.cut_at(disk.operations() + 1 + dice.below(14));
+        if mode == CrashMode::FailedSyncThenCutInRecovery {
+            disk.cut_at(disk.operations() + 1 + rng.below(14));
         }
-        // What a process shows after a start counts as confirmed from then on.
+        // Entries that are visible after recovery count as confirmed.
         match open(disk, seed) {
-            Ok(bookie) => told.take_for_confirmed(&bookie),
+            Ok(bookie) => model.confirm_visible(&bookie),
             Err(_) if disk.is_off() => {}
             Err(text) => return Some(text),
         }
     }
-    disk.restart(&mut dice);
-    if let Some(violation) = check(disk, seed, &told) {
+    disk.restart(&mut rng);
+    if let Some(violation) = check(disk, seed, &model) {
         return Some(violation);
     }
-    // Recovery itself may be cut as well; a second start finds the same.
-    disk.restart(&mut dice);
-    check(disk, seed, &told)
+    // The recovered state must survive another power cut.
+    disk.restart(&mut rng);
+    check(disk, seed, &model)
 }
 
-/// From a certain operation on everything changing fails (a dying process), or syncs do (a dying disk), or one sync does.
-fn fail_from(disk: &SimDisk, operation: u64, ending: Ending) {
+/// From `operation` on, fails all mutations (a process crash), all syncs (a failing disk) or one
+/// sync.
+fn fail_from(disk: &SimDisk, operation: u64, mode: CrashMode) {
     let (mut count, mut is_over) = (0, false);
-    // Two dying disks of three do not even take the mark of a poisoned segment.
-    let refuses_marks = ending != Ending::OneFailedSyncThenCut && !operation.is_multiple_of(3);
+    // Two of three failing disks also fail to create the poison marker.
+    let fails_markers = mode != CrashMode::OneFailedSyncThenCut && !operation.is_multiple_of(3);
     let fault = move |op: &DiskOp| {
         if matches!(op.kind, OpKind::Open | OpKind::Read) {
             return None;
         }
         count += 1;
-        let is_hit = ending == Ending::KillThenCut
+        let is_hit = mode == CrashMode::KillThenCut
             || op.kind == OpKind::Sync
-            || (refuses_marks && op.path.contains(".poisoned"));
+            || (fails_markers && op.path.contains(".poisoned"));
         let fails = count >= operation && is_hit && !is_over;
-        is_over |= fails && ending == Ending::OneFailedSyncThenCut;
-        fails.then(|| io::Error::other("made to fail"))
+        is_over |= fails && mode == CrashMode::OneFailedSyncThenCut;
+        fails.then(|| io::Error::other("injected failure"))
     };
     disk.inject(Box::new(fault));
 }
 
 fn disable(disk: &SimDisk, skip: &Skip) {
     let skip = Arc::clone(skip);
-    disk.disable_sync(Box::new(move |what| skip(what)));
+    disk.disable_sync(Box::new(move |sync| skip(sync)));
 }
 
 fn settings(seed: u64) -> LogSettings {
     LogSettings {
         segment_bytes: SEGMENT_BYTES,
         spares_max: 1,
-        spares_in_a_rush: 3,
-        // So that segments are closed and opened again all the time.
+        burst_spares_max: 3,
+        // Forces frequent reopening of segments.
         open_files_max: 1,
         ..LogSettings::new(DIRECTORY, [seed as u8; 16])
     }
@@ -177,19 +180,19 @@ fn open(disk: &SimDisk, seed: u64) -> Result<Bookie, String> {
     opened.map_err(|error| format!("cannot open: {error}"))
 }
 
-/// Appends, commits, forgets, closes and starts again until it is done or the disk says no.
-fn run(disk: &SimDisk, seed: u64, told: &mut Told) {
-    let mut dice = SimDice::new(seed);
+/// Appends, commits, deletes, closes and reopens until done or the disk fails.
+fn run(disk: &SimDisk, seed: u64, model: &mut Model) {
+    let mut rng = SimRng::new(seed);
     let Ok(mut bookie) = open(disk, seed) else {
         return;
     };
     let mut ledgers: Vec<i64> = vec![1, 2];
     let mut next_ledger = 3;
     for _ in 0..ROUNDS {
-        for _ in 0..=dice.below(4) {
-            let ledger = ledgers[dice.below(ledgers.len() as u64) as usize];
-            let entry = told.sent.get(&ledger).map_or(0, |last| last + 1);
-            told.sent.insert(ledger, entry);
+        for _ in 0..=rng.below(4) {
+            let ledger = ledgers[rng.below(ledgers.len() as u64) as usize];
+            let entry = model.sent.get(&ledger).map_or(0, |last| last + 1);
+            model.sent.insert(ledger, entry);
             bookie.append(
                 ledger,
                 entry,
@@ -200,33 +203,35 @@ fn run(disk: &SimDisk, seed: u64, told: &mut Told) {
         }
         for done in bookie.commit() {
             if done.result.is_ok() {
-                told.confirmed.insert(done.ledger, done.entry);
+                model.confirmed.insert(done.ledger, done.entry);
             }
         }
-        if bookie.poison().is_some() || disk.is_off() {
+        if bookie.poison_reason().is_some() || disk.is_off() {
             return;
         }
-        match dice.below(8) {
+        match rng.below(8) {
             0 | 1 => {
-                let at = dice.below(ledgers.len() as u64) as usize;
+                let at = rng.below(ledgers.len() as u64) as usize;
                 let gone = std::mem::replace(&mut ledgers[at], next_ledger);
                 next_ledger += 1;
-                told.forgotten.insert(gone);
-                bookie.forget(gone);
+                model.deleted.insert(gone);
+                bookie.delete_ledger(gone);
             }
             2 => drop(bookie.spares().prepare(Preallocation::ZeroFill)),
-            // Survivors that are written and taken over, those that are only written, and those that are given up.
-            4 => bookie.rewrite_now(),
+            // Covers both completed and cancelled compactions.
+            4 => bookie.compact_now(),
             5 => {
-                let pieces = dice.below(3);
+                let chunks = rng.below(3);
                 let mut written = 0;
-                let mut go_on = |_| {
+                let mut on_progress = |_| {
                     written += 1;
-                    written < pieces
+                    written < chunks
                 };
-                let done = bookie.rewriting().map(|work| work.run(&mut go_on));
+                let done = bookie
+                    .start_compaction()
+                    .map(|work| work.run(&mut on_progress));
                 done.into_iter()
-                    .for_each(|mut done| while !bookie.take_over(&mut done, 1) {});
+                    .for_each(|mut done| while !bookie.apply_compaction(&mut done, 1) {});
             }
             3 => {
                 let closed = bookie.close();
@@ -244,28 +249,25 @@ fn run(disk: &SimDisk, seed: u64, told: &mut Told) {
     }
 }
 
-fn check(disk: &SimDisk, seed: u64, told: &Told) -> Option<String> {
+fn check(disk: &SimDisk, seed: u64, model: &Model) -> Option<String> {
     let mut bookie = match open(disk, seed) {
         Ok(bookie) => bookie,
         Err(text) => return Some(text),
     };
-    let report = bookie.report();
+    let report = bookie.recovery_report();
     if report.damaged > 0 || report.damaged_headers > 0 {
         return Some(format!(
-            "recovery found damage that no cut makes: {report:?}"
+            "recovery found damage that a power cut cannot cause: {report:?}"
         ));
     }
     if report.scanned > 1 {
-        return Some(format!(
-            "{} segments had to be read through",
-            report.scanned
-        ));
+        return Some(format!("{} segments had to be scanned", report.scanned));
     }
-    for (&ledger, &sent) in &told.sent {
-        if told.forgotten.contains(&ledger) {
+    for (&ledger, &sent) in &model.sent {
+        if model.deleted.contains(&ledger) {
             continue;
         }
-        let confirmed = told.confirmed.get(&ledger).copied().unwrap_or(-1);
+        let confirmed = model.confirmed.get(&ledger).copied().unwrap_or(-1);
         if let Some(text) = check_ledger(&bookie, ledger, confirmed, sent) {
             return Some(text);
         }
@@ -304,7 +306,7 @@ fn check_ledger(bookie: &Bookie, ledger: i64, confirmed: i64, sent: i64) -> Opti
     None
 }
 
-/// The bookie must go on working after a recovery, too.
+/// The bookie must accept appends after recovery.
 fn check_appends(bookie: &mut Bookie) -> Option<String> {
     let ledger = 1_000_000;
     let next = bookie.last_entry(ledger).map_or(0, |(last, _)| last + 1);
@@ -315,19 +317,19 @@ fn check_appends(bookie: &mut Bookie) -> Option<String> {
         length(ledger, next),
         body(ledger, next),
     );
-    let answers = bookie.commit();
-    match answers.first().map(|done| &done.result) {
+    let replies = bookie.commit();
+    match replies.first().map(|done| &done.result) {
         Some(Ok(())) => check_ledger(bookie, ledger, next, next),
         other => Some(format!("an append after recovery failed: {other:?}")),
     }
 }
 
-impl Told {
-    fn take_for_confirmed(&mut self, bookie: &Bookie) {
+impl Model {
+    fn confirm_visible(&mut self, bookie: &Bookie) {
         for &ledger in self.sent.keys() {
             if let Ok((last, _)) = bookie.last_entry(ledger)
                 && last >= 0
-                && !self.forgotten.contains(&ledger)
+                && !self.deleted.contains(&ledger)
             {
                 let confirmed = self.confirmed.entry(ledger).or_insert(-1);
                 *confirmed = last.max(*confirmed);
@@ -337,13 +339,13 @@ impl Told {
 }
 
 fn body_bytes(ledger: i64, entry: i64) -> u64 {
-    SimDice::new((ledger as u64) << 32 | entry as u64).below(900)
+    SimRng::new((ledger as u64) << 32 | entry as u64).below(900)
 }
 
 fn body(ledger: i64, entry: i64) -> Bytes {
-    let mut dice = SimDice::new((ledger as u64) << 20 ^ entry as u64);
+    let mut rng = SimRng::new((ledger as u64) << 20 ^ entry as u64);
     let count = body_bytes(ledger, entry) as usize;
-    let words = std::iter::repeat_with(|| dice.next_u64().to_be_bytes());
+    let words = std::iter::repeat_with(|| rng.next_u64().to_be_bytes());
     words.flatten().take(count).collect()
 }
 

@@ -1,4 +1,4 @@
-//! redb's window onto the disk.
+//! A redb storage backend on `DiskFile`.
 
 use hulse_io::DiskFile;
 use redb::StorageBackend;
@@ -6,67 +6,68 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The first error the disk gave; later ones often only say that there was one.
+/// The first I/O error. Later redb errors often only mention that one occurred.
 #[derive(Clone, Default)]
-pub(super) struct FirstError(Arc<Mutex<Option<Noted>>>);
+pub(super) struct FirstError(Arc<Mutex<Option<RecordedError>>>);
 
-struct Noted {
+struct RecordedError {
     text: String,
-    weight: Weight,
+    severity: Severity,
 }
 
-/// What an error says about the bytes that are there.
+/// Whether an I/O error leaves the file in a known state.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Weight {
-    /// Nothing: bytes did not come, or had no room. It may work later, once the file is opened again.
-    Passing,
-    /// Nobody knows what was kept.
-    Lasting,
+pub(super) enum Severity {
+    /// A failed read or a full disk. Retrying may succeed after the file is reopened.
+    Transient,
+    /// The file's state is unknown.
+    Fatal,
 }
 
-impl Weight {
-    /// Of an error that a write or a change of length gave. A sync that finds no room is worse: what it was to keep is lost.
-    fn of_write(error: &io::Error) -> Weight {
+impl Severity {
+    /// Classifies an error from a write or resize. Not for syncs, which lose data even if the cause
+    /// is a full disk.
+    fn from_write_error(error: &io::Error) -> Severity {
         match error.kind() {
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Weight::Passing,
-            _ => Weight::Lasting,
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Severity::Transient,
+            _ => Severity::Fatal,
         }
     }
 }
 
 impl FirstError {
-    fn note(&self, doing: &str, weight: Weight, error: io::Error) -> io::Error {
-        let text = format!("{doing} failed: {error}");
+    fn record(&self, operation: &str, severity: Severity, error: io::Error) -> io::Error {
+        let text = format!("{operation} failed: {error}");
         let kind = error.kind();
-        let mut noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_worse = |noted: &Noted| weight == Weight::Lasting && noted.weight != weight;
-        if noted.as_ref().is_none_or(is_worse) {
-            *noted = Some(Noted {
+        let mut recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_worse =
+            |recorded: &RecordedError| severity == Severity::Fatal && recorded.severity != severity;
+        if recorded.as_ref().is_none_or(is_worse) {
+            *recorded = Some(RecordedError {
                 text: text.clone(),
-                weight,
+                severity,
             });
         }
         io::Error::new(kind, text)
     }
 
-    /// The disk's first error, if there was one; one that lasts counts before others.
+    /// The first I/O error, if any. A fatal error takes precedence over a transient one.
     pub(super) fn get(&self) -> Option<String> {
-        let noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.as_ref().map(|noted| noted.text.clone())
+        let recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recorded.as_ref().map(|recorded| recorded.text.clone())
     }
 
-    /// How bad it was.
-    pub(super) fn weight(&self) -> Option<Weight> {
-        let noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        noted.as_ref().map(|noted| noted.weight)
+    /// The severity of the recorded error.
+    pub(super) fn severity(&self) -> Option<Severity> {
+        let recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recorded.as_ref().map(|recorded| recorded.severity)
     }
 
-    /// What was noted is of the past.
-    pub(super) fn forget(&self) {
+    pub(super) fn clear(&self) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// What happened to the file `path`, in one line.
+    /// Formats `error` on one line, with the path and the recorded I/O error.
     pub(super) fn describe(&self, path: &str, error: &dyn fmt::Display) -> String {
         let error = error.to_string();
         match self.get() {
@@ -76,7 +77,7 @@ impl FirstError {
     }
 }
 
-/// One file, as redb wants it. No locks: the data directory's lock keeps others out.
+/// The backend for one file. It takes no file lock, because the data directory is locked.
 pub(super) struct FileBackend {
     file: Arc<dyn DiskFile>,
     first_error: FirstError,
@@ -98,20 +99,20 @@ impl StorageBackend for FileBackend {
     fn len(&self) -> io::Result<u64> {
         self.file.len().map_err(|e| {
             self.first_error
-                .note("asking its length", Weight::Passing, e)
+                .record("getting its length", Severity::Transient, e)
         })
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let wanted = out.len();
-        let doing = || format!("reading {wanted} bytes at {offset}");
-        let got = self
-            .file
-            .read_at(out, offset)
-            .map_err(|e| self.first_error.note(&doing(), Weight::Passing, e))?;
+        let operation = || format!("reading {wanted} bytes at {offset}");
+        let got = self.file.read_at(out, offset).map_err(|e| {
+            self.first_error
+                .record(&operation(), Severity::Transient, e)
+        })?;
         if got < wanted {
-            // No failure of the disk: the file is not what it was.
-            let text = format!("{} failed: the file ends after {got} of them", doing());
+            // The file is truncated, which is corruption rather than an I/O error.
+            let text = format!("{} failed: the file ends after {got} of them", operation());
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }
         Ok(())
@@ -119,23 +120,25 @@ impl StorageBackend for FileBackend {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len).map_err(|e| {
-            let doing = format!("setting its length to {len}");
-            self.first_error.note(&doing, Weight::of_write(&e), e)
+            let operation = format!("setting its length to {len}");
+            self.first_error
+                .record(&operation, Severity::from_write_error(&e), e)
         })
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        // A commit may have grown or shrunk the file. `sync_data` keeps a length that grew, and a
-        // length that shrank but was not kept only leaves unused pages at the end, which redb allows.
+        // A commit may have resized the file. `sync_data` makes growth durable, and a lost
+        // truncation only leaves unused pages at the end, which redb allows.
         self.file
             .sync_data()
-            .map_err(|e| self.first_error.note("syncing", Weight::Lasting, e))
+            .map_err(|e| self.first_error.record("syncing", Severity::Fatal, e))
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let doing = || format!("writing {} bytes at {offset}", data.len());
-        self.file
-            .write_at(&[data], offset)
-            .map_err(|e| self.first_error.note(&doing(), Weight::of_write(&e), e))
+        let operation = || format!("writing {} bytes at {offset}", data.len());
+        self.file.write_at(&[data], offset).map_err(|e| {
+            self.first_error
+                .record(&operation(), Severity::from_write_error(&e), e)
+        })
     }
 }

@@ -1,16 +1,14 @@
-//! One batch against redb's tables.
+//! Applies a batch of requests to the redb tables.
 //!
-//! A request that the rules refuse, or whose row is damaged, fails alone, inside its reply; other
-//! trouble of the file fails the whole batch, as its transaction cannot go on.
+//! An invalid request or a damaged row fails only that request. Any other storage error aborts the
+//! transaction and fails the whole batch.
 
 use super::record::counter;
 use super::record::key::KeyRecord;
 use super::{COUNTERS, EPHEMERAL, KEYS};
+use crate::api::{Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat};
 use crate::path;
 use crate::rules::check_expect;
-use crate::seam::{
-    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
-};
 use bytes::Bytes;
 use hulse_model::WallTime;
 use redb::{ReadableTable, Table, WriteTransaction};
@@ -18,12 +16,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Bound;
 
-/// Puts an error of redb in words.
+/// Formats a redb error.
 pub(super) type Describe<'a> = &'a dyn Fn(&dyn fmt::Display) -> String;
 
 /// Why a change was not made.
 enum Failure {
-    /// This request fails, the batch goes on.
+    /// Only this request fails.
     Request(MetadataError),
     /// The batch fails.
     Batch(redb::StorageError),
@@ -43,25 +41,25 @@ impl From<redb::StorageError> for Failure {
 
 type Keys<'txn> = Table<'txn, &'static str, &'static [u8]>;
 
-/// Answers a request that changes nothing. Trouble of the file is in the reply.
+/// Handles a read-only request. Storage errors are returned in the reply.
 pub(super) fn read(
     keys: &impl ReadableTable<&'static str, &'static [u8]>,
     request: &MetadataRequest,
     describe: Describe<'_>,
 ) -> MetadataReply {
     match request {
-        MetadataRequest::Get { ticket, path } => {
+        MetadataRequest::Get { op_id, path } => {
             let result = path::check_key(path).and_then(|()| get(keys, path, describe));
             MetadataReply::Got {
-                ticket: *ticket,
+                op_id: *op_id,
                 path: path.clone(),
                 result,
             }
         }
-        MetadataRequest::Children { ticket, path } => {
+        MetadataRequest::Children { op_id, path } => {
             let result = path::check_parent(path).and_then(|()| children(keys, path, describe));
             MetadataReply::Children {
-                ticket: *ticket,
+                op_id: *op_id,
                 path: path.clone(),
                 result,
             }
@@ -70,7 +68,7 @@ pub(super) fn read(
         | MetadataRequest::Delete { .. }
         | MetadataRequest::OnlyIf { .. } => request.failed(MetadataError::Io(
             request.path().to_owned(),
-            "a change cannot be made while reading".to_owned(),
+            "cannot write in a read-only transaction".to_owned(),
         )),
     }
 }
@@ -87,19 +85,19 @@ fn get(
     Ok(Some((Bytes::copy_from_slice(record.value), record.stat)))
 }
 
-/// How many keys of one child are stepped over before it pays to search for the next child.
-const STEPS_BEFORE_SEARCH: usize = 8;
+/// Number of one child's descendants to iterate over before seeking to the next child.
+const STEPS_BEFORE_SEEK: usize = 8;
 
-/// Goes through the keys below a path; where a child has many keys of its own they are jumped over.
+/// Lists the children of a path, seeking past large subtrees.
 fn children(
     keys: &impl ReadableTable<&'static str, &'static [u8]>,
     parent: &str,
     describe: Describe<'_>,
 ) -> Result<Vec<String>, MetadataError> {
-    let (below, after) = (path::below(parent), path::after_below(parent));
+    let (prefix, end) = (path::subtree_prefix(parent), path::subtree_end(parent));
     let mut names = BTreeSet::new();
-    let mut from = below.clone();
-    while let Some(jump) = collect_names(keys, &below, &from, &after, &mut names)
+    let mut from = prefix.clone();
+    while let Some(jump) = collect_names(keys, &prefix, &from, &end, &mut names)
         .map_err(|e| failed(parent, &e, describe))?
     {
         from = jump;
@@ -107,28 +105,30 @@ fn children(
     Ok(names.into_iter().collect())
 }
 
-/// Adds names until the keys end or one child has too many; then returns where to go on.
+/// Collects child names until the range ends or a large subtree is reached. Returns the key to
+/// resume from, if any.
 fn collect_names(
     keys: &impl ReadableTable<&'static str, &'static [u8]>,
-    below: &str,
+    prefix: &str,
     from: &str,
-    after: &str,
+    end: &str,
     names: &mut BTreeSet<String>,
 ) -> Result<Option<String>, redb::StorageError> {
     let mut steps = 0;
-    for row in keys.range(from..after)? {
+    for row in keys.range(from..end)? {
         let (key, _) = row?;
-        let rest = key.value().strip_prefix(below).unwrap_or_default();
+        let rest = key.value().strip_prefix(prefix).unwrap_or_default();
         let name = rest.split('/').next().unwrap_or_default();
         if names.insert(name.to_owned()) {
             steps = 0;
             continue;
         }
-        // A name seen before means a key deeper than the child, so all that lies below the child may
-        // be jumped over. The child's own key does not: `child-x` sorts between `child` and `child/x`.
+        // A repeated name means that this key is a descendant of the child, so the subtree can be
+        // skipped. Skipping from the child's own key would be wrong: `child-x` sorts between
+        // `child` and `child/x`.
         steps += 1;
-        if steps >= STEPS_BEFORE_SEARCH {
-            return Ok(Some(path::after_below(&format!("{below}{name}"))));
+        if steps >= STEPS_BEFORE_SEEK {
+            return Ok(Some(path::subtree_end(&format!("{prefix}{name}"))));
         }
     }
     Ok(None)
@@ -149,7 +149,7 @@ fn failed(path: &str, error: &dyn fmt::Display, describe: Describe<'_>) -> Metad
 }
 
 /// The open tables of a batch that changes something.
-pub(super) struct Changes<'txn> {
+pub(super) struct WriteBatch<'txn> {
     keys: Keys<'txn>,
     ephemeral: Table<'txn, &'static str, ()>,
     counters: Table<'txn, &'static str, &'static [u8]>,
@@ -159,14 +159,14 @@ pub(super) struct Changes<'txn> {
     changed: BTreeSet<String>,
 }
 
-impl<'txn> Changes<'txn> {
+impl<'txn> WriteBatch<'txn> {
     pub(super) fn new(
         transaction: &'txn WriteTransaction,
         owner: u64,
         now: WallTime,
         describe: Describe<'txn>,
-    ) -> Result<Changes<'txn>, String> {
-        Ok(Changes {
+    ) -> Result<WriteBatch<'txn>, String> {
+        Ok(WriteBatch {
             keys: transaction.open_table(KEYS).map_err(|e| describe(&e))?,
             ephemeral: transaction
                 .open_table(EPHEMERAL)
@@ -184,43 +184,45 @@ impl<'txn> Changes<'txn> {
         self.changed
     }
 
-    /// Carries out one request; an error fails the whole batch.
-    pub(super) fn carry_out(&mut self, request: &MetadataRequest) -> Result<MetadataReply, String> {
+    /// Applies one request. An `Err` fails the whole batch.
+    pub(super) fn apply(&mut self, request: &MetadataRequest) -> Result<MetadataReply, String> {
         match request {
             MetadataRequest::Get { .. } | MetadataRequest::Children { .. } => {
                 Ok(read(&self.keys, request, self.describe))
             }
             MetadataRequest::Put {
-                ticket,
+                op_id,
                 path,
                 value,
                 expect,
                 kind,
             } => {
                 let outcome = self.put(path, value, *expect, *kind);
-                let result = self.alone(outcome)?;
+                let result = self.split_failure(outcome)?;
                 Ok(MetadataReply::Put {
-                    ticket: *ticket,
+                    op_id: *op_id,
                     result,
                 })
             }
             MetadataRequest::Delete {
-                ticket,
+                op_id,
                 path,
                 expect,
             } => {
                 let outcome = self.delete(path, *expect);
-                let result = self.alone(outcome)?;
+                let result = self.split_failure(outcome)?;
                 Ok(MetadataReply::Deleted {
-                    ticket: *ticket,
+                    op_id: *op_id,
                     path: path.clone(),
                     result,
                 })
             }
             MetadataRequest::OnlyIf { conditions, change } => {
-                let met = conditions.iter().try_for_each(|one| self.check(one));
-                match self.alone(met)? {
-                    Ok(()) => self.carry_out(change),
+                let met = conditions
+                    .iter()
+                    .try_for_each(|condition| self.check(condition));
+                match self.split_failure(met)? {
+                    Ok(()) => self.apply(change),
                     Err(error) => Ok(change.failed(error)),
                 }
             }
@@ -234,17 +236,17 @@ impl<'txn> Changes<'txn> {
                 let found = self.find(path)?;
                 check_expect(path, *expect, found.map(|(stat, _)| stat.version))?;
             }
-            Condition::NothingBelow(path) => {
+            Condition::NoChildren(path) => {
                 path::check_parent(path)?;
-                self.expect_nothing_below(path)?;
+                self.check_no_children(path)?;
             }
         }
         Ok(())
     }
 
-    fn expect_nothing_below(&self, path: &str) -> Result<(), Failure> {
-        let (below, after) = (path::below(path), path::after_below(path));
-        let deeper = first_key(&self.keys, Bound::Excluded(below.as_str()), &after);
+    fn check_no_children(&self, path: &str) -> Result<(), Failure> {
+        let (prefix, end) = (path::subtree_prefix(path), path::subtree_end(path));
+        let deeper = first_key(&self.keys, Bound::Excluded(prefix.as_str()), &end);
         match deeper? {
             None => Ok(()),
             Some(_) => Err(MetadataError::NotEmpty(path.to_owned()).into()),
@@ -259,7 +261,7 @@ impl<'txn> Changes<'txn> {
         kind: KeyKind,
     ) -> Result<(String, Stat), Failure> {
         path::check_key(path)?;
-        // A key that gets a new number never existed before.
+        // A sequential key is always new.
         let found = if kind.is_sequential() {
             None
         } else {
@@ -267,12 +269,12 @@ impl<'txn> Changes<'txn> {
         };
         check_expect(path, expect, found.map(|(stat, _)| stat.version))?;
         let path = if kind.is_sequential() {
-            self.take_number(path)?
+            self.next_sequential_path(path)?
         } else {
             path.to_owned()
         };
         let (stat, owner) = match found {
-            Some((stat, owner)) => (stat.rewritten(self.now), owner),
+            Some((stat, owner)) => (stat.updated(self.now), owner),
             None => {
                 let stat = Stat::created(self.now, kind.is_ephemeral());
                 (stat, if stat.ephemeral { self.owner } else { 0 })
@@ -291,7 +293,7 @@ impl<'txn> Changes<'txn> {
         path::check_key(path)?;
         let found = self.find(path)?;
         check_expect(path, expect, found.map(|(stat, _)| stat.version))?;
-        self.expect_nothing_below(path)?;
+        self.check_no_children(path)?;
         let Some((stat, _)) = found else {
             return Ok(());
         };
@@ -312,7 +314,7 @@ impl<'txn> Changes<'txn> {
         Ok(Some((record.stat, record.owner)))
     }
 
-    fn take_number(&mut self, path: &str) -> Result<String, Failure> {
+    fn next_sequential_path(&mut self, path: &str) -> Result<String, Failure> {
         let parent = path::parent(path);
         let mut next = match self.counters.get(parent)? {
             Some(row) => {
@@ -321,16 +323,16 @@ impl<'txn> Changes<'txn> {
             None => 0,
         };
         loop {
-            let candidate = path::numbered(path, next);
-            let used_up = || {
+            let candidate = path::sequential(path, next);
+            let exhausted = || {
                 failed(
                     path,
-                    &"all numbers below its parent are used up",
+                    &"the sequence numbers of its parent are exhausted",
                     self.describe,
                 )
             };
-            next = next.checked_add(1).ok_or_else(used_up)?;
-            // Somebody may have written a key of that very name without asking for a number.
+            next = next.checked_add(1).ok_or_else(exhausted)?;
+            // A non-sequential put may already have created this name.
             if self.keys.get(candidate.as_str())?.is_none() {
                 let record = counter::encode(parent, next);
                 self.counters.insert(parent, record.as_slice())?;
@@ -339,8 +341,11 @@ impl<'txn> Changes<'txn> {
         }
     }
 
-    /// Keeps the trouble of one request inside its reply.
-    fn alone<T>(&self, outcome: Result<T, Failure>) -> Result<Result<T, MetadataError>, String> {
+    /// Separates request errors (inner result) from batch errors (outer result).
+    fn split_failure<T>(
+        &self,
+        outcome: Result<T, Failure>,
+    ) -> Result<Result<T, MetadataError>, String> {
         match outcome {
             Ok(done) => Ok(Ok(done)),
             Err(Failure::Request(error)) => Ok(Err(error)),

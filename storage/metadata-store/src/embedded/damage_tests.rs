@@ -1,17 +1,17 @@
-//! What happens to a file that is not what was written.
+//! Handling of corrupt files.
 
 use super::embedded_tests::{FILE, new_store, open, put, value_of};
 use super::record::head::Head;
 use super::{EmbeddedStore, HEAD, OpenError, Settings};
-use crate::seam::{MetadataError, MetadataReply};
+use crate::api::{MetadataError, MetadataReply};
 use bytes::Bytes;
 use hulse_io::{Disk, OpenMode, Rng};
 use hulse_model::WallTime;
-use hulse_sim_io::{OpKind, SimDice, SimDisk};
+use hulse_sim_io::{OpKind, SimDisk, SimRng};
 use std::io;
 
-/// Writes over the start of the file, or cuts it there.
-fn spoil(disk: &SimDisk, length: Option<u64>, bytes: &[u8]) {
+/// Overwrites the start of the file, optionally resizing it first.
+fn corrupt(disk: &SimDisk, length: Option<u64>, bytes: &[u8]) {
     let file = disk.open(FILE, OpenMode::ReadWrite).unwrap();
     if let Some(length) = length {
         file.set_len(length).unwrap();
@@ -32,7 +32,7 @@ fn damage_is_not_taken_for_a_new_file() {
     ] {
         let (disk, store) = new_store();
         drop(store);
-        spoil(&disk, length, bytes);
+        corrupt(&disk, length, bytes);
         let before = disk.bytes_of(FILE);
         let error = EmbeddedStore::open(&disk, &Settings::default()).unwrap_err();
         assert!(
@@ -40,7 +40,11 @@ fn damage_is_not_taken_for_a_new_file() {
             "{length:?}: {error}"
         );
         assert!(error.to_string().contains(FILE), "{error}");
-        assert_eq!(disk.bytes_of(FILE), before, "the evidence stays");
+        assert_eq!(
+            disk.bytes_of(FILE),
+            before,
+            "the damaged file is not modified"
+        );
     }
 }
 
@@ -57,14 +61,14 @@ fn a_failing_disk_is_not_taken_for_damage() {
         error.to_string().contains("no answer from the drive"),
         "{error}"
     );
-    disk.heal();
+    disk.clear_faults();
     open(&disk).unwrap();
 }
 
 #[test]
-fn a_rotten_value_is_one_keys_error() {
+fn corrupt_value_affects_only_its_key() {
     let (disk, mut store) = new_store();
-    store.turn(
+    store.step(
         WallTime(1),
         vec![put(1, "/a", "a remarkable value"), put(2, "/b", "another")],
     );
@@ -75,10 +79,10 @@ fn a_rotten_value_is_one_keys_error() {
         .collect();
     assert!(!hits.is_empty());
     for at in hits {
-        disk.flip(FILE, at as u64 + 2, 1);
+        disk.flip_bits(FILE, at as u64 + 2, 1);
     }
     assert!(matches!(open(&disk), Err(OpenError::Damaged { .. })));
-    // As if it rotted after the file was opened.
+    // Simulate corruption that occurs after the file was opened.
     let unchecked = Settings {
         check_on_open: false,
         ..Settings::default()
@@ -89,7 +93,7 @@ fn a_rotten_value_is_one_keys_error() {
         error.contains("/a") && error.contains("damaged") && error.contains(FILE),
         "{error}"
     );
-    let replies = store.turn(
+    let replies = store.step(
         WallTime(2),
         vec![put(1, "/a", "over it"), put(2, "/b", "fine")],
     );
@@ -112,27 +116,27 @@ fn a_rotten_value_is_one_keys_error() {
 
 const VALUE: &str = "a value long enough that most of the file is values";
 
-/// Anywhere in the pages that are in use: an error that names the file, never a panic, never other values.
+/// Corruption of any used page gives an error that names the file, never a panic or wrong values.
 #[test]
-fn rot_anywhere_is_an_error_with_a_name() {
-    let mut dice = SimDice::new(1);
-    let mut refused = 0;
+fn corruption_is_an_error_that_names_the_file() {
+    let mut rng = SimRng::new(1);
+    let mut rejected = 0;
     for _ in 0..60 {
         let (disk, mut store) = new_store();
         let requests = (0..600)
             .map(|number| put(number, &format!("/dir/{number}"), VALUE))
             .collect();
-        store.turn(WallTime(1), requests);
+        store.step(WallTime(1), requests);
         drop(store);
         let bytes = disk.bytes_of(FILE).unwrap();
         let used: Vec<u64> = (0..bytes.len() as u64)
             .filter(|at| bytes[*at as usize] != 0)
             .collect();
-        let at = used[dice.below(used.len() as u64) as usize];
-        disk.flip(FILE, at, 1 << dice.below(8));
+        let at = used[rng.below(used.len() as u64) as usize];
+        disk.flip_bits(FILE, at, 1 << rng.below(8));
         match open(&disk) {
             Err(error) => {
-                refused += 1;
+                rejected += 1;
                 assert!(error.to_string().contains(FILE), "{error}");
             }
             // It hit a page that is no longer in use.
@@ -146,7 +150,7 @@ fn rot_anywhere_is_an_error_with_a_name() {
             }
         }
     }
-    assert!(refused > 10, "{refused} of 60");
+    assert!(rejected > 10, "{rejected} of 60");
 }
 
 /// Replaces the head record.
@@ -162,17 +166,17 @@ fn write_head(disk: &SimDisk, bytes: &[u8]) {
 }
 
 #[test]
-fn a_newer_file_is_refused_and_left_alone() {
+fn newer_file_is_rejected() {
     let mut newer = Head {
         incompatible_features: 0,
-        openings: 1,
+        open_count: 1,
     }
     .encode();
     newer[0] = 2;
     for head in [
         Head {
             incompatible_features: 4,
-            openings: 1,
+            open_count: 1,
         }
         .encode(),
         newer,

@@ -1,6 +1,6 @@
 use super::open::OpenError;
 use super::{EmbeddedStore, Settings};
-use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::suite::{self, StoreUnderTest};
 use bytes::Bytes;
 use hulse_io::Disk;
@@ -10,8 +10,9 @@ use std::io;
 
 pub(super) const FILE: &str = "metadata.redb";
 
-/// The store on a simulated disk, reopened at the end of each session: in turn after a clean close and after a kill.
-struct Reopened {
+/// A store on a simulated disk, reopened after each session. Alternates between a clean close and a
+/// kill.
+struct Fixture {
     disk: SimDisk,
     store: Option<EmbeddedStore>,
     watched: Vec<String>,
@@ -19,11 +20,11 @@ struct Reopened {
     kill: bool,
 }
 
-impl Reopened {
-    fn new() -> Reopened {
+impl Fixture {
+    fn new() -> Fixture {
         let disk = SimDisk::new();
         let store = Some(EmbeddedStore::open(&disk, &Settings::default()).unwrap());
-        Reopened {
+        Fixture {
             disk,
             store,
             watched: Vec::new(),
@@ -33,13 +34,13 @@ impl Reopened {
     }
 }
 
-impl StoreUnderTest for Reopened {
-    fn ask(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
+impl StoreUnderTest for Fixture {
+    fn execute(&mut self, requests: Vec<MetadataRequest>) -> Vec<MetadataReply> {
         self.now += 1;
         self.store
             .as_mut()
             .unwrap()
-            .turn(WallTime(self.now), requests)
+            .step(WallTime(self.now), requests)
     }
 
     fn end_session(&mut self) {
@@ -63,13 +64,13 @@ impl StoreUnderTest for Reopened {
 
 #[test]
 fn it_passes_the_suite() {
-    suite::run(&mut Reopened::new(), "/suite");
+    suite::run(&mut Fixture::new(), "/suite");
 }
 
-pub(super) fn put(ticket: u64, path: &str, value: &'static str) -> MetadataRequest {
+pub(super) fn put(op_id: u64, path: &str, value: &'static str) -> MetadataRequest {
     let value = Bytes::from_static(value.as_bytes());
     MetadataRequest::Put {
-        ticket,
+        op_id,
         path: path.to_owned(),
         value,
         expect: Expect::Anything,
@@ -77,9 +78,9 @@ pub(super) fn put(ticket: u64, path: &str, value: &'static str) -> MetadataReque
     }
 }
 
-fn get(ticket: u64, path: &str) -> MetadataRequest {
+fn get(op_id: u64, path: &str) -> MetadataRequest {
     MetadataRequest::Get {
-        ticket,
+        op_id,
         path: path.to_owned(),
     }
 }
@@ -88,7 +89,7 @@ pub(super) fn value_of(
     store: &mut EmbeddedStore,
     path: &str,
 ) -> Result<Option<Bytes>, MetadataError> {
-    match store.turn(WallTime(0), vec![get(1, path)]).remove(0) {
+    match store.step(WallTime(0), vec![get(1, path)]).remove(0) {
         MetadataReply::Got { result, .. } => result.map(|found| found.map(|(value, _)| value)),
         other => panic!("{other:?}"),
     }
@@ -111,16 +112,16 @@ pub(super) fn new_store() -> (SimDisk, EmbeddedStore) {
 }
 
 #[test]
-fn a_batch_is_one_commit_and_reads_are_none() {
+fn batch_commits_once_and_reads_do_not_commit() {
     let (disk, mut store) = new_store();
     let writes_of = |store: &mut EmbeddedStore, requests| {
         let before = disk.operations();
-        store.turn(WallTime(1), requests);
+        store.step(WallTime(1), requests);
         disk.operations() - before
     };
     let one = writes_of(&mut store, vec![put(1, "/a", "1")]);
     let hundred = (0..100)
-        .map(|ticket| put(ticket, &format!("/b/{ticket}"), "1"))
+        .map(|op_id| put(op_id, &format!("/b/{op_id}"), "1"))
         .collect();
     let hundred = writes_of(&mut store, hundred);
     assert!(
@@ -128,20 +129,20 @@ fn a_batch_is_one_commit_and_reads_are_none() {
         "100 changes: {hundred} operations; one change: {one}"
     );
     assert_eq!(writes_of(&mut store, vec![get(1, "/a"), get(2, "/b/7")]), 0);
-    let refused = MetadataRequest::Delete {
-        ticket: 1,
+    let rejected = MetadataRequest::Delete {
+        op_id: 1,
         path: "/a".to_owned(),
         expect: Expect::Version(9),
     };
     assert_eq!(
-        writes_of(&mut store, vec![refused]),
+        writes_of(&mut store, vec![rejected]),
         0,
-        "a batch that changes nothing has nothing to keep"
+        "a batch without changes does not write"
     );
 }
 
 #[test]
-fn replies_and_then_notices_in_order() {
+fn replies_precede_notifications() {
     let (_disk, mut store) = new_store();
     store.watch("/w").unwrap();
     let requests = vec![
@@ -151,10 +152,10 @@ fn replies_and_then_notices_in_order() {
         put(4, "/w/a", "1"),
         put(5, "/w/b", "2"),
     ];
-    let replies = store.turn(WallTime(1), requests);
-    let tickets: Vec<_> = replies.iter().map(MetadataReply::ticket).collect();
+    let replies = store.step(WallTime(1), requests);
+    let op_ids: Vec<_> = replies.iter().map(MetadataReply::op_id).collect();
     assert_eq!(
-        tickets,
+        op_ids,
         [Some(1), Some(2), Some(3), Some(4), Some(5), None, None]
     );
     let changed = |path: &str| MetadataReply::Changed {
@@ -162,22 +163,22 @@ fn replies_and_then_notices_in_order() {
     };
     assert_eq!(replies[5..], [changed("/w/a"), changed("/w/b")]);
     store.unwatch("/w");
-    assert_eq!(store.turn(WallTime(1), vec![put(1, "/w/b", "3")]).len(), 1);
+    assert_eq!(store.step(WallTime(1), vec![put(1, "/w/b", "3")]).len(), 1);
 }
 
 #[test]
-fn ephemeral_keys_of_former_openings_are_removed() {
+fn ephemeral_keys_are_removed_on_reopen() {
     let (disk, mut store) = new_store();
     assert_eq!(store.owner(), 1);
-    let bound = |ticket, path: &str| match put(ticket, path, "me") {
+    let bound = |op_id, path: &str| match put(op_id, path, "me") {
         MetadataRequest::Put {
-            ticket,
+            op_id,
             path,
             value,
             expect,
             ..
         } => MetadataRequest::Put {
-            ticket,
+            op_id,
             path,
             value,
             expect,
@@ -185,16 +186,16 @@ fn ephemeral_keys_of_former_openings_are_removed() {
         },
         other => other,
     };
-    store.turn(
+    store.step(
         WallTime(1),
         vec![bound(1, "/e"), put(2, "/p", "kept"), bound(3, "/gone")],
     );
     let delete = MetadataRequest::Delete {
-        ticket: 1,
+        op_id: 1,
         path: "/gone".to_owned(),
         expect: Expect::Anything,
     };
-    store.turn(WallTime(1), vec![delete, put(2, "/gone", "made anew")]);
+    store.step(WallTime(1), vec![delete, put(2, "/gone", "made anew")]);
     disk.kill();
     let mut store = open(&disk).unwrap();
     assert_eq!(store.owner(), 2);
@@ -222,17 +223,17 @@ fn a_failed_sync_of_a_growing_file_poisons_the_store_too() {
         Some(io::Error::other("the cable fell out"))
     }));
     let large = String::leak("x".repeat(8 << 20));
-    let replies = store.turn(WallTime(2), vec![put(1, "/a", large)]);
-    let refused = matches!(&replies[0], MetadataReply::Put { result: Err(_), .. });
-    assert!(refused, "{replies:?}");
+    let replies = store.step(WallTime(2), vec![put(1, "/a", large)]);
+    let rejected = matches!(&replies[0], MetadataReply::Put { result: Err(_), .. });
+    assert!(rejected, "{replies:?}");
     let poison = store.poisoned().unwrap();
     assert!(poison.contains("the cable fell out"), "{poison}");
 }
 
 #[test]
-fn a_failed_sync_poisons_the_store_with_the_disks_own_words() {
+fn failed_sync_poisons_the_store_with_the_io_error() {
     let (disk, mut store) = new_store();
-    store.turn(WallTime(1), vec![put(1, "/a", "1")]);
+    store.step(WallTime(1), vec![put(1, "/a", "1")]);
     let mut failures = 1;
     disk.inject(Box::new(move |operation| {
         if operation.kind != OpKind::Sync || failures == 0 {
@@ -242,14 +243,14 @@ fn a_failed_sync_poisons_the_store_with_the_disks_own_words() {
         Some(io::Error::other("the cable fell out"))
     }));
     store.watch("/").unwrap();
-    let replies = store.turn(
+    let replies = store.step(
         WallTime(2),
         vec![put(1, "/a", "2"), get(2, "/a"), get(3, "a")],
     );
     assert_eq!(
         replies.len(),
         3,
-        "no notices of what was not kept: {replies:?}"
+        "no notifications for failed changes: {replies:?}"
     );
     let MetadataReply::Put {
         result: Err(MetadataError::Io(path, text)),
@@ -271,7 +272,7 @@ fn a_failed_sync_poisons_the_store_with_the_disks_own_words() {
         }
     ));
     for _ in 0..2 {
-        let later = store.turn(WallTime(3), vec![put(1, "/b", "1")]);
+        let later = store.step(WallTime(3), vec![put(1, "/b", "1")]);
         let MetadataReply::Put {
             result: Err(error), ..
         } = &later[0]
@@ -282,7 +283,7 @@ fn a_failed_sync_poisons_the_store_with_the_disks_own_words() {
     }
     assert!(store.poisoned().is_some());
     assert!(value_of(&mut store, "/a").is_err());
-    disk.heal();
+    disk.clear_faults();
     disk.kill();
     let mut store = open(&disk).unwrap();
     let value = value_of(&mut store, "/a").unwrap().unwrap();
@@ -291,20 +292,20 @@ fn a_failed_sync_poisons_the_store_with_the_disks_own_words() {
 }
 
 #[test]
-fn a_full_disk_is_told() {
+fn full_disk_is_reported() {
     let (disk, mut store) = new_store();
-    store.turn(WallTime(1), vec![put(1, "/a", "old")]);
+    store.step(WallTime(1), vec![put(1, "/a", "old")]);
     let length = disk.bytes_of(FILE).unwrap().len() as u64;
     disk.limit_bytes(Some(length + 1000));
     let large = Bytes::from(vec![7; 8 << 20]);
     let request = MetadataRequest::Put {
-        ticket: 1,
+        op_id: 1,
         path: "/large".to_owned(),
         value: large,
         expect: Expect::Anything,
         kind: KeyKind::Persistent,
     };
-    let replies = store.turn(WallTime(1), vec![request]);
+    let replies = store.step(WallTime(1), vec![request]);
     assert!(
         matches!(
             &replies[0],
@@ -316,8 +317,8 @@ fn a_full_disk_is_told() {
         "{replies:?}"
     );
     assert_eq!(store.poisoned(), None);
-    // What needs no more room goes on.
-    let replies = store.turn(WallTime(2), vec![put(2, "/a", "new")]);
+    // Writes that need no additional space still succeed.
+    let replies = store.step(WallTime(2), vec![put(2, "/a", "new")]);
     assert!(
         matches!(&replies[0], MetadataReply::Put { result: Ok(_), .. }),
         "{replies:?}"
@@ -328,11 +329,11 @@ fn a_full_disk_is_told() {
     assert_eq!(value_of(&mut open(&disk).unwrap(), "/large"), Ok(None));
 }
 
-/// Writes fail from operation `at` of a batch on, as on a disk that others have filled; `None`: the batch went through.
+/// Simulates a full disk from write number `at` of a batch. Returns `None` if the batch succeeded.
 fn full_from(at: u64) -> Option<()> {
     let (disk, mut store) = new_store();
     store.watch("/").unwrap();
-    store.turn(WallTime(1), vec![put(1, "/a", "old")]);
+    store.step(WallTime(1), vec![put(1, "/a", "old")]);
     let mut left = at;
     disk.inject(Box::new(move |operation| {
         let grows = matches!(operation.kind, OpKind::Write | OpKind::SetLen);
@@ -345,19 +346,19 @@ fn full_from(at: u64) -> Option<()> {
         batch.extend(more);
         batch
     };
-    let replies = store.turn(WallTime(2), batch());
+    let replies = store.step(WallTime(2), batch());
     let is_stored = replies
         .iter()
         .all(|reply| !matches!(reply, MetadataReply::Put { result: Err(_), .. }));
     assert_eq!(store.poisoned(), None, "operation {at}");
-    // While it is full: never an end, whatever is asked.
-    let again = store.turn(WallTime(3), vec![put(1, "/c", "new")]);
+    // Further requests on the full disk must not poison the store.
+    let again = store.step(WallTime(3), vec![put(1, "/c", "new")]);
     assert!(is_stored || again.len() == 1, "{again:?}");
-    disk.heal();
+    disk.clear_faults();
     let expected = if is_stored { "new" } else { "old" };
     assert_eq!(value_of(&mut store, "/a").unwrap().unwrap(), expected);
     assert_eq!(value_of(&mut store, "/b/7").unwrap().is_some(), is_stored);
-    let replies = store.turn(WallTime(4), batch());
+    let replies = store.step(WallTime(4), batch());
     assert_eq!(
         replies.len(),
         402,
@@ -371,7 +372,7 @@ fn full_from(at: u64) -> Option<()> {
 }
 
 #[test]
-fn a_disk_that_is_full_at_any_moment_costs_the_batch_and_nothing_else() {
+fn full_disk_fails_only_the_batch() {
     let failed = (1..).map_while(full_from).count();
     assert!(failed > 5, "{failed}");
 }
@@ -380,18 +381,18 @@ fn a_disk_that_is_full_at_any_moment_costs_the_batch_and_nothing_else() {
 fn a_read_that_failed_may_work_later() {
     let (disk, store) = new_store();
     drop(store);
-    // Nothing is in memory then.
+    // Disable the cache so that reads go to disk.
     let settings = Settings {
         cache_bytes: 0,
         ..Settings::default()
     };
     let mut store = EmbeddedStore::open(&disk, &settings).unwrap();
-    store.turn(WallTime(1), vec![put(1, "/a", "kept")]);
+    store.step(WallTime(1), vec![put(1, "/a", "kept")]);
     disk.inject(Box::new(|operation| {
         (operation.kind == OpKind::Read).then(|| io::Error::other("try again"))
     }));
     assert!(value_of(&mut store, "/a").is_err());
-    disk.heal();
+    disk.clear_faults();
     assert_eq!(value_of(&mut store, "/a").unwrap().unwrap(), "kept");
 }
 
@@ -410,10 +411,10 @@ fn a_missing_file_is_made_only_when_allowed() {
 }
 
 #[test]
-fn a_number_that_somebody_wrote_by_hand_is_skipped() {
+fn sequential_put_skips_existing_names() {
     let (_disk, mut store) = new_store();
-    let numbered = |ticket| MetadataRequest::Put {
-        ticket,
+    let numbered = |op_id| MetadataRequest::Put {
+        op_id,
         path: "/q/n-".to_owned(),
         value: Bytes::new(),
         expect: Expect::Absent,
@@ -424,7 +425,7 @@ fn a_number_that_somebody_wrote_by_hand_is_skipped() {
         numbered(2),
         numbered(3),
     ];
-    let replies = store.turn(WallTime(1), requests);
+    let replies = store.step(WallTime(1), requests);
     let written: Vec<&str> = replies
         .iter()
         .filter_map(|reply| match reply {

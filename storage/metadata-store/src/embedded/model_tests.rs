@@ -1,29 +1,30 @@
-//! Random conversations, against the plain tree.
+//! Compares the store with the reference model on random request sequences.
 
 use super::{EmbeddedStore, Settings};
-use crate::seam::{Condition, Expect, KeyKind, MetadataReply, MetadataRequest};
+use crate::api::{Condition, Expect, KeyKind, MetadataReply, MetadataRequest};
 use crate::tree::Tree;
 use bytes::Bytes;
 use hulse_model::WallTime;
-use hulse_sim_io::{SimDice, SimDisk};
+use hulse_sim_io::{SimDisk, SimRng};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 enum Step {
     Batch(Vec<MetadataRequest>),
-    Restart(End),
+    Restart(Shutdown),
 }
 
-/// How a life ends.
+/// How the store stops before a restart.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum Shutdown {
     Close,
     Kill,
     Cut(u64),
 }
 
-/// Few names, so that requests meet; some sort around the slash, some look like numbers.
+/// Uses few names so that requests collide. Some sort next to the slash, and some look like
+/// sequential keys.
 fn path() -> impl Strategy<Value = String> {
     let name = prop_oneof![
         5 => prop::sample::select(vec!["a", "b", "a-", "a!", "ab", "a0", "n-", "ä"]),
@@ -40,7 +41,7 @@ fn expect() -> impl Strategy<Value = Expect> {
 fn condition() -> impl Strategy<Value = Condition> {
     prop_oneof![
         2 => (path(), expect()).prop_map(|(path, expect)| Condition::Key(path, expect)),
-        1 => path().prop_map(Condition::NothingBelow),
+        1 => path().prop_map(Condition::NoChildren),
     ]
 }
 
@@ -63,35 +64,35 @@ fn plain_request() -> impl Strategy<Value = MetadataRequest> {
         KeyKind::EphemeralSequential,
     ]);
     let value = prop::collection::vec(any::<u8>(), 0..20).prop_map(Bytes::from);
-    let ticket = 0..1000u64;
+    let op_id = 0..1000u64;
     prop_oneof![
-        4 => (ticket.clone(), path(), value, expect(), kind)
-            .prop_map(|(ticket, path, value, expect, kind)| MetadataRequest::Put { ticket, path, value, expect, kind }),
-        2 => (ticket.clone(), path(), expect())
-            .prop_map(|(ticket, path, expect)| MetadataRequest::Delete { ticket, path, expect }),
-        2 => (ticket.clone(), path()).prop_map(|(ticket, path)| MetadataRequest::Get { ticket, path }),
-        2 => (ticket, prop_oneof![3 => path(), 1 => Just("/".to_owned())])
-            .prop_map(|(ticket, path)| MetadataRequest::Children { ticket, path }),
+        4 => (op_id.clone(), path(), value, expect(), kind)
+            .prop_map(|(op_id, path, value, expect, kind)| MetadataRequest::Put { op_id, path, value, expect, kind }),
+        2 => (op_id.clone(), path(), expect())
+            .prop_map(|(op_id, path, expect)| MetadataRequest::Delete { op_id, path, expect }),
+        2 => (op_id.clone(), path()).prop_map(|(op_id, path)| MetadataRequest::Get { op_id, path }),
+        2 => (op_id, prop_oneof![3 => path(), 1 => Just("/".to_owned())])
+            .prop_map(|(op_id, path)| MetadataRequest::Children { op_id, path }),
     ]
 }
 
 fn step() -> impl Strategy<Value = Step> {
     let end = prop_oneof![
-        Just(End::Close),
-        Just(End::Kill),
-        any::<u64>().prop_map(End::Cut)
+        Just(Shutdown::Close),
+        Just(Shutdown::Kill),
+        any::<u64>().prop_map(Shutdown::Cut)
     ];
     prop_oneof![5 => prop::collection::vec(request(), 1..8).prop_map(Step::Batch), 1 => end.prop_map(Step::Restart)]
 }
 
 fn open(disk: &SimDisk) -> EmbeddedStore {
-    let mut store =
-        EmbeddedStore::open(disk, &Settings::default()).expect("it opens after every end");
+    let mut store = EmbeddedStore::open(disk, &Settings::default())
+        .expect("the store reopens after any shutdown");
     store.watch("/a").expect("a path");
     store
 }
 
-/// What the tree says to a batch, with the notices as a set after the replies.
+/// The model's replies to a batch, followed by its deduplicated notifications.
 fn expected(
     tree: &mut Tree,
     owner: u64,
@@ -101,7 +102,7 @@ fn expected(
     let mut changed = BTreeSet::new();
     let mut replies = Vec::new();
     for request in requests {
-        let (reply, path) = tree.carry_out(request, owner, now);
+        let (reply, path) = tree.apply(request, owner, now);
         replies.push(reply);
         changed.extend(path.filter(|path| path == "/a" || path.starts_with("/a/")));
     }
@@ -117,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn it_does_what_the_tree_does(steps in prop::collection::vec(step(), 1..25)) {
+    fn matches_the_reference_model(steps in prop::collection::vec(step(), 1..25)) {
         let disk = SimDisk::new();
         let mut store = open(&disk);
         let mut tree = Tree::default();
@@ -126,13 +127,13 @@ proptest! {
             match step {
                 Step::Batch(requests) => {
                     let wanted = expected(&mut tree, store.owner(), now, &requests);
-                    prop_assert_eq!(store.turn(now, requests), wanted);
+                    prop_assert_eq!(store.step(now, requests), wanted);
                 }
                 Step::Restart(end) => {
                     match end {
-                        End::Close => {}
-                        End::Kill => disk.kill(),
-                        End::Cut(seed) => disk.restart(&mut SimDice::new(seed)),
+                        Shutdown::Close => {}
+                        Shutdown::Kill => disk.kill(),
+                        Shutdown::Cut(seed) => disk.restart(&mut SimRng::new(seed)),
                     }
                     drop(store);
                     store = open(&disk);

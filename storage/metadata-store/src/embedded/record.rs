@@ -1,11 +1,11 @@
-//! The bytes of the rows, one file per kind. Numbers are little-endian. Every record starts with a
-//! format byte and a CRC-32C, since redb does not check pages when it reads them.
+//! Row encodings, one module per record kind. Numbers are little-endian. Every record starts with a
+//! format byte and a CRC-32C, because redb does not verify pages on read.
 
 pub mod counter;
 pub mod head;
 pub mod key;
 
-/// Why bytes are no record.
+/// An error from decoding a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// Shorter than its fixed part.
@@ -14,20 +14,20 @@ pub enum RecordError {
     /// Written by a newer program.
     #[error("the {0} record has format {1}, this program reads format 1: use a newer program")]
     Format(&'static str, u8),
-    /// The bytes are not those that were written.
+    /// The checksum does not match.
     #[error("the {0} record does not match its checksum: the file is damaged")]
     Checksum(&'static str),
 }
 
-/// CRC-32C over the row's name and what follows the checksum, so that a row that got under another
-/// name is found out too.
+/// CRC-32C of the row key and the fields. Including the key detects a record stored under the wrong
+/// key.
 fn checksum(name: &str, parts: &[&[u8]]) -> [u8; 4] {
     let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
     digest.update(name.as_bytes());
     for part in parts {
         digest.update(part);
     }
-    // The algorithm has 32 bits; the library hands out 64 for all.
+    // The library returns a `u64` for every CRC width.
     (digest.finalize() as u32).to_le_bytes()
 }
 
@@ -38,15 +38,15 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*head)
 }
 
-/// Checks format and checksum; what is left is the record's fields.
-fn open_record<'a>(
+/// Verifies the format and checksum, and returns the remaining bytes.
+fn verify_record<'a>(
     kind: &'static str,
-    least: usize,
+    min_len: usize,
     name: &str,
     bytes: &'a [u8],
 ) -> Result<&'a [u8], RecordError> {
-    let short = RecordError::Short(kind, bytes.len(), least);
-    if bytes.len() < least {
+    let short = RecordError::Short(kind, bytes.len(), min_len);
+    if bytes.len() < min_len {
         return Err(short);
     }
     let mut rest = bytes;

@@ -1,11 +1,11 @@
-//! What is no path.
+//! Path validation.
 
-use super::Bench;
+use super::Fixture;
+use crate::api::{Expect, KeyKind, MetadataError};
 use crate::path::MAX_PATH_BYTES;
-use crate::seam::{Expect, KeyKind, MetadataError};
 
-pub(super) fn what_is_no_path_is_refused(bench: &mut Bench<'_>) {
-    let root = bench.root.clone();
+pub(super) fn invalid_paths_are_rejected(fixture: &mut Fixture<'_>) {
+    let root = fixture.root.clone();
     let bad = [
         String::new(),
         "//".to_owned(),
@@ -24,32 +24,34 @@ pub(super) fn what_is_no_path_is_refused(bench: &mut Bench<'_>) {
     ];
     for path in bad {
         for kind in [KeyKind::Persistent, KeyKind::Sequential] {
-            assert_bad_path(bench.try_put(&path, "x", Expect::Anything, kind), &path);
+            assert_bad_path(fixture.try_put(&path, "x", Expect::Anything, kind), &path);
         }
-        assert_bad_path(bench.try_get(&path), &path);
-        assert_bad_path(bench.try_delete(&path, Expect::Anything), &path);
-        assert_bad_path(bench.try_children(&path), &path);
+        assert_bad_path(fixture.try_get(&path), &path);
+        assert_bad_path(fixture.try_delete(&path, Expect::Anything), &path);
+        assert_bad_path(fixture.try_children(&path), &path);
     }
-    assert_bad_path(bench.try_get("/"), "/");
+    assert_bad_path(fixture.try_get("/"), "/");
     assert_bad_path(
-        bench.try_put("/", "x", Expect::Anything, KeyKind::Persistent),
+        fixture.try_put("/", "x", Expect::Anything, KeyKind::Persistent),
         "/",
     );
-    assert_bad_path(bench.try_delete("/", Expect::Anything), "/");
+    assert_bad_path(fixture.try_delete("/", Expect::Anything), "/");
     assert_eq!(
-        bench.children(&root),
+        fixture.children(&root),
         Vec::<String>::new(),
         "nothing was written"
     );
     let longest = format!("{root}/{}", "x".repeat(MAX_PATH_BYTES - root.len() - 1));
-    bench.put_plain(&longest, "fits");
-    assert_eq!(bench.read(&longest), Some(("fits".to_owned(), 0)));
+    fixture.put_persistent(&longest, "fits");
+    assert_eq!(fixture.read(&longest), Some(("fits".to_owned(), 0)));
 }
 
 fn assert_bad_path<T: std::fmt::Debug>(result: Result<T, MetadataError>, path: &str) {
     let shown: String = path.chars().take(80).collect();
     match result {
-        Err(MetadataError::BadPath(_, why)) => assert!(!why.is_empty(), "{shown:?}: it says why"),
-        other => panic!("{shown:?} is no path, got {other:?}"),
+        Err(MetadataError::BadPath(_, reason)) => {
+            assert!(!reason.is_empty(), "{shown:?}: the error gives a reason")
+        }
+        other => panic!("{shown:?} is invalid, got {other:?}"),
     }
 }

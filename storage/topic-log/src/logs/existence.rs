@@ -12,10 +12,7 @@ impl TopicLogs {
         self.next_find = (number + 1) & (u32::MAX >> 2);
         for (index, path) in (0..).zip(find::paths(topic)) {
             let op_id = pack_op_id(0, (number << 2) | index);
-            effects.push(Effect::Metadata(MetadataRequest::Get {
-                ticket: op_id,
-                path,
-            }));
+            effects.push(Effect::Metadata(MetadataRequest::Get { op_id, path }));
         }
         self.finds.insert(number, Find::new(topic.clone(), op_id));
     }

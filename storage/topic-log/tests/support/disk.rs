@@ -7,7 +7,7 @@ use hulse_disk_log::LogSettings;
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
 use hulse_metadata_store::{EmbeddedStore, Expect, KeyKind, MetadataReply, MetadataRequest};
 use hulse_model::Now;
-use hulse_sim_io::{SimDice, SimDisk};
+use hulse_sim_io::{SimDisk, SimRng};
 use std::sync::Arc;
 
 pub struct OnDisk {
@@ -15,7 +15,7 @@ pub struct OnDisk {
     bookie: Bookie,
     metadata: EmbeddedStore,
     local: LocalLedgerStore,
-    rng: SimDice,
+    rng: SimRng,
 }
 
 impl OnDisk {
@@ -25,7 +25,7 @@ impl OnDisk {
             bookie: open_bookie(&disk),
             metadata: open_metadata(&disk),
             local: LocalLedgerStore::new("here:3181"),
-            rng: SimDice::new(seed),
+            rng: SimRng::new(seed),
             disk,
         }
     }
@@ -48,7 +48,7 @@ impl OnDisk {
             for reply in self.step_bookie(std::mem::take(&mut bookie)) {
                 self.local.handle_bookie(reply, &mut effects);
             }
-            for reply in self.metadata.turn(now.wall, std::mem::take(&mut metadata)) {
+            for reply in self.metadata.step(now.wall, std::mem::take(&mut metadata)) {
                 self.local.handle_metadata(reply, &mut effects);
             }
         }
@@ -58,7 +58,7 @@ impl OnDisk {
         if requests.is_empty() {
             Vec::new()
         } else {
-            self.bookie.turn(requests)
+            self.bookie.step(requests)
         }
     }
 }
@@ -86,16 +86,16 @@ impl Stores for OnDisk {
             self.local.handle_request(request, &mut effects);
         }
         self.route_effects(now, effects, &mut replies);
-        (replies, self.metadata.turn(now.wall, metadata))
+        (replies, self.metadata.step(now.wall, metadata))
     }
 
     fn put(&mut self, path: &str, value: &str) {
         let value = Bytes::copy_from_slice(value.as_bytes());
         let (path, expect, kind) = (path.to_owned(), Expect::Anything, KeyKind::Persistent);
-        self.metadata.turn(
+        self.metadata.step(
             Now::default().wall,
             vec![MetadataRequest::Put {
-                ticket: 0,
+                op_id: 0,
                 path,
                 value,
                 expect,

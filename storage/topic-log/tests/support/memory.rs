@@ -8,31 +8,31 @@ use hulse_ledger_store::{LedgerReply, LedgerRequest};
 use hulse_metadata_store::memory::MemoryStore;
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::Now;
-use hulse_sim_io::SimDice;
+use hulse_sim_io::SimRng;
 
 pub struct InMemory {
     pub ledgers: MemoryLedgerStore,
     pub metadata: MemoryStore,
-    rng: SimDice,
+    rng: SimRng,
 }
 
 impl InMemory {
     pub fn reliable() -> InMemory {
         InMemory {
             ledgers: MemoryLedgerStore::new(hulse_ledger_store::memory::Faults::default()),
-            metadata: MemoryStore::well_behaved(),
-            rng: SimDice::new(0),
+            metadata: MemoryStore::reliable(),
+            rng: SimRng::new(0),
         }
     }
 
     pub fn with_delays(seed: u64) -> InMemory {
-        InMemory::with_faults(seed, 0, hulse_metadata_store::Trouble::only_late())
+        InMemory::with_faults(seed, 0, hulse_metadata_store::Faults::delays_only())
     }
 
     pub fn with_all_faults(seed: u64) -> InMemory {
-        let metadata = hulse_metadata_store::Trouble {
+        let metadata = hulse_metadata_store::Faults {
             other_writer: 20,
-            ..hulse_metadata_store::Trouble::everything()
+            ..hulse_metadata_store::Faults::all()
         };
         InMemory::with_faults(seed, 40, metadata)
     }
@@ -40,7 +40,7 @@ impl InMemory {
     fn with_faults(
         seed: u64,
         timeouts_per_thousand: u64,
-        metadata: hulse_metadata_store::Trouble,
+        metadata: hulse_metadata_store::Faults,
     ) -> InMemory {
         let faults = hulse_ledger_store::memory::Faults {
             delay_steps_max: 3,
@@ -48,8 +48,8 @@ impl InMemory {
         };
         InMemory {
             ledgers: MemoryLedgerStore::new(faults),
-            metadata: MemoryStore::adversary(metadata),
-            rng: SimDice::new(seed),
+            metadata: MemoryStore::with_faults(metadata),
+            rng: SimRng::new(seed),
         }
     }
 }
@@ -65,22 +65,22 @@ impl Stores for InMemory {
         self.metadata.submit(metadata);
         (
             self.ledgers.step(&mut self.rng),
-            self.metadata.turn(&mut self.rng),
+            self.metadata.step(&mut self.rng),
         )
     }
 
     fn put(&mut self, path: &str, value: &str) {
         let value = Bytes::copy_from_slice(value.as_bytes());
         self.metadata
-            .interfere(path, Some(value))
+            .write_externally(path, Some(value))
             .expect("the path is valid");
     }
 
     fn crash(&mut self) {
         self.ledgers.restart(&mut self.rng);
         self.metadata.lose_session();
-        while !self.metadata.is_quiet() {
-            self.metadata.turn(&mut self.rng);
+        while !self.metadata.is_idle() {
+            self.metadata.step(&mut self.rng);
         }
     }
 }

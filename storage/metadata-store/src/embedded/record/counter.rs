@@ -11,19 +11,19 @@
 //! The checksum covers the parent path (the row's name) and the number. A row is never removed, so
 //! that a number is not given twice.
 
-use super::{FORMAT, PREFIX_BYTES, RecordError, checksum, open_record, take};
+use super::{FORMAT, PREFIX_BYTES, RecordError, checksum, take, verify_record};
 
 const KIND: &str = "counter";
 
-/// Reads the row named `parent`.
+/// Decodes the counter of `parent`.
 pub fn decode(parent: &str, bytes: &[u8]) -> Result<u64, RecordError> {
-    let mut rest = open_record(KIND, PREFIX_BYTES + 8, parent, bytes)?;
+    let mut rest = verify_record(KIND, PREFIX_BYTES + 8, parent, bytes)?;
     take(&mut rest)
         .map(u64::from_le_bytes)
         .ok_or(RecordError::Checksum(KIND))
 }
 
-/// The bytes of the row named `parent`.
+/// Encodes the counter of `parent`.
 #[must_use]
 pub fn encode(parent: &str, next: u64) -> Vec<u8> {
     let number = next.to_le_bytes();

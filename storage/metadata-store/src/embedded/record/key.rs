@@ -1,4 +1,4 @@
-//! A key's value and state.
+//! A key's value and stat.
 //!
 //! ```text
 //!  0        1         5          13          21           29       37
@@ -8,30 +8,30 @@
 //!  +--------+---------+----------+-----------+------------+--------+- - - - -
 //! ```
 //!
-//! The checksum covers the path (the row's name) and everything from `version` on. `owner` is the
-//! count of openings that made an ephemeral key; 0 on a persistent one.
+//! The checksum covers the path (the row key) and everything from `version` on. `owner` is the
+//! session that created an ephemeral key, or 0 for a persistent key.
 
-use super::{FORMAT, PREFIX_BYTES, RecordError, checksum, open_record, take};
-use crate::seam::Stat;
+use super::{FORMAT, PREFIX_BYTES, RecordError, checksum, take, verify_record};
+use crate::api::Stat;
 
 const KIND: &str = "key";
 const FIELDS_BYTES: usize = 32;
 
-/// Fields of a record whose value stays where it is.
+/// A key record that borrows its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyRecord<'a> {
-    /// What is known beside the value.
+    /// The version and timestamps.
     pub stat: Stat,
-    /// Opening that made the key; 0 when persistent.
+    /// The session that created the key; 0 if persistent.
     pub owner: u64,
     /// The value.
     pub value: &'a [u8],
 }
 
 impl<'a> KeyRecord<'a> {
-    /// Reads the row named `path`.
+    /// Decodes the record of `path`.
     pub fn decode(path: &str, bytes: &'a [u8]) -> Result<KeyRecord<'a>, RecordError> {
-        let mut rest = open_record(KIND, PREFIX_BYTES + FIELDS_BYTES, path, bytes)?;
+        let mut rest = verify_record(KIND, PREFIX_BYTES + FIELDS_BYTES, path, bytes)?;
         let mut number = || take::<8>(&mut rest).ok_or(RecordError::Checksum(KIND));
         let version = i64::from_le_bytes(number()?);
         let created_ms = u64::from_le_bytes(number()?);
@@ -50,7 +50,7 @@ impl<'a> KeyRecord<'a> {
         })
     }
 
-    /// The bytes of the row named `path`.
+    /// Encodes the record of `path`.
     #[must_use]
     pub fn encode(&self, path: &str) -> Vec<u8> {
         let mut fields = [0; FIELDS_BYTES];

@@ -1,7 +1,7 @@
 use super::head::Head;
 use super::key::KeyRecord;
 use super::{RecordError, counter};
-use crate::seam::Stat;
+use crate::api::Stat;
 
 const STAT: Stat = Stat {
     version: 3,
@@ -10,7 +10,7 @@ const STAT: Stat = Stat {
     ephemeral: true,
 };
 
-/// Pins the layout: these bytes are on people's disks.
+/// Pins the released on-disk layout.
 #[test]
 fn the_layouts_do_not_change() {
     let key = KeyRecord {
@@ -29,13 +29,13 @@ fn the_layouts_do_not_change() {
     );
     let head = Head {
         incompatible_features: 2,
-        openings: 5,
+        open_count: 5,
     }
     .encode();
     assert_eq!(hex(&head), "01 ad08a5cb 0200000000000000 0500000000000000");
 }
 
-/// Byte, checksum, then eight bytes each.
+/// Formats a record as hex: format byte, checksum, then groups of eight bytes.
 fn hex(bytes: &[u8]) -> String {
     let mut shown = Vec::new();
     let mut rest = bytes;
@@ -52,7 +52,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn records_come_back() {
+fn records_round_trip() {
     for value in [&b""[..], b"x", &[0; 5000]] {
         for owner in [0, 7] {
             let stat = Stat {
@@ -69,13 +69,13 @@ fn records_come_back() {
     );
     let head = Head {
         incompatible_features: 0,
-        openings: 3,
+        open_count: 3,
     };
     assert_eq!(Head::decode(&head.encode()), Ok(head));
 }
 
 #[test]
-fn every_flipped_bit_is_found_out() {
+fn every_flipped_bit_is_detected() {
     let key = KeyRecord {
         stat: STAT,
         owner: 9,
@@ -102,7 +102,7 @@ fn every_flipped_bit_is_found_out() {
 }
 
 #[test]
-fn a_row_under_another_name_is_found_out() {
+fn record_under_the_wrong_key_is_detected() {
     let key = KeyRecord {
         stat: STAT,
         owner: 9,
@@ -120,7 +120,7 @@ fn a_row_under_another_name_is_found_out() {
 }
 
 #[test]
-fn short_and_newer_records_are_named() {
+fn short_and_newer_records_are_rejected() {
     let key = KeyRecord {
         stat: STAT,
         owner: 9,

@@ -1,8 +1,8 @@
-//! The directory tree: the names a process sees, those that would survive, and the changes between them.
+//! The directory tree: visible names, durable names and the unsynced changes between them.
 
 use std::collections::BTreeMap;
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Node {
     Dir,
@@ -10,7 +10,7 @@ pub(crate) enum Node {
     File(usize),
 }
 
-/// A change of one name, or of two at once.
+/// An atomic directory change.
 #[derive(Clone, Debug)]
 pub(crate) enum NameChange {
     Set {
@@ -55,19 +55,19 @@ impl NameChange {
 
 /// All names. The root is always there and has no entry.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
-    pub(crate) now: BTreeMap<String, Node>,
+pub(crate) struct DirTree {
+    pub(crate) visible: BTreeMap<String, Node>,
     pub(crate) durable: BTreeMap<String, Node>,
     pub(crate) pending: Vec<NameChange>,
 }
 
-impl Names {
+impl DirTree {
     pub(crate) fn change(&mut self, change: NameChange) {
-        change.apply(&mut self.now);
+        change.apply(&mut self.visible);
         self.pending.push(change);
     }
 
-    /// Makes the changes of one directory last.
+    /// Makes the changes in one directory durable.
     pub(crate) fn sync(&mut self, dir: &str) {
         let durable = &mut self.durable;
         self.pending.retain(|change| {
@@ -79,7 +79,7 @@ impl Names {
         });
     }
 
-    /// The newest change that waits for a sync of this directory.
+    /// The latest unsynced change in this directory.
     pub(crate) fn last_change(&self, dir: &str) -> Option<String> {
         let mut waiting = self.pending.iter().rev();
         waiting
@@ -92,11 +92,11 @@ impl Names {
     }
 
     pub(crate) fn is_dir(&self, path: &str) -> bool {
-        path.is_empty() || self.now.get(path) == Some(&Node::Dir)
+        path.is_empty() || self.visible.get(path) == Some(&Node::Dir)
     }
 
     pub(crate) fn list(&self, dir: &str) -> Vec<String> {
-        let under = self.now.keys().filter(|path| parent(path) == dir);
+        let under = self.visible.keys().filter(|path| parent(path) == dir);
         under
             .filter_map(|path| path.rsplit('/').next())
             .map(str::to_owned)
@@ -106,21 +106,21 @@ impl Names {
     /// Drops every name whose directory is not there.
     pub(crate) fn drop_orphans(&mut self) {
         let dirs: Vec<String> = self
-            .now
+            .visible
             .iter()
             .filter(|(_, node)| **node == Node::Dir)
             .map(|(path, _)| path.clone())
             .collect();
-        self.now.retain(|path, _| {
-            let mut above = parent(path);
-            while !above.is_empty() {
+        self.visible.retain(|path, _| {
+            let mut ancestor = parent(path);
+            while !ancestor.is_empty() {
                 if dirs
-                    .binary_search_by(|dir| dir.as_str().cmp(above))
+                    .binary_search_by(|dir| dir.as_str().cmp(ancestor))
                     .is_err()
                 {
                     return false;
                 }
-                above = parent(above);
+                ancestor = parent(ancestor);
             }
             true
         });

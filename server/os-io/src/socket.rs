@@ -1,21 +1,22 @@
-//! What the system keeps of a connection's bytes.
+//! Socket options.
 
 use std::io;
 use std::os::fd::AsFd;
 
-/// From now on the system takes more for this TCP connection only while it holds less than so many bytes of it that were not
-/// sent yet. Left alone it takes megabytes for a peer that does not read, and a crowd of those uses up what the machine has
-/// for all connections, also those of other programs. What is on its way is not limited, so a long way stays as fast.
+/// Limits the unsent bytes that the kernel buffers for a TCP connection (`TCP_NOTSENT_LOWAT`). By
+/// default it buffers megabytes for a peer that does not read, and many such peers exhaust the
+/// machine's TCP memory. Bytes in flight are not limited, so throughput on high-latency links is
+/// unaffected.
 ///
 /// # Errors
-/// The system refuses; everything stays as it was.
+/// `setsockopt` failed; the socket is unchanged.
 #[cfg(target_os = "linux")]
 pub fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     use std::os::fd::AsRawFd;
     let length = libc::socklen_t::try_from(size_of::<u32>()).unwrap_or_default();
     // SAFETY: the socket is open as long as it is borrowed, and the system reads the four bytes of `bytes` before it returns.
     #[allow(unsafe_code)]
-    let answer = unsafe {
+    let result = unsafe {
         libc::setsockopt(
             socket.as_fd().as_raw_fd(),
             libc::IPPROTO_TCP,
@@ -24,7 +25,7 @@ pub fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
             length,
         )
     };
-    match answer {
+    match result {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
@@ -42,11 +43,11 @@ mod tests {
     use std::io::{ErrorKind, Write};
     use std::net::{TcpListener, TcpStream};
 
-    /// Bytes that the system takes for a peer that reads nothing.
-    fn taken(limit: Option<u32>) -> usize {
-        let door = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut socket = TcpStream::connect(door.local_addr().unwrap()).unwrap();
-        let (_peer, _) = door.accept().unwrap();
+    /// Bytes that the kernel accepts for a peer that does not read.
+    fn buffered_bytes(limit: Option<u32>) -> usize {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (_peer, _) = listener.accept().unwrap();
         if let Some(bytes) = limit {
             limit_unsent(&socket, bytes).unwrap();
         }
@@ -62,8 +63,8 @@ mod tests {
     }
 
     #[test]
-    fn the_system_keeps_little_of_what_a_peer_does_not_read() {
-        let (limited, free) = (taken(Some(64 * 1024)), taken(None));
+    fn unsent_bytes_are_limited() {
+        let (limited, free) = (buffered_bytes(Some(64 * 1024)), buffered_bytes(None));
         assert!(limited * 2 < free, "{limited} and {free} bytes");
     }
 }

@@ -1,4 +1,4 @@
-//! The system's randomness, fetched a handful at a time.
+//! Buffered randomness from the operating system.
 
 use std::io;
 
@@ -7,25 +7,25 @@ use rustix::rand::{GetRandomFlags, getrandom};
 
 const POOL_BYTES: usize = 256;
 
-/// Numbers nobody predicts.
+/// An RNG backed by `getrandom`.
 #[derive(Debug)]
-pub struct OsDice {
+pub struct OsRng {
     pool: [u8; POOL_BYTES],
     used: usize,
 }
 
-impl OsDice {
-    /// Fetches the first numbers.
+impl OsRng {
+    /// Creates the RNG and fills its buffer.
     ///
     /// # Errors
     /// The system has no source of randomness.
-    pub fn new() -> io::Result<OsDice> {
-        let mut dice = OsDice {
+    pub fn new() -> io::Result<OsRng> {
+        let mut rng = OsRng {
             pool: [0; POOL_BYTES],
             used: 0,
         };
-        dice.refill()?;
-        Ok(dice)
+        rng.refill()?;
+        Ok(rng)
     }
 
     fn refill(&mut self) -> io::Result<()> {
@@ -42,10 +42,10 @@ impl OsDice {
     }
 }
 
-impl Rng for OsDice {
+impl Rng for OsRng {
     fn next_u64(&mut self) -> u64 {
         if self.used + 8 > POOL_BYTES {
-            // Invariant: a source that worked at the start works on; Linux promises it after boot.
+            // Invariant: on Linux, `getrandom` keeps working once it has succeeded.
             assert!(
                 self.refill().is_ok(),
                 "the system's source of randomness stopped working"

@@ -1,21 +1,21 @@
-//! Dice that roll the same numbers for the same seed (splitmix64).
+//! A seeded RNG (splitmix64).
 
 use hulse_io::Rng;
 
-/// A repeatable source of numbers.
+/// A deterministic RNG.
 #[derive(Clone, Debug)]
-pub struct SimDice {
+pub struct SimRng {
     state: u64,
 }
 
-impl SimDice {
-    /// Dice for a seed; different seeds give unrelated rolls.
-    pub fn new(seed: u64) -> SimDice {
-        SimDice { state: seed }
+impl SimRng {
+    /// Creates an RNG. Different seeds give unrelated sequences.
+    pub fn new(seed: u64) -> SimRng {
+        SimRng { state: seed }
     }
 }
 
-impl Rng for SimDice {
+impl Rng for SimRng {
     fn next_u64(&mut self) -> u64 {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.state;

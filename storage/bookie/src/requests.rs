@@ -1,8 +1,8 @@
-//! The words in which a bookie is asked and answers, and one turn of its writer.
+//! Bookie requests and replies, and batch processing.
 //!
-//! In the real process one thread owns the [`Bookie`]: it takes everything that waits, calls
-//! [`Bookie::turn`], hands out the replies, and so syncs once for all. `Read`s go to other threads, each with
-//! a [`BookieReader`]. The simulator calls `turn` with everything.
+//! In production one thread owns the [`Bookie`]. It passes all queued requests to [`Bookie::step`],
+//! so that they share one sync. `Read`s go to other threads, each with a [`BookieReader`]. The
+//! simulator passes every request to `step`.
 
 use bytes::Bytes;
 use hulse_ledger_store::{Entry, LedgerError, OpId};
@@ -10,11 +10,11 @@ use hulse_ledger_store::{Entry, LedgerError, OpId};
 use crate::bookie::Bookie;
 use crate::read::BookieReader;
 
-/// One thing asked of a bookie.
+/// A request to a bookie.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum BookieRequest {
-    /// Adds the entry after the last one; fields as in [`hulse_ledger_store::LedgerRequest::Append`].
+    /// Appends the next entry; fields as in `LedgerRequest::Append`.
     Append {
         ledger: i64,
         entry: i64,
@@ -22,65 +22,65 @@ pub enum BookieRequest {
         length: u64,
         body: Bytes,
     },
-    /// See [`BookieReader::read`]. May be answered by any thread.
+    /// See [`BookieReader::read`]. Can be handled on any thread.
     Read {
-        ticket: OpId,
+        op_id: OpId,
         ledger: i64,
         first: i64,
         last: i64,
         bytes_max: usize,
     },
-    /// See [`BookieReader::last_entry`]; sees every append handed over before.
-    /// `is_new`: the ledger was made since this process started.
+    /// See [`BookieReader::last_entry`]. Observes all earlier appends. `is_new`: the ledger was
+    /// created by this process.
     LastEntry {
-        ticket: OpId,
+        op_id: OpId,
         ledger: i64,
         is_new: bool,
     },
-    /// See [`Bookie::forget`].
-    Forget { ticket: OpId, ledger: i64 },
-    /// Which ledgers have entries here.
-    Ledgers { ticket: OpId },
+    /// See [`Bookie::delete_ledger`].
+    DeleteLedger { op_id: OpId, ledger: i64 },
+    /// Lists the ledgers that have entries on this bookie.
+    Ledgers { op_id: OpId },
 }
 
-/// One answer.
+/// A reply from a bookie.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum BookieReply {
-    /// To `Append`; replies of one ledger come in the order of its entries.
+    /// Reply to `Append`. Replies for one ledger are in entry order.
     Appended {
         ledger: i64,
         entry: i64,
         result: Result<(), LedgerError>,
     },
-    /// To `Read`.
+    /// Reply to `Read`.
     Read {
-        ticket: OpId,
+        op_id: OpId,
         ledger: i64,
         first: i64,
         result: Result<Vec<Entry>, LedgerError>,
     },
-    /// To `LastEntry`: the last entry (-1: none) and the sum of body bytes.
+    /// Reply to `LastEntry`: the last entry id (-1 if none) and the ledger length.
     LastEntry {
-        ticket: OpId,
+        op_id: OpId,
         ledger: i64,
         result: Result<(i64, u64), LedgerError>,
     },
-    /// To `Forget`.
-    Forgotten { ticket: OpId, ledger: i64 },
-    /// To `Ledgers`, sorted.
-    Ledgers { ticket: OpId, ledgers: Vec<i64> },
+    /// Reply to `DeleteLedger`.
+    LedgerDeleted { op_id: OpId, ledger: i64 },
+    /// Reply to `Ledgers`, sorted.
+    Ledgers { op_id: OpId, ledgers: Vec<i64> },
 }
 
 impl BookieRequest {
-    /// Whether any thread with a [`BookieReader`] may answer it.
+    /// Whether a [`BookieReader`] can handle this request.
     pub fn is_read(&self) -> bool {
         matches!(self, BookieRequest::Read { .. })
     }
 }
 
 impl BookieReply {
-    /// Bytes of the entries that it brings.
+    /// Total body size of the entries in this reply.
     pub fn entry_bytes(&self) -> usize {
         match self {
             BookieReply::Read {
@@ -93,10 +93,10 @@ impl BookieReply {
 }
 
 impl BookieReader {
-    /// Answers a `Read`; `None` for anything else.
-    pub fn answer(&self, request: &BookieRequest) -> Option<BookieReply> {
+    /// Handles a `Read`. Returns `None` for other requests.
+    pub fn handle_read(&self, request: &BookieRequest) -> Option<BookieReply> {
         let BookieRequest::Read {
-            ticket,
+            op_id,
             ledger,
             first,
             last,
@@ -106,7 +106,7 @@ impl BookieReader {
             return None;
         };
         Some(BookieReply::Read {
-            ticket,
+            op_id,
             ledger,
             first,
             result: self.read(ledger, first, last, bytes_max),
@@ -115,9 +115,9 @@ impl BookieReader {
 }
 
 impl Bookie {
-    /// Carries out requests that came together: first all appends with one sync, then the others in their
-    /// order, so that each sees every append that was handed over before it.
-    pub fn turn(&mut self, requests: Vec<BookieRequest>) -> Vec<BookieReply> {
+    /// Handles a batch: first all appends with one sync, then the other requests in order, so that
+    /// each observes all earlier appends.
+    pub fn step(&mut self, requests: Vec<BookieRequest>) -> Vec<BookieReply> {
         self.prefetch(&requests);
         let mut others = Vec::new();
         for request in requests {
@@ -141,14 +141,14 @@ impl Bookie {
         replies.extend(
             others
                 .into_iter()
-                .filter_map(|request| self.answer_other(request)),
+                .filter_map(|request| self.handle_non_append(request)),
         );
         replies
     }
 
-    /// With thousands of ledgers in a group, each has gone cold since its last entry.
+    /// With thousands of ledgers in a group, their index entries are no longer in the CPU cache.
     fn prefetch(&self, requests: &[BookieRequest]) {
-        let ledgers = self.shelf.read();
+        let ledgers = self.index.read();
         for request in requests {
             if let BookieRequest::Append { ledger, .. } = request
                 && let Some(ledger) = ledgers.get(ledger)
@@ -158,28 +158,28 @@ impl Bookie {
         }
     }
 
-    fn answer_other(&mut self, request: BookieRequest) -> Option<BookieReply> {
+    fn handle_non_append(&mut self, request: BookieRequest) -> Option<BookieReply> {
         match request {
             BookieRequest::Append { .. } => None,
-            BookieRequest::Read { .. } => self.reader().answer(&request),
+            BookieRequest::Read { .. } => self.reader().handle_read(&request),
             BookieRequest::LastEntry {
-                ticket,
+                op_id,
                 ledger,
                 is_new,
             } => Some(BookieReply::LastEntry {
-                ticket,
+                op_id,
                 ledger,
                 result: match is_new {
-                    true => self.reader().last_known(ledger),
+                    true => self.reader().last_indexed_entry(ledger),
                     false => self.last_entry(ledger),
                 },
             }),
-            BookieRequest::Forget { ticket, ledger } => {
-                self.forget(ledger);
-                Some(BookieReply::Forgotten { ticket, ledger })
+            BookieRequest::DeleteLedger { op_id, ledger } => {
+                self.delete_ledger(ledger);
+                Some(BookieReply::LedgerDeleted { op_id, ledger })
             }
-            BookieRequest::Ledgers { ticket } => Some(BookieReply::Ledgers {
-                ticket,
+            BookieRequest::Ledgers { op_id } => Some(BookieReply::Ledgers {
+                op_id,
                 ledgers: self.ledgers(),
             }),
         }

@@ -1,35 +1,36 @@
-//! The power goes, at any operation; what was confirmed is there, each batch is there whole or not at all.
+//! Cuts power at arbitrary operations and checks that confirmed changes survive and batches are
+//! atomic.
 
 use super::{EmbeddedStore, Settings};
-use crate::seam::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::tree::Tree;
 use bytes::Bytes;
 use hulse_io::Rng;
 use hulse_model::WallTime;
-use hulse_sim_io::{SimDice, SimDisk, SyncKind, SyncWhat};
+use hulse_sim_io::{SimDisk, SimRng, SyncInfo, SyncKind};
 
-type Sabotage = fn(&SyncWhat) -> bool;
+type SkipSync = fn(&SyncInfo) -> bool;
 
-/// One machine over several lives, and what its store may hold.
-struct Machine {
+/// A disk across several restarts, and the states that its store may be in.
+struct Fixture {
     disk: SimDisk,
-    dice: SimDice,
+    rng: SimRng,
     settings: Settings,
     /// All confirmed changes.
     confirmed: Tree,
-    /// The same with the batch that was under way when the life ended.
-    perhaps: Option<Tree>,
-    /// A store was opened before, so from now on it must be there.
+    /// The confirmed changes plus the batch in flight at the crash.
+    unconfirmed: Option<Tree>,
+    /// The store has been opened before, so it must exist.
     was_open: bool,
     batches: u64,
     cuts: u64,
 }
 
-impl Machine {
-    fn new(seed: u64, path: &str, sabotage: Option<Sabotage>) -> Machine {
+impl Fixture {
+    fn new(seed: u64, path: &str, skip_sync: Option<SkipSync>) -> Fixture {
         let disk = SimDisk::new();
-        if let Some(sabotage) = sabotage {
-            disk.disable_sync(Box::new(sabotage));
+        if let Some(skip_sync) = skip_sync {
+            disk.disable_sync(Box::new(skip_sync));
         }
         let settings = Settings {
             path: path.to_owned(),
@@ -37,13 +38,13 @@ impl Machine {
             must_exist: false,
             check_on_open: true,
         };
-        let dice = SimDice::new(seed);
-        Machine {
+        let rng = SimRng::new(seed);
+        Fixture {
             disk,
-            dice,
+            rng,
             settings,
             confirmed: Tree::default(),
-            perhaps: None,
+            unconfirmed: None,
             was_open: false,
             batches: 0,
             cuts: 0,
@@ -52,13 +53,13 @@ impl Machine {
 
     fn cut_within(&mut self, operations: u64) {
         self.disk
-            .cut_at(self.disk.operations() + 1 + self.dice.below(operations));
+            .cut_at(self.disk.operations() + 1 + self.rng.below(operations));
     }
 
-    fn end_life(&mut self) {
-        if self.disk.is_off() || self.dice.chance(1, 2) {
+    fn crash(&mut self) {
+        if self.disk.is_off() || self.rng.chance(1, 2) {
             self.cuts += 1;
-            self.disk.restart(&mut self.dice);
+            self.disk.restart(&mut self.rng);
         } else {
             self.disk.kill();
         }
@@ -74,42 +75,43 @@ impl Machine {
         opened.map_err(|error| error.to_string())
     }
 
-    /// One life: perhaps one that dies while opening, then one that is checked, works and dies.
-    fn live(&mut self) -> Result<(), String> {
-        if self.dice.chance(1, 3) {
+    /// Optionally crashes while opening, then opens and checks the store, applies batches and
+    /// crashes.
+    fn run_until_crash(&mut self) -> Result<(), String> {
+        if self.rng.chance(1, 3) {
             self.cut_within(30);
             let opened = self.open();
             if let (Err(error), false) = (&opened, self.disk.is_off()) {
                 return Err(format!("with the power on: {error}"));
             }
             self.disk.cut_at(u64::MAX);
-            self.end_life();
+            self.crash();
         }
         let mut store = self.open()?;
         self.check(&mut store)?;
         self.cut_within(80);
-        while !self.disk.is_off() && !self.dice.chance(1, 12) {
-            self.work(&mut store)?;
+        while !self.disk.is_off() && !self.rng.chance(1, 12) {
+            self.run_batch(&mut store)?;
         }
         self.disk.cut_at(u64::MAX);
-        self.end_life();
+        self.crash();
         Ok(())
     }
 
-    fn work(&mut self, store: &mut EmbeddedStore) -> Result<(), String> {
-        let requests = self.some_batch();
+    fn run_batch(&mut self, store: &mut EmbeddedStore) -> Result<(), String> {
+        let requests = self.random_batch();
         let now = WallTime(self.batches);
         let mut after = self.confirmed.clone();
         let wanted: Vec<MetadataReply> = requests
             .iter()
-            .map(|request| after.carry_out(request, store.owner(), now).0)
+            .map(|request| after.apply(request, store.owner(), now).0)
             .collect();
-        let got = store.turn(now, requests);
+        let got = store.step(now, requests);
         if got == wanted {
             self.confirmed = after;
             return Ok(());
         }
-        let refused = |reply: &MetadataReply| {
+        let rejected = |reply: &MetadataReply| {
             matches!(
                 reply,
                 MetadataReply::Put {
@@ -121,42 +123,42 @@ impl Machine {
                 }
             )
         };
-        if !self.disk.is_off() || !got.iter().all(refused) {
+        if !self.disk.is_off() || !got.iter().all(rejected) {
             return Err(format!("got {got:?}, wanted {wanted:?}"));
         }
-        self.perhaps = Some(after);
+        self.unconfirmed = Some(after);
         Ok(())
     }
 
-    /// Changes of a few keys, and of one that tells batches apart.
-    fn some_batch(&mut self) -> Vec<MetadataRequest> {
+    /// Changes a few keys, plus one that identifies the batch.
+    fn random_batch(&mut self) -> Vec<MetadataRequest> {
         self.batches += 1;
         let mark = Bytes::from(self.batches.to_string());
-        let count = 1 + self.dice.below(6);
+        let count = 1 + self.rng.below(6);
         let mut requests = Vec::new();
-        for ticket in 0..count {
-            let path = format!("/dir-{}/key-{}", self.dice.below(3), self.dice.below(8));
+        for op_id in 0..count {
+            let path = format!("/dir-{}/key-{}", self.rng.below(3), self.rng.below(8));
             let kinds = [
                 KeyKind::Persistent,
                 KeyKind::Persistent,
                 KeyKind::Ephemeral,
                 KeyKind::Sequential,
             ];
-            let kind = kinds[usize::try_from(self.dice.below(4)).unwrap()];
-            let size = if self.dice.chance(1, 10) {
+            let kind = kinds[usize::try_from(self.rng.below(4)).unwrap()];
+            let size = if self.rng.chance(1, 10) {
                 20_000
             } else {
-                self.dice.below(300)
+                self.rng.below(300)
             };
-            let value = Bytes::from(vec![ticket as u8; usize::try_from(size).unwrap()]);
-            requests.push(match self.dice.below(4) {
+            let value = Bytes::from(vec![op_id as u8; usize::try_from(size).unwrap()]);
+            requests.push(match self.rng.below(4) {
                 0 => MetadataRequest::Delete {
-                    ticket,
+                    op_id,
                     path,
                     expect: Expect::Anything,
                 },
                 _ => MetadataRequest::Put {
-                    ticket,
+                    op_id,
                     path,
                     value,
                     expect: Expect::Anything,
@@ -165,22 +167,22 @@ impl Machine {
             });
         }
         let mark = MetadataRequest::Put {
-            ticket: count,
+            op_id: count,
             path: "/mark".to_owned(),
             value: mark,
             expect: Expect::Anything,
             kind: KeyKind::Persistent,
         };
-        requests.insert(usize::try_from(self.dice.below(count)).unwrap(), mark);
+        requests.insert(usize::try_from(self.rng.below(count)).unwrap(), mark);
         requests
     }
 
-    /// Holds the opened store against what it may be; from now on that is what is confirmed.
+    /// Checks that the store matches a possible state, which becomes the confirmed state.
     fn check(&mut self, store: &mut EmbeddedStore) -> Result<(), String> {
         let found = read_all(store)?;
         let owner = store.owner();
-        let mut explained = None;
-        for mut tree in [Some(self.confirmed.clone()), self.perhaps.take()]
+        let mut matched = None;
+        for mut tree in [Some(self.confirmed.clone()), self.unconfirmed.take()]
             .into_iter()
             .flatten()
         {
@@ -190,14 +192,14 @@ impl Machine {
                 .map(|(path, value, stat)| (path.to_owned(), value.clone(), stat))
                 .collect();
             if keys == found {
-                explained = Some(tree);
+                matched = Some(tree);
             }
         }
         let names: Vec<_> = found
             .iter()
             .map(|(path, _, stat)| format!("{path}@{}", stat.version))
             .collect();
-        self.confirmed = explained.ok_or_else(|| format!("not what was confirmed: {names:?}"))?;
+        self.confirmed = matched.ok_or_else(|| format!("not what was confirmed: {names:?}"))?;
         Ok(())
     }
 }
@@ -208,22 +210,22 @@ fn read_all(store: &mut EmbeddedStore) -> Result<Vec<(String, Bytes, crate::Stat
     let mut parents = vec!["/".to_owned()];
     while let Some(parent) = parents.pop() {
         let request = MetadataRequest::Children {
-            ticket: 0,
+            op_id: 0,
             path: parent.clone(),
         };
-        let names = match store.turn(WallTime(0), vec![request]).pop() {
+        let names = match store.step(WallTime(0), vec![request]).pop() {
             Some(MetadataReply::Children {
                 result: Ok(names), ..
             }) => names,
             other => return Err(format!("children of {parent}: {other:?}")),
         };
         for name in names {
-            let path = format!("{}{name}", crate::path::below(&parent));
+            let path = format!("{}{name}", crate::path::subtree_prefix(&parent));
             match store
-                .turn(
+                .step(
                     WallTime(0),
                     vec![MetadataRequest::Get {
-                        ticket: 0,
+                        op_id: 0,
                         path: path.clone(),
                     }],
                 )
@@ -245,19 +247,19 @@ fn read_all(store: &mut EmbeddedStore) -> Result<Vec<(String, Bytes, crate::Stat
     Ok(found)
 }
 
-/// Runs machines until enough cuts have been survived; the first broken promise is the error.
-fn survive(cuts: u64, path: &str, sabotage: Option<Sabotage>) -> Result<(), String> {
+/// Runs until `cuts` power cuts have occurred. Returns the first violation.
+fn run_power_cuts(cuts: u64, path: &str, skip_sync: Option<SkipSync>) -> Result<(), String> {
     let mut survived = 0;
     let mut seed = 0;
     while survived < cuts {
         seed += 1;
-        let mut machine = Machine::new(seed, path, sabotage);
-        for life in 0..8 {
-            machine
-                .live()
-                .map_err(|error| format!("seed {seed}, life {life}: {error}"))?;
+        let mut fixture = Fixture::new(seed, path, skip_sync);
+        for restart in 0..8 {
+            fixture
+                .run_until_crash()
+                .map_err(|error| format!("seed {seed}, restart {restart}: {error}"))?;
         }
-        survived += machine.cuts;
+        survived += fixture.cuts;
     }
     Ok(())
 }
@@ -265,56 +267,58 @@ fn survive(cuts: u64, path: &str, sabotage: Option<Sabotage>) -> Result<(), Stri
 const CUTS: u64 = 600;
 
 #[test]
-fn what_was_confirmed_survives_any_cut() {
-    survive(CUTS, "metadata.redb", None).unwrap();
+fn confirmed_changes_survive_power_cuts() {
+    run_power_cuts(CUTS, "metadata.redb", None).unwrap();
 }
 
 #[test]
-fn it_also_survives_in_a_directory_of_its_own() {
-    survive(CUTS / 4, "state/meta/metadata.redb", None).unwrap();
+fn store_in_a_subdirectory_survives_power_cuts() {
+    run_power_cuts(CUTS / 4, "state/meta/metadata.redb", None).unwrap();
 }
 
-/// What the run says with some syncs switched off; garbage may also make redb's own asserts fail.
-fn sabotaged(path: &'static str, sabotage: Sabotage) -> bool {
-    std::panic::catch_unwind(|| survive(CUTS, path, Some(sabotage)))
+/// Whether the run fails with some syncs disabled. Corruption may also make redb panic.
+fn fails_without_sync(path: &'static str, skip_sync: SkipSync) -> bool {
+    std::panic::catch_unwind(|| run_power_cuts(CUTS, path, Some(skip_sync)))
         .map_or(true, |result| result.is_err())
 }
 
 #[test]
-fn without_the_sync_of_the_file_it_does_not() {
-    assert!(sabotaged("metadata.redb", |sync| sync.kind
+fn file_sync_is_necessary() {
+    assert!(fails_without_sync("metadata.redb", |sync| sync.kind
         == SyncKind::Data
         && sync.path == "metadata.redb"));
 }
 
 #[test]
-fn without_the_sync_of_its_directory_it_does_not() {
-    assert!(sabotaged("metadata.redb", |sync| sync.kind == SyncKind::Dir));
+fn directory_sync_is_necessary() {
+    assert!(fails_without_sync("metadata.redb", |sync| sync.kind == SyncKind::Dir));
 }
 
 #[test]
-fn without_the_syncs_of_the_directories_above_it_does_not() {
-    assert!(sabotaged("state/meta/metadata.redb", |sync| sync.kind
+fn ancestor_directory_syncs_are_necessary() {
+    assert!(fails_without_sync("state/meta/metadata.redb", |sync| sync
+        .kind
         == SyncKind::Dir
         && sync.path.is_empty()));
-    assert!(sabotaged("state/meta/metadata.redb", |sync| sync.kind
+    assert!(fails_without_sync("state/meta/metadata.redb", |sync| sync
+        .kind
         == SyncKind::Dir
         && sync.path == "state"));
 }
 
-/// A cut at every operation of making a store, several outcomes each.
-fn survive_making(sabotage: Option<Sabotage>) -> Result<(), String> {
+/// Cuts power at every operation of store creation, with several seeds each.
+fn run_power_cuts_during_creation(skip_sync: Option<SkipSync>) -> Result<(), String> {
     let whole = SimDisk::new();
     drop(EmbeddedStore::open(&whole, &Settings::default()).map_err(|error| error.to_string())?);
     for operation in 1..=whole.operations() {
         for seed in 0..6 {
             let disk = SimDisk::new();
-            if let Some(sabotage) = sabotage {
-                disk.disable_sync(Box::new(sabotage));
+            if let Some(skip_sync) = skip_sync {
+                disk.disable_sync(Box::new(skip_sync));
             }
             disk.cut_at(operation);
             drop(EmbeddedStore::open(&disk, &Settings::default()));
-            disk.restart(&mut SimDice::new(seed));
+            disk.restart(&mut SimRng::new(seed));
             let mut store = EmbeddedStore::open(&disk, &Settings::default())
                 .map_err(|error| format!("cut at {operation}, seed {seed}: {error}"))?;
             let found = read_all(&mut store)?;
@@ -329,28 +333,28 @@ fn survive_making(sabotage: Option<Sabotage>) -> Result<(), String> {
 }
 
 #[test]
-fn a_cut_while_it_is_made_leaves_a_store_or_nothing() {
-    survive_making(None).unwrap();
+fn creation_is_atomic() {
+    run_power_cuts_during_creation(None).unwrap();
 }
 
 #[test]
-fn without_the_sync_of_the_new_file_it_does_not() {
+fn new_file_sync_is_necessary() {
     let new_file =
-        |sync: &SyncWhat| sync.kind == SyncKind::Data && sync.path == "metadata.redb.new";
-    let outcome = std::panic::catch_unwind(|| survive_making(Some(new_file)));
+        |sync: &SyncInfo| sync.kind == SyncKind::Data && sync.path == "metadata.redb.new";
+    let outcome = std::panic::catch_unwind(|| run_power_cuts_during_creation(Some(new_file)));
     assert!(outcome.map_or(true, |result| result.is_err()));
 }
 
 #[test]
-fn one_seed_gives_one_file() {
+fn same_seed_gives_the_same_file() {
     let run = || {
-        let mut machine = Machine::new(11, "metadata.redb", None);
+        let mut fixture = Fixture::new(11, "metadata.redb", None);
         for _ in 0..10 {
-            machine.live().unwrap();
+            fixture.run_until_crash().unwrap();
         }
         (
-            machine.disk.operations(),
-            machine.disk.bytes_of("metadata.redb"),
+            fixture.disk.operations(),
+            fixture.disk.bytes_of("metadata.redb"),
         )
     };
     assert!(run() == run());

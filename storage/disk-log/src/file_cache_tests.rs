@@ -7,10 +7,10 @@ use hulse_io::Disk;
 use hulse_sim_io::SimDisk;
 
 use crate::record::Record;
-use crate::{Committed, DiskLog, LogSettings, ReadFault, Recovery};
+use crate::{CommitResult, DiskLog, LogSettings, ReadError, Recovery};
 
-/// The segment that is written is open besides.
-const OWN_FILES: usize = 1;
+/// The active segment is open in addition to the cached files.
+const ACTIVE_FILES: usize = 1;
 const ENTRIES: i64 = 60;
 
 fn open(disk: &SimDisk, open_files_max: usize) -> (DiskLog, Recovery) {
@@ -23,7 +23,7 @@ fn open(disk: &SimDisk, open_files_max: usize) -> (DiskLog, Recovery) {
 }
 
 /// Two entries in each segment.
-fn fill(log: &mut DiskLog) -> Committed {
+fn fill(log: &mut DiskLog) -> CommitResult {
     for entry in 0..ENTRIES {
         let record = Record {
             ledger: 1,
@@ -40,9 +40,9 @@ fn fill(log: &mut DiskLog) -> Committed {
     done
 }
 
-fn read(done: &Committed, entry: i64) -> Result<(), ReadFault> {
-    let (segment, place) = &done.placed[entry as usize];
-    let (stored, fault) = segment.read(1, entry, &[*place], 0);
+fn read(done: &CommitResult, entry: i64) -> Result<(), ReadError> {
+    let (segment, location) = &done.located[entry as usize];
+    let (stored, fault) = segment.read(1, entry, &[*location], 0);
     assert_eq!(stored.len(), usize::from(fault.is_none()));
     fault.map_or(Ok(()), Err)
 }
@@ -50,14 +50,18 @@ fn read(done: &Committed, entry: i64) -> Result<(), ReadFault> {
 #[test]
 fn all_segments_are_read_with_no_more_files_than_are_allowed() {
     let disk = SimDisk::new();
-    disk.limit_open_files(Some(3 + OWN_FILES));
+    disk.limit_open_files(Some(3 + ACTIVE_FILES));
     let (mut log, _) = open(&disk, 3);
     let done = fill(&mut log);
-    assert_eq!(disk.open_files(), OWN_FILES, "who wrote them closes them");
-    // There and back: those at the end are still open, those at the beginning are not.
+    assert_eq!(
+        disk.open_files(),
+        ACTIVE_FILES,
+        "the writer closes sealed segments"
+    );
+    // Read forwards, then backwards, to get both cache hits and misses.
     for entry in (0..ENTRIES).chain((0..ENTRIES).rev()) {
         assert_eq!(read(&done, entry), Ok(()), "entry {entry}");
-        assert!(disk.open_files() <= 3 + OWN_FILES);
+        assert!(disk.open_files() <= 3 + ACTIVE_FILES);
     }
     drop((log, done));
     assert_eq!(disk.open_files(), 0);
@@ -71,7 +75,7 @@ fn all_segments_are_read_with_no_more_files_than_are_allowed() {
 }
 
 #[test]
-fn readers_on_several_threads_do_not_take_files_from_each_other() {
+fn eviction_does_not_break_concurrent_reads() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 2);
     let done = fill(&mut log);
@@ -84,40 +88,40 @@ fn readers_on_several_threads_do_not_take_files_from_each_other() {
     std::thread::scope(|scope| {
         (0..4).for_each(|thread| drop(scope.spawn(move || read_all(thread * 13))));
     });
-    assert!(disk.open_files() <= 2 + OWN_FILES);
+    assert!(disk.open_files() <= 2 + ACTIVE_FILES);
 }
 
 #[test]
-fn a_segment_that_cannot_be_opened_now_is_no_damage() {
+fn open_failure_is_not_damage() {
     let disk = SimDisk::new();
     fill(&mut open(&disk, 3).0);
     disk.kill();
     let (_log, recovery) = open(&disk, 3);
     let runs = |number: usize| recovery.segments[number].segment.runs();
-    // Somebody else has all the files.
+    // File descriptors are exhausted.
     disk.limit_open_files(Some(0));
-    assert!(matches!(runs(0), Err(ReadFault::Unopened(_))));
+    assert!(matches!(runs(0), Err(ReadError::OpenFailed(_))));
     disk.limit_open_files(Some(1));
     assert!(runs(0).is_ok());
-    assert!(runs(1).is_ok(), "the one before makes room");
+    assert!(runs(1).is_ok(), "the previous file is evicted");
     assert!(runs(0).is_ok());
 }
 
-/// Whoever holds a segment that is to go reads on, also where its file was closed meanwhile.
+/// A held segment stays readable after it is scheduled for removal, even if its file was evicted.
 #[test]
 fn a_removed_segment_can_be_opened_until_its_last_reader_is_gone() {
     let disk = SimDisk::new();
     let (mut log, _) = open(&disk, 1);
     let mut done = fill(&mut log);
-    let (first, place) = done.placed.swap_remove(0);
+    let (first, location) = done.located.swap_remove(0);
     let path = first.path().to_owned();
     log.remove(done.sealed.swap_remove(0).segment);
     drop(done);
-    log.tidy().unwrap();
-    assert_eq!(first.read(1, 0, &[place], 0).1, None);
+    log.process_removals().unwrap();
+    assert_eq!(first.read(1, 0, &[location], 0).1, None);
     let before = disk.open_files();
     drop(first);
-    log.tidy().unwrap();
+    log.process_removals().unwrap();
     assert!(!disk.exists(&path).unwrap());
-    assert_eq!(disk.open_files(), before - 1, "nothing holds its room");
+    assert_eq!(disk.open_files(), before - 1, "the deleted file is closed");
 }

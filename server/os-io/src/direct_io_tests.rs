@@ -1,18 +1,18 @@
 use crate::OsDisk;
-use crate::past_cache::{Hurry, PastCache};
+use crate::direct_io::{BurstDetector, DirectWriter};
 use hulse_io::{Disk, OpenMode, Preallocation};
 use std::time::{Duration, Instant};
 
-/// Bytes that tell where they belong.
+/// Test data derived from the file offset.
 fn bytes(from: usize, count: usize) -> Vec<u8> {
     let text = |at: usize| (at.wrapping_mul(2_654_435_761) >> 13) as u8;
     (from..from + count).map(text).collect()
 }
 
-/// As a log writes: a header, groups of any length that are padded to whole blocks and go on before their padding, some larger
-/// than what is written at once, and something short in the end.
+/// Mimics the log: a header, block-padded groups that overwrite the previous padding (some larger
+/// than a buffer), and a short footer.
 #[test]
-fn groups_that_share_a_block_lie_one_after_another() {
+fn groups_sharing_a_block_are_contiguous() {
     const ALL: usize = 12 << 20;
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path()).unwrap();
@@ -41,15 +41,16 @@ fn groups_that_share_a_block_lie_one_after_another() {
             .unwrap();
         expected[end..end + size].copy_from_slice(&group);
         end += size;
-        // Whoever reads meanwhile has what is near in the system's cache from then on.
+        // This read pulls the adjacent pages into the page cache.
         let mut read = vec![1; (ALL - end).min(8192)];
         file.read_at(&mut read, end as u64).unwrap();
-        assert!(read.iter().all(|byte| *byte == 0), "behind {end}");
+        assert!(read.iter().all(|byte| *byte == 0), "after {end}");
     }
     let footer = bytes(7, 333);
     file.write_at(&[&footer], (ALL - 333) as u64).unwrap();
     expected[ALL - 333..].copy_from_slice(&footer);
-    // What ends inside a block, or makes the file longer, is written as usual, and what comes next knows of it.
+    // A write that ends inside a block or extends the file is buffered, and the next write must
+    // preserve it.
     file.write_at(&[b"abc"], 5000).unwrap();
     file.write_at(&[&bytes(0, 4096 - 911)], 4096 + 911).unwrap();
     expected[5000..5003].copy_from_slice(b"abc");
@@ -75,16 +76,16 @@ fn a_file_may_become_longer() {
     assert_eq!(file.len().unwrap(), 4096 + (1 << 20));
 }
 
-/// Pieces from the system's cache and past it, with any beginning and end, shared by many and given back.
+/// Cached and direct reads with arbitrary bounds, with many buffers held at once.
 #[test]
-fn pieces_are_what_lies_there() {
+fn range_reads_return_the_file_contents() {
     const ALL: usize = (3 << 20) + 5;
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path()).unwrap();
     std::fs::write(directory.path().join("log"), bytes(0, ALL)).unwrap();
     let file = disk.open("log", OpenMode::Read).unwrap();
     file.sync_all().unwrap();
-    let pieces = [
+    let ranges = [
         (0, 300_000),
         (4095, 1 << 20),
         (5000, (1 << 20) - 904),
@@ -95,40 +96,40 @@ fn pieces_are_what_lies_there() {
     let mut kept = Vec::new();
     for round in 0..4 {
         if round % 2 == 1 {
-            let plain = std::fs::File::open(directory.path().join("log")).unwrap();
-            rustix::fs::fadvise(&plain, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+            let buffered = std::fs::File::open(directory.path().join("log")).unwrap();
+            rustix::fs::fadvise(&buffered, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         }
-        for (offset, count) in pieces {
-            let piece = file.read_bytes(offset as u64, count).unwrap();
-            assert!(piece == bytes(offset, count), "{count} bytes at {offset}");
-            kept.push((offset, piece));
+        for (offset, count) in ranges {
+            let buffer = file.read_bytes(offset as u64, count).unwrap();
+            assert!(buffer == bytes(offset, count), "{count} bytes at {offset}");
+            kept.push((offset, buffer));
         }
     }
-    for (offset, piece) in kept {
+    for (offset, buffer) in kept {
         assert!(
-            piece == bytes(offset, piece.len()),
+            buffer == bytes(offset, buffer.len()),
             "after the others, {offset}"
         );
     }
-    // Where the file ends, so does the piece.
+    // A read is truncated at the end of the file.
     let end = file.read_bytes((ALL - 500_000) as u64, 600_000).unwrap();
     assert!(end == bytes(ALL - 500_000, 500_000));
     assert!(file.read_bytes(ALL as u64, 300_000).unwrap().is_empty());
 }
 
-/// Only file systems are written past the cache that drop what somebody has read there: this one has no other place for bytes.
+/// tmpfs stores its data in the page cache, so direct writes are not used.
 #[test]
-fn a_file_system_in_memory_takes_it_too() {
+fn tmpfs_falls_back_to_buffered_io() {
     let Ok(directory) = tempfile::tempdir_in("/dev/shm") else {
         return;
     };
     let disk = OsDisk::new(directory.path()).unwrap();
     disk.preallocate("log", 8192, Preallocation::Fallocate)
         .unwrap();
-    let plain = std::fs::OpenOptions::new()
+    let buffered = std::fs::OpenOptions::new()
         .write(true)
         .open(directory.path().join("log"));
-    assert!(PastCache::of(&plain.unwrap()).is_none());
+    assert!(DirectWriter::open(&buffered.unwrap()).is_none());
     let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
     file.write_at(&[&bytes(0, 5000), &[0; 3192]], 0).unwrap();
     file.write_at(&[&bytes(5000, 3192)], 5000).unwrap();
@@ -138,30 +139,30 @@ fn a_file_system_in_memory_takes_it_too() {
 }
 
 #[test]
-fn much_that_is_read_does_not_come_into_the_cache() {
-    use crate::cached::is_cached;
+fn large_reads_bypass_the_page_cache() {
+    use crate::page_cache::is_cached;
     let directory = tempfile::tempdir().unwrap();
-    let place = directory.path().join("log");
-    std::fs::write(&place, bytes(0, 2 << 20)).unwrap();
-    let plain = std::fs::File::open(&place).unwrap();
-    plain.sync_all().unwrap();
-    rustix::fs::fadvise(&plain, 0, None, rustix::fs::Advice::DontNeed).unwrap();
-    if PastCache::of(&plain).is_none() {
-        // This file system may have no way past its cache.
+    let full_path = directory.path().join("log");
+    std::fs::write(&full_path, bytes(0, 2 << 20)).unwrap();
+    let buffered = std::fs::File::open(&full_path).unwrap();
+    buffered.sync_all().unwrap();
+    rustix::fs::fadvise(&buffered, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+    if DirectWriter::open(&buffered).is_none() {
+        // This file system may not support direct I/O.
         return;
     }
-    let piece = crate::past_cache::read(&plain, 5000, 500_000);
-    assert!(piece.is_some_and(|piece| piece == bytes(5000, 500_000)));
-    assert!(!is_cached(&plain, 5000, 1));
-    std::fs::read(&place).unwrap();
-    assert!(is_cached(&plain, 5000, 500_000));
+    let buffer = crate::direct_io::read(&buffered, 5000, 500_000);
+    assert!(buffer.is_some_and(|buffer| buffer == bytes(5000, 500_000)));
+    assert!(!is_cached(&buffered, 5000, 1));
+    std::fs::read(&full_path).unwrap();
+    assert!(is_cached(&buffered, 5000, 500_000));
 }
 
 #[test]
-fn groups_of_middle_size_go_past_the_cache_only_in_a_hurry() {
-    let (mut hurry, begin) = (Hurry::default(), Instant::now());
-    // Millisecond, KiB, past the cache.
-    for (at, kib, is_much) in [
+fn medium_writes_use_direct_io_only_in_a_burst() {
+    let (mut burst, begin) = (BurstDetector::default(), Instant::now());
+    // Time in ms, size in KiB, whether direct I/O is used.
+    for (at, kib, is_direct) in [
         (0, 128, false),
         (1, 128, true),
         (1, 4, false),
@@ -170,6 +171,10 @@ fn groups_of_middle_size_go_past_the_cache_only_in_a_hurry() {
         (20, 256, true),
     ] {
         let now = begin + Duration::from_millis(at);
-        assert_eq!(hurry.is_much(kib * 1024, now), is_much, "{kib} KiB at {at}");
+        assert_eq!(
+            burst.should_use_direct(kib * 1024, now),
+            is_direct,
+            "{kib} KiB at {at}"
+        );
     }
 }

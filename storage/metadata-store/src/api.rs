@@ -1,20 +1,19 @@
-//! What a metadata store is asked and what it answers, in ZooKeeper's model as Pulsar's own
-//! metadata-store layer uses it (BROKER.md B2, BOOKKEEPER.md 7.3): slash-separated paths, opaque
-//! values, a version per key that starts at 0 and grows by one per write, keys bound to a session,
-//! sequential keys.
+//! The metadata store interface. It follows ZooKeeper's model as used by Pulsar's `MetadataStore`:
+//! slash-separated paths, opaque values, a per-key version that starts at 0 and increases with each
+//! write, and ephemeral and sequential keys.
 //!
-//! Each request gets exactly one reply. Requests of one asker on one path are carried out in order.
-//! A reply of `Ok` to a change means that it survives a power cut.
+//! Each request gets exactly one reply. One caller's requests on the same path are applied in
+//! order. A successful reply to a change means that it is durable.
 
 use bytes::Bytes;
 
-/// Chosen by the asker, echoed in the reply, never interpreted.
-pub type Ticket = u64;
+/// An opaque correlation id, chosen by the caller and echoed in the reply.
+pub type OpId = u64;
 
-/// What must be true of a key for a change to happen.
+/// The expected state of a key for a conditional change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// Whatever is there.
+    /// No condition.
     Anything,
     /// The key must not exist.
     Absent,
@@ -22,29 +21,29 @@ pub enum Expect {
     Version(i64),
 }
 
-/// What must be true beside the key that is changed.
+/// A precondition on a path other than the one being changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// Another key is as expected.
     Key(String, Expect),
     /// There are no keys below this path.
-    NothingBelow(String),
+    NoChildren(String),
 }
 
-/// What a new key is bound to.
+/// The creation mode of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyKind {
     /// Stays until deleted.
     Persistent,
-    /// Goes with the session of the asker (the process, on one machine).
+    /// Deleted when the caller's session ends (for the embedded store, with the process).
     Ephemeral,
     /// A number is appended to the path: unique and growing, at least ten digits, zero-padded.
     Sequential,
-    /// Both.
+    /// Ephemeral and sequential.
     EphemeralSequential,
 }
 
-/// What is known of a key beside its value.
+/// A key's version, timestamps and kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stat {
     /// 0 when created, one more with every write.
@@ -57,15 +56,15 @@ pub struct Stat {
     pub ephemeral: bool,
 }
 
-/// One thing asked of the store.
+/// A request to the store.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum MetadataRequest {
-    /// The value of a key.
-    Get { ticket: Ticket, path: String },
-    /// Writes a key. `kind` counts only when the key is created. Parents need not exist.
+    /// Reads a key.
+    Get { op_id: OpId, path: String },
+    /// Writes a key. `kind` applies only on creation. Parents need not exist.
     Put {
-        ticket: Ticket,
+        op_id: OpId,
         path: String,
         value: Bytes,
         expect: Expect,
@@ -73,50 +72,52 @@ pub enum MetadataRequest {
     },
     /// Removes a key. It must have no children (ZooKeeper's rule).
     Delete {
-        ticket: Ticket,
+        op_id: OpId,
         path: String,
         expect: Expect,
     },
     /// The names directly below a path, sorted (also those that exist only as a parent of a deeper key).
-    Children { ticket: Ticket, path: String },
-    /// Carries out a `Put` or a `Delete` if all of this is true at that very moment (ZooKeeper's multi). Its reply is that of
-    /// the change; a condition that is not met makes it fail with `BadVersion` or `NotEmpty`, which names the condition's path.
+    Children { op_id: OpId, path: String },
+    /// Atomically applies a `Put` or `Delete` if all conditions hold (ZooKeeper's multi). The reply
+    /// is that of the change. An unmet condition fails it with `BadVersion` or `NotEmpty`, naming
+    /// the condition's path.
     OnlyIf {
         conditions: Vec<Condition>,
         change: Box<MetadataRequest>,
     },
 }
 
-/// One answer, or a notification.
+/// A reply or a notification.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's text explains its fields")]
 pub enum MetadataReply {
-    /// To `Get`; `Ok(None)`: certainly no such key.
+    /// Reply to `Get`. `Ok(None)` means that the key definitely does not exist.
     Got {
-        ticket: Ticket,
+        op_id: OpId,
         path: String,
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
     },
-    /// To `Put`: the path as written (with the number of a sequential key) and its new state.
+    /// Reply to `Put`: the written path, including any sequence number, and the new stat.
     Put {
-        ticket: Ticket,
+        op_id: OpId,
         result: Result<(String, Stat), MetadataError>,
     },
-    /// To `Delete`; an absent key is an error only if a version was expected.
+    /// Reply to `Delete`. A missing key is an error only if a version was expected.
     Deleted {
-        ticket: Ticket,
+        op_id: OpId,
         path: String,
         result: Result<(), MetadataError>,
     },
-    /// To `Children`; a path that does not exist has none.
+    /// Reply to `Children`. Empty for a path that does not exist.
     Children {
-        ticket: Ticket,
+        op_id: OpId,
         path: String,
         result: Result<Vec<String>, MetadataError>,
     },
-    /// A key under a watched prefix was created, changed or deleted (may come early, late, doubled; read to know).
+    /// A key under a watched prefix was created, changed or deleted. May arrive early, late or
+    /// twice; read the key for its state.
     Changed { path: String },
-    /// The store no longer keeps this asker's session: its ephemeral keys are gone or going.
+    /// The session expired. Its ephemeral keys have been or will be deleted.
     SessionLost,
     /// A new session exists.
     SessionEstablished,
@@ -125,25 +126,25 @@ pub enum MetadataReply {
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
-    /// The key was not as expected: somebody else wrote it. Read again and decide again.
+    /// The key was modified concurrently. Read it again before retrying.
     #[error("{0} was changed by another writer (expected {1})")]
     BadVersion(String, String),
     /// The key has children and cannot be removed.
     #[error("{0} has keys below it")]
     NotEmpty(String),
-    /// The path is no path.
+    /// The path is invalid.
     #[error("{0} is not a valid metadata path: {1}")]
     BadPath(String, String),
-    /// It may or may not have happened.
-    #[error("no answer in time about {0}")]
+    /// The request timed out and may or may not take effect.
+    #[error("metadata request for {0} timed out")]
     Timeout(String),
-    /// The store said no.
+    /// A storage error occurred.
     #[error("metadata storage failed at {0}: {1}")]
     Io(String, String),
 }
 
-/// A metadata store. Replies come back through whatever the provider was built with.
+/// A metadata store. How replies are delivered depends on the implementation.
 pub trait MetadataStore {
-    /// Hands over requests, in order. Never blocks for long and never fails: trouble is a reply.
+    /// Submits requests in order. Never blocks for long; errors are reported in replies.
     fn submit(&mut self, requests: Vec<MetadataRequest>);
 }
