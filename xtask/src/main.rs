@@ -112,7 +112,7 @@ enum Task {
     },
     /// Mutation testing: enables one injected bug at a time and shows what detects it.
     Mutants {
-        /// Only these, by the names in xtask/src/mutants/list.txt.
+        /// Only these, by the names in xtask/mutants.
         names: Vec<String>,
         /// Writes the results to docs/mutants.md.
         #[arg(long)]

@@ -26,7 +26,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// Checks that every mutant's pattern matches its source file.
 pub fn check_patterns(workspace: &Workspace) -> Result<()> {
     let mut wrong = Vec::new();
-    for mutant in all()? {
+    for mutant in all(&workspace.root)? {
         if let Err(reason) = injection::find(&workspace.root, &mutant) {
             wrong.push(format!("{reason:#}"));
         }
@@ -45,7 +45,7 @@ pub fn run(
     write: bool,
     report: &mut Report,
 ) -> Result<()> {
-    let every = all()?;
+    let every = all(&workspace.root)?;
     let is_named = |mutant: &&Mutant| names.is_empty() || names.contains(&mutant.name);
     let chosen: Vec<&Mutant> = every.iter().filter(is_named).collect();
     if chosen.is_empty() {

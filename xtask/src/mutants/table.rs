@@ -1,10 +1,13 @@
-//! Parses the mutant list and generates docs/mutants.md.
+//! Parses the mutant lists in `xtask/mutants`, one per crate, and generates docs/mutants.md.
+//!
+//! A mutant is its name followed by indented lines. `in`: the file. `find`: code that occurs there
+//! exactly once, or first after the text of `after`; either a whole expression, or statements that
+//! end in `;` and bind no name used later. `put`: its replacement. `tests`: the packages to test.
 
 use anyhow::{Result, bail};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-
-const TABLE: &str = include_str!("list.txt");
+use std::path::Path;
 
 /// An injected bug.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,8 +27,13 @@ pub struct Mutant {
 }
 
 /// All mutants.
-pub fn all() -> Result<Vec<Mutant>> {
-    parse(TABLE)
+pub fn all(root: &Path) -> Result<Vec<Mutant>> {
+    let mut mutants = Vec::new();
+    for list in std::fs::read_dir(root.join("xtask/mutants"))? {
+        mutants.extend(parse(&std::fs::read_to_string(list?.path())?)?);
+    }
+    mutants.sort_by(|a, b| (&a.file, &a.name).cmp(&(&b.file, &b.name)));
+    Ok(mutants)
 }
 
 fn parse(text: &str) -> Result<Vec<Mutant>> {
@@ -72,8 +80,7 @@ pub fn page(all: &[Mutant], detected: &BTreeMap<&str, Detection>, before: &str) 
          on its own. The table shows the first test that detects it,\nand the simulator check \
          (`cargo xtask sim`) that fails, with the seed. `-` means not detected in the first sixty \
          seeds\n(higher seeds were found in separate runs).\nThe mutants are in \
-         `xtask/src/mutants/list.txt`. The last twelve were chosen without looking at the \
-         tests.\n\n| mutant | file | test | simulator |\n| --- | --- | --- | --- |\n",
+         `xtask/mutants`.\n\n| mutant | file | test | simulator |\n| --- | --- | --- | --- |\n",
     );
     for mutant in all {
         let prefix = format!("| {} | {} | ", mutant.name, mutant.file);
