@@ -27,7 +27,7 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let budgets = budgets.map(|checked| {
         let settings = &checked.settings;
         (
-            hulse_broker::budgets(settings),
+            hulse_broker::budgets(settings, hulse_admin::BUDGETS),
             hulse_broker::per_entity_budgets(settings),
         )
     });

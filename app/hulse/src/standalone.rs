@@ -56,7 +56,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
 
 /// Logs the memory budget of queues and caches, and warns if it exceeds the available memory.
 fn log_memory_budget(settings: &BrokerSettings) {
-    let budgets = hulse_broker::budgets(settings);
+    let budgets = hulse_broker::budgets(settings, hulse_admin::BUDGETS);
     let sum: u64 = budgets.iter().map(|budget| budget.bytes).sum();
     let Some(limit) = hulse_os_io::memory::limit() else {
         return;
@@ -96,7 +96,7 @@ async fn serve(settings: BrokerSettings, started: Instant) -> ExitCode {
     let data = settings.data_directory.display().to_string();
     let host = settings.advertised_address.clone();
     // Startup blocks without yielding, so run it in its own task to keep handling signals.
-    let starting = tokio::spawn(Broker::start(settings));
+    let starting = tokio::spawn(Broker::start(settings, hulse_admin::start));
     let result = tokio::select! {
         biased;
         name = signals.next() => {

@@ -38,6 +38,9 @@ pub type ConsumerId = u64;
 /// Chosen by the client, echoed by the broker, never interpreted.
 pub type RequestId = u64;
 
+/// Correlates a storage request with its reply. Chosen by the caller and opaque to the store.
+pub type OpId = u64;
+
 impl fmt::Display for SessionId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "session {}", self.0)

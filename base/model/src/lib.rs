@@ -1,18 +1,21 @@
-//! Common value types: names, positions, ack sets and time. Independent of protocols, files and
-//! clocks.
+//! Common value types: names, positions, ack sets, time, store requests and metadata paths.
+//! Independent of protocols, files and clocks.
 //!
 //! Start with [`name`], then [`position`], [`ack_set`] and [`time`].
 
 pub mod ack_set;
 pub mod hash;
 pub mod ids;
+pub mod ledger;
+pub mod metadata;
 pub mod name;
+pub mod paths;
 pub mod position;
 pub mod time;
 pub mod varint;
 
 pub use ack_set::AckSet;
-pub use ids::{ConsumerId, ProducerId, RequestId, SessionId, ShardId};
+pub use ids::{ConsumerId, OpId, ProducerId, RequestId, SessionId, ShardId};
 pub use name::{Domain, NameError, NamespaceName, TopicName};
 pub use position::Position;
 pub use time::{Instant, Now, WallTime};

@@ -2,7 +2,6 @@
 //! bounded and applies backpressure when full.
 
 use crate::connection::CONNECTION_READ_BYTES_MAX;
-use crate::http::{BODIES_BYTES_MAX, MESSAGES_BYTES_MAX};
 use crate::listener::FileBudget;
 use crate::memory_manager::{INBOUND_BYTES_MAX, OUTBOUND_BYTES_MAX};
 use crate::server::METADATA_CACHE_BYTES;
@@ -32,15 +31,15 @@ pub fn open_segments_max() -> usize {
     FileBudget::new(hulse_os_io::limits::open_files()).for_segments()
 }
 
-/// The broker-wide budgets, including the process baseline.
+/// The broker-wide budgets, including those of the `http` server and the process baseline.
 #[must_use]
-pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
+pub fn budgets(settings: &BrokerSettings, http: impl IntoIterator<Item = Budget>) -> Vec<Budget> {
     let budget = |description, bytes, key| Budget {
         description,
         bytes,
         key,
     };
-    vec![
+    let mut all = vec![
         budget(
             "cache of recent entries for tailing reads",
             settings.tail_cache_bytes,
@@ -84,8 +83,9 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
             DEAD_LETTER_BYTES_MAX as u64 * u64::from(settings.shards),
             Some("hulse.shards"),
         ),
-        budget("HTTP request bodies", BODIES_BYTES_MAX, None),
-        budget("messages returned over HTTP", MESSAGES_BYTES_MAX, None),
+    ];
+    all.extend(http);
+    all.extend([
         budget(
             "metadata store page cache",
             METADATA_CACHE_BYTES as u64,
@@ -96,7 +96,8 @@ pub fn budgets(settings: &BrokerSettings) -> Vec<Budget> {
             BASELINE_BYTES,
             None,
         ),
-    ]
+    ]);
+    all
 }
 
 /// Memory needed to track one unacknowledged or delayed message, including tree overhead.

@@ -22,7 +22,7 @@ mod listener;
 mod threads;
 
 mod disk_monitor;
-mod http;
+pub mod handle;
 mod idle_memory;
 mod memory_manager;
 mod policy_notifier;
@@ -51,8 +51,6 @@ mod initial_metadata_tests;
 mod inline_poll_tests;
 #[cfg(test)]
 mod memory_manager_tests;
-#[cfg(test)]
-mod recovery_tests;
 #[cfg(test)]
 mod registry_tests;
 #[cfg(test)]

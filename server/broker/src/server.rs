@@ -5,7 +5,7 @@ use crate::connection::BrokerStage;
 use crate::context::{self, BrokerContext};
 use crate::counters::Counters;
 use crate::disk_monitor::{self, DiskMonitor};
-use crate::http::{self, HttpApi};
+use crate::handle::BrokerHandle;
 use crate::memory_manager::MemoryManager;
 use crate::policy_notifier::PolicyNotifier;
 use crate::registry::SessionRegistry;
@@ -15,7 +15,6 @@ use crate::threads::journal::{Journal, JournalSettings};
 use crate::threads::metadata::{self, MetadataQueue};
 use crate::threads::shard_inbox::ShardInbox;
 use crate::threads::shard_thread::{self, ShardContext};
-use crate::topic_admin_client::TopicAdminClient;
 use crate::topic_watch::TopicWatchManager;
 use crate::unacked_monitor::UnackedMonitor;
 use crate::{
@@ -38,16 +37,13 @@ use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// Size of the metadata store's page cache.
 pub(crate) const METADATA_CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// The entry log's subdirectory of the data directory.
 const LOG_DIRECTORY: &str = "log";
-
-/// How long startup waits for interrupted topic operations to complete.
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long connections may take to detach from their topics, capped at half the shutdown timeout.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -114,8 +110,6 @@ pub struct Broker {
     metadata: Arc<MetadataQueue>,
     metadata_thread: JoinHandle<()>,
     _lock: DirectoryLock,
-    #[cfg(test)]
-    pub(crate) api: Arc<HttpApi>,
 }
 
 /// The result of stopping the broker.
@@ -132,7 +126,12 @@ pub enum ShutdownOutcome {
 
 impl Broker {
     /// Opens storage, starts the threads and begins accepting connections.
-    pub async fn start(settings: BrokerSettings) -> Result<Broker, StartError> {
+    ///
+    /// `start_http` is given the bound HTTP port and completes before the first client is accepted.
+    pub async fn start<F: Future<Output = ()>>(
+        settings: BrokerSettings,
+        start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
+    ) -> Result<Broker, StartError> {
         startup_checks::check_data_directory(&settings.data_directory)?;
         let mut disk = OsDisk::new(&settings.data_directory).map_err(StartError::Directory)?;
         if settings.disk_bytes_max > 0 {
@@ -260,23 +259,13 @@ impl Broker {
         }
 
         let stage = watch::Sender::new(BrokerStage::Serving);
-        let api = Arc::new(HttpApi {
-            broker: Arc::clone(&context),
-            shard_client: Arc::clone(&context.shard_client),
-            topic_admin: TopicAdminClient::start(Arc::clone(&context)),
-            topic_locks: http::TopicLocks::default(),
-            journal: journal.handle(),
-            web_url,
-            web_url_tls,
-            metrics: http::MetricsManager::default(),
-            large_bodies: HttpApi::new_body_limiter(),
-            message_limiter: HttpApi::new_message_limiter(),
-        });
-        let recovery = Arc::clone(&api);
-        let recovery = tokio::spawn(async move { recovery.resume_interrupted_operations().await });
-        // Recover first, or reconnecting clients could recreate a topic that is being deleted.
-        // After the timeout, recovery continues in the background.
-        drop(timeout(RECOVERY_TIMEOUT, recovery).await);
+        let handle = BrokerHandle::new(
+            Arc::clone(&context),
+            journal.handle(),
+            (web_url, web_url_tls),
+            stage.subscribe(),
+        );
+        start_http(handle, web).await;
         let sockets = std::iter::once((binary, None));
         let extra_sockets = extra_sockets
             .into_iter()
@@ -303,10 +292,7 @@ impl Broker {
             tokio::spawn(monitor.run());
         }
         tokio::spawn(topic_watches.run(Arc::clone(&context.registry)));
-        tokio::spawn(http::serve(Arc::clone(&api), web, stage.subscribe()));
         Ok(Broker {
-            #[cfg(test)]
-            api,
             context,
             supervisor,
             stage,

@@ -11,7 +11,7 @@ pub mod compaction;
 pub mod index;
 pub mod local;
 pub mod metadata;
-pub mod paths;
+pub use hulse_model::paths::ledgers as paths;
 pub mod read;
 mod read_ahead;
 pub mod requests;

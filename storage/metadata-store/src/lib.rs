@@ -7,7 +7,6 @@
 pub mod api;
 
 pub mod path;
-pub mod rules;
 pub mod watch;
 
 pub mod tree;

@@ -5,9 +5,9 @@
 
 use crate::api::{Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat};
 use crate::path;
-use crate::rules::check_expect;
 use bytes::Bytes;
 use hulse_model::WallTime;
+use hulse_model::metadata::check_expect;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 

@@ -28,7 +28,6 @@ pub mod watchers;
 
 mod namespaces;
 mod partitioned;
-mod paths;
 mod permissions;
 mod policies;
 mod tenants;
@@ -52,7 +51,7 @@ mod topic_policies_tests;
 #[cfg(test)]
 mod watchers_tests;
 
-use hulse_model::{NamespaceName, TopicName};
+use hulse_model::{NamespaceName, TopicName, paths};
 use serde_json::{Map, Value};
 
 /// A request to read or change a resource.

@@ -1,0 +1,132 @@
+//! The requests and replies of a ledger store.
+//!
+//! As in BookKeeper, a ledger is an append-only sequence of entries 0, 1, 2, ... with a single
+//! writer, and is immutable once sealed. Each request gets exactly one reply, in any order across
+//! ledgers. Append replies for one ledger arrive in entry order, and `Ok` means that the entry
+//! survives a power failure.
+
+use crate::OpId;
+use bytes::Bytes;
+
+/// A request to the store.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
+pub enum LedgerRequest {
+    /// Creates an empty ledger with a new id. `custom` is BookKeeper's custom metadata.
+    Create {
+        op_id: OpId,
+        custom: Vec<(String, Vec<u8>)>,
+    },
+    /// Opens a ledger that some earlier writer may have left open: fences that writer (its later
+    /// appends fail with [`LedgerError::Fenced`]), finds the last entry, seals it.
+    Recover { op_id: OpId, ledger: i64 },
+    /// Adds entry `entry` (the number after the last one) to an open ledger. `last_confirmed` is the
+    /// highest entry already confirmed to the application (-1: none), `length` the sum of body bytes
+    /// up to and including this entry: both are part of a stored BookKeeper entry.
+    Append {
+        ledger: i64,
+        entry: i64,
+        last_confirmed: i64,
+        length: u64,
+        body: Bytes,
+    },
+    /// Reads entries `first..=last`, at least one and then no more than `bytes_max` of bodies.
+    Read {
+        op_id: OpId,
+        ledger: i64,
+        first: i64,
+        last: i64,
+        bytes_max: usize,
+    },
+    /// Seals a ledger that the caller wrote, after the reply to its last append.
+    Seal {
+        op_id: OpId,
+        ledger: i64,
+        last_entry: i64,
+        length: u64,
+    },
+    /// Deletes a ledger. Succeeds if it does not exist.
+    Delete { op_id: OpId, ledger: i64 },
+}
+
+/// A reply from the store.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each variant's doc explains its fields")]
+pub enum LedgerReply {
+    /// Reply to `Create`: the ledger id.
+    Created {
+        op_id: OpId,
+        result: Result<i64, LedgerError>,
+    },
+    /// Reply to `Recover`: the last entry (-1 if empty) and the total body bytes.
+    Recovered {
+        op_id: OpId,
+        ledger: i64,
+        result: Result<(i64, u64), LedgerError>,
+    },
+    /// Reply to `Append`.
+    Appended {
+        ledger: i64,
+        entry: i64,
+        result: Result<(), LedgerError>,
+    },
+    /// Reply to `Read`: contiguous entries from `first`, up to the first damaged one. If `first`
+    /// itself is damaged, the result is [`LedgerError::Corrupt`].
+    Read {
+        op_id: OpId,
+        ledger: i64,
+        first: i64,
+        result: Result<Vec<Entry>, LedgerError>,
+    },
+    /// Reply to `Seal`.
+    Sealed {
+        op_id: OpId,
+        ledger: i64,
+        result: Result<(), LedgerError>,
+    },
+    /// Reply to `Delete`.
+    Deleted {
+        op_id: OpId,
+        ledger: i64,
+        result: Result<(), LedgerError>,
+    },
+}
+
+/// An entry as read back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// The entry id.
+    pub entry: i64,
+    /// The bytes that were appended.
+    pub body: Bytes,
+}
+
+/// Why a request failed. As in BookKeeper, only `NoSuchLedger` and `NoSuchEntry` prove that data is
+/// absent; after any other error that is unknown.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LedgerError {
+    /// The ledger definitely does not exist.
+    #[error("ledger {0} does not exist")]
+    NoSuchLedger(i64),
+    /// The ledger definitely ends before this entry.
+    #[error("entry {0}:{1} does not exist")]
+    NoSuchEntry(i64, i64),
+    /// The ledger was recovered, so this writer can no longer write to it.
+    #[error("ledger {0} is fenced: another writer took over")]
+    Fenced(i64),
+    /// The stored bytes do not match their checksum. The rest of the ledger is readable.
+    #[error("entry {0}:{1} is damaged on disk: {2}")]
+    Corrupt(i64, i64, String),
+    /// The store is out of space. Reads and deletes still work.
+    #[error("no space left for ledger data: {0}")]
+    Full(String),
+    /// The request violates the interface (wrong entry id, sealed ledger).
+    #[error("not allowed on ledger {0}: {1}")]
+    NotAllowed(i64, String),
+    /// The outcome is unknown.
+    #[error("ledger request timed out: {0}")]
+    Timeout(String),
+    /// The disk or the store failed.
+    #[error("ledger storage failed: {0}")]
+    Io(String),
+}

@@ -1,0 +1,115 @@
+//! Every path in the metadata store. Those outside `/hulse` are Pulsar's and BookKeeper's.
+
+pub mod ledgers;
+
+use crate::name::{url_decode, url_encode};
+use crate::{Domain, NamespaceName, TopicName};
+
+/// The parent of all managed ledgers.
+pub const MANAGED_LEDGERS: &str = "/managed-ledgers";
+
+/// The next unreserved ledger id of the embedded bookie.
+pub const NEXT_LEDGER_ID: &str = "/hulse/next-ledger-id";
+
+/// The parent of all clusters.
+pub const CLUSTERS: &str = "/admin/clusters";
+/// The parent of all tenants and their namespaces.
+pub const POLICIES: &str = "/admin/policies";
+
+/// Intents of unfinished deletions and partition increases. Hulse only.
+pub const DELETIONS: &str = "/hulse/deletions";
+
+/// The intent to delete or expand a topic.
+pub fn deletion(topic: &TopicName) -> String {
+    format!("{DELETIONS}/{}", url_encode(topic.as_str()))
+}
+
+/// Topic-level policies. Pulsar stores them as messages in a system topic of each namespace.
+pub const TOPIC_POLICIES: &str = "/hulse/topic-policies";
+
+/// The policies of a topic.
+pub fn topic_policies(topic: &TopicName) -> String {
+    format!("{TOPIC_POLICIES}/{}", topic.persistence_name())
+}
+
+/// The parent of the policies of a namespace's topics.
+pub fn topic_policies_of(namespace: &NamespaceName, domain: Domain) -> String {
+    format!("{TOPIC_POLICIES}/{namespace}/{}", domain.as_str())
+}
+
+/// The path of Pulsar's `ClusterData`.
+pub fn cluster(name: &str) -> String {
+    format!("{CLUSTERS}/{name}")
+}
+
+/// The path of Pulsar's `ClusterPolicies`.
+pub fn cluster_policies(name: &str) -> String {
+    format!("{}/policies", cluster(name))
+}
+
+/// The path of Pulsar's `TenantInfo`.
+pub fn tenant(name: &str) -> String {
+    format!("{POLICIES}/{name}")
+}
+
+/// The policies of a namespace. The namespace exists if this node does.
+pub fn policies(namespace: &NamespaceName) -> String {
+    format!("{POLICIES}/{namespace}")
+}
+
+/// The path of Pulsar's `LocalPolicies`.
+pub fn local_policies(namespace: &NamespaceName) -> String {
+    format!("/admin/local-policies/{namespace}")
+}
+
+/// The parent of all partitioned topics of a namespace.
+pub fn partitioned_of(namespace: &NamespaceName, domain: Domain) -> String {
+    format!("/admin/partitioned-topics/{namespace}/{}", domain.as_str())
+}
+
+/// The path of Pulsar's `PartitionedTopicMetadata`.
+pub fn partitioned(topic: &TopicName) -> String {
+    let parent = partitioned_of(topic.namespace(), topic.domain());
+    format!("{parent}/{}", url_encode(topic.local()))
+}
+
+/// The parent of the logs of a namespace's persistent topics.
+pub fn logs_of(namespace: &NamespaceName) -> String {
+    format!(
+        "{MANAGED_LEDGERS}/{namespace}/{}",
+        Domain::Persistent.as_str()
+    )
+}
+
+/// The managed ledger node of a persistent topic. The topic exists if this node does.
+pub fn log(topic: &TopicName) -> String {
+    format!("{MANAGED_LEDGERS}/{}", topic.persistence_name())
+}
+
+/// The topic of a managed ledger path; `None` for any other path, including a cursor's.
+pub fn topic_of_log(path: &str) -> Option<TopicName> {
+    let topic = topic_of(path.strip_prefix(MANAGED_LEDGERS)?.strip_prefix('/')?);
+    topic.filter(|topic| topic.domain() == Domain::Persistent)
+}
+
+/// Parses the path suffix `tenant/namespace/domain/local`.
+pub fn topic_of(names: &str) -> Option<TopicName> {
+    let mut parts = names.split('/');
+    let namespace = NamespaceName::new(parts.next()?, parts.next()?).ok()?;
+    let domain = parts.next()?;
+    let local = url_decode(parts.next()?)?;
+    if parts.next().is_some() {
+        return None;
+    }
+    TopicName::parse(&format!("{domain}://{namespace}/{local}")).ok()
+}
+
+/// Whether Pulsar allows this as the name of a tenant, namespace or cluster.
+pub fn is_valid_name(name: &str) -> bool {
+    NamespaceName::new(name, "x").is_ok()
+}
+
+/// The schema locator of a topic; `id` is `tenant/namespace/local`.
+pub fn schema(id: &str) -> String {
+    format!("/schemas/{id}")
+}

@@ -1,0 +1,103 @@
+//! Validation of the `autoTopicCreation` namespace policy.
+
+use super::table::coerce;
+use crate::response::HttpResponse;
+use serde_json::{Value, json};
+
+/// Validates and normalizes the policy using Pulsar's rules and error messages. `max` is the
+/// configured partition limit, or 0 for none.
+pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
+    let bad_request = |reason: String| HttpResponse::error(400, &reason);
+    if !value.is_object() && !value.is_null() {
+        return Err(bad_request(format!(
+            "invalid autoTopicCreation policy: {value}"
+        )));
+    }
+    for (field, template) in [
+        ("allowAutoTopicCreation", json!(false)),
+        ("topicType", json!("")),
+        ("defaultNumPartitions", json!(0)),
+    ] {
+        if let Some(given) = value.get_mut(field).filter(|given| !given.is_null()) {
+            *given = coerce(&template, given.take()).map_err(bad_request)?;
+        }
+    }
+    if let Some(fields) = value.as_object_mut() {
+        // A missing flag is false, as in Java.
+        let allows = fields
+            .entry("allowAutoTopicCreation")
+            .or_insert(json!(false));
+        if allows.is_null() {
+            *allows = json!(false);
+        }
+    }
+    let reject = |reason: &str| {
+        let text =
+            format!("Invalid configuration for autoTopicCreationOverride. the detail is {reason}");
+        Err(HttpResponse::error(412, &text))
+    };
+    let kind = value.get("topicType").and_then(Value::as_str);
+    let partitions = value.get("defaultNumPartitions").and_then(Value::as_i64);
+    if value.get("allowAutoTopicCreation") == Some(&Value::Bool(true)) {
+        match (kind, partitions) {
+            (Some("partitioned"), None) => {
+                return reject(
+                    "[defaultNumPartitions] cannot be null when the type is partitioned.",
+                );
+            }
+            (Some("partitioned"), Some(..=0)) => {
+                return reject("[defaultNumPartitions] cannot be less than 1 for partition type.");
+            }
+            (Some("non-partitioned"), Some(_)) => {
+                let reason = "[defaultNumPartitions] is not allowed to be set when the type is non-partition.";
+                return reject(reason);
+            }
+            (Some("partitioned" | "non-partitioned"), _) => {}
+            (other, _) => {
+                let reason = format!("Unknown topic type [{}]", other.unwrap_or("null"));
+                return reject(&reason);
+            }
+        }
+    }
+    let max = hulse_resources::partitions_max(max);
+    if kind == Some("partitioned") && partitions > Some(i64::from(max)) {
+        let text = format!("Number of partitions should be less than or equal to {max}");
+        return Err(HttpResponse::error(406, &text));
+    }
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize;
+    use serde_json::json;
+
+    #[test]
+    fn partition_limit_applies_to_auto_creation() {
+        let wanted =
+            |number: u32| json!({"topicType": "partitioned", "defaultNumPartitions": number});
+        assert!(normalize(wanted(5), 5).is_ok());
+        assert!(normalize(wanted(6), 0).is_ok());
+        assert!(normalize(wanted(6), 5).is_err());
+        assert!(normalize(wanted(200_000), 0).is_err());
+    }
+
+    #[test]
+    fn malformed_policy_is_rejected_and_missing_flag_is_false() {
+        let allowed = |text: &str| {
+            let normalized = normalize(json!({ "allowAutoTopicCreation": text }), 0);
+            normalized
+                .map(|value| value["allowAutoTopicCreation"].clone())
+                .ok()
+        };
+        assert_eq!(allowed("false"), Some(json!(false)));
+        assert_eq!(allowed("no"), None);
+        for unset in [json!({}), json!({"allowAutoTopicCreation": null})] {
+            let normalized = normalize(unset, 0).ok();
+            assert_eq!(normalized, Some(json!({"allowAutoTopicCreation": false})));
+        }
+        for body in [json!("x"), json!(0), json!([]), json!({"topicType": 5})] {
+            assert!(normalize(body.clone(), 0).is_err(), "{body}");
+        }
+    }
+}

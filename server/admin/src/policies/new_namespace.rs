@@ -1,0 +1,166 @@
+//! Validates the policies supplied when a namespace is created, with the same rules as their
+//! individual endpoints.
+
+use super::auto_topic_creation;
+use super::table::Policy;
+use super::validation::check;
+use super::{LEGACY_ALIAS, normalize_quota, parse_string_map};
+use crate::HttpApi;
+use crate::response::HttpResponse;
+use hulse_model::NamespaceName;
+use serde_json::{Map, Value};
+
+/// Returned with the policies but never stored.
+const COMPUTED_FIELD: &str = "clusterThatCanDeleteNamespace";
+
+impl HttpApi {
+    /// Converts all policies to the stored format, or returns the first error. The policies
+    /// returned for one namespace are valid input for another.
+    pub(crate) fn normalize_initial_policies(
+        &self,
+        namespace: &NamespaceName,
+        given: Value,
+    ) -> Result<Value, HttpResponse> {
+        let max = self.broker.settings.partitions_per_topic_max;
+        let Value::Object(fields) = given else {
+            return Ok(given);
+        };
+        // Expectation: the Go client sends "" for unset values.
+        let is_set = |value: &Value| !value.is_null() && value != "";
+        let fields = fields
+            .into_iter()
+            .filter(|(field, value)| field != COMPUTED_FIELD && is_set(value));
+        try_map_fields(fields, |field, value| {
+            normalize_field(namespace, field, value, max)
+        })
+    }
+}
+
+fn normalize_field(
+    namespace: &NamespaceName,
+    field: &str,
+    value: Value,
+    max: u32,
+) -> Result<Value, HttpResponse> {
+    let known = if field == LEGACY_ALIAS.1 {
+        LEGACY_ALIAS.0
+    } else {
+        field
+    };
+    let policy = Policy::by_field(known);
+    match (field, policy, value) {
+        ("autoTopicCreationOverride", _, value) => auto_topic_creation::normalize(value, max),
+        ("backlog_quota_map", _, Value::Object(quotas)) => {
+            try_map_fields(quotas, |_, value| normalize_quota(namespace, value))
+        }
+        ("properties", _, value) => parse_string_map(value).map(Value::Object),
+        // An empty list means the local cluster.
+        ("replication_clusters", _, Value::Array(names)) if names.is_empty() => {
+            Ok(Value::Array(names))
+        }
+        (_, Some(policy), Value::Object(clusters)) if policy.is_by_cluster => {
+            try_map_fields(clusters, |_, value| normalize_value(policy, value))
+        }
+        (_, Some(policy), value) => normalize_value(policy, value),
+        (_, None, value) => Ok(value),
+    }
+}
+
+fn normalize_value(policy: &Policy, value: Value) -> Result<Value, HttpResponse> {
+    let value = policy
+        .coerce(value)
+        .map_err(|reason| HttpResponse::error(400, &reason))?;
+    // Other negative values mean unset, which is how older brokers report them.
+    if policy.field == "message_ttl_in_seconds"
+        && let Some(text) = policy.negative_error(&value, true)
+    {
+        return Err(HttpResponse::error(412, &text));
+    }
+    check(policy.field, &value).map(|()| value)
+}
+
+fn try_map_fields(
+    fields: impl IntoIterator<Item = (String, Value)>,
+    normalize: impl Fn(&str, Value) -> Result<Value, HttpResponse>,
+) -> Result<Value, HttpResponse> {
+    let fields = fields
+        .into_iter()
+        .map(|(field, value)| Ok((field.clone(), normalize(&field, value)?)));
+    fields
+        .collect::<Result<Map<String, Value>, HttpResponse>>()
+        .map(Value::Object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::normalize_field;
+    use hulse_model::NamespaceName;
+    use serde_json::{Value, json};
+
+    fn normalize_value(field: &str, value: Value) -> Option<Value> {
+        let namespace = NamespaceName::parse("t/n").unwrap();
+        normalize_field(&namespace, field, value, 5).ok()
+    }
+
+    #[test]
+    fn invalid_policies_are_rejected_at_creation() {
+        for (field, value) in [
+            (
+                "retention_policies",
+                json!({"retentionTimeInMinutes": 10, "retentionSizeInMB": 0}),
+            ),
+            ("message_ttl_in_seconds", json!(-1)),
+            ("max_producers_per_topic", json!("many")),
+            ("subscription_types_enabled", json!(["Broadcast"])),
+            ("topicDispatchRate", json!({"standalone": 5})),
+            (
+                "backlog_quota_map",
+                json!({"message_age": {"limitTime": 5}}),
+            ),
+            (
+                "autoTopicCreationOverride",
+                json!({"allowAutoTopicCreation": true, "topicType": "partitioned", "defaultNumPartitions": 6}),
+            ),
+            ("replication_clusters", json!("standalone")),
+        ] {
+            assert_eq!(normalize_value(field, value), None, "{field}");
+        }
+    }
+
+    #[test]
+    fn numeric_strings_are_parsed_and_defaults_filled_in() {
+        let retention = json!({"retentionTimeInMinutes": "10", "retentionSizeInMB": "5"});
+        let expected = json!({"retentionTimeInMinutes": 10, "retentionSizeInMB": 5});
+        assert_eq!(
+            normalize_value("retention_policies", retention),
+            Some(expected)
+        );
+        assert_eq!(
+            normalize_value("message_ttl_in_seconds", json!("60")),
+            Some(json!(60))
+        );
+        let rate = json!({"standalone": {"publishThrottlingRateInMsg": "5"}});
+        let expected = json!({"standalone": {"publishThrottlingRateInMsg": 5, "publishThrottlingRateInByte": -1}});
+        assert_eq!(
+            normalize_value("publishMaxMessageRate", rate),
+            Some(expected)
+        );
+    }
+
+    #[test]
+    fn unset_and_unknown_values_are_accepted() {
+        for (field, value) in [
+            ("replication_clusters", json!([])),
+            ("max_producers_per_topic", json!(-1)),
+            ("topicDispatchRate", json!({})),
+            ("latency_stats_sample_rate", json!({})),
+            ("something_newer", json!({"a": [1]})),
+        ] {
+            assert_eq!(
+                normalize_value(field, value.clone()),
+                Some(value),
+                "{field}"
+            );
+        }
+    }
+}
