@@ -32,6 +32,11 @@ pub fn topic_policies(topic: &TopicName) -> String {
     format!("{TOPIC_POLICIES}/{}", topic.persistence_name())
 }
 
+/// The topic whose policies a path holds.
+pub fn topic_of_policies(path: &str) -> Option<TopicName> {
+    topic_of(path.strip_prefix(TOPIC_POLICIES)?.strip_prefix('/')?)
+}
+
 /// The parent of the policies of a namespace's topics.
 pub fn topic_policies_of(namespace: &NamespaceName, domain: Domain) -> String {
     format!("{TOPIC_POLICIES}/{namespace}/{}", domain.as_str())
@@ -55,6 +60,11 @@ pub fn tenant(name: &str) -> String {
 /// The policies of a namespace. The namespace exists if this node does.
 pub fn policies(namespace: &NamespaceName) -> String {
     format!("{POLICIES}/{namespace}")
+}
+
+/// The namespace whose policies a path holds.
+pub fn namespace_of_policies(path: &str) -> Option<NamespaceName> {
+    NamespaceName::parse(path.strip_prefix(POLICIES)?.strip_prefix('/')?).ok()
 }
 
 /// The path of Pulsar's `LocalPolicies`.

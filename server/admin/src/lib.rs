@@ -24,7 +24,6 @@ use hulse_broker::Budget;
 use hulse_broker::handle::BrokerContext;
 use hulse_broker::handle::BrokerHandle;
 use hulse_broker::handle::BrokerStage;
-use hulse_broker::handle::JournalHandle;
 use hulse_broker::handle::ShardClient;
 use hulse_broker::handle::TopicAdminClient;
 use limiter::RequestLimiter;
@@ -43,11 +42,9 @@ use response::HttpResponse;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, oneshot, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 use topics::TopicPath;
-
-const JOURNAL_PING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Request body size limit. Namespace policies are the largest bodies.
 const BODY_BYTES_MAX: usize = 1024 * 1024;
@@ -81,8 +78,6 @@ struct HttpApi {
     pub topic_admin: Arc<TopicAdminClient>,
     /// Locks on topics that are being deleted or expanded.
     pub topic_locks: TopicLocks,
-    /// Used by the health check.
-    pub journal: JournalHandle,
     /// The advertised HTTP URL.
     pub web_url: String,
     /// The advertised HTTPS URL, if a proxy provides one.
@@ -132,7 +127,6 @@ pub async fn start(broker: BrokerHandle, listener: TcpListener) {
 async fn start_api(broker: BrokerHandle, listener: TcpListener) -> Arc<HttpApi> {
     let BrokerHandle {
         context,
-        journal,
         web_urls: (web_url, web_url_tls),
         stage,
     } = broker;
@@ -141,7 +135,6 @@ async fn start_api(broker: BrokerHandle, listener: TcpListener) -> Arc<HttpApi> 
         shard_client: Arc::clone(&context.shard_client),
         topic_admin: TopicAdminClient::start(Arc::clone(&context)),
         topic_locks: TopicLocks::default(),
-        journal,
         web_url,
         web_url_tls,
         metrics: MetricsManager::default(),
@@ -327,11 +320,9 @@ impl HttpApi {
                 return HttpResponse::error(503, &format!("shard {index} did not respond"));
             }
         }
-        let (sender, receiver) = oneshot::channel();
-        self.journal.ping(sender);
-        match timeout(JOURNAL_PING_TIMEOUT, receiver).await {
-            Ok(Ok(())) => HttpResponse::text("ok".to_owned()),
-            _ => HttpResponse::error(
+        match self.broker.ping_ledger_store().await {
+            true => HttpResponse::text("ok".to_owned()),
+            false => HttpResponse::error(
                 503,
                 "the journal did not respond; check whether the disk is stalled",
             ),

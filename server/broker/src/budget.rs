@@ -2,9 +2,9 @@
 //! bounded and applies backpressure when full.
 
 use crate::connection::CONNECTION_READ_BYTES_MAX;
+use crate::embedded::METADATA_CACHE_BYTES;
 use crate::listener::FileBudget;
 use crate::memory_manager::{INBOUND_BYTES_MAX, OUTBOUND_BYTES_MAX};
-use crate::server::METADATA_CACHE_BYTES;
 use crate::settings::BrokerSettings;
 use crate::threads::shard_inbox::{COMMAND_BYTES_MAX, READ_BYTES_MAX};
 use hulse_shard::DEAD_LETTER_BYTES_MAX;

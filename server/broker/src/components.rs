@@ -1,7 +1,6 @@
 //! Derives session, topic and shard settings from the broker settings.
 
 use crate::BrokerSettings;
-use hulse_bookie::{BookieRequest, LocalEffect, LocalLedgerStore};
 use hulse_events::Retention;
 use hulse_model::ShardId;
 use hulse_session::{Listeners, SessionSettings};
@@ -9,9 +8,6 @@ use hulse_shard::{Shard, ShardSettings};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The bookie id in ledger metadata. There is a single embedded bookie with no address.
-const BOOKIE_ID: &str = "hulse-standalone";
 
 /// The Pulsar load manager that sends clients the new broker address on unload.
 const EXTENSIBLE_LOAD_MANAGER: &str =
@@ -65,14 +61,8 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
     }
 }
 
-/// Creates shard `index` and its initial bookie requests. `instance` must be unique to this start.
-/// `collect_garbage` allows deleting ledgers that have no metadata.
-pub fn new_shard(
-    settings: &BrokerSettings,
-    index: usize,
-    instance: u64,
-    collect_garbage: bool,
-) -> (Shard, Vec<BookieRequest>) {
+/// Creates shard `index`. `instance` must be unique to this start.
+pub fn new_shard(settings: &BrokerSettings, index: usize, instance: u64) -> Shard {
     let shards = u64::from(settings.shards.max(1));
     let prefix = format!("{}-{instance}", settings.cluster);
     let shard_settings = ShardSettings {
@@ -89,16 +79,5 @@ pub fn new_shard(
             cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),
         },
     };
-    let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
-    let mut effects = Vec::new();
-    if index == 0 && collect_garbage {
-        // Only one shard scans for deleted ledgers.
-        ledgers.start(&mut effects);
-    }
-    let requests = effects.into_iter().filter_map(|effect| match effect {
-        LocalEffect::Bookie(request) => Some(request),
-        // Garbage collection starts with a bookie request; metadata requests follow its reply.
-        LocalEffect::Metadata(_) | LocalEffect::Reply(_) => None,
-    });
-    (Shard::new(shard_settings, ledgers), requests.collect())
+    Shard::new(shard_settings)
 }

@@ -4,16 +4,40 @@ use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
 use crate::resources_client::ResourcesClient;
 use crate::shard_client::ShardClient;
+use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
 use crate::{BrokerSettings, counters::Counters};
 use hulse_events::BrokerError;
 use hulse_io::Clock;
+use hulse_ledger_store::LedgerStore;
 use hulse_model::{NamespaceName, Now, ShardId, TopicName, WallTime};
 use hulse_os_io::OsClock;
 use hulse_session::{AuthorizationProvider, SessionSettings};
 use hulse_shard::{ShardRequest, ShardResponse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What the threads of the broker and of its stores share.
+#[derive(Clone)]
+pub(crate) struct Services {
+    pub clock: OsClock,
+    pub supervisor: Supervisor,
+    pub counters: Arc<Counters>,
+}
+
+impl Services {
+    pub fn new() -> Services {
+        Services {
+            clock: OsClock::new(),
+            supervisor: Supervisor::default(),
+            counters: Arc::default(),
+        }
+    }
+}
 
 /// State shared by all connections and HTTP handlers. It contains no topic logic.
 pub struct BrokerContext {
@@ -29,6 +53,7 @@ pub struct BrokerContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Access to cluster, tenant and namespace metadata.
     pub resources: ResourcesClient,
+    pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// Sends requests to shards.
     pub shard_client: Arc<ShardClient>,
     /// Broker-wide limits on connection memory.
@@ -43,6 +68,14 @@ impl BrokerContext {
     /// The current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         read_clock(&self.clock)
+    }
+
+    /// Whether the ledger store responds within ten seconds.
+    pub async fn ping_ledger_store(&self) -> bool {
+        let (sender, receiver) = oneshot::channel();
+        // The send fails if this call has timed out.
+        self.ledgers.ping(Box::new(move || _ = sender.send(())));
+        matches!(timeout(PING_TIMEOUT, receiver).await, Ok(Ok(())))
     }
 
     /// The sorted non-persistent topics of a namespace that have producers or consumers. Returns

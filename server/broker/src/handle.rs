@@ -5,7 +5,6 @@ pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::get;
 pub use crate::shard_client::ShardClient;
-pub use crate::threads::journal::JournalHandle;
 pub use crate::topic_admin_client::TopicAdminClient;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -14,8 +13,6 @@ use tokio::sync::watch;
 pub struct BrokerHandle {
     /// Settings, sessions and shards.
     pub context: Arc<BrokerContext>,
-    /// Used by the health check.
-    pub journal: JournalHandle,
     /// The advertised HTTP URL, and the HTTPS URL if a proxy provides one.
     pub web_urls: (String, Option<String>),
     /// Changes when the broker stops.
@@ -25,13 +22,11 @@ pub struct BrokerHandle {
 impl BrokerHandle {
     pub(crate) fn new(
         context: Arc<BrokerContext>,
-        journal: JournalHandle,
         web_urls: (String, Option<String>),
         stage: watch::Receiver<BrokerStage>,
     ) -> BrokerHandle {
         BrokerHandle {
             context,
-            journal,
             web_urls,
             stage,
         }

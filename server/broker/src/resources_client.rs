@@ -1,16 +1,18 @@
 //! Runs `hulse_resources` operations against the metadata store.
 
 use crate::context::BrokerContext;
-use crate::threads::metadata::{MetadataBatch, MetadataQueue, ReplyTo};
-use crate::topic_watch::TopicWatchManager;
+use crate::metadata::MetadataClient;
+use crate::metadata::change_feed::ChangeFeed;
+use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession, TopicListRequest};
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::{SessionId, TopicName};
 use hulse_resources::pattern::TopicPattern;
 use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// Further operations wait for a permit.
@@ -21,7 +23,8 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Async access to clusters, tenants, namespaces and topic lists.
 pub struct ResourcesClient {
-    metadata: Arc<MetadataQueue>,
+    metadata: MetadataClient,
+    policies: Arc<ChangeFeed>,
     permits: Semaphore,
     /// The topic list watchers.
     pub watchers: Arc<TopicWatchManager>,
@@ -34,41 +37,54 @@ pub struct PreparedTopicList {
 }
 
 impl ResourcesClient {
-    /// Creates a client that sends to the given metadata queue.
-    pub fn new(metadata: Arc<MetadataQueue>, watchers: Arc<TopicWatchManager>) -> ResourcesClient {
+    pub(crate) fn new(
+        metadata: MetadataClient,
+        policies: Arc<ChangeFeed>,
+        watchers: Arc<TopicWatchManager>,
+    ) -> ResourcesClient {
         ResourcesClient {
             metadata,
+            policies,
             permits: Semaphore::new(CONCURRENT_OPS_MAX),
             watchers,
         }
     }
 
-    /// Runs a request to completion.
+    /// Runs a request to completion. Policies that it changed are queued for every shard before it
+    /// returns.
     pub async fn request(&self, request: ResourceRequest) -> Result<Value, ResourceError> {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
         let mut operation = ResourceOp::new(request);
         let mut replies = Vec::new();
         loop {
-            let requests = match operation.advance(replies) {
+            match operation.advance(replies) {
                 Step::Done(result) => return result,
-                Step::Send(requests) => requests,
-            };
-            let (sender, receiver) = oneshot::channel();
-            self.metadata.push(MetadataBatch {
-                requests,
-                caller: ReplyTo::Channel(sender),
-            });
-            replies = match timeout(STORE_TIMEOUT, receiver).await {
-                Ok(Ok(replies)) => replies,
-                _ => {
-                    return Err(ResourceError {
-                        kind: ResourceErrorKind::Storage,
-                        message: "the metadata store timed out; check whether the disk is stalled"
-                            .to_owned(),
-                    });
-                }
-            };
+                Step::Send(requests) => replies = self.execute(requests).await?,
+            }
+        }
+    }
+
+    /// One round trip to the metadata store.
+    pub(crate) async fn execute(
+        &self,
+        requests: Vec<MetadataRequest>,
+    ) -> Result<Vec<MetadataReply>, ResourceError> {
+        let is_change = requests.iter().any(MetadataRequest::is_change);
+        let round_trip = async {
+            let replies = self.metadata.execute(requests).await;
+            if is_change {
+                self.policies.settled().await;
+            }
+            replies
+        };
+        match timeout(STORE_TIMEOUT, round_trip).await {
+            Ok(Ok(replies)) => Ok(replies),
+            _ => Err(ResourceError {
+                kind: ResourceErrorKind::Storage,
+                message: "the metadata store timed out; check whether the disk is stalled"
+                    .to_owned(),
+            }),
         }
     }
 
@@ -131,6 +147,9 @@ impl ResourcesClient {
         let request_id = request.request_id;
         let watcher_id = request.watcher_id;
         let is_filtered = matches!(&pattern, Ok(Some(_)));
+        if watcher_id.is_some() {
+            self.watchers.settled().await;
+        }
         let needs_listing = watcher_id.is_none() || self.watchers.needs_listing(&request.namespace);
         let result = match pattern {
             Ok(pattern) if needs_listing => self

@@ -1,14 +1,15 @@
-//! A shard: connects a topic manager with its topic logs, schema registry and ledger store.
+//! A shard: connects a topic manager with its topic logs, schema registry and dead-letter producer.
 //!
 //! It takes [`ShardInput`]s and produces [`ShardOutputs`] without blocking, threads or file I/O.
-//! The broker and the simulator both drive it through [`Shard::step`].
+//! The broker and the simulator both drive it through [`Shard::step`], and pass its requests to
+//! their ledger store and metadata store.
 //!
 //! ```text
-//!   commands ──▶ topic manager ──▶ topic log ──▶ local ledger store ──▶ bookie requests
-//!   events   ◀────────┘                └──▶ metadata requests ◀──┘
+//!   commands ──▶ topic manager ──▶ topic log ──▶ ledger requests
+//!   events   ◀────────┘                └───────▶ metadata requests
 //! ```
 //!
-//! Bookie and metadata replies take the reverse path.
+//! Replies take the reverse path.
 
 mod dead_letters;
 mod prefetch;
@@ -22,11 +23,10 @@ pub use hulse_topic_manager::TopicStatsEntry;
 pub use requests::{DetailedTopicStats, ShardRequest, ShardResponse};
 
 use dead_letters::route_event;
-use hulse_bookie::local::{LocalEffect, LocalLedgerStore};
-use hulse_bookie::{BookieReply, BookieRequest};
 use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
 use hulse_events::{LogReply, Policies, Retention, SessionEvent, ToSession, ToTopic, TopicCommand};
-use hulse_metadata_store::{MetadataReply, MetadataRequest};
+use hulse_model::ledger::{LedgerReply, LedgerRequest};
+use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::{Instant, NamespaceName, Now, RequestId, ShardId, TopicName};
 use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
@@ -49,8 +49,8 @@ pub enum ShardInput {
     Command(ToTopic),
     /// An event for this shard's dead-letter producer.
     DeadLetterEvent(SessionEvent),
-    /// A reply from the bookie.
-    Bookie(BookieReply),
+    /// A reply from the ledger store.
+    Ledger(LedgerReply),
     /// A reply from the metadata store.
     Metadata(MetadataReply),
     /// Replaces a namespace's policies. Existing policies must be sent before the first command for
@@ -94,8 +94,8 @@ pub struct ShardOutputs {
     pub events: Vec<ToSession>,
     /// Dead-letter commands and events for other shards, in order.
     pub cross_shard: Vec<(ShardId, ShardInput)>,
-    /// For the bookie, in order.
-    pub bookie: Vec<BookieRequest>,
+    /// For the ledger store, in order.
+    pub ledger: Vec<LedgerRequest>,
     /// For the metadata store, in order.
     pub metadata: Vec<MetadataRequest>,
     /// Log messages for the operator, with their topic.
@@ -119,7 +119,7 @@ pub struct ShardSettings {
     pub log: TopicLogSettings,
 }
 
-/// A topic manager with its topic logs and ledger store.
+/// A topic manager with its topic logs.
 pub struct Shard {
     manager: TopicManager,
     logs: TopicLogs,
@@ -128,14 +128,12 @@ pub struct Shard {
     schema_deletions: BTreeMap<RequestId, TopicName>,
     dead_letters: DeadLetterProducer,
     shard_index: (ShardId, usize),
-    ledgers: LocalLedgerStore,
     scan: TopicScan,
     retention_policies: RetentionTracker,
     logs_deadline: Option<Instant>,
     work: VecDeque<Work>,
     manager_effects: Vec<ManagerEffect>,
     log_effects: Vec<TopicLogEffect>,
-    local_effects: Vec<LocalEffect>,
 }
 
 /// A message between the shard's components, processed in FIFO order within the step.
@@ -143,16 +141,14 @@ enum Work {
     Manager(ManagerInput),
     DeadLetter(DeadLetterInput),
     Log(TopicName, hulse_events::LogRequest),
-    Ledger(hulse_ledger_store::LedgerRequest),
-    LedgerReply(hulse_ledger_store::LedgerReply),
     /// Delete the schemas of a deleted topic.
     DeleteSchemas(TopicName),
 }
 
 impl Shard {
-    /// Creates a shard that stores ledgers in the local bookie.
+    /// Creates a shard with no loaded topics.
     #[must_use]
-    pub fn new(settings: ShardSettings, ledgers: LocalLedgerStore) -> Shard {
+    pub fn new(settings: ShardSettings) -> Shard {
         Shard {
             manager: TopicManager::new(settings.topic, settings.names),
             logs: TopicLogs::new(settings.log),
@@ -160,14 +156,12 @@ impl Shard {
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             shard_index: settings.shard_index,
-            ledgers,
             scan: TopicScan::new(settings.shard_index),
             retention_policies: RetentionTracker::default(),
             logs_deadline: None,
             work: VecDeque::new(),
             manager_effects: Vec::new(),
             log_effects: Vec::new(),
-            local_effects: Vec::new(),
         }
     }
 
@@ -181,9 +175,12 @@ impl Shard {
                     let message = DeadLetterInput::Event(message);
                     self.work.push_back(Work::DeadLetter(message));
                 }
-                ShardInput::Bookie(reply) => {
-                    self.ledgers.handle_bookie(reply, &mut self.local_effects);
-                    self.route_local_effects(outputs);
+                ShardInput::Ledger(reply) if self.is_schema_reply(&reply) => {
+                    self.handle_schema_ledger_reply(now, reply, outputs);
+                }
+                ShardInput::Ledger(reply) => {
+                    self.logs.handle_ledger(now, reply, &mut self.log_effects);
+                    self.route_log_effects(outputs);
                 }
                 ShardInput::Metadata(reply) => self.handle_metadata_reply(now, reply, outputs),
                 ShardInput::PoliciesChanged {
@@ -257,7 +254,6 @@ impl Shard {
     pub fn leftover_state(&self) -> Option<(&'static str, usize)> {
         let counts = [
             ("requests to logs", self.logs.pending_ops()),
-            ("requests to the ledger store", self.ledgers.pending_count()),
             ("dead letters in flight", self.dead_letters.leftover_state()),
             ("queued work items", self.work.len()),
             ("schema requests", usize::from(!self.schemas.is_idle())),
@@ -319,10 +315,7 @@ impl Shard {
         reply: MetadataReply,
         outputs: &mut ShardOutputs,
     ) {
-        if LocalLedgerStore::owns(&reply) {
-            self.ledgers.handle_metadata(reply, &mut self.local_effects);
-            self.route_local_effects(outputs);
-        } else if TopicScan::owns(&reply) {
+        if TopicScan::owns(&reply) {
             if let Some(topic) = self.scan.handle_reply(now, reply) {
                 self.work
                     .push_back(Work::Manager(ManagerInput::LogFound { topic }));
@@ -346,19 +339,7 @@ impl Shard {
                         .handle_request(now, &topic, request, &mut self.log_effects);
                     self.route_log_effects(outputs);
                 }
-                Work::Ledger(request) => {
-                    self.ledgers
-                        .handle_request(request, &mut self.local_effects);
-                    self.route_local_effects(outputs);
-                }
-                Work::LedgerReply(reply) if self.is_schema_reply(&reply) => {
-                    self.handle_schema_ledger_reply(now, reply, outputs);
-                }
                 Work::DeleteSchemas(topic) => self.delete_schemas(now, topic, outputs),
-                Work::LedgerReply(reply) => {
-                    self.logs.handle_ledger(now, reply, &mut self.log_effects);
-                    self.route_log_effects(outputs);
-                }
             }
         }
     }
@@ -391,7 +372,7 @@ impl Shard {
     fn route_log_effects(&mut self, outputs: &mut ShardOutputs) {
         for effect in self.log_effects.drain(..) {
             match effect {
-                TopicLogEffect::Ledger(request) => self.work.push_back(Work::Ledger(request)),
+                TopicLogEffect::Ledger(request) => outputs.ledger.push(request),
                 TopicLogEffect::Metadata(request) => outputs.metadata.push(request),
                 TopicLogEffect::Reply(topic, reply) => {
                     if matches!(reply, LogReply::Deleted { result: Ok(()) }) {
@@ -408,16 +389,6 @@ impl Shard {
                         self.logs_deadline = Some(instant);
                     }
                 }
-            }
-        }
-    }
-
-    fn route_local_effects(&mut self, outputs: &mut ShardOutputs) {
-        for effect in self.local_effects.drain(..) {
-            match effect {
-                LocalEffect::Bookie(request) => outputs.bookie.push(request),
-                LocalEffect::Metadata(request) => outputs.metadata.push(request),
-                LocalEffect::Reply(reply) => self.work.push_back(Work::LedgerReply(reply)),
             }
         }
     }

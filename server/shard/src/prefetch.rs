@@ -5,8 +5,8 @@
 //! their state can be fetched in parallel.
 
 use crate::{Shard, ShardInput};
-use hulse_bookie::BookieReply;
 use hulse_events::TopicCommand;
+use hulse_model::ledger::LedgerReply;
 use hulse_topic::{PrefetchScope, Topic};
 
 /// Up to this many topics stay cached without prefetching.
@@ -30,7 +30,7 @@ impl Shard {
                     accesses.push((&to.topic, PrefetchScope::Producers));
                 }
                 ShardInput::Command(to) => accesses.push((&to.topic, PrefetchScope::Consumers)),
-                ShardInput::Bookie(BookieReply::Appended { ledger, .. }) => appended.push(*ledger),
+                ShardInput::Ledger(LedgerReply::Appended { ledger, .. }) => appended.push(*ledger),
                 _ => {}
             }
         }
@@ -40,9 +40,7 @@ impl Shard {
         let loaded = |(name, side)| Some((self.manager.topic(name)?, side));
         let topics: Vec<(&Topic, PrefetchScope)> =
             accesses.into_iter().filter_map(loaded).collect();
-        let to_be_written = self.logs.prefetch_for_appends(&appending);
+        self.logs.prefetch_for_appends(&appending).for_each(drop);
         Topic::prefetch(&topics);
-        let ledgers = appended.iter().copied().chain(to_be_written);
-        self.ledgers.prefetch(ledgers);
     }
 }

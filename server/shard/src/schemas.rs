@@ -3,11 +3,11 @@
 //! Its storage requests have [`REGISTRY_LOG_NUMBER`] in the upper 32 bits of their op id.
 
 use crate::dead_letters::route_event;
-use crate::{Shard, ShardOutputs, Work};
+use crate::{Shard, ShardOutputs};
 use hulse_events::{SchemaRequest, SessionEvent, ToSession};
-use hulse_ledger_store::LedgerReply;
 use hulse_managed_ledger::CallId;
-use hulse_metadata_store::MetadataReply;
+use hulse_model::ledger::LedgerReply;
+use hulse_model::metadata::MetadataReply;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
 use hulse_topic_log::translate;
@@ -101,9 +101,7 @@ impl Shard {
                     match translate::request(call, |op_id| {
                         REGISTRY_LOG_NUMBER << 32 | u64::from(op_id)
                     }) {
-                        hulse_topic_log::Effect::Ledger(request) => {
-                            self.work.push_back(Work::Ledger(request))
-                        }
+                        hulse_topic_log::Effect::Ledger(request) => outputs.ledger.push(request),
                         hulse_topic_log::Effect::Metadata(request) => {
                             outputs.metadata.push(request)
                         }

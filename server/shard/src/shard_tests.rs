@@ -1,6 +1,6 @@
 use crate::{Shard, ShardInput, ShardOutputs, ShardRequest, ShardResponse, ShardSettings};
 use bytes::Bytes;
-use hulse_bookie::{Bookie, LocalLedgerStore};
+use hulse_bookie::{Bookie, LocalEffect, LocalLedgerStore};
 use hulse_disk_log::LogSettings;
 use hulse_events::{
     AckId, AckKind, AddConsumer, AddProducer, Publish, SessionEvent, SubscriptionType, ToSession,
@@ -21,6 +21,7 @@ mod unloaded;
 /// A shard with its disks, in one thread.
 struct Fixture {
     shard: Shard,
+    ledgers: LocalLedgerStore,
     disk: SimDisk,
     bookie: Bookie,
     metadata: MemoryStore,
@@ -38,7 +39,7 @@ fn shard() -> Shard {
         names: Arc::new(ProducerNameGenerator::new("test-1", 0, 1)),
         log: hulse_topic_log::Settings::default(),
     };
-    Shard::new(settings, LocalLedgerStore::new("here:3181"))
+    Shard::new(settings)
 }
 
 impl Fixture {
@@ -58,6 +59,7 @@ impl Fixture {
         metadata.step(&mut rng);
         Fixture {
             shard: shard(),
+            ledgers: LocalLedgerStore::new("here:3181"),
             bookie: Bookie::open(Arc::new(disk.clone()), settings).unwrap(),
             disk,
             metadata,
@@ -73,6 +75,7 @@ impl Fixture {
         let mut settings = LogSettings::new("", [7; 16]);
         settings.segment_bytes = 64 * 1024;
         self.shard = shard();
+        self.ledgers = LocalLedgerStore::new("here:3181");
         self.bookie = Bookie::open(Arc::new(self.disk.clone()), settings).unwrap();
     }
 
@@ -96,24 +99,40 @@ impl Fixture {
                 .step(Now::at_millis(self.millis), &mut self.inputs, &mut outputs);
             events.append(&mut outputs.events);
             responses.append(&mut outputs.responses);
-            self.inputs.extend(
-                self.bookie
-                    .step(outputs.bookie)
-                    .into_iter()
-                    .map(ShardInput::Bookie),
-            );
-            let (rejected, accepted): (Vec<_>, Vec<_>) = (outputs.metadata.into_iter())
-                .partition(|request| self.rejects_writes && request.is_change());
-            self.inputs.extend(rejected.into_iter().map(error_reply));
-            self.metadata.submit(accepted);
-            self.inputs.extend(
-                self.metadata
-                    .step(&mut self.rng)
-                    .into_iter()
-                    .map(ShardInput::Metadata),
-            );
+            self.run_stores(outputs);
             if self.inputs.is_empty() {
                 return (events.into_iter().map(|to| to.event).collect(), responses);
+            }
+        }
+    }
+
+    /// Executes a step's requests and queues the replies.
+    fn run_stores(&mut self, outputs: ShardOutputs) {
+        let (mut metadata, mut effects) = (outputs.metadata, Vec::new());
+        for request in outputs.ledger {
+            self.ledgers.handle_request(request, &mut effects);
+        }
+        while !(effects.is_empty() && metadata.is_empty()) {
+            let mut bookie = Vec::new();
+            for effect in effects.drain(..) {
+                match effect {
+                    LocalEffect::Bookie(request) => bookie.push(request),
+                    LocalEffect::Metadata(request) => metadata.push(request),
+                    LocalEffect::Reply(reply) => self.inputs.push(ShardInput::Ledger(reply)),
+                }
+            }
+            for reply in self.bookie.step(bookie) {
+                self.ledgers.handle_bookie(reply, &mut effects);
+            }
+            let (rejected, accepted): (Vec<_>, Vec<_>) = (metadata.drain(..))
+                .partition(|request| self.rejects_writes && request.is_change());
+            self.metadata.submit(accepted);
+            let replies = self.metadata.step(&mut self.rng);
+            for reply in rejected.into_iter().map(error_reply).chain(replies) {
+                match LocalLedgerStore::owns(&reply) {
+                    true => self.ledgers.handle_metadata(reply, &mut effects),
+                    false => self.inputs.push(ShardInput::Metadata(reply)),
+                }
             }
         }
     }
@@ -160,12 +179,12 @@ impl Fixture {
     }
 }
 
-fn error_reply(request: MetadataRequest) -> ShardInput {
+fn error_reply(request: MetadataRequest) -> MetadataReply {
     let MetadataRequest::Put { op_id, path, .. } = request else {
         panic!("{request:?}")
     };
     let result = Err(MetadataError::Io(path, "no".to_owned()));
-    ShardInput::Metadata(MetadataReply::Put { op_id, result })
+    MetadataReply::Put { op_id, result }
 }
 
 fn delivered(events: &[SessionEvent]) -> Vec<hulse_events::Delivery> {

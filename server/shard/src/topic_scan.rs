@@ -10,8 +10,8 @@
 
 use bytes::Bytes;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
-use hulse_metadata_store::{MetadataReply, MetadataRequest};
-use hulse_model::name::url_decode;
+use hulse_model::metadata::{MetadataReply, MetadataRequest};
+use hulse_model::paths::{self, MANAGED_LEDGERS};
 use hulse_model::{Instant, NamespaceName, Now, ShardId, TopicName};
 use hulse_topic_log::translate;
 use std::time::Duration;
@@ -24,9 +24,6 @@ mod tests;
 /// ([`hulse_topic_log::NUMBER_MAX`]).
 const SCAN_LOG_NUMBER: u64 = 0x7FFF_FFFE;
 const _: () = assert!(SCAN_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
-
-/// The metadata path of the ledger lists.
-const ROOT: &str = "/managed-ledgers";
 
 /// Ledger lists read per batch, followed by [`READ_BATCH_DELAY`].
 const READ_BATCH_SIZE: usize = 16;
@@ -76,7 +73,7 @@ impl TopicScan {
         TopicScan {
             shard_index,
             has_started: false,
-            directories: vec![Directory::whole(ROOT.to_owned())],
+            directories: vec![Directory::whole(MANAGED_LEDGERS.to_owned())],
             directory: Directory::default(),
             logs: Vec::new().into_iter(),
             in_flight: 0,
@@ -87,9 +84,10 @@ impl TopicScan {
     /// Rescans a namespace, or `only` one topic (full name without partition suffix) with all its
     /// partitions.
     pub(crate) fn rescan(&mut self, now: Now, namespace: &NamespaceName, only: Option<&str>) {
-        let path = format!("{ROOT}/{namespace}/persistent");
+        let path = paths::logs_of(namespace);
         let covers = |to: &Directory| {
-            to.path == ROOT || to.path == path && (to.only.is_none() || to.only.as_deref() == only)
+            to.path == MANAGED_LEDGERS
+                || to.path == path && (to.only.is_none() || to.only.as_deref() == only)
         };
         if self.directories.iter().any(covers) {
             return;
@@ -122,7 +120,7 @@ impl TopicScan {
         {
             examined += 1;
             let path = format!("{}/{leaf}", self.directory.path);
-            if topic_at(&path).is_some_and(|topic| self.includes(&topic)) {
+            if paths::topic_of_log(&path).is_some_and(|topic| self.includes(&topic)) {
                 self.submit(requests, |op_id| MetadataRequest::Get { op_id, path });
             }
         }
@@ -168,7 +166,7 @@ impl TopicScan {
             MetadataReply::Children { path, result, .. } => {
                 let names = result.unwrap_or_default();
                 match path
-                    .strip_prefix(ROOT)
+                    .strip_prefix(MANAGED_LEDGERS)
                     .map(|below| below.matches('/').count())
                 {
                     Some(3) => self.logs = names.into_iter(),
@@ -183,7 +181,7 @@ impl TopicScan {
                 path,
                 result: Ok(Some((value, _))),
                 ..
-            } => topic_at(&path).filter(|_| has_ledgers(&value)),
+            } => paths::topic_of_log(&path).filter(|_| has_ledgers(&value)),
             _ => None,
         }
     }
@@ -191,12 +189,4 @@ impl TopicScan {
 
 fn has_ledgers(value: &Bytes) -> bool {
     LedgerList::decode(value).is_ok_and(|list| list.references_ledgers())
-}
-
-/// `/managed-ledgers/tenant/namespace/persistent/topic`.
-fn topic_at(path: &str) -> Option<TopicName> {
-    let mut names = path.strip_prefix(ROOT)?.split('/').skip(1);
-    let (tenant, namespace, domain) = (names.next()?, names.next()?, names.next()?);
-    let local = url_decode(names.next()?)?;
-    TopicName::parse(&format!("{domain}://{tenant}/{namespace}/{local}")).ok()
 }

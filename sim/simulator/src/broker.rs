@@ -19,7 +19,9 @@ use crate::counts::Counts;
 use crate::history::History;
 use crate::plan::Plan;
 use crate::violation::Violation;
-use hulse_bookie::{Bookie, BookieReader, BookieReply, BookieRequest};
+use hulse_bookie::{
+    Bookie, BookieReader, BookieReply, BookieRequest, LocalEffect, LocalLedgerStore,
+};
 use hulse_events::SessionEvent;
 use hulse_io::Preallocation;
 use hulse_ledger_store::LedgerError;
@@ -80,6 +82,8 @@ pub struct SimBroker {
 
 struct SimShard {
     shard: Shard,
+    /// The shard's client of the embedded ledger store.
+    ledgers: LocalLedgerStore,
     inbox: Vec<ShardInput>,
     outputs: ShardOutputs,
     step_scheduled: bool,
@@ -160,7 +164,9 @@ impl SimBroker {
         // Invariant: one reply per request, or a shard would wait forever.
         assert_eq!(replies.len(), callers.len(), "one bookie reply per request");
         for (caller, reply) in callers.into_iter().zip(replies) {
-            self.send_to_shard(caller, ShardInput::Bookie(reply));
+            self.run_ledger_client(caller, |ledgers, effects| {
+                ledgers.handle_bookie(reply, effects)
+            });
         }
     }
 
@@ -182,7 +188,9 @@ impl SimBroker {
         {
             return Err(Violation::new("corrupt entry", error.to_string()));
         }
-        self.send_to_shard(caller, ShardInput::Bookie(reply));
+        self.run_ledger_client(caller, |ledgers, effects| {
+            ledgers.handle_bookie(reply, effects)
+        });
         Ok(())
     }
 
@@ -211,7 +219,12 @@ impl SimBroker {
         let (callers, requests): (Vec<usize>, Vec<MetadataRequest>) = waiting.into_iter().unzip();
         let replies: Vec<MetadataReply> = self.metadata.step(now.wall, requests);
         for (caller, reply) in callers.into_iter().zip(replies) {
-            self.send_to_shard(caller, ShardInput::Metadata(reply));
+            match LocalLedgerStore::owns(&reply) {
+                true => self.run_ledger_client(caller, |ledgers, effects| {
+                    ledgers.handle_metadata(reply, effects);
+                }),
+                false => self.send_to_shard(caller, ShardInput::Metadata(reply)),
+            }
         }
     }
 
@@ -294,6 +307,32 @@ impl SimBroker {
         self.bookie_inbox.push((caller, request));
     }
 
+    fn send_to_metadata(&mut self, caller: usize, request: MetadataRequest) {
+        if self.metadata_inbox.is_empty() {
+            self.effects.push(BrokerEffect::MetadataStep);
+        }
+        self.metadata_inbox.push((caller, request));
+    }
+
+    /// Gives an input to a shard's ledger client and routes its effects.
+    fn run_ledger_client(
+        &mut self,
+        number: usize,
+        step: impl FnOnce(&mut LocalLedgerStore, &mut Vec<LocalEffect>),
+    ) {
+        let mut effects = Vec::new();
+        if let Some(sim_shard) = self.shards.get_mut(number) {
+            step(&mut sim_shard.ledgers, &mut effects);
+        }
+        for effect in effects {
+            match effect {
+                LocalEffect::Bookie(request) => self.send_to_bookie(number, request),
+                LocalEffect::Metadata(request) => self.send_to_metadata(number, request),
+                LocalEffect::Reply(reply) => self.send_to_shard(number, ShardInput::Ledger(reply)),
+            }
+        }
+    }
+
     fn route_outputs(&mut self, number: usize) {
         let Some(sim_shard) = self.shards.get_mut(number) else {
             return;
@@ -309,17 +348,13 @@ impl SimBroker {
             self.effects
                 .push(BrokerEffect::Report(format!("{topic}: {text}")));
         }
-        if !outputs.bookie.is_empty() {
-            for request in outputs.bookie.drain(..) {
-                self.send_to_bookie(number, request);
+        self.run_ledger_client(number, |ledgers, effects| {
+            for request in outputs.ledger.drain(..) {
+                ledgers.handle_request(request, effects);
             }
-        }
-        if !outputs.metadata.is_empty() {
-            if self.metadata_inbox.is_empty() {
-                self.effects.push(BrokerEffect::MetadataStep);
-            }
-            self.metadata_inbox
-                .extend(outputs.metadata.drain(..).map(|request| (number, request)));
+        });
+        for request in outputs.metadata.drain(..) {
+            self.send_to_metadata(number, request);
         }
         for (shard, input) in outputs.cross_shard.drain(..) {
             self.send_to_shard(shard.index(), input);

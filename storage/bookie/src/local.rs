@@ -33,7 +33,7 @@ mod seal;
 mod tests;
 
 use create::IdAllocator;
-pub use create::{COUNTER_PATH, parse_counter};
+pub use create::parse_counter;
 use gc::GcState;
 
 /// The bit that marks this store's internal operation ids.
@@ -184,12 +184,14 @@ impl LocalLedgerStore {
 
     /// Whether a metadata reply is for this store. Notifications never are.
     pub fn owns(reply: &MetadataReply) -> bool {
-        op_id_of(reply).is_some_and(|op_id| op_id & INTERNAL_OP_BIT != 0)
+        reply
+            .op_id()
+            .is_some_and(|op_id| op_id & INTERNAL_OP_BIT != 0)
     }
 
     /// Handles a metadata reply. Replies for other users are ignored.
     pub fn handle_metadata(&mut self, reply: MetadataReply, effects: &mut Vec<LocalEffect>) {
-        let Some(op) = op_id_of(&reply).and_then(|op_id| self.pending.remove(&op_id)) else {
+        let Some(op) = reply.op_id().and_then(|op_id| self.pending.remove(&op_id)) else {
             return;
         };
         match (op, reply) {
@@ -292,18 +294,6 @@ impl LocalLedgerStore {
         self.next_op_id = op_id.wrapping_add(1) | INTERNAL_OP_BIT;
         self.pending.insert(op_id, op);
         op_id
-    }
-}
-
-fn op_id_of(reply: &MetadataReply) -> Option<OpId> {
-    match reply {
-        MetadataReply::Got { op_id, .. }
-        | MetadataReply::Put { op_id, .. }
-        | MetadataReply::Deleted { op_id, .. }
-        | MetadataReply::Children { op_id, .. } => Some(*op_id),
-        MetadataReply::Changed { .. }
-        | MetadataReply::SessionLost
-        | MetadataReply::SessionEstablished => None,
     }
 }
 

@@ -8,7 +8,10 @@ pub mod interface;
 pub mod memory;
 pub mod suite;
 
-pub use interface::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore, OpId};
+pub use interface::{
+    Entry, LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, OpId, ReplySink,
+    Wakeup,
+};
 pub use memory::{Faults, MemoryLedgerStore};
 pub use suite::StoreUnderTest;
 

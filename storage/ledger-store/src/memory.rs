@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use hulse_io::Rng;
 
-use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest, LedgerStore};
+use crate::interface::{Entry, LedgerError, LedgerReply, LedgerRequest};
 
 /// Fault injection settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -331,8 +331,9 @@ impl Ledger {
     }
 }
 
-impl LedgerStore for MemoryLedgerStore {
-    fn submit(&mut self, requests: Vec<LedgerRequest>) {
+impl MemoryLedgerStore {
+    /// Queues requests. Later calls of [`MemoryLedgerStore::step`] return their replies.
+    pub fn submit(&mut self, requests: Vec<LedgerRequest>) {
         for request in requests {
             self.arrivals += 1;
             let lane = match &request {

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use hulse_io::Rng;
 
 use crate::suite::{self, StoreUnderTest};
-use crate::{Faults, LedgerError, LedgerReply, LedgerRequest, LedgerStore, MemoryLedgerStore};
+use crate::{Faults, LedgerError, LedgerReply, LedgerRequest, MemoryLedgerStore};
 
 /// Good enough for tests, and avoids a dependency.
 struct XorShift(u64);

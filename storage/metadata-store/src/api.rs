@@ -1,10 +1,42 @@
-//! The interface that every metadata store implements.
+//! The interface between the broker and a metadata store.
 
 pub use hulse_model::OpId;
 pub use hulse_model::metadata::*;
+use std::sync::Arc;
 
-/// A metadata store. How replies are delivered depends on the implementation.
-pub trait MetadataStore {
-    /// Submits requests in order. Never blocks for long; errors are reported in replies.
-    fn submit(&mut self, requests: Vec<MetadataRequest>);
+/// Receives one reply per request of a batch, in the order of the requests. It runs on the store's
+/// thread or task and must not block. It is dropped uncalled only if the store has been closed.
+pub type OnReplies = Box<dyn FnOnce(Vec<MetadataReply>) + Send>;
+
+/// An asynchronous metadata store shared by the whole broker.
+pub trait MetadataStore: Send + Sync {
+    /// Submits a batch of requests. Never waits for I/O; errors are reported in replies. Any number
+    /// of batches may be in flight. A batch is not atomic. Batches that share a path are applied
+    /// and completed in the order of submission.
+    fn submit(&self, requests: Vec<MetadataRequest>, on_replies: OnReplies);
+
+    /// Reports changes at or below `prefix`, and changes of the session state, for the life of the
+    /// store. A change submitted to this store after this call is reported before its reply.
+    ///
+    /// # Errors
+    /// The prefix is not a valid path.
+    fn watch(&self, prefix: &str, watcher: Arc<dyn Watcher>) -> Result<(), MetadataError>;
+}
+
+/// Receives notifications on the store's thread or task. Its methods must not block.
+pub trait Watcher: Send + Sync {
+    /// A key was created, changed or deleted. May be reported twice; read the key for its state.
+    fn on_change(&self, path: &str);
+
+    /// The state of the store's session changed.
+    fn on_session(&self, state: SessionState);
+}
+
+/// The state of a metadata store's session. A store starts with an established one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionState {
+    /// The session expired. Its ephemeral keys have been or will be deleted.
+    Lost,
+    /// A new session exists. Changes made in between were not reported, so caches must reload.
+    Established,
 }

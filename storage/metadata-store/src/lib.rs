@@ -17,11 +17,11 @@ pub mod memory;
 pub mod suite;
 
 pub use api::{
-    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore, OpId,
-    Stat,
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore,
+    OnReplies, OpId, SessionState, Stat, Watcher,
 };
 pub use embedded::{EmbeddedStore, OpenError, Settings};
 pub use memory::{Faults, MemoryStore};
 pub use suite::StoreUnderTest;
 pub use tree::Tree;
-pub use watch::Watches;
+pub use watch::{WatcherList, Watches};

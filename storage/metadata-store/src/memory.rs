@@ -5,7 +5,7 @@
 //! earlier, later or never, concurrent writers and session loss. Faults are deterministic for a
 //! given RNG seed.
 
-use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, MetadataStore};
+use crate::api::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use crate::tree::{SessionId, Tree};
 use crate::watch::Watches;
 use bytes::Bytes;
@@ -375,12 +375,6 @@ impl MemoryStore {
         if self.watches.covers(&path) {
             self.notifications.push(path);
         }
-    }
-}
-
-impl MetadataStore for MemoryStore {
-    fn submit(&mut self, requests: Vec<MetadataRequest>) {
-        MemoryStore::submit(self, requests);
     }
 }
 

@@ -1,7 +1,9 @@
 //! Prefix watches.
 
-use crate::{api::MetadataError, path};
+use crate::api::{MetadataError, MetadataReply, SessionState, Watcher};
+use crate::path;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// One client's watched prefixes. A prefix covers its own path and all descendants; `/` covers
 /// everything. `/a/b` does not cover `/a/bc`.
@@ -35,6 +37,32 @@ impl Watches {
                 return false;
             }
             at = path::parent(at);
+        }
+    }
+}
+
+/// The watchers of a [`MetadataStore`](crate::MetadataStore), each with its prefix.
+#[derive(Default)]
+pub struct WatcherList(Vec<(Watches, Arc<dyn Watcher>)>);
+
+impl WatcherList {
+    /// Adds a watcher.
+    pub fn add(&mut self, prefix: &str, watcher: Arc<dyn Watcher>) -> Result<(), MetadataError> {
+        let mut watches = Watches::default();
+        watches.watch(prefix)?;
+        self.0.push((watches, watcher));
+        Ok(())
+    }
+
+    /// Passes a notification to the watchers that it concerns. Replies to requests are ignored.
+    pub fn notify(&self, notification: &MetadataReply) {
+        for (watches, watcher) in &self.0 {
+            match notification {
+                MetadataReply::Changed { path } if watches.covers(path) => watcher.on_change(path),
+                MetadataReply::SessionLost => watcher.on_session(SessionState::Lost),
+                MetadataReply::SessionEstablished => watcher.on_session(SessionState::Established),
+                _ => {}
+            }
         }
     }
 }

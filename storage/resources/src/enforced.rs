@@ -1,20 +1,13 @@
 //! Parses stored namespace and topic policies into the policies that topics enforce.
 
-use crate::{paths, topic_policies};
+use crate::topic_policies;
 use hulse_entry_filter::Filter;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
     Retention, SubscriptionType,
 };
-use hulse_model::{NamespaceName, TopicName};
 use serde_json::Value;
 use std::time::Duration;
-
-/// The path prefix of tenant and namespace policies.
-pub const POLICIES_PREFIX: &str = "/admin/policies/";
-
-/// The path prefix of topic-level policies.
-pub const TOPIC_POLICIES_PREFIX: &str = "/hulse/topic-policies/";
 
 const MIB: u64 = 1024 * 1024;
 
@@ -55,41 +48,57 @@ pub fn is_enforced(field: &str) -> bool {
     ENFORCED.contains(&field)
 }
 
-/// The namespace whose policies a metadata path holds.
-#[must_use]
-pub fn namespace_of(path: &str) -> Option<NamespaceName> {
-    NamespaceName::parse(path.strip_prefix(POLICIES_PREFIX)?).ok()
-}
+const KEEP_FOREVER: Retention = Retention {
+    age: None,
+    bytes: None,
+};
 
-/// The path of a cluster's policies.
+/// The policies to enforce while the stored ones cannot be read: no retention limit, TTL or quota
+/// deletes a message.
 #[must_use]
-pub fn cluster_policies_path(cluster: &str) -> String {
-    paths::cluster_policies(cluster)
-}
-
-/// The topic whose policies a metadata path holds.
-#[must_use]
-pub fn topic_of(path: &str) -> Option<TopicName> {
-    paths::topic_of(path.strip_prefix(TOPIC_POLICIES_PREFIX)?)
-}
-
-/// Parses a namespace's policies together with this cluster's (empty if it has none). A value that
-/// is not in Pulsar's format counts as unset, since another program may have written it.
-#[must_use]
-pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Policies {
-    let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
-    let cluster_policies: Value = serde_json::from_slice(cluster_policies).unwrap_or_default();
+pub fn keep_all_data() -> Policies {
+    let no_quota = Some(BacklogQuota {
+        limit: None,
+        policy: BacklogQuotaPolicy::ProducerRequestHold,
+    });
     Policies {
-        migrated_to: migrated_to(&stored, &cluster_policies),
-        ..read(&stored, cluster)
+        retention: Some(KEEP_FOREVER),
+        message_ttl: Some(Duration::ZERO),
+        backlog_bytes: no_quota,
+        backlog_age: no_quota,
+        ..Policies::default()
     }
 }
 
+/// Parses a namespace's policies together with this cluster's. Each is empty if it has none. A
+/// field that is not in Pulsar's format counts as unset, since another program may have written
+/// it; a malformed retention counts as unlimited.
+///
+/// # Errors
+/// `stored` is not a JSON object.
+pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Result<Policies, String> {
+    let stored = parse(stored)?;
+    let cluster_policies = parse(cluster_policies).unwrap_or_default();
+    Ok(Policies {
+        migrated_to: migrated_to(&stored, &cluster_policies),
+        ..read(&stored, cluster)
+    })
+}
+
 /// Parses topic-level policies. Local ones take precedence over global ones.
-#[must_use]
-pub fn policies_of_topic(stored: &[u8], cluster: &str) -> Policies {
-    let stored: Value = serde_json::from_slice(stored).unwrap_or_default();
-    read(&topic_policies::effective(&stored), cluster)
+///
+/// # Errors
+/// `stored` is neither empty nor a JSON object.
+pub fn policies_of_topic(stored: &[u8], cluster: &str) -> Result<Policies, String> {
+    Ok(read(&topic_policies::effective(&parse(stored)?), cluster))
+}
+
+fn parse(stored: &[u8]) -> Result<Value, String> {
+    if stored.is_empty() {
+        return Ok(Value::Null);
+    }
+    let object = serde_json::from_slice(stored).map_err(|error| error.to_string())?;
+    Ok(Value::Object(object))
 }
 
 fn read(stored: &Value, cluster: &str) -> Policies {
@@ -149,7 +158,10 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             let seconds = u64::try_from(seconds).ok().filter(|seconds| *seconds > 0);
             backlog_quota(value, seconds)
         }),
-        retention: stored.get("retention_policies").and_then(retention),
+        retention: stored
+            .get("retention_policies")
+            .filter(|value| !value.is_null())
+            .map(|value| retention(value).unwrap_or(KEEP_FOREVER)),
         migrated_to: None,
     }
 }

@@ -1,15 +1,16 @@
 //! Parses policies as Pulsar 4.0.8 stores them.
 
-use crate::enforced::{is_enforced, namespace_of, policies};
+use crate::enforced::{is_enforced, policies};
 use hulse_entry_filter::Filter;
 use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
     Retention, SubscriptionType,
 };
+use hulse_model::paths::namespace_of_policies;
 use std::time::Duration;
 
 fn parsed(stored: &str) -> Policies {
-    policies(stored.as_bytes(), "here", b"")
+    policies(stored.as_bytes(), "here", b"").unwrap()
 }
 
 #[test]
@@ -19,7 +20,6 @@ fn a_new_namespace_has_no_policies_set() {
         "backlog_quota_map":{},"topicDispatchRate":{},"publishMaxMessageRate":{},"subscription_types_enabled":[]}"#;
     assert_eq!(parsed(fresh), Policies::default());
     assert_eq!(parsed(""), Policies::default());
-    assert_eq!(parsed("[7]"), Policies::default());
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn unlimited_differs_from_unset() {
 
 #[test]
 fn only_namespaces_have_policies() {
-    let namespace = |path| namespace_of(path).map(|name| name.to_string());
+    let namespace = |path| namespace_of_policies(path).map(|name| name.to_string());
     assert_eq!(namespace("/admin/policies/a/b").as_deref(), Some("a/b"));
     assert_eq!(namespace("/admin/policies/a"), None);
     assert_eq!(namespace("/admin/local-policies/a/b"), None);
@@ -124,7 +124,9 @@ fn a_namespace_has_migrated_when_it_or_its_cluster_has() {
     let parsed = |namespace: bool, cluster: bool, url: &str| {
         let stored = format!(r#"{{"migrated":{namespace}}}"#);
         let whole = format!(r#"{{"migrated":{cluster},"migratedClusterUrl":{{{url}}}}}"#);
-        policies(stored.as_bytes(), "here", whole.as_bytes()).migrated_to
+        policies(stored.as_bytes(), "here", whole.as_bytes())
+            .unwrap()
+            .migrated_to
     };
     let url = r#""serviceUrl":"http://there:8080","brokerServiceUrl":"pulsar://there:6650""#;
     let there = Some(ClusterUrl {
@@ -138,4 +140,21 @@ fn a_namespace_has_migrated_when_it_or_its_cluster_has() {
         parsed(false, true, r#""serviceUrl":"http://there:8080""#),
         None
     );
+}
+
+#[test]
+fn malformed_policies_never_mean_the_default_retention() {
+    for stored in ["{\"retention_pol", "[]", "null", "7"] {
+        assert!(
+            policies(stored.as_bytes(), "here", b"").is_err(),
+            "{stored}"
+        );
+    }
+    let forever = Retention {
+        age: None,
+        bytes: None,
+    };
+    let partial = parsed(r#"{"retention_policies":{"retentionTimeInMinutes":"a day"}}"#);
+    assert_eq!(partial.retention, Some(forever));
+    assert_eq!(parsed(r#"{"retention_policies":null}"#).retention, None);
 }

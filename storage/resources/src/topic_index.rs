@@ -74,6 +74,10 @@ impl TopicIndex {
         }
     }
 
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.blocks.iter().flatten().map(|name| name.text.as_str())
+    }
+
     pub fn contains(&self, name: &str) -> bool {
         self.locate(name).1.is_ok()
     }

@@ -1,7 +1,8 @@
-use crate::enforced::{policies_of_topic, topic_of};
+use crate::enforced::policies_of_topic;
 use crate::resources_tests::Fixture;
 use crate::{ResourceErrorKind, ResourceRequest};
 use hulse_events::{Policies, Rate};
+use hulse_model::paths::topic_of_policies;
 use hulse_model::{NamespaceName, TopicName};
 use serde_json::{Value, json};
 
@@ -99,17 +100,23 @@ fn local_policies_override_global_ones() {
         subscription_rate_overrides: vec![("a".to_owned(), rate(1)), ("b".to_owned(), rate(2))],
         ..Policies::default()
     };
-    assert_eq!(policies_of_topic(stored, "standalone"), expected);
-    assert_eq!(policies_of_topic(b"", "standalone"), Policies::default());
+    assert_eq!(policies_of_topic(stored, "standalone"), Ok(expected));
+    assert_eq!(
+        policies_of_topic(b"", "standalone"),
+        Ok(Policies::default())
+    );
 }
 
 #[test]
 fn the_topic_is_parsed_from_the_policy_path() {
-    let path = "hulse/topic-policies/public/default/non-persistent/a%3Ab";
-    let topic = topic_of(path).map(|topic| topic.to_string());
+    let path = "/hulse/topic-policies/public/default/non-persistent/a%3Ab";
+    let topic = topic_of_policies(path).map(|topic| topic.to_string());
     assert_eq!(
         topic.as_deref(),
         Some("non-persistent://public/default/a:b")
     );
-    assert_eq!(topic_of("/hulse/topic-policies/public/default"), None);
+    assert_eq!(
+        topic_of_policies("/hulse/topic-policies/public/default"),
+        None
+    );
 }

@@ -11,15 +11,6 @@ use hulse_events::{SessionEvent, ToSession};
 use hulse_model::{NamespaceName, RequestId, SessionId, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The path prefix of the nodes that are created and deleted with topics.
-pub const WATCHED_PREFIX: &str = "/managed-ledgers";
-
-/// The topic whose existence this metadata key represents, if any.
-#[must_use]
-pub fn topic_of(path: &str) -> Option<TopicName> {
-    crate::paths::topic_of_log(path)
-}
-
 /// Maximum distinct patterns watched across all clients. Each takes about 20 kB, at most 60 kB.
 pub(crate) const PATTERNS_MAX: usize = 2000;
 
@@ -212,6 +203,23 @@ impl Watchers {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.namespaces.is_empty()
+    }
+
+    /// The namespaces that have watchers.
+    #[must_use]
+    pub fn namespaces(&self) -> Vec<NamespaceName> {
+        self.namespaces.keys().cloned().collect()
+    }
+
+    /// The topics of a namespace as last reported to its watchers.
+    #[must_use]
+    pub fn known_topics(&self, namespace: &NamespaceName) -> Vec<TopicName> {
+        let watched = self.namespaces.get(namespace);
+        let index = watched.and_then(|watched| watched.topics.as_ref());
+        let names = index.into_iter().flat_map(TopicIndex::names);
+        names
+            .filter_map(|name| TopicName::parse(name).ok())
+            .collect()
     }
 
     /// Records that a topic was created or deleted.

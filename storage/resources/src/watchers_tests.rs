@@ -1,7 +1,8 @@
 use crate::Watchers;
 use crate::pattern::TopicPattern;
-use crate::watchers::{PATTERNS_MAX, topic_of};
+use crate::watchers::PATTERNS_MAX;
 use hulse_events::{SessionEvent, ToSession};
+use hulse_model::paths::topic_of_log;
 use hulse_model::{NamespaceName, SessionId, TopicName};
 use hulse_pulsar_wire::topics_hash::topics_hash;
 
@@ -206,7 +207,7 @@ fn distinct_patterns_are_limited() {
 
 #[test]
 fn only_managed_ledger_paths_map_to_topics() {
-    let found = topic_of("/managed-ledgers/public/default/persistent/a%3Ab");
+    let found = topic_of_log("/managed-ledgers/public/default/persistent/a%3Ab");
     assert_eq!(
         found.map(|topic| topic.local().to_owned()),
         Some("a:b".to_owned())
@@ -218,6 +219,6 @@ fn only_managed_ledger_paths_map_to_topics() {
         "/managed-ledgers/public/default/persistent/%ZZ",
         "/admin/policies/public/default/a",
     ] {
-        assert_eq!(topic_of(other), None, "{other}");
+        assert_eq!(topic_of_log(other), None, "{other}");
     }
 }

@@ -7,12 +7,10 @@
 //! **Replies** from storage, and shard requests, need no credit and are never rejected.
 //!
 //! The queues cannot deadlock or grow without bound:
-//! - Only connections wait for credit. The shard always takes commands, except while the journal
-//!   backlog exceeds [`BACKLOG_BYTES_MAX`] and includes its own writes. It still takes replies
-//!   then, and one is certain to arrive and wake it. A shard with no writes in the backlog must not
-//!   pause, because nothing would wake it.
-//! - The journal and the metadata store wait only for the disk and push replies without credit.
-//!   There is one reply per request.
+//! - Only connections wait for credit. The shard always takes commands, except while its ledger
+//!   client is saturated. It still takes replies then, and one is certain to arrive and wake it.
+//! - The ledger store and the metadata store push replies without credit. There is one reply per
+//!   request.
 //! - Readers wait while [`READ_BYTES_MAX`] of their results are queued, since a thousand
 //!   subscriptions may each have a read pending. The shard always takes all replies.
 //! - Storage requests are bounded by admitted commands: publishes by their bytes, reads by one per
@@ -28,8 +26,8 @@
 //! idle, a caller with a small batch runs it inline ([`InlineExecutor`]). Otherwise the shard
 //! thread is woken.
 
+use hulse_ledger_store::{LedgerReply, ReplySink, Wakeup};
 use hulse_shard::ShardInput;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -37,16 +35,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// A shard's total credit: the bytes of commands that may be queued.
 pub const COMMAND_BYTES_MAX: u32 = 16 * 1024 * 1024;
 
-/// The journal backlog, over all shards, above which contributing shards stop taking commands.
-pub const BACKLOG_BYTES_MAX: u64 = 24 * 1024 * 1024;
-
 /// Queued read results at which readers wait for the shard.
 pub const READ_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Limits commands taken at once so that replies are not delayed for long.
 const COMMANDS_PER_TAKE: usize = 4096;
 
-/// Limits bytes taken at once, since they go to the journal regardless of its backlog.
+/// Limits bytes taken at once, since they go to the ledger store regardless of its backlog.
 const COMMAND_BYTES_PER_TAKE: usize = 8 * 1024 * 1024;
 
 /// Larger batches go to the shard thread, because parallelism then outweighs the wakeup cost.
@@ -73,7 +68,6 @@ pub struct ShardInbox {
     /// Notified when read results are taken or the inbox closes.
     reads_drained: Condvar,
     credit: Arc<Semaphore>,
-    in_journal_bytes: AtomicU64,
 }
 
 #[derive(Default)]
@@ -103,7 +97,6 @@ impl Default for ShardInbox {
             changed: Condvar::new(),
             reads_drained: Condvar::new(),
             credit: Arc::new(Semaphore::new(COMMAND_BYTES_MAX as usize)),
-            in_journal_bytes: AtomicU64::new(0),
         }
     }
 }
@@ -154,45 +147,22 @@ impl ShardInbox {
     /// Queues inputs that need no credit, such as replies and shard requests. They are dropped if
     /// the inbox is closed.
     pub fn push(&self, replies: impl IntoIterator<Item = ShardInput>) {
-        self.add_replies(replies);
+        self.add_replies(replies, 0);
         self.wake();
     }
 
-    /// Queues read results of size `bytes`, first blocking while too many are queued.
-    pub fn push_read(&self, replies: impl IntoIterator<Item = ShardInput>, bytes: usize) {
-        let mut queues = self.lock();
-        while queues.read_bytes >= READ_BYTES_MAX && !queues.closed {
-            queues = self
-                .reads_drained
-                .wait(queues)
-                .unwrap_or_else(PoisonError::into_inner);
-        }
-        if !queues.closed {
-            queues.read_bytes += bytes;
-            queues.replies.extend(replies);
-        }
-        drop(queues);
-        self.wake();
-    }
-
-    /// Like [`ShardInbox::push`], for an idle caller, which may run a small batch inline.
-    pub fn push_inline(&self, replies: Vec<ShardInput>) {
-        let count = replies.len();
-        self.add_replies(replies);
-        self.run_or_wake(count + self.capped_command_count() <= INLINE_INPUTS_MAX);
-    }
-
-    /// The number of queued commands, exact only up to `INLINE_INPUTS_MAX`. An inline run would
-    /// have to process them too.
-    fn capped_command_count(&self) -> usize {
+    /// The number of queued inputs, exact only up to `INLINE_INPUTS_MAX`. An inline run would have
+    /// to process them all.
+    fn capped_input_count(&self) -> usize {
         let queues = self.lock();
         let few = queues.commands.iter().take(INLINE_INPUTS_MAX + 1);
-        few.map(|(commands, _)| commands.len()).sum()
+        queues.replies.len() + few.map(|(commands, _)| commands.len()).sum::<usize>()
     }
 
-    fn add_replies(&self, replies: impl IntoIterator<Item = ShardInput>) {
+    fn add_replies(&self, replies: impl IntoIterator<Item = ShardInput>, read_bytes: usize) {
         let mut queues = self.lock();
         if !queues.closed {
+            queues.read_bytes += read_bytes;
             queues.replies.extend(replies);
         }
     }
@@ -215,21 +185,6 @@ impl ShardInbox {
         if is_parked {
             self.changed.notify_one();
         }
-    }
-
-    /// Records bytes that this shard sent to the journal.
-    pub fn add_journal_bytes(&self, bytes: u64) {
-        self.in_journal_bytes.fetch_add(bytes, Ordering::Relaxed);
-    }
-
-    /// Records bytes that the journal has completed. Call before pushing the replies.
-    pub fn sub_journal_bytes(&self, bytes: u64) {
-        self.in_journal_bytes.fetch_sub(bytes, Ordering::Relaxed);
-    }
-
-    /// Whether the shard takes commands, given the total journal backlog.
-    pub fn accepts_commands(&self, backlog_bytes: u64) -> bool {
-        backlog_bytes <= BACKLOG_BYTES_MAX || self.in_journal_bytes.load(Ordering::Relaxed) == 0
     }
 
     /// Blocks the shard thread until it is woken, input is available or the deadline passes.
@@ -308,5 +263,32 @@ impl ShardInbox {
     fn lock(&self) -> MutexGuard<'_, Queues> {
         // Nothing that can panic runs under this lock.
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ReplySink for ShardInbox {
+    fn push(&self, replies: Vec<LedgerReply>) {
+        let read_bytes = replies.iter().map(read_bytes).sum();
+        self.add_replies(replies.into_iter().map(ShardInput::Ledger), read_bytes);
+    }
+
+    fn wake(&self, wakeup: Wakeup) {
+        let is_inline = wakeup == Wakeup::Inline;
+        self.run_or_wake(is_inline && self.capped_input_count() <= INLINE_INPUTS_MAX);
+    }
+
+    fn wait_for_read_capacity(&self) {
+        let is_full = |queues: &mut Queues| queues.read_bytes >= READ_BYTES_MAX && !queues.closed;
+        drop(self.reads_drained.wait_while(self.lock(), is_full));
+    }
+}
+
+fn read_bytes(reply: &LedgerReply) -> usize {
+    match reply {
+        LedgerReply::Read {
+            result: Ok(entries),
+            ..
+        } => entries.iter().map(|entry| entry.body.len()).sum(),
+        _ => 0,
     }
 }

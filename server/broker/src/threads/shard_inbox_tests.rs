@@ -1,6 +1,7 @@
 //! Every input is processed, either inline or by the shard thread.
 
 use super::shard_inbox::{INLINE_INPUTS_MAX, InlineExecutor, READ_BYTES_MAX, ShardInbox};
+use hulse_ledger_store::{Entry, LedgerReply, ReplySink, Wakeup};
 use hulse_shard::{ShardInput, ShardRequest};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak, mpsc};
@@ -37,6 +38,22 @@ fn submit(inbox: &ShardInbox, count: usize) {
     inbox.submit(inputs(count), credit).unwrap();
 }
 
+/// Delivers a read result of `bytes` as a ledger store does.
+fn deliver_read(sink: &dyn ReplySink, bytes: usize, wakeup: Wakeup) {
+    let entry = Entry {
+        entry: 0,
+        body: vec![0; bytes].into(),
+    };
+    sink.wait_for_read_capacity();
+    sink.push(vec![LedgerReply::Read {
+        op_id: 0,
+        ledger: 1,
+        first: 0,
+        result: Ok(vec![entry]),
+    }]);
+    sink.wake(wakeup);
+}
+
 /// Far longer than any scheduling delay on a busy machine.
 const LONG: Duration = Duration::from_secs(30);
 
@@ -70,10 +87,10 @@ fn large_batch_wakes_the_shard_thread() {
 fn reply_does_not_run_inline_with_many_queued_commands() {
     let (inbox, mock) = inbox();
     submit(&inbox, INLINE_INPUTS_MAX + 1);
-    inbox.push_inline(inputs(1));
+    deliver_read(&*inbox, 1, Wakeup::Inline);
     assert_eq!(mock.calls.load(Ordering::Relaxed), 0);
     inbox.take(&mut Vec::new(), true);
-    inbox.push_inline(inputs(1));
+    deliver_read(&*inbox, 1, Wakeup::Inline);
     assert_eq!(mock.calls.load(Ordering::Relaxed), 1);
 }
 
@@ -84,7 +101,7 @@ fn busy_shard_falls_back_to_a_wakeup() {
     mock.is_busy.store(true, Ordering::Relaxed);
     submit(&inbox, 1);
     assert!(is_woken_within(&inbox, LONG));
-    inbox.push_inline(inputs(1));
+    deliver_read(&*inbox, 1, Wakeup::Inline);
     inbox.take(&mut Vec::new(), false);
     assert!(is_woken_within(&inbox, LONG));
 }
@@ -113,11 +130,11 @@ fn leftover_input_or_earlier_deadline_requires_a_wakeup() {
 #[test]
 fn readers_block_at_the_read_limit() {
     let (inbox, _) = inbox();
-    inbox.push_read(inputs(1), READ_BYTES_MAX);
+    deliver_read(&*inbox, READ_BYTES_MAX, Wakeup::Signal);
     let (done, is_done) = mpsc::channel();
     let reader = Arc::clone(&inbox);
     let thread = std::thread::spawn(move || {
-        reader.push_read(inputs(1), 1);
+        deliver_read(&*reader, 1, Wakeup::Signal);
         done.send(()).unwrap();
     });
     let waits = is_done.recv_timeout(Duration::from_millis(20));

@@ -1,15 +1,15 @@
 //! The shard event loop: takes queued inputs, processes them and dispatches the outputs, either on
 //! the shard's thread or inline on the caller's.
 
-use super::journal::JournalHandle;
 use super::log_limiter::LogLimiter;
-use super::metadata::{MetadataBatch, MetadataQueue, ReplyTo};
 use super::shard_inbox::{InlineExecutor, ShardInbox};
 use crate::context;
 use crate::counters::{Counters, add};
 use crate::registry::SessionRegistry;
 use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
+use hulse_ledger_store::LedgerClient;
+use hulse_metadata_store::{MetadataReply, MetadataStore};
 use hulse_model::Now;
 use hulse_os_io::OsClock;
 use hulse_os_io::clock::thread_cpu_time;
@@ -36,10 +36,10 @@ pub struct ShardContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Routes events to sessions.
     pub registry: Arc<SessionRegistry>,
-    /// Appends and reads entries.
-    pub journal: JournalHandle,
-    /// The metadata store's request queue.
-    pub metadata: Arc<MetadataQueue>,
+    /// The ledger store client, which replies to `inbox`.
+    pub ledgers: Box<dyn LedgerClient>,
+    /// The metadata store.
+    pub metadata: Arc<dyn MetadataStore>,
     /// Receives the responses to shard requests.
     pub shard_client: Arc<ShardClient>,
     /// The broker's single time source.
@@ -108,8 +108,7 @@ impl ShardRunner {
     }
 
     fn accepts_commands(&self) -> bool {
-        let backlog = self.context.journal.backlog_bytes();
-        self.context.inbox.accepts_commands(backlog)
+        !self.context.ledgers.is_saturated()
     }
 
     /// Processes queued inputs and dispatches the outputs. Returns true if the shard thread needs
@@ -189,15 +188,16 @@ impl ShardContext {
 
     fn dispatch_outputs(&self, outputs: &mut ShardOutputs) {
         // Dispatch disk I/O first, since it takes longest.
-        if !outputs.bookie.is_empty() {
-            self.journal
-                .send(std::mem::take(&mut outputs.bookie), &self.inbox);
+        if !outputs.ledger.is_empty() {
+            self.ledgers.submit(std::mem::take(&mut outputs.ledger));
         }
         if !outputs.metadata.is_empty() {
+            let inbox = Arc::clone(&self.inbox);
+            let on_replies = move |replies: Vec<MetadataReply>| {
+                inbox.push(replies.into_iter().map(ShardInput::Metadata));
+            };
             let requests = std::mem::take(&mut outputs.metadata);
-            let caller = ReplyTo::Shard(Arc::clone(&self.inbox));
-            // The store outlives the shards unless the process is already exiting.
-            self.metadata.push(MetadataBatch { requests, caller });
+            self.metadata.submit(requests, Box::new(on_replies));
         }
         for (shard, input) in outputs.cross_shard.drain(..) {
             if let Some(inbox) = self.inboxes.get(shard.index()) {

@@ -55,6 +55,9 @@ struct Connection {
 
 struct ShardState {
     shard: Shard,
+    ledgers: LocalLedgerStore,
+    /// Effects of `ledgers` that have yet to be routed.
+    ledger_effects: Vec<LocalEffect>,
     inputs: Vec<ShardInput>,
     next_deadline: Option<Instant>,
 }
@@ -154,13 +157,10 @@ impl TestBroker {
             if number == 0 {
                 ledgers.start(&mut effects);
             }
-            for effect in effects {
-                if let LocalEffect::Bookie(request) = effect {
-                    self.bookie_inbox.push((number, request));
-                }
-            }
             self.shards.push(ShardState {
-                shard: Shard::new(settings, ledgers),
+                shard: Shard::new(settings),
+                ledgers,
+                ledger_effects: effects,
                 inputs: Vec::new(),
                 next_deadline: None,
             });
@@ -494,20 +494,34 @@ impl TestBroker {
         {
             state.inputs.push(ShardInput::Timeout);
         }
-        if state.inputs.is_empty() {
+        if state.inputs.is_empty() && state.ledger_effects.is_empty() {
             return false;
         }
         let mut outputs = ShardOutputs::default();
         state.shard.step(now, &mut state.inputs, &mut outputs);
         state.next_deadline = outputs.next_deadline;
-        let requests = outputs.bookie.into_iter().map(|request| (number, request));
-        self.bookie_inbox.extend(requests);
+        for request in outputs.ledger {
+            state
+                .ledgers
+                .handle_request(request, &mut state.ledger_effects);
+        }
+        for effect in state.ledger_effects.drain(..) {
+            match effect {
+                LocalEffect::Bookie(request) => self.bookie_inbox.push((number, request)),
+                LocalEffect::Metadata(request) => outputs.metadata.push(request),
+                LocalEffect::Reply(reply) => state.inputs.push(ShardInput::Ledger(reply)),
+            }
+        }
         self.metadata.set_time(now.wall);
         self.metadata.submit(outputs.metadata);
-        let replies = self.metadata.step(&mut self.rng);
-        state
-            .inputs
-            .extend(replies.into_iter().map(ShardInput::Metadata));
+        for reply in self.metadata.step(&mut self.rng) {
+            match LocalLedgerStore::owns(&reply) {
+                true => state
+                    .ledgers
+                    .handle_metadata(reply, &mut state.ledger_effects),
+                false => state.inputs.push(ShardInput::Metadata(reply)),
+            }
+        }
         let reports = outputs.reports.into_iter();
         self.reports.extend(reports.map(|(_, text)| text));
         for (shard, input) in outputs.cross_shard {
@@ -541,7 +555,9 @@ impl TestBroker {
         assert_eq!(replies.len(), callers.len(), "replies of the bookie");
         for (caller, reply) in callers.into_iter().zip(replies) {
             if let Some(state) = self.shards.get_mut(caller) {
-                state.inputs.push(ShardInput::Bookie(reply));
+                state
+                    .ledgers
+                    .handle_bookie(reply, &mut state.ledger_effects);
             }
         }
     }

@@ -55,7 +55,12 @@ impl SimBroker {
     /// Call at the end of a run.
     pub(super) fn check_no_leaks(&self) -> Result<(), Violation> {
         for (number, sim_shard) in self.shards.iter().enumerate() {
-            if let Some((what, count)) = sim_shard.shard.leftover_state() {
+            let ledger_ops = (
+                "requests to the ledger store",
+                sim_shard.ledgers.pending_count(),
+            );
+            let ledger_ops = Some(ledger_ops).filter(|(_, count)| *count > 0);
+            if let Some((what, count)) = sim_shard.shard.leftover_state().or(ledger_ops) {
                 return Err(leak_violation(
                     &format!("shard {number}"),
                     what,

@@ -3,7 +3,7 @@
 use super::{SimBroker, SimShard};
 use crate::bootstrap;
 use crate::plan::Plan;
-use hulse_bookie::{Bookie, BookieRequest, LocalEffect, LocalLedgerStore};
+use hulse_bookie::{Bookie, LocalLedgerStore};
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
 use hulse_events::DelayedDelivery;
@@ -77,18 +77,19 @@ impl SimBroker {
             effects: Vec::new(),
         };
         for number in 0..plan.shards {
-            let (shard, requests) = shard(plan, number, generation);
             broker.shards.push(SimShard {
-                shard,
+                shard: shard(plan, number, generation),
+                ledgers: LocalLedgerStore::new(BOOKIE_ID),
                 inbox: Vec::new(),
                 outputs: ShardOutputs::default(),
                 step_scheduled: false,
                 wake_at: None,
                 steps_since_check: 0,
             });
-            requests
-                .into_iter()
-                .for_each(|request| broker.send_to_bookie(number, request));
+            if number == 0 {
+                // Only one client scans for entries of deleted ledgers.
+                broker.run_ledger_client(number, LocalLedgerStore::start);
+            }
             broker.send_to_shard(number, ShardInput::Timeout);
         }
         Ok(broker)
@@ -98,7 +99,7 @@ impl SimBroker {
 fn log_settings(plan: &Plan) -> LogSettings {
     LogSettings {
         segment_bytes: plan.segment_bytes,
-        ..LogSettings::new(LOG_DIRECTORY, *b"the city's store")
+        ..LogSettings::new(LOG_DIRECTORY, *b"simulator store.")
     }
 }
 
@@ -112,8 +113,7 @@ fn session_settings(plan: &Plan) -> SessionSettings {
     }
 }
 
-/// Creates a shard and its initial bookie requests.
-fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieRequest>) {
+fn shard(plan: &Plan, number: usize, generation: u32) -> Shard {
     let limits = &plan.limits;
     let topic = TopicSettings {
         read_entries_max: 7,
@@ -163,7 +163,7 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieReque
         shard_index: (ShardId(number as u32), plan.shards),
         topic: Arc::new(topic),
         names: Arc::new(ProducerNameGenerator::new(
-            format!("city-{generation}"),
+            format!("simulator-{generation}"),
             number as u64,
             plan.shards as u64,
         )),
@@ -172,15 +172,5 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> (Shard, Vec<BookieReque
             cache_bytes: plan.cache_bytes,
         },
     };
-    let mut ledgers = LocalLedgerStore::new(BOOKIE_ID);
-    let mut effects = Vec::new();
-    if number == 0 {
-        // Only one shard scans for entries of deleted ledgers.
-        ledgers.start(&mut effects);
-    }
-    let requests = effects.into_iter().filter_map(|effect| match effect {
-        LocalEffect::Bookie(request) => Some(request),
-        LocalEffect::Metadata(_) | LocalEffect::Reply(_) => None,
-    });
-    (Shard::new(settings, ledgers), requests.collect())
+    Shard::new(settings)
 }

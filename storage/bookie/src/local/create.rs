@@ -13,9 +13,8 @@ use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat
 use super::{LocalEffect, LocalLedgerStore, PendingOp, Writer, ledger_error};
 use crate::metadata;
 use crate::paths::ledger_path;
+use hulse_model::paths::NEXT_LEDGER_ID;
 
-/// Path of the counter, which holds the lowest unreserved ledger id in decimal.
-pub const COUNTER_PATH: &str = "/hulse/next-ledger-id";
 /// Number of ids reserved at a time.
 const ID_BLOCK_SIZE: i64 = 1000;
 
@@ -51,7 +50,7 @@ impl LocalLedgerStore {
         let op_id = self.register_op(PendingOp::ReadCounter);
         effects.push(LocalEffect::Metadata(MetadataRequest::Get {
             op_id,
-            path: COUNTER_PATH.into(),
+            path: NEXT_LEDGER_ID.into(),
         }));
     }
 
@@ -65,7 +64,7 @@ impl LocalLedgerStore {
             Ok(Some((value, stat))) => match parse_counter(&value) {
                 Some(next) => (next, Expect::Version(stat.version)),
                 None => {
-                    let text = format!("{COUNTER_PATH} does not hold a valid ledger id");
+                    let text = format!("{NEXT_LEDGER_ID} does not hold a valid ledger id");
                     return self.fail_waiting(&LedgerError::Io(text), effects);
                 }
             },
@@ -75,7 +74,7 @@ impl LocalLedgerStore {
         let op_id = self.register_op(PendingOp::AdvanceCounter { from, to });
         effects.push(LocalEffect::Metadata(MetadataRequest::Put {
             op_id,
-            path: COUNTER_PATH.into(),
+            path: NEXT_LEDGER_ID.into(),
             value: Bytes::from(to.to_string()),
             expect,
             kind: KeyKind::Persistent,

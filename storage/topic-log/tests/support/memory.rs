@@ -2,7 +2,6 @@
 
 use super::Stores;
 use bytes::Bytes;
-use hulse_ledger_store::LedgerStore;
 use hulse_ledger_store::memory::MemoryLedgerStore;
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
 use hulse_metadata_store::memory::MemoryStore;

@@ -3,10 +3,10 @@
 //! Each key is written only if absent, which completes an interrupted first start and preserves
 //! later changes.
 
+use super::MetadataClient;
 use bytes::Bytes;
-use hulse_metadata_store::embedded::EmbeddedStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
-use hulse_model::WallTime;
+use hulse_model::paths;
 use serde_json::{Value, json};
 
 /// Pulsar's `defaultNumberOfNamespaceBundles`.
@@ -21,28 +21,23 @@ pub struct ClusterUrls {
 }
 
 /// Creates the cluster, default tenants and default namespaces if they are missing.
-pub fn initialize(
-    store: &mut EmbeddedStore,
-    now: WallTime,
+pub async fn initialize(
+    metadata: &MetadataClient,
     cluster: &str,
     urls: &ClusterUrls,
 ) -> Result<(), MetadataError> {
-    let keys = [
-        (
-            format!("/admin/clusters/{cluster}"),
-            json!({"serviceUrl": urls.web, "brokerServiceUrl": urls.binary, "brokerClientTlsEnabled": false}),
-        ),
-        ("/admin/policies/public".to_owned(), tenant(cluster)),
-        (
-            "/admin/policies/public/default".to_owned(),
-            namespace(cluster),
-        ),
-        ("/admin/policies/pulsar".to_owned(), tenant(cluster)),
-        (
-            "/admin/policies/pulsar/system".to_owned(),
-            namespace(cluster),
-        ),
-    ];
+    let cluster_data = json!({
+        "serviceUrl": urls.web, "brokerServiceUrl": urls.binary, "brokerClientTlsEnabled": false
+    });
+    let mut keys = vec![(paths::cluster(cluster), cluster_data)];
+    for (tenant_name, namespace_name) in [("public", "default"), ("pulsar", "system")] {
+        let path = paths::tenant(tenant_name);
+        let namespace_path = format!("{path}/{namespace_name}");
+        keys.extend([
+            (path, tenant(cluster)),
+            (namespace_path, namespace(cluster)),
+        ]);
+    }
     let requests = keys
         .into_iter()
         .enumerate()
@@ -54,7 +49,7 @@ pub fn initialize(
             kind: KeyKind::Persistent,
         })
         .collect();
-    for reply in store.step(now, requests) {
+    for reply in metadata.execute(requests).await? {
         match reply {
             MetadataReply::Put {
                 result: Err(MetadataError::BadVersion(..)),

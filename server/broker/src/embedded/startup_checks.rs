@@ -5,18 +5,16 @@
 //! A first start creates the metadata, then the log, then topics, so an interrupted first start
 //! cannot fail these checks.
 
-use crate::server::StartError;
-use hulse_bookie::local::{COUNTER_PATH, parse_counter};
+use crate::start_error::StartError;
+use hulse_bookie::local::parse_counter;
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
 use hulse_io::Disk;
 use hulse_metadata_store::embedded::EmbeddedStore;
 use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
 use hulse_model::WallTime;
+use hulse_model::paths::{MANAGED_LEDGERS, NEXT_LEDGER_ID};
 use std::path::Path;
-
-/// The root of topic metadata.
-const MANAGED_LEDGERS_ROOT: &str = "/managed-ledgers";
 
 /// Any of these identifies a data directory, even after an interrupted first start.
 const BROKER_FILES: [&str; 4] = ["LOCK", "log", "metadata.redb", "metadata.redb.new"];
@@ -75,7 +73,7 @@ pub fn reconcile_ledger_counter(
 ) -> Result<bool, StartError> {
     let counter = MetadataRequest::Get {
         op_id: 0,
-        path: COUNTER_PATH.to_owned(),
+        path: NEXT_LEDGER_ID.to_owned(),
     };
     let mut next = 1;
     for reply in store.step(now, vec![counter]) {
@@ -99,7 +97,7 @@ pub fn reconcile_ledger_counter(
     );
     let counter = MetadataRequest::Put {
         op_id: 0,
-        path: COUNTER_PATH.to_owned(),
+        path: NEXT_LEDGER_ID.to_owned(),
         value: (highest + 1).to_string().into(),
         expect: Expect::Anything,
         kind: KeyKind::Persistent,
@@ -128,7 +126,7 @@ pub fn check_log_exists(
     }
     let topics = MetadataRequest::Children {
         op_id: 0,
-        path: MANAGED_LEDGERS_ROOT.to_owned(),
+        path: MANAGED_LEDGERS.to_owned(),
     };
     for reply in store.step(now, vec![topics]) {
         if let MetadataReply::Children { result, .. } = reply

@@ -1,6 +1,5 @@
-use crate::initial_metadata::{ClusterUrls, initialize};
-use crate::server::StartError;
-use crate::startup_checks::{check_data_directory, check_log_exists, has_log};
+use super::startup_checks::{check_data_directory, check_log_exists, has_log};
+use crate::start_error::StartError;
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
 use hulse_io::Disk;
@@ -28,7 +27,7 @@ fn log_without_metadata_is_rejected() {
     assert!(!has_log(&disk, "log"));
     create_log(&disk);
     assert!(has_log(&disk, "log"));
-    let opened = crate::server::open_metadata(&disk, has_log(&disk, "log"));
+    let opened = super::open_metadata(&disk, has_log(&disk, "log"));
     assert!(matches!(
         opened.err(),
         Some(StartError::MetadataStore(OpenError::Missing { .. }))
@@ -40,11 +39,6 @@ fn log_without_metadata_is_rejected() {
 fn topics_without_a_log_are_rejected() {
     let disk = SimDisk::new();
     let mut store = EmbeddedStore::open(&disk, &Settings::default()).unwrap();
-    let urls = ClusterUrls {
-        web: "http://h:8080".to_owned(),
-        binary: "pulsar://h:6650".to_owned(),
-    };
-    initialize(&mut store, WallTime(1), "c", &urls).unwrap();
     // A first start that was interrupted before the log was created.
     assert!(check_log_exists(&mut store, WallTime(1), false, "log").is_ok());
     let topic = MetadataRequest::Put {

@@ -5,10 +5,10 @@
 //! pause if nothing is written, or if it reads little more than is written, because lagging
 //! consumers must be able to catch up.
 
+use super::journal::BookieCaller;
 use super::queue::{Queue, QueueStatus};
-use super::shard_inbox::ShardInbox;
 use hulse_bookie::{BookieReader, BookieReply, BookieRequest};
-use hulse_shard::ShardInput;
+use hulse_ledger_store::Wakeup;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,8 +33,8 @@ const CREDIT_MAX: u64 = 1 << 30;
 /// Credit resets after this long without reads, since no consumer was lagging.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A read request and the inbox for its reply.
-pub(super) type ReadWork = (BookieRequest, Arc<ShardInbox>);
+/// A read request and its caller.
+pub(super) type ReadWork = (BookieRequest, Arc<dyn BookieCaller>);
 
 /// Serves reads until the queue is closed. `appended` counts the bytes submitted to the journal.
 pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &AtomicU64) {
@@ -42,12 +42,13 @@ pub(super) fn read(reader: &BookieReader, queue: &Queue<ReadWork>, appended: &At
     let mut throttle = ReadThrottle::default();
     while queue.take(&mut waiting, None) == QueueStatus::Open {
         throttle.begin_batch();
-        for (request, inbox) in waiting.drain(..) {
+        for (request, caller) in waiting.drain(..) {
             let started = Instant::now();
             let reply = reader.handle_read(&request);
             let time = started..Instant::now();
             let bytes = reply.as_ref().map_or(0, BookieReply::entry_bytes);
-            inbox.push_read(reply.map(ShardInput::Bookie), bytes);
+            caller.wait_for_read_capacity();
+            caller.complete(reply.into_iter().collect(), Wakeup::Signal);
             if let Some(pause) =
                 throttle.pause_after(time, bytes as u64, appended.load(Ordering::Relaxed))
             {

@@ -13,17 +13,16 @@ use super::compactor::run_compactions;
 use super::preallocator::preallocate_segments;
 use super::queue::{Queue, QueueStatus};
 use super::reader::{ReadWork, read};
-use super::shard_inbox::ShardInbox;
 use crate::counters::Counters;
 use crate::supervisor::Supervisor;
-use hulse_bookie::{Bookie, BookieRequest, Compaction, CompactionResult};
+use hulse_bookie::{Bookie, BookieReply, BookieRequest, Compaction, CompactionResult};
 use hulse_disk_log::SparePool;
+use hulse_ledger_store::Wakeup;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use tokio::sync::oneshot;
 
 /// Retry interval for deferred cleanup: files still held by a reader, and compactions that ran out
 /// of space.
@@ -36,13 +35,22 @@ const LEDGERS_PER_ITERATION: usize = 500;
 /// two threads would take longer, and they would compete for the CPU just as the disk completes.
 const INLINE_BACKLOG_BYTES_MAX: u64 = 8 * 1024;
 
+/// The sender of bookie requests, which receives their replies.
+pub trait BookieCaller: Send + Sync {
+    /// Takes replies, on the journal's or a reader's thread.
+    fn complete(self: Arc<Self>, replies: Vec<BookieReply>, wakeup: Wakeup);
+
+    /// Blocks a reader while too many of its results are unprocessed.
+    fn wait_for_read_capacity(&self);
+}
+
 enum JournalRequest {
-    /// One shard's requests in order, and the size of their entries.
-    Requests(Vec<BookieRequest>, u64, Arc<ShardInbox>),
+    /// One caller's requests in order, and the size of their entries.
+    Requests(Vec<BookieRequest>, u64, Arc<dyn BookieCaller>),
     /// Compaction has copied live entries to a new segment.
     Compacted(Box<CompactionResult>),
     /// A health check.
-    Ping(oneshot::Sender<()>),
+    Ping(Box<dyn FnOnce() + Send>),
 }
 
 /// The journal thread and its helpers.
@@ -154,8 +162,8 @@ impl Journal {
 }
 
 impl JournalHandle {
-    /// Submits one shard's requests. Replies go to its inbox.
-    pub fn send(&self, requests: Vec<BookieRequest>, inbox: &Arc<ShardInbox>) {
+    /// Submits one caller's requests.
+    pub fn send(&self, requests: Vec<BookieRequest>, caller: Arc<dyn BookieCaller>) {
         let mut journal_requests = Vec::with_capacity(requests.len());
         let mut bytes = 0;
         for request in requests {
@@ -164,7 +172,7 @@ impl JournalHandle {
                     // Reads of one ledger stay on one thread, in their order.
                     let index = ledger.unsigned_abs() as usize % self.reads.len().max(1);
                     if let Some(queue) = self.reads.get(index) {
-                        queue.push((request, Arc::clone(inbox)));
+                        queue.push((request, Arc::clone(&caller)));
                     }
                     continue;
                 }
@@ -174,14 +182,10 @@ impl JournalHandle {
             journal_requests.push(request);
         }
         if !journal_requests.is_empty() {
-            inbox.add_journal_bytes(bytes);
             self.backlog_bytes.fetch_add(bytes, Ordering::Relaxed);
             self.appended_bytes.fetch_add(bytes, Ordering::Relaxed);
-            self.work.push(JournalRequest::Requests(
-                journal_requests,
-                bytes,
-                Arc::clone(inbox),
-            ));
+            self.work
+                .push(JournalRequest::Requests(journal_requests, bytes, caller));
         }
     }
 
@@ -190,9 +194,9 @@ impl JournalHandle {
         self.backlog_bytes.load(Ordering::Relaxed)
     }
 
-    /// Signals `sender` at the end of the journal thread's next iteration.
-    pub fn ping(&self, sender: oneshot::Sender<()>) {
-        self.work.push(JournalRequest::Ping(sender));
+    /// Calls `on_alive` at the end of the journal thread's next iteration.
+    pub fn ping(&self, on_alive: Box<dyn FnOnce() + Send>) {
+        self.work.push(JournalRequest::Ping(on_alive));
     }
 }
 
@@ -241,11 +245,11 @@ impl JournalThread {
         let mut pings = Vec::new();
         for work in waiting {
             match work {
-                JournalRequest::Requests(requests, bytes, inbox) => {
-                    batch.add(requests, bytes, inbox)
+                JournalRequest::Requests(requests, bytes, caller) => {
+                    batch.add(requests, bytes, caller)
                 }
                 JournalRequest::Compacted(done) => self.apply_compaction(done),
-                JournalRequest::Ping(sender) => pings.push(sender),
+                JournalRequest::Ping(on_alive) => pings.push(on_alive),
             }
         }
         if !batch.requests.is_empty() {
@@ -269,9 +273,8 @@ impl JournalThread {
                  restart. Check the system log for disk errors, then restart the broker"
             ));
         }
-        for ping in pings {
-            // The caller may have timed out.
-            let _ = ping.send(());
+        for on_alive in pings {
+            on_alive();
         }
     }
 

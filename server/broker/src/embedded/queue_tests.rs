@@ -1,5 +1,5 @@
 use super::queue::{Queue, QueueStatus};
-use super::shard_inbox::{COMMAND_BYTES_MAX, ShardClosed, ShardInbox};
+use crate::threads::shard_inbox::{COMMAND_BYTES_MAX, ShardClosed, ShardInbox};
 use hulse_shard::{ShardInput, ShardRequest};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

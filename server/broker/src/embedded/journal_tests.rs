@@ -1,22 +1,22 @@
-use super::journal::{Journal, JournalSettings};
-use super::shard_inbox::{BACKLOG_BYTES_MAX, ShardInbox};
+use super::journal::{BookieCaller, Journal, JournalSettings};
+use super::queue::Queue;
 use crate::counters::Counters;
 use crate::supervisor::Supervisor;
 use bytes::Bytes;
 use hulse_bookie::{Bookie, BookieReply, BookieRequest};
 use hulse_disk_log::LogSettings;
-use hulse_shard::ShardInput;
+use hulse_ledger_store::Wakeup;
 use hulse_sim_io::SimDisk;
 use hulse_sim_io::disk::OpKind;
 use std::sync::Arc;
 
-fn bookie(disk: &SimDisk) -> Bookie {
+pub(super) fn bookie(disk: &SimDisk) -> Bookie {
     let mut settings = LogSettings::new("log", [7; 16]);
     settings.segment_bytes = 64 * 1024;
     Bookie::open(Arc::new(disk.clone()), settings).unwrap()
 }
 
-fn journal_settings(reader_threads: u32) -> JournalSettings {
+pub(super) fn journal_settings(reader_threads: u32) -> JournalSettings {
     JournalSettings {
         reader_threads,
         compaction_bytes_per_second: u64::MAX,
@@ -36,20 +36,23 @@ fn append(ledger: i64, entry: i64) -> BookieRequest {
     }
 }
 
-/// Waits for `count` replies.
-fn replies(inbox: &ShardInbox, count: usize) -> Vec<BookieReply> {
-    let mut inputs = Vec::new();
-    while inputs.len() < count {
-        inbox.wait(|| false);
-        inbox.take(&mut inputs, false);
+type Inbox = Queue<BookieReply>;
+
+impl BookieCaller for Inbox {
+    fn complete(self: Arc<Self>, replies: Vec<BookieReply>, _: Wakeup) {
+        self.push_all(replies);
     }
-    inputs
-        .into_iter()
-        .map(|input| match input {
-            ShardInput::Bookie(reply) => reply,
-            other => panic!("not a bookie's reply: {other:?}"),
-        })
-        .collect()
+
+    fn wait_for_read_capacity(&self) {}
+}
+
+/// Waits for `count` replies.
+fn replies(inbox: &Inbox, count: usize) -> Vec<BookieReply> {
+    let mut replies = Vec::new();
+    while replies.len() < count {
+        inbox.take(&mut replies, None);
+    }
+    replies
 }
 
 #[test]
@@ -62,7 +65,7 @@ fn each_shard_gets_its_own_replies() {
         || {},
     )
     .unwrap();
-    let inboxes: Vec<Arc<ShardInbox>> = (0..3).map(|_| Arc::default()).collect();
+    let inboxes: Vec<Arc<Inbox>> = (0..3).map(|_| Arc::default()).collect();
     for entry in 0..50 {
         for (inbox, ledger) in inboxes.iter().zip(10..) {
             let request = BookieRequest::LastEntry {
@@ -72,7 +75,7 @@ fn each_shard_gets_its_own_replies() {
             };
             journal
                 .handle()
-                .send(vec![append(ledger, entry), request], inbox);
+                .send(vec![append(ledger, entry), request], inbox.clone());
         }
     }
     for (inbox, own) in inboxes.iter().zip(10..) {
@@ -106,7 +109,7 @@ fn each_shard_gets_its_own_replies() {
             last: 49,
             bytes_max: 1 << 20,
         };
-        journal.handle().send(vec![read], inbox);
+        journal.handle().send(vec![read], inbox.clone());
         let BookieReply::Read {
             result: Ok(entries),
             ..
@@ -117,34 +120,6 @@ fn each_shard_gets_its_own_replies() {
         assert_eq!(entries.len(), 50);
     }
     assert_eq!(journal.handle().backlog_bytes(), 0);
-    journal.close();
-}
-
-/// A shard with no pending writes gets no reply, so nothing would wake it.
-#[test]
-fn journal_backlog_pauses_only_contributing_shards() {
-    let (busy, quiet) = (ShardInbox::default(), ShardInbox::default());
-    busy.add_journal_bytes(BACKLOG_BYTES_MAX + 1);
-    assert!(!busy.accepts_commands(BACKLOG_BYTES_MAX + 1));
-    assert!(quiet.accepts_commands(BACKLOG_BYTES_MAX + 1));
-    busy.sub_journal_bytes(BACKLOG_BYTES_MAX + 1);
-    assert!(busy.accepts_commands(BACKLOG_BYTES_MAX + 1));
-}
-
-#[test]
-fn backlog_is_decremented_before_the_reply() {
-    let journal = Journal::start(
-        &Supervisor::default(),
-        bookie(&SimDisk::new()),
-        journal_settings(1),
-        Arc::default(),
-        || {},
-    )
-    .unwrap();
-    let inbox: Arc<ShardInbox> = Arc::default();
-    journal.handle().send(vec![append(1, 0)], &inbox);
-    replies(&inbox, 1);
-    assert!(inbox.accepts_commands(u64::MAX));
     journal.close();
 }
 
@@ -159,9 +134,9 @@ fn close_writes_queued_appends() {
         || {},
     )
     .unwrap();
-    let inbox: Arc<ShardInbox> = Arc::default();
+    let inbox: Arc<Inbox> = Arc::default();
     for entry in 0..20 {
-        journal.handle().send(vec![append(1, entry)], &inbox);
+        journal.handle().send(vec![append(1, entry)], inbox.clone());
     }
     journal.close();
     assert_eq!(replies(&inbox, 20).len(), 20);
@@ -180,8 +155,8 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
         || {},
     )
     .unwrap();
-    let inbox: Arc<ShardInbox> = Arc::default();
-    journal.handle().send(vec![append(1, 0)], &inbox);
+    let inbox: Arc<Inbox> = Arc::default();
+    journal.handle().send(vec![append(1, 0)], inbox.clone());
     assert!(matches!(
         replies(&inbox, 1)[0],
         BookieReply::Appended { result: Ok(()), .. }
@@ -190,7 +165,7 @@ async fn a_failed_sync_ends_the_process_and_confirms_nothing() {
         let is_sync = op.kind == OpKind::Sync && op.path.ends_with(".seg");
         is_sync.then(|| std::io::Error::other("injected sync failure"))
     }));
-    journal.handle().send(vec![append(1, 1)], &inbox);
+    journal.handle().send(vec![append(1, 1)], inbox.clone());
     assert!(matches!(
         replies(&inbox, 1)[0],
         BookieReply::Appended { result: Err(_), .. }

@@ -1,0 +1,177 @@
+//! The storage of `hulse standalone`: a bookie and a metadata store in one data directory.
+//!
+//! No other module of the broker knows which stores it runs on.
+//!
+//! ```text
+//!   ledger_store ──▶ journal ──▶ preallocator, compactor
+//!        ├─────────▶ reader
+//!        └─────────▶ metadata_thread
+//! ```
+
+mod batch;
+mod compactor;
+mod disk_monitor;
+mod journal;
+mod ledger_store;
+mod metadata_thread;
+mod preallocator;
+mod queue;
+mod reader;
+mod startup_checks;
+
+#[cfg(test)]
+mod journal_tests;
+#[cfg(test)]
+mod queue_tests;
+#[cfg(test)]
+mod reader_tests;
+#[cfg(test)]
+mod startup_checks_tests;
+#[cfg(test)]
+mod store_tests;
+
+use crate::BrokerSettings;
+use crate::budget::open_segments_max;
+use crate::context::{Services, read_clock};
+use crate::server::Storage;
+use crate::start_error::StartError;
+use crate::threads::shard_inbox::ShardInbox;
+use disk_monitor::DiskMonitor;
+use hulse_bookie::Bookie;
+use hulse_disk_log::LogSettings;
+use hulse_io::{Disk, Rng};
+use hulse_metadata_store::EmbeddedStore;
+use hulse_os_io::{DirectoryLock, OsDisk, OsRng};
+use hulse_reserve::{Reserve, ReserveAccess};
+use journal::{Journal, JournalSettings};
+use ledger_store::EmbeddedLedgerStore;
+use metadata_thread::MetadataThread;
+use std::sync::Arc;
+
+/// Size of the metadata store's page cache.
+pub const METADATA_CACHE_BYTES: usize = 4 * 1024 * 1024;
+
+/// The entry log's subdirectory of the data directory.
+const LOG_DIRECTORY: &str = "log";
+
+/// A data directory that this process has locked.
+pub struct DataDirectory {
+    disk: Arc<dyn Disk>,
+    lock: DirectoryLock,
+}
+
+impl DataDirectory {
+    /// Creates the directory if it is missing, and locks it.
+    pub fn lock(settings: &BrokerSettings) -> Result<DataDirectory, StartError> {
+        let path = &settings.data_directory;
+        startup_checks::check_data_directory(path)?;
+        let mut disk = OsDisk::new(path).map_err(StartError::Directory)?;
+        if settings.disk_bytes_max > 0 {
+            disk = disk.with_quota(settings.disk_bytes_max);
+        }
+        Ok(DataDirectory {
+            disk: Arc::new(disk),
+            lock: DirectoryLock::acquire(path).map_err(StartError::Directory)?,
+        })
+    }
+
+    /// Recovers the stores and starts their threads. The shards are told when the disk is full.
+    pub fn open(
+        self,
+        settings: &BrokerSettings,
+        services: &Services,
+        inboxes: &[Arc<ShardInbox>],
+    ) -> Result<Storage, StartError> {
+        let DataDirectory { disk, lock } = self;
+        let has_log = startup_checks::has_log(disk.as_ref(), LOG_DIRECTORY);
+        let sizes = disk_monitor::reserve_sizes(settings.segment_bytes);
+        let reserve = Reserve::open(Arc::clone(&disk), disk_monitor::RESERVE_FILE, sizes)
+            .map_err(StartError::Directory)?;
+        let mut store = open_metadata(&reserve.disk(ReserveAccess::Full), has_log)?;
+        let now = read_clock(&services.clock).wall;
+        startup_checks::check_log_exists(&mut store, now, has_log, LOG_DIRECTORY)?;
+        let log_disk = reserve.disk(ReserveAccess::ExceptCritical);
+        let bookie = open_bookie(Arc::new(log_disk), settings)?;
+        let highest_ledger = bookie.ledgers().into_iter().max();
+        let collect_garbage =
+            startup_checks::reconcile_ledger_counter(&mut store, now, highest_ledger)?;
+
+        let disk_monitor = Arc::new(DiskMonitor::new(
+            disk,
+            reserve,
+            bookie.spares(),
+            settings.segment_bytes,
+            inboxes.to_vec(),
+            Arc::clone(&services.counters),
+        ));
+        let journal_disk_monitor = Arc::clone(&disk_monitor);
+        let journal = Journal::start(
+            &services.supervisor,
+            bookie,
+            JournalSettings {
+                reader_threads: settings.reader_threads,
+                compaction_bytes_per_second: settings.compaction_bytes_per_second,
+                is_urgent: disk_monitor.is_low(),
+            },
+            Arc::clone(&services.counters),
+            move || journal_disk_monitor.check_and_refill(),
+        )
+        .map_err(StartError::Thread)?;
+        disk_monitor.check();
+        tokio::spawn(disk_monitor.run());
+
+        let instance = store.owner();
+        let (metadata, metadata_thread) =
+            MetadataThread::start(store, services).map_err(StartError::Thread)?;
+        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), collect_garbage);
+        Ok(Storage {
+            metadata: metadata.clone(),
+            ledgers: Arc::new(ledgers),
+            instance,
+            close: Box::new(move || {
+                journal.close();
+                metadata.close();
+                // A thread that panicked has already notified the supervisor.
+                let _ = metadata_thread.join();
+                drop(lock);
+            }),
+        })
+    }
+}
+
+/// Set `must_exist` if an entry log exists: a missing metadata file then means data loss and must
+/// not be recreated.
+fn open_metadata(disk: &dyn Disk, must_exist: bool) -> Result<EmbeddedStore, StartError> {
+    let settings = hulse_metadata_store::embedded::Settings {
+        must_exist,
+        cache_bytes: METADATA_CACHE_BYTES,
+        ..hulse_metadata_store::embedded::Settings::default()
+    };
+    Ok(EmbeddedStore::open(disk, &settings)?)
+}
+
+fn open_bookie(disk: Arc<dyn Disk>, settings: &BrokerSettings) -> Result<Bookie, StartError> {
+    let mut rng = OsRng::new().map_err(StartError::Rng)?;
+    let mut store_id = [0; 16];
+    for part in store_id.chunks_mut(8) {
+        part.copy_from_slice(&rng.next_u64().to_le_bytes());
+    }
+    let mut log = LogSettings::new(LOG_DIRECTORY, store_id);
+    log.segment_bytes = u32::try_from(settings.segment_bytes).unwrap_or(u32::MAX);
+    log.open_files_max = open_segments_max();
+    let bookie = Bookie::open(disk, log)?;
+    let report = bookie.recovery_report();
+    if report.tail_truncated {
+        tracing::info!("truncated an unconfirmed write at the end of the entry log");
+    }
+    if report.damaged + report.damaged_headers > 0 {
+        tracing::error!(
+            "the entry log has {} corrupt regions and {} corrupt segment headers in synced data. \
+             The affected entries are unreadable; all others are intact. Check the disk and \
+             restore from a backup if available",
+            report.damaged,
+            report.damaged_headers
+        );
+    }
+    Ok(bookie)
+}

@@ -1,0 +1,93 @@
+//! Async access to the metadata store, and the parts of the broker that follow its changes.
+
+pub mod change_feed;
+pub mod initial;
+pub mod policy_notifier;
+pub mod topic_watch;
+
+#[cfg(test)]
+mod initial_tests;
+#[cfg(test)]
+mod policy_notifier_tests;
+#[cfg(test)]
+mod test_store;
+#[cfg(test)]
+mod topic_watch_tests;
+
+use bytes::Bytes;
+use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, MetadataStore, Watcher};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+
+/// Reads per batch, so that a large reload does not delay the requests of topics.
+const READS_PER_BATCH: usize = 500;
+
+/// A [`MetadataStore`] for async tasks.
+#[derive(Clone)]
+pub struct MetadataClient(Arc<dyn MetadataStore>);
+
+impl MetadataClient {
+    /// Wraps a store.
+    pub fn new(store: Arc<dyn MetadataStore>) -> MetadataClient {
+        MetadataClient(store)
+    }
+
+    /// See [`MetadataStore::watch`].
+    pub fn watch(&self, prefix: &str, watcher: Arc<dyn Watcher>) -> Result<(), MetadataError> {
+        self.0.watch(prefix, watcher)
+    }
+
+    /// Returns one reply per request, in order. Fails only if the store has been closed.
+    pub async fn execute(
+        &self,
+        requests: Vec<MetadataRequest>,
+    ) -> Result<Vec<MetadataReply>, MetadataError> {
+        let (sender, receiver) = oneshot::channel();
+        // The send fails if the caller has stopped waiting.
+        let on_replies = move |replies| drop(sender.send(replies));
+        self.0.submit(requests, Box::new(on_replies));
+        let closed = |_| MetadataError::Io("/".to_owned(), "the store is closed".to_owned());
+        receiver.await.map_err(closed)
+    }
+
+    /// Reads keys. Returns one result per path, in order; `None` if the key does not exist.
+    pub async fn get_all(&self, paths: &[String]) -> Vec<Result<Option<Bytes>, MetadataError>> {
+        let mut values = Vec::with_capacity(paths.len());
+        for paths in paths.chunks(READS_PER_BATCH) {
+            let get = |path| MetadataRequest::Get { op_id: 0, path };
+            match self.execute(paths.iter().cloned().map(get).collect()).await {
+                Ok(replies) => values.extend(replies.into_iter().map(|reply| match reply {
+                    MetadataReply::Got { result, .. } => Ok(result?.map(|(value, _)| value)),
+                    other => unreachable!("{other:?} in reply to a Get"),
+                })),
+                Err(error) => values.extend(paths.iter().map(|_| Err(error.clone()))),
+            }
+        }
+        values
+    }
+
+    /// The full paths of the keys that are exactly `depth` levels below `root`.
+    pub async fn descendants(
+        &self,
+        root: &str,
+        depth: usize,
+    ) -> Result<Vec<String>, MetadataError> {
+        let mut level = vec![root.to_owned()];
+        for _ in 0..depth {
+            let mut next_level = Vec::new();
+            for paths in level.chunks(READS_PER_BATCH) {
+                let list = |path| MetadataRequest::Children { op_id: 0, path };
+                for reply in self
+                    .execute(paths.iter().cloned().map(list).collect())
+                    .await?
+                {
+                    if let MetadataReply::Children { path, result, .. } = reply {
+                        next_level.extend(result?.iter().map(|name| format!("{path}/{name}")));
+                    }
+                }
+            }
+            level = next_level;
+        }
+        Ok(level)
+    }
+}

@@ -1,0 +1,68 @@
+//! Why the broker failed to start.
+
+use std::io;
+use thiserror::Error;
+
+/// Why the broker failed to start. Nothing was changed, except that a new data directory may have
+/// been created.
+#[derive(Debug, Error)]
+pub enum StartError {
+    /// The data directory is unusable or locked by another process.
+    #[error("{0}")]
+    Directory(io::Error),
+    /// A port could not be bound.
+    #[error("cannot listen on {address} ({key}): {reason}; {}", hint(reason, key))]
+    Listen {
+        /// Host and port.
+        address: String,
+        /// The key that sets the port.
+        key: &'static str,
+        /// The operating system error.
+        reason: io::Error,
+    },
+    /// The directory contains unrelated files and no broker data.
+    #[error(
+        "{directory} contains {holds} but no broker data; choose an empty or new directory with --data-dir"
+    )]
+    ForeignDirectory {
+        /// The directory.
+        directory: String,
+        /// The name of one file in it.
+        holds: String,
+    },
+    /// The metadata store cannot be opened.
+    #[error("{0}")]
+    MetadataStore(#[from] hulse_metadata_store::embedded::OpenError),
+    /// The metadata lists topics, but the entry log is missing.
+    #[error(
+        "the metadata lists topics, but there is no entry log in {0}; restore it from a backup \
+         or choose another data directory"
+    )]
+    LogMissing(String),
+    /// The metadata store cannot be read or written.
+    #[error("cannot initialize the metadata store: {0}")]
+    Metadata(#[from] hulse_metadata_store::MetadataError),
+    /// The entry log cannot be opened.
+    #[error("cannot open the entry log: {0}")]
+    Log(#[from] hulse_disk_log::LogError),
+    /// The system's random number source is unavailable.
+    #[error("cannot read the system's random number source: {0}")]
+    Rng(io::Error),
+    /// A thread could not be spawned.
+    #[error("cannot start a thread: {0}")]
+    Thread(io::Error),
+}
+
+/// Advice for a bind error.
+fn hint(reason: &io::Error, key: &str) -> String {
+    match reason.kind() {
+        io::ErrorKind::AddrInUse => {
+            format!("is another broker running there? Choose another port with --set {key}=PORT")
+        }
+        io::ErrorKind::PermissionDenied => {
+            format!("ports below 1024 are privileged; choose another with --set {key}=PORT")
+        }
+        // The address is invalid or not local.
+        _ => "choose a local address with --set bindAddress=ADDRESS (0.0.0.0 for all)".to_owned(),
+    }
+}
