@@ -92,6 +92,21 @@ pub enum LedgerReply {
     },
 }
 
+impl LedgerReply {
+    /// The operation id of the request, or `None` for an append.
+    #[must_use]
+    pub fn op_id(&self) -> Option<OpId> {
+        match self {
+            LedgerReply::Created { op_id, .. }
+            | LedgerReply::Recovered { op_id, .. }
+            | LedgerReply::Read { op_id, .. }
+            | LedgerReply::Sealed { op_id, .. }
+            | LedgerReply::Deleted { op_id, .. } => Some(*op_id),
+            LedgerReply::Appended { .. } => None,
+        }
+    }
+}
+
 /// An entry as read back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {

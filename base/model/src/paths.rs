@@ -96,6 +96,12 @@ pub fn log(topic: &TopicName) -> String {
     format!("{MANAGED_LEDGERS}/{}", topic.persistence_name())
 }
 
+/// The node of a cursor; `log` is the path of its managed ledger and `encoded_name` its URL-encoded
+/// name.
+pub fn cursor(log: &str, encoded_name: &str) -> String {
+    format!("{log}/{encoded_name}")
+}
+
 /// The topic of a managed ledger path; `None` for any other path, including a cursor's.
 pub fn topic_of_log(path: &str) -> Option<TopicName> {
     let topic = topic_of(path.strip_prefix(MANAGED_LEDGERS)?.strip_prefix('/')?);

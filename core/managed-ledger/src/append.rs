@@ -3,9 +3,10 @@
 use crate::context::{Caller, Context, Effect};
 use crate::rollover::{CurrentLedger, Outcome, PendingAdd};
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::StorageError;
+use crate::store::StoreError;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
+use hulse_model::ledger::LedgerError;
 
 impl ManagedLedger {
     pub(crate) fn append(&mut self, now: Now, add: PendingAdd, effects: &mut Vec<Effect>) {
@@ -72,7 +73,7 @@ impl ManagedLedger {
         now: Now,
         ledger: i64,
         entry: i64,
-        result: Result<(), StorageError>,
+        result: Result<(), LedgerError>,
         effects: &mut Vec<Effect>,
     ) {
         let Some(current) = self
@@ -82,7 +83,7 @@ impl ManagedLedger {
         else {
             return;
         };
-        if matches!(result, Err(StorageError::Fenced(_))) {
+        if matches!(result, Err(LedgerError::Fenced(_))) {
             return self.on_fenced(now, effects);
         }
         match current.handle_reply(entry, result) {

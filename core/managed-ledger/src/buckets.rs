@@ -9,11 +9,13 @@
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::formats::ledger_list::LedgerList;
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger};
+use crate::store::{CallId, StoreError, bodies, is_data_lost};
 use bytes::Bytes;
 use hulse_events::log::{BucketId, OpId};
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The ledger list property that holds the buckets, as space-separated `ledger:blocks` pairs.
@@ -150,9 +152,9 @@ impl ManagedLedger {
             Phase::Open if block < blocks => {
                 self.buckets.pending_reads.insert(op_id);
                 let entry = i64::from(block);
-                self.call(now, &Caller::Block(op_id), effects, |call_id| {
-                    StorageCall::ReadLedger {
-                        call_id,
+                self.call(now, &Caller::Block(op_id), effects, |op_id| {
+                    LedgerRequest::Read {
+                        op_id,
                         ledger: bucket,
                         first: entry,
                         last: entry,
@@ -171,21 +173,21 @@ impl ManagedLedger {
     pub(crate) fn handle_block_reply(
         &mut self,
         op_id: OpId,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
-        let StorageReply::Read { result, .. } = reply else {
+        let Ledger(LedgerReply::Read { first, result, .. }) = reply else {
             return;
         };
         if !self.buckets.pending_reads.remove(&op_id) {
             return;
         }
         let result = match result {
-            Ok(blocks) => blocks
+            Ok(entries) => bodies(first, entries)
                 .into_iter()
                 .next()
                 .ok_or_else(|| LogError::Damaged("storage returned no block".to_owned())),
-            Err(StorageError::NotFound(text)) => Err(LogError::Damaged(text)),
+            Err(error) if is_data_lost(&error) => Err(LogError::Damaged(error.to_string())),
             Err(error) => Err(error.to_log_error(self.topic.as_str())),
         };
         effects.push(Effect::Reply(LogReply::BlockRead { op_id, result }));
@@ -265,8 +267,8 @@ impl ManagedLedger {
                 self.topic.persistence_name().into_bytes(),
             ),
         ];
-        let pending_call = self.call(now, &Caller::Bucket, effects, |call_id| {
-            StorageCall::CreateLedger { call_id, custom }
+        let pending_call = self.call(now, &Caller::Bucket, effects, |op_id| {
+            LedgerRequest::Create { op_id, custom }
         });
         let step = Step::Creating {
             pending_call,
@@ -279,21 +281,21 @@ impl ManagedLedger {
     pub(crate) fn handle_bucket_reply(
         &mut self,
         now: Now,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
         let Some(BucketWrite { pending, step }) = self.buckets.write.take() else {
             self.delete_orphan(now, &reply, effects);
             return;
         };
-        let call_id = reply.call_id();
+        let call_id = reply.op_id();
         let step = match (step, reply) {
             (
                 Step::Creating {
                     pending_call,
                     tries,
                 },
-                StorageReply::Created { result, .. },
+                Ledger(LedgerReply::Created { result, .. }),
             ) if call_id == Some(pending_call) => match result {
                 Ok(ledger) => {
                     self.buckets.block_counts.insert(ledger, 0);
@@ -305,7 +307,10 @@ impl ManagedLedger {
                 }
                 Err(error) => return self.fail_bucket(now, &pending, None, &error, effects),
             },
-            (Step::Appending { ledger, bytes }, StorageReply::Appended { entry, result, .. }) => {
+            (
+                Step::Appending { ledger, bytes },
+                Ledger(LedgerReply::Appended { entry, result, .. }),
+            ) => {
                 if let Err(error) = result {
                     return self.fail_bucket(now, &pending, Some(ledger), &error, effects);
                 }
@@ -330,7 +335,7 @@ impl ManagedLedger {
                     ledger,
                     pending_call,
                 },
-                StorageReply::Sealed { result, .. },
+                Ledger(LedgerReply::Sealed { result, .. }),
             ) if call_id == Some(pending_call) => {
                 if let Err(error) = result {
                     return self.fail_bucket(now, &pending, Some(ledger), &error, effects);
@@ -393,7 +398,7 @@ impl ManagedLedger {
         now: Now,
         pending: &PendingBucket,
         ledger: Option<i64>,
-        error: &StorageError,
+        error: &LedgerError,
         effects: &mut Vec<Effect>,
     ) {
         let mut ctx = Context {

@@ -2,21 +2,40 @@
 //! calls and the effect list.
 
 use crate::state_machine::ManagedLedger;
-use crate::storage::{CallId, StorageCall};
+use crate::store::CallId;
 use bytes::Bytes;
 use hulse_collections::SmallMap;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
+use hulse_model::ledger::LedgerRequest;
+use hulse_model::metadata::MetadataRequest;
 use std::sync::Arc;
 
 /// An action for the log's driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Send a call to storage.
-    Call(StorageCall),
+    /// Send a request to the ledger store.
+    Ledger(LedgerRequest),
+    /// Send a request to the metadata store.
+    Metadata(MetadataRequest),
     /// Send a reply to the topic.
     Reply(LogReply),
 }
+
+impl From<LedgerRequest> for Effect {
+    fn from(request: LedgerRequest) -> Effect {
+        Effect::Ledger(request)
+    }
+}
+
+impl From<MetadataRequest> for Effect {
+    fn from(request: MetadataRequest) -> Effect {
+        Effect::Metadata(request)
+    }
+}
+
+/// The bits of an op id that count a log's calls. The driver chooses the others.
+const COUNTER_MASK: CallId = (1 << 31) - 1;
 
 /// The component that waits for a call's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +53,7 @@ pub(crate) enum Caller {
 }
 
 /// Storage calls in flight.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct PendingCalls {
     next: CallId,
     callers: SmallMap<CallId, Caller>,
@@ -43,6 +62,14 @@ pub(crate) struct PendingCalls {
 }
 
 impl PendingCalls {
+    pub(crate) fn new(first_op_id: CallId) -> PendingCalls {
+        PendingCalls {
+            next: first_op_id,
+            callers: SmallMap::default(),
+            writers: SmallMap::default(),
+        }
+    }
+
     /// Removes a pending call and returns its caller.
     pub(crate) fn take(&mut self, call_id: CallId) -> Option<Caller> {
         self.callers.remove(&call_id)
@@ -66,16 +93,16 @@ pub(crate) struct Context<'a> {
 
 impl Context<'_> {
     /// Emits a storage call; `build` receives its id.
-    pub(crate) fn call(
+    pub(crate) fn call<R: Into<Effect>>(
         &mut self,
         caller: &Caller,
-        build: impl FnOnce(CallId) -> StorageCall,
+        build: impl FnOnce(CallId) -> R,
     ) -> CallId {
         let call_id = self.calls.next;
         // A log never has 2^31 calls in flight, so an id is free again when the counter wraps.
-        self.calls.next = (call_id + 1) & (CallId::MAX >> 1);
+        self.calls.next = (call_id & !COUNTER_MASK) | ((call_id + 1) & COUNTER_MASK);
         self.calls.callers.insert(call_id, caller.clone());
-        self.effects.push(Effect::Call(build(call_id)));
+        self.effects.push(build(call_id).into());
         call_id
     }
 
@@ -92,7 +119,7 @@ impl Context<'_> {
         if entry == 0 {
             self.calls.writers.insert(ledger, caller.clone());
         }
-        self.effects.push(Effect::Call(StorageCall::Append {
+        self.effects.push(Effect::Ledger(LedgerRequest::Append {
             ledger,
             entry,
             last_confirmed,
@@ -109,10 +136,7 @@ impl Context<'_> {
     /// Deletes a ledger and routes the reply to `caller`.
     pub(crate) fn delete_ledger(&mut self, caller: &Caller, ledger: i64) -> CallId {
         self.calls.writers.remove(&ledger);
-        self.call(caller, |call_id| StorageCall::DeleteLedger {
-            call_id,
-            ledger,
-        })
+        self.call(caller, |op_id| LedgerRequest::Delete { op_id, ledger })
     }
 
     /// Seals a ledger that has no appends in flight.
@@ -124,8 +148,8 @@ impl Context<'_> {
         length: u64,
     ) -> CallId {
         self.calls.writers.remove(&ledger);
-        self.call(caller, |call_id| StorageCall::SealLedger {
-            call_id,
+        self.call(caller, |op_id| LedgerRequest::Seal {
+            op_id,
             ledger,
             last_entry,
             length,
@@ -153,12 +177,12 @@ impl Context<'_> {
 
 impl ManagedLedger {
     /// Emits a storage call without an existing context; `build` receives its id.
-    pub(crate) fn call(
+    pub(crate) fn call<R: Into<Effect>>(
         &mut self,
         now: Now,
         caller: &Caller,
         effects: &mut Vec<Effect>,
-        build: impl FnOnce(CallId) -> StorageCall,
+        build: impl FnOnce(CallId) -> R,
     ) -> CallId {
         let mut ctx = Context {
             now,

@@ -3,10 +3,10 @@
 use crate::context::{Caller, Context};
 use crate::record::{self, Kind};
 use crate::settings::Settings;
-use crate::storage::StorageError;
 use bytes::Bytes;
 use hulse_collections::SmallQueue;
 use hulse_events::log::OpId;
+use hulse_model::ledger::LedgerError;
 
 /// One cursor ledger that this owner writes.
 #[derive(Debug)]
@@ -67,8 +67,8 @@ impl CursorLedger {
     pub(crate) fn handle_reply(
         &mut self,
         entry: i64,
-        result: Result<(), StorageError>,
-    ) -> Result<Vec<OpId>, (Vec<OpId>, StorageError)> {
+        result: Result<(), LedgerError>,
+    ) -> Result<Vec<OpId>, (Vec<OpId>, LedgerError)> {
         // Invariant: replies arrive only for entries that were appended.
         assert!(
             entry < self.next_entry,

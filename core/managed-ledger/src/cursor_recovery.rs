@@ -1,12 +1,15 @@
 //! Recovers a cursor's state from its node. If the node refers to a cursor ledger, that ledger's
 //! last entry gives the start of the newest snapshot, and all entries from there on are read.
 
-use crate::context::{Caller, Context, TRIES_MAX};
+use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::formats::cursor_node::CursorNode;
 use crate::record::{self, Kind, Part, State};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger, Metadata};
+use crate::store::{CallId, StoreError, bodies};
 use bytes::Bytes;
 use hulse_events::LogError;
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::metadata::{MetadataError, MetadataReply, MetadataRequest, Stat};
 
 /// How much of a cursor ledger is read at a time.
 const READ_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -108,70 +111,78 @@ impl CursorRecovery {
     pub(crate) fn handle_reply(
         &mut self,
         ctx: &mut Context,
-        reply: StorageReply,
+        reply: StoreReply,
     ) -> RecoveryProgress {
-        if reply.call_id() != Some(self.pending_call) {
+        if reply.op_id() != Some(self.pending_call) {
             return RecoveryProgress::Pending;
         }
         let next = match reply {
-            StorageReply::Got { result, .. } => result.map(|found| self.on_node_read(found)),
-            StorageReply::Recovered { result, .. } => {
-                result.map(|(last, _)| self.on_recovered(last))
-            }
-            StorageReply::Read { result, .. } => {
-                result.map(|entries| self.on_entries_read(entries))
-            }
+            Metadata(MetadataReply::Got {
+                result: Ok(found), ..
+            }) => self.on_node_read(found),
+            Metadata(MetadataReply::Got {
+                result: Err(error), ..
+            }) => return self.on_node_error(ctx, &error),
+            Ledger(LedgerReply::Recovered {
+                result: Ok((last, _)),
+                ..
+            }) => self.on_recovered(last),
+            Ledger(LedgerReply::Read {
+                first,
+                result: Ok(entries),
+                ..
+            }) => self.on_entries_read(bodies(first, entries)),
+            Ledger(
+                LedgerReply::Recovered {
+                    result: Err(error), ..
+                }
+                | LedgerReply::Read {
+                    result: Err(error), ..
+                },
+            ) => return self.on_ledger_error(ctx, &error),
             _ => return RecoveryProgress::Pending,
         };
         match next {
-            Ok(Ok(None)) => {
+            Ok(None) => {
                 self.tries = 0;
                 self.send_call(ctx);
                 RecoveryProgress::Pending
             }
-            Ok(Ok(Some(restored))) => restored,
-            Ok(Err(RecoveryError::Lost(text))) => self.use_fallback(text),
-            Ok(Err(RecoveryError::Unrecognized(text))) => {
-                RecoveryProgress::Failed(self.damaged(&text))
-            }
-            Err(error) => self.on_error(ctx, &error),
+            Ok(Some(restored)) => restored,
+            Err(RecoveryError::Lost(text)) => self.use_fallback(text),
+            Err(RecoveryError::Unrecognized(text)) => RecoveryProgress::Failed(self.damaged(&text)),
         }
     }
 
     fn send_call(&mut self, ctx: &mut Context) {
-        let (ledger, bytes_max) = (self.ledger, READ_BYTES_MAX);
-        self.pending_call = ctx.call(&self.caller, |call_id| match &self.step {
-            Step::ReadNode => StorageCall::GetNode {
-                call_id,
+        let ledger = self.ledger;
+        let read = |op_id, first, last| LedgerRequest::Read {
+            op_id,
+            ledger,
+            first,
+            last,
+            bytes_max: READ_BYTES_MAX,
+        };
+        self.pending_call = ctx.call(&self.caller, |op_id| match &self.step {
+            Step::ReadNode => Effect::Metadata(MetadataRequest::Get {
+                op_id,
                 path: self.path.clone(),
-            },
-            Step::Recover => StorageCall::RecoverLedger { call_id, ledger },
-            Step::ReadLast(entry) => StorageCall::ReadLedger {
-                call_id,
-                ledger,
-                first: *entry,
-                last: *entry,
-                bytes_max,
-            },
+            }),
+            Step::Recover => Effect::Ledger(LedgerRequest::Recover { op_id, ledger }),
+            Step::ReadLast(entry) => Effect::Ledger(read(op_id, *entry, *entry)),
             Step::ReadRecords {
                 base,
                 last,
                 entries,
-            } => StorageCall::ReadLedger {
-                call_id,
-                ledger,
-                first: base + entries.len() as i64,
-                last: *last,
-                bytes_max,
-            },
+            } => Effect::Ledger(read(op_id, base + entries.len() as i64, *last)),
         });
     }
 
     fn on_node_read(
         &mut self,
-        found: Option<(Bytes, i64)>,
+        found: Option<(Bytes, Stat)>,
     ) -> Result<Option<RecoveryProgress>, RecoveryError> {
-        let Some((value, version)) = found else {
+        let Some((value, Stat { version, .. })) = found else {
             return Ok(Some(RecoveryProgress::Absent));
         };
         if self.missing_at == Some(version) {
@@ -280,28 +291,39 @@ impl CursorRecovery {
         }
     }
 
-    fn on_error(&mut self, ctx: &mut Context, error: &StorageError) -> RecoveryProgress {
+    fn on_node_error(&mut self, ctx: &mut Context, error: &MetadataError) -> RecoveryProgress {
+        match error {
+            MetadataError::NotEmpty(_) | MetadataError::BadPath(..) => {
+                self.fail_as_damaged(&error.to_string())
+            }
+            MetadataError::BadVersion(..) | MetadataError::Timeout(_) | MetadataError::Io(..) => {
+                self.retry(ctx, error)
+            }
+        }
+    }
+
+    fn on_ledger_error(&mut self, ctx: &mut Context, error: &LedgerError) -> RecoveryProgress {
         match error {
             // A former owner may have moved the cursor to another ledger since the node was read.
-            StorageError::NotFound(_) if !matches!(self.step, Step::ReadNode) => {
+            LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..) => {
                 self.missing_at = Some(self.version);
                 self.step = Step::ReadNode;
+                self.retry(ctx, error)
             }
-            StorageError::Corrupt(text) if !matches!(self.step, Step::ReadNode) => {
-                let text = self.with_ledger_id(text);
-                return self.use_fallback(text);
-            }
-            StorageError::NotFound(text)
-            | StorageError::Corrupt(text)
-            | StorageError::Rejected(text) => {
-                let text = self.with_ledger_id(text);
-                return RecoveryProgress::Failed(self.damaged(&text));
-            }
-            StorageError::Fenced(_)
-            | StorageError::Full(_)
-            | StorageError::Timeout(_)
-            | StorageError::Io(_) => {}
+            LedgerError::Corrupt(..) => self.use_fallback(self.with_ledger_id(&error.to_string())),
+            LedgerError::NotAllowed(..) => self.fail_as_damaged(&error.to_string()),
+            LedgerError::Fenced(_)
+            | LedgerError::Full(_)
+            | LedgerError::Timeout(_)
+            | LedgerError::Io(_) => self.retry(ctx, error),
         }
+    }
+
+    fn fail_as_damaged(&self, text: &str) -> RecoveryProgress {
+        RecoveryProgress::Failed(self.damaged(&self.with_ledger_id(text)))
+    }
+
+    fn retry(&mut self, ctx: &mut Context, error: &impl StoreError) -> RecoveryProgress {
         self.tries += 1;
         if self.tries >= TRIES_MAX {
             return RecoveryProgress::Failed(error.to_log_error(&self.path));

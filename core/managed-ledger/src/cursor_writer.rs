@@ -14,12 +14,14 @@ use crate::formats::cursor_node::CursorNode;
 use crate::node_write::NodeWrite;
 use crate::record::{Kind, State};
 use crate::settings::Settings;
-use crate::storage::{CallId, StorageCall, StorageReply};
+use crate::store::CallId;
+use crate::store::StoreReply::{self, Ledger};
 use bytes::Bytes;
 use hulse_collections::SmallQueue;
 use hulse_events::log::{CursorRecord, OpId};
 use hulse_events::{LogError, LogReply};
 use hulse_model::TopicName;
+use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use std::sync::Arc;
 
 /// Persists one cursor of an open log.
@@ -198,12 +200,12 @@ impl CursorWriter {
     }
 
     /// Handles the reply to one of this writer's storage calls.
-    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StorageReply) -> WriterStatus {
-        if let StorageReply::Appended {
+    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StoreReply) -> WriterStatus {
+        if let Ledger(LedgerReply::Appended {
             ledger,
             entry,
             result,
-        } = reply
+        }) = reply
         {
             if let Err(Fenced) = self.on_appended(ctx, ledger, entry, result) {
                 return WriterStatus::Fenced;
@@ -371,8 +373,8 @@ impl CursorWriter {
 
     fn create_ledger(&mut self, ctx: &mut Context, op_id: OpId, records: Records, tries: u32) {
         let custom = self.custom_metadata();
-        let pending_call = ctx.call(&self.caller, |call_id| StorageCall::CreateLedger {
-            call_id,
+        let pending_call = ctx.call(&self.caller, |op_id| LedgerRequest::Create {
+            op_id,
             custom,
         });
         self.step = Step::CreatingLedger {

@@ -3,10 +3,10 @@
 use crate::context::{Context, Effect};
 use crate::cursor_writer::{CursorOp, CursorWriter, WriterStatus};
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::StorageReply;
+use crate::store::StoreReply;
 use hulse_events::{LogError, LogReply};
-use hulse_model::Now;
 use hulse_model::name::url_encode;
+use hulse_model::{Now, paths};
 use std::sync::Arc;
 
 impl ManagedLedger {
@@ -34,7 +34,7 @@ impl ManagedLedger {
             if !matches!(op, CursorOp::Create { .. }) {
                 return self.handle_unknown_cursor(now, name, op, effects);
             }
-            let path = format!("{}/{}", self.path, url_encode(name));
+            let path = paths::cursor(&self.path, &url_encode(name));
             let name: Arc<str> = name.into();
             let writer = CursorWriter::new(
                 name.clone(),
@@ -84,7 +84,7 @@ impl ManagedLedger {
         &mut self,
         now: Now,
         name: &str,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
         let Some(writer) = self.cursors.get_mut(name) else {

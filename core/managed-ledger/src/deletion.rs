@@ -12,9 +12,12 @@ use crate::formats::cursor_node::CursorNode;
 use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger, Metadata};
+use crate::store::{CallId, StoreError};
 use hulse_events::{LogError, LogReply};
-use hulse_model::Now;
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest, Stat};
+use hulse_model::{Now, paths};
 
 /// The ledger list property that marks a log as being deleted.
 pub(crate) const PROPERTY: &str = "hulse.deleting";
@@ -113,13 +116,13 @@ impl ManagedLedger {
     pub(crate) fn handle_deletion_reply(
         &mut self,
         now: Now,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
         let Phase::Deleting(deletion) = &mut self.phase else {
             return;
         };
-        let call_id = reply.call_id();
+        let call_id = reply.op_id();
         let error = match (&mut deletion.step, reply) {
             (Step::Marking(write), reply) => {
                 let mut ctx = Context {
@@ -142,18 +145,17 @@ impl ManagedLedger {
                     }
                 }
             }
-            (Step::ListingCursors(pending_call), StorageReply::Listed { result, .. })
-                if call_id == Some(*pending_call) =>
-            {
-                match result {
-                    Ok(names) => {
-                        deletion.cursors = names;
-                        return self.delete_next(now, effects);
-                    }
-                    Err(error) => error,
+            (
+                Step::ListingCursors(pending_call),
+                Metadata(MetadataReply::Children { result, .. }),
+            ) if call_id == Some(*pending_call) => match result {
+                Ok(names) => {
+                    deletion.cursors = names;
+                    return self.delete_next(now, effects);
                 }
-            }
-            (Step::ReadingCursor(pending_call), StorageReply::Got { result, .. })
+                Err(error) => error.to_log_error(self.topic.as_str()),
+            },
+            (Step::ReadingCursor(pending_call), Metadata(MetadataReply::Got { result, .. }))
                 if call_id == Some(*pending_call) =>
             {
                 match result {
@@ -161,7 +163,7 @@ impl ManagedLedger {
                         deletion.cursors.pop();
                         return self.delete_next(now, effects);
                     }
-                    Ok(Some((value, version))) => {
+                    Ok(Some((value, Stat { version, .. }))) => {
                         // The ledgers of an undecodable node are unknown and cannot be deleted.
                         let ledgers = match CursorNode::decode(&value) {
                             Ok(CursorNode::InLedger {
@@ -174,89 +176,89 @@ impl ManagedLedger {
                         };
                         return self.delete_cursor_at(now, version, ledgers, effects);
                     }
-                    Err(error) => error,
+                    Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
             (
                 Step::DeletingCursorLedger(pending_call, version, rest),
-                StorageReply::Deleted { result, .. },
+                Ledger(LedgerReply::Deleted { result, .. }),
             ) if call_id == Some(*pending_call) => {
                 let (version, rest) = (*version, std::mem::take(rest));
                 match result {
-                    Ok(()) | Err(StorageError::NotFound(_)) => {
+                    Ok(()) | Err(LedgerError::NoSuchLedger(_)) => {
                         return self.delete_cursor_at(now, version, rest, effects);
                     }
-                    Err(error) => error,
+                    Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
-            (Step::DeletingCursorNode(pending_call), StorageReply::NodeDeleted { result, .. })
-                if call_id == Some(*pending_call) =>
-            {
+            (
+                Step::DeletingCursorNode(pending_call),
+                Metadata(MetadataReply::Deleted { result, .. }),
+            ) if call_id == Some(*pending_call) => {
                 match result {
                     Ok(()) => {
                         deletion.cursors.pop();
                         return self.delete_next(now, effects);
                     }
                     // The retry reads the node again: it may be gone, or changed by a delayed call.
-                    Err(error) => error,
+                    Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
-            (Step::DeletingLedger(pending_call), StorageReply::Deleted { result, .. })
+            (Step::DeletingLedger(pending_call), Ledger(LedgerReply::Deleted { result, .. }))
                 if call_id == Some(*pending_call) =>
             {
                 match result {
-                    Ok(()) | Err(StorageError::NotFound(_)) => {
+                    Ok(()) | Err(LedgerError::NoSuchLedger(_)) => {
                         deletion.ledgers.pop();
                         return self.delete_next(now, effects);
                     }
-                    Err(error) => error,
+                    Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
-            (Step::DeletingListNode(pending_call), StorageReply::NodeDeleted { result, .. })
-                if call_id == Some(*pending_call) =>
-            {
-                match result {
-                    Ok(()) => return self.on_deleted(now, effects),
-                    Err(error) => error,
-                }
-            }
-            (Step::CheckingListNode(pending_call), StorageReply::Got { result, .. })
+            (
+                Step::DeletingListNode(pending_call),
+                Metadata(MetadataReply::Deleted { result, .. }),
+            ) if call_id == Some(*pending_call) => match result {
+                Ok(()) => return self.on_deleted(now, effects),
+                Err(error) => error.to_log_error(self.topic.as_str()),
+            },
+            (Step::CheckingListNode(pending_call), Metadata(MetadataReply::Got { result, .. }))
                 if call_id == Some(*pending_call) =>
             {
                 match result {
                     Ok(None) => return self.on_deleted(now, effects),
-                    Ok(Some((_, version))) if version == self.version => {
+                    Ok(Some((_, Stat { version, .. }))) if version == self.version => {
                         return self.delete_list_node(now, effects);
                     }
-                    Ok(Some((_, version))) => {
+                    Ok(Some((_, Stat { version, .. }))) => {
                         let text = format!("{} is at version {version}", self.path);
                         return self.fail_deletion(LogError::Fenced(text), effects);
                     }
-                    Err(error) => error,
+                    Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
             _ => return,
         };
-        self.retry_deletion(now, &error, effects);
+        self.retry_deletion(now, error, effects);
     }
 
     /// Retries a failed step up to `TRIES_MAX` times, starting with a read if the outcome is
     /// unknown.
-    fn retry_deletion(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
+    fn retry_deletion(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
         let Phase::Deleting(deletion) = &mut self.phase else {
             return;
         };
         deletion.tries += 1;
         if deletion.tries >= TRIES_MAX {
-            let error = error.to_log_error(self.topic.as_str());
             return self.fail_deletion(error, effects);
         }
         match deletion.step {
             Step::ListingCursors(_) => self.list_cursors_to_delete(now, effects),
             Step::DeletingListNode(_) | Step::CheckingListNode(_) => {
                 let path = self.path.clone();
-                let call_id = self.call(now, &Caller::Log, effects, |call_id| {
-                    StorageCall::GetNode { call_id, path }
+                let call_id = self.call(now, &Caller::Log, effects, |op_id| MetadataRequest::Get {
+                    op_id,
+                    path,
                 });
                 self.set_deletion_step(Step::CheckingListNode(call_id));
             }
@@ -266,8 +268,8 @@ impl ManagedLedger {
 
     fn list_cursors_to_delete(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let path = self.path.clone();
-        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
-            StorageCall::ListNodes { call_id, path }
+        let call_id = self.call(now, &Caller::Log, effects, |op_id| {
+            MetadataRequest::Children { op_id, path }
         });
         self.set_deletion_step(Step::ListingCursors(call_id));
     }
@@ -285,15 +287,16 @@ impl ManagedLedger {
             return;
         };
         if let Some(name) = deletion.cursors.last() {
-            let path = format!("{}/{name}", self.path);
-            let call_id = self.call(now, &Caller::Log, effects, |call_id| StorageCall::GetNode {
-                call_id,
+            let path = paths::cursor(&self.path, name);
+            let call_id = self.call(now, &Caller::Log, effects, |op_id| MetadataRequest::Get {
+                op_id,
                 path,
             });
             self.set_deletion_step(Step::ReadingCursor(call_id));
         } else if let Some(ledger) = deletion.ledgers.last().copied() {
-            let call_id = self.call(now, &Caller::Log, effects, |call_id| {
-                StorageCall::DeleteLedger { call_id, ledger }
+            let call_id = self.call(now, &Caller::Log, effects, |op_id| LedgerRequest::Delete {
+                op_id,
+                ledger,
             });
             self.set_deletion_step(Step::DeletingLedger(call_id));
         } else {
@@ -313,17 +316,17 @@ impl ManagedLedger {
             return;
         };
         let name = deletion.cursors.last().cloned().unwrap_or_default();
-        let path = format!("{}/{name}", self.path);
+        let path = paths::cursor(&self.path, &name);
         let step = match ledgers.pop() {
             Some(ledger) => {
-                let call = |call_id| StorageCall::DeleteLedger { call_id, ledger };
+                let call = |op_id| LedgerRequest::Delete { op_id, ledger };
                 let call_id = self.call(now, &Caller::Log, effects, call);
                 Step::DeletingCursorLedger(call_id, version, ledgers)
             }
             None => {
-                let expect = version;
-                let call = |call_id| StorageCall::DeleteNode {
-                    call_id,
+                let expect = Expect::Version(version);
+                let call = |op_id| MetadataRequest::Delete {
+                    op_id,
                     path,
                     expect,
                 };
@@ -334,10 +337,10 @@ impl ManagedLedger {
     }
 
     fn delete_list_node(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let (path, expect) = (self.path.clone(), self.version);
-        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
-            StorageCall::DeleteNode {
-                call_id,
+        let (path, expect) = (self.path.clone(), Expect::Version(self.version));
+        let call_id = self.call(now, &Caller::Log, effects, |op_id| {
+            MetadataRequest::Delete {
+                op_id,
                 path,
                 expect,
             }

@@ -1,8 +1,9 @@
 //! The managed ledger: a topic's log as a chain of ledgers, with rollover, trimming and cursor
 //! persistence.
 //!
-//! This crate does no I/O. It takes [`Input`]s from one topic and [`StorageReply`]s from the ledger
-//! and metadata stores, and emits [`Effect`]s.
+//! This crate does no I/O. It takes [`hulse_events::LogRequest`]s from one topic and the replies of
+//! the ledger and metadata stores. Its [`Effect`]s are requests to those stores and replies to the
+//! topic.
 //!
 //! Start with [`state_machine`], then `append`, `list_update` (rollover and trimming), `open`,
 //! `cursor_writer` and `buckets`. [`formats`] defines the stored bytes.
@@ -34,14 +35,14 @@ mod context;
 pub mod formats;
 mod node_write;
 pub mod settings;
-pub mod storage;
+mod store;
 
 pub use context::Effect;
 pub use details::{LedgerDetails, LogDetails};
 pub use range::LedgerRange;
 pub use settings::Settings;
-pub use state_machine::{Counters, Input, ManagedLedger};
-pub use storage::{CallId, StorageCall, StorageError, StorageReply};
+pub use state_machine::{Counters, ManagedLedger};
+pub use store::{StoreError, StoreReply};
 
 #[cfg(test)]
 mod record_tests;

@@ -9,8 +9,10 @@ use crate::formats::ledger_list::ListedLedger;
 use crate::node_write::{NodeWrite, Progress};
 use crate::rollover::CurrentLedger;
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger};
+use crate::store::{CallId, StoreError, is_data_lost};
 use hulse_events::{LogError, LogReply};
+use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 use hulse_model::{Now, Position};
 
 /// The step in progress.
@@ -164,8 +166,8 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
-            call_id,
+        let pending_call = ctx.call(&Caller::Log, |op_id| LedgerRequest::Recover {
+            op_id,
             ledger,
         });
         self.step = Step::Recovering {
@@ -188,8 +190,8 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::CreateLedger {
-            call_id,
+        let pending_call = ctx.call(&Caller::Log, |op_id| LedgerRequest::Create {
+            op_id,
             custom,
         });
         self.step = Step::Creating {
@@ -239,17 +241,17 @@ impl ManagedLedger {
     pub(crate) fn handle_step_reply(
         &mut self,
         now: Now,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
-        let call_id = reply.call_id();
+        let call_id = reply.op_id();
         match (std::mem::replace(&mut self.step, Step::Idle), reply) {
             (
                 Step::Sealing {
                     pending_call,
                     tries,
                 },
-                StorageReply::Sealed { result, .. },
+                Ledger(LedgerReply::Sealed { result, .. }),
             ) if call_id == Some(pending_call) => {
                 self.on_sealed(now, result, tries, effects);
             }
@@ -258,7 +260,7 @@ impl ManagedLedger {
                     pending_call,
                     tries,
                 },
-                StorageReply::Recovered { result, .. },
+                Ledger(LedgerReply::Recovered { result, .. }),
             ) if call_id == Some(pending_call) => {
                 self.on_recovered(now, result, tries, effects);
             }
@@ -267,7 +269,7 @@ impl ManagedLedger {
                     pending_call,
                     tries,
                 },
-                StorageReply::Created { result, .. },
+                Ledger(LedgerReply::Created { result, .. }),
             ) if call_id == Some(pending_call) => {
                 self.on_created(now, result, tries, effects);
             }
@@ -305,7 +307,7 @@ impl ManagedLedger {
                             next,
                             trimmed,
                         };
-                        self.pause(now, &error, effects);
+                        self.pause(now, error.to_log_error(self.topic.as_str()), effects);
                     }
                 }
             }
@@ -316,7 +318,7 @@ impl ManagedLedger {
     fn on_sealed(
         &mut self,
         now: Now,
-        result: Result<(), StorageError>,
+        result: Result<(), LedgerError>,
         tries: u32,
         effects: &mut Vec<Effect>,
     ) {
@@ -324,23 +326,23 @@ impl ManagedLedger {
         let (ledger, (last_entry, length)) = (current.ledger, current.confirmed());
         match result {
             Ok(()) => self.record_sealed(now, effects),
-            Err(StorageError::Rejected(_) | StorageError::Fenced(_)) => {
+            Err(LedgerError::NotAllowed(..) | LedgerError::Fenced(_)) => {
                 self.recover(now, ledger, 0, effects)
             }
-            Err(StorageError::NotFound(text) | StorageError::Corrupt(text)) => {
-                self.fail_log(now, LogError::Damaged(text), effects)
+            Err(error) if is_data_lost(&error) => {
+                self.fail_log(now, LogError::Damaged(error.to_string()), effects)
             }
             Err(_) if tries + 1 < TRIES_MAX => {
                 self.seal(now, ledger, last_entry, length, tries + 1, effects)
             }
-            Err(error) => self.pause(now, &error, effects),
+            Err(error) => self.pause(now, error.to_log_error(self.topic.as_str()), effects),
         }
     }
 
     fn on_recovered(
         &mut self,
         now: Now,
-        result: Result<(i64, u64), StorageError>,
+        result: Result<(i64, u64), LedgerError>,
         tries: u32,
         effects: &mut Vec<Effect>,
     ) {
@@ -354,11 +356,11 @@ impl ManagedLedger {
                 );
                 self.fail_log(now, LogError::Damaged(text), effects);
             }
-            Err(StorageError::NotFound(text) | StorageError::Corrupt(text)) => {
-                self.fail_log(now, LogError::Damaged(text), effects)
+            Err(error) if is_data_lost(&error) => {
+                self.fail_log(now, LogError::Damaged(error.to_string()), effects)
             }
             Err(_) if tries + 1 < TRIES_MAX => self.recover(now, ledger, tries + 1, effects),
-            Err(error) => self.pause(now, &error, effects),
+            Err(error) => self.pause(now, error.to_log_error(self.topic.as_str()), effects),
         }
     }
 
@@ -388,7 +390,7 @@ impl ManagedLedger {
     fn on_created(
         &mut self,
         now: Now,
-        result: Result<i64, StorageError>,
+        result: Result<i64, LedgerError>,
         tries: u32,
         effects: &mut Vec<Effect>,
     ) {
@@ -410,26 +412,22 @@ impl ManagedLedger {
                     effects,
                 }
                 .delete_in_background(ledger, 0);
-                let error = StorageError::Io(format!(
+                let error = LogError::Io(format!(
                     "storage returned ledger id {ledger}, which is not greater than {last}"
                 ));
                 self.retry_create(now, error, tries, effects);
             }
-            Err(error) => self.retry_create(now, error, tries, effects),
+            Err(error) => {
+                self.retry_create(now, error.to_log_error(self.topic.as_str()), tries, effects)
+            }
         }
     }
 
-    fn retry_create(
-        &mut self,
-        now: Now,
-        error: StorageError,
-        tries: u32,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn retry_create(&mut self, now: Now, error: LogError, tries: u32, effects: &mut Vec<Effect>) {
         if tries + 1 < TRIES_MAX {
             self.create(now, tries + 1, effects);
         } else {
-            self.pause(now, &error, effects);
+            self.pause(now, error, effects);
         }
     }
 
@@ -466,9 +464,9 @@ impl ManagedLedger {
     /// Backs off after repeated storage failures, until `retry_pause` elapses or the next append.
     /// Pending operations fail, unless earlier appends need their replies first. A closing log does
     /// not wait, because the next open recovers it.
-    fn pause(&mut self, now: Now, error: &StorageError, effects: &mut Vec<Effect>) {
+    fn pause(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
         self.paused_until = Some(now.instant.after(self.settings.retry_pause));
-        let error = error.to_log_error(self.topic.as_str());
+
         self.fail_properties(&error, effects);
         self.fail_trims(&error, effects);
         self.fail_termination(&error, effects);

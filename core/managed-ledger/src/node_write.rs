@@ -5,8 +5,12 @@
 //! another writer's.
 
 use crate::context::{Caller, Context, TRIES_MAX};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::CallId;
+use crate::store::StoreReply::{self, Metadata};
 use bytes::Bytes;
+use hulse_model::metadata::{
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
+};
 
 /// One compare-and-set write.
 #[derive(Debug)]
@@ -16,8 +20,8 @@ pub(crate) struct NodeWrite {
     value: Bytes,
     /// The version the node must be at; `None`: it must be absent.
     expect: Option<i64>,
-    /// Other nodes that must be at these versions.
-    only_if: Vec<(String, Option<i64>)>,
+    /// Conditions on other nodes.
+    only_if: Vec<Condition>,
     /// Values of our own writes whose outcome is unknown; `None` stands for a delete.
     unconfirmed_writes: Vec<Option<Bytes>>,
     pending_call: CallId,
@@ -32,7 +36,7 @@ pub(crate) enum Progress {
     /// Another writer changed the node.
     Conflict(String),
     /// Storage failed too often in a row; [`NodeWrite::retry`] resumes.
-    Stalled(StorageError),
+    Stalled(MetadataError),
 }
 
 impl NodeWrite {
@@ -64,7 +68,7 @@ impl NodeWrite {
     }
 
     /// Makes the write conditional on these other nodes being unchanged.
-    pub(crate) fn only_if(self, only_if: Vec<(String, Option<i64>)>) -> NodeWrite {
+    pub(crate) fn only_if(self, only_if: Vec<Condition>) -> NodeWrite {
         NodeWrite { only_if, ..self }
     }
 
@@ -86,24 +90,28 @@ impl NodeWrite {
     }
 
     /// Handles the reply to the pending call and ignores all others.
-    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StorageReply) -> Progress {
-        if reply.call_id() != Some(self.pending_call) {
+    pub(crate) fn handle_reply(&mut self, ctx: &mut Context, reply: StoreReply) -> Progress {
+        if reply.op_id() != Some(self.pending_call) {
             return Progress::Pending;
         }
         match reply {
-            StorageReply::Put { result, .. } => self.on_put(ctx, result),
-            StorageReply::Got { result, .. } => self.on_read(ctx, result),
+            Metadata(MetadataReply::Put { result, .. }) => self.on_put(ctx, result),
+            Metadata(MetadataReply::Got { result, .. }) => self.on_read(ctx, result),
             _ => Progress::Pending,
         }
     }
 
-    fn on_put(&mut self, ctx: &mut Context, result: Result<i64, StorageError>) -> Progress {
+    fn on_put(
+        &mut self,
+        ctx: &mut Context,
+        result: Result<(String, Stat), MetadataError>,
+    ) -> Progress {
         match result {
-            Ok(version) => Progress::Done(version),
-            Err(StorageError::Fenced(text)) if self.unconfirmed_writes.is_empty() => {
-                Progress::Conflict(text)
+            Ok((_, stat)) => Progress::Done(stat.version),
+            Err(error @ MetadataError::BadVersion(..)) if self.unconfirmed_writes.is_empty() => {
+                Progress::Conflict(error.to_string())
             }
-            Err(StorageError::Fenced(_)) => {
+            Err(MetadataError::BadVersion(..)) => {
                 self.read(ctx);
                 Progress::Pending
             }
@@ -117,9 +125,9 @@ impl NodeWrite {
     fn on_read(
         &mut self,
         ctx: &mut Context,
-        result: Result<Option<(Bytes, i64)>, StorageError>,
+        result: Result<Option<(Bytes, Stat)>, MetadataError>,
     ) -> Progress {
-        match result {
+        match result.map(|found| found.map(|(value, stat)| (value, stat.version))) {
             Ok(found) if found.as_ref().map(|(_, version)| *version) == self.expect => {
                 self.unconfirmed_writes.clear();
                 self.put(ctx);
@@ -148,7 +156,7 @@ impl NodeWrite {
         }
     }
 
-    fn reread_or_stall(&mut self, ctx: &mut Context, error: StorageError) -> Progress {
+    fn reread_or_stall(&mut self, ctx: &mut Context, error: MetadataError) -> Progress {
         self.tries += 1;
         if self.tries >= TRIES_MAX {
             return Progress::Stalled(error);
@@ -158,22 +166,26 @@ impl NodeWrite {
     }
 
     fn put(&mut self, ctx: &mut Context) {
-        let (path, value, expect) = (self.path.clone(), self.value.clone(), self.expect);
-        let only_if = self.only_if.clone();
-        self.pending_call = ctx.call(&self.caller, |call_id| StorageCall::PutNode {
-            call_id,
-            path,
-            value,
-            expect,
-            only_if,
+        self.pending_call = ctx.call(&self.caller, |op_id| {
+            let put = MetadataRequest::Put {
+                op_id,
+                path: self.path.clone(),
+                value: self.value.clone(),
+                expect: self.expect.map_or(Expect::Absent, Expect::Version),
+                kind: KeyKind::Persistent,
+            };
+            match self.only_if.is_empty() {
+                true => put,
+                false => MetadataRequest::OnlyIf {
+                    conditions: self.only_if.clone(),
+                    change: Box::new(put),
+                },
+            }
         });
     }
 
     fn read(&mut self, ctx: &mut Context) {
         let path = self.path.clone();
-        self.pending_call = ctx.call(&self.caller, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        self.pending_call = ctx.call(&self.caller, |op_id| MetadataRequest::Get { op_id, path });
     }
 }

@@ -17,12 +17,16 @@ use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
 use crate::properties::is_reserved;
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{CallId, StorageCall, StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger, Metadata};
+use crate::store::{CallId, StoreError, bodies};
 use bytes::Bytes;
 use hulse_events::log::{SavedBucket, SavedCursor};
 use hulse_events::{LogError, LogReply};
-use hulse_model::Now;
-use hulse_model::name::url_encode;
+use hulse_model::ledger::{LedgerError, LedgerReply};
+use hulse_model::metadata::{
+    Condition, Expect, MetadataError, MetadataReply, MetadataRequest, Stat,
+};
+use hulse_model::{Now, paths};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,7 +44,7 @@ pub(crate) struct Opening {
     is_new: bool,
     /// Paths and versions that must be unchanged when the log is created. Otherwise the namespace
     /// could be deleted, or a partitioned topic of the same name created, in between.
-    preconditions: Vec<(String, Option<i64>)>,
+    preconditions: Vec<Condition>,
     cursors: Vec<SavedCursor>,
     buckets: Vec<SavedBucket>,
 }
@@ -64,10 +68,7 @@ enum OpeningStep {
 
 impl Opening {
     pub(crate) fn begin(ctx: &mut Context, path: String, create: bool) -> Opening {
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
         Opening {
             create,
             step: OpeningStep::List(pending_call),
@@ -86,7 +87,7 @@ impl ManagedLedger {
         &mut self,
         now: Now,
         caller: &Caller,
-        reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
         let Phase::Opening(opening) = &mut self.phase else {
@@ -97,31 +98,32 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let call_id = reply.call_id();
+        let call_id = reply.op_id();
         match (&mut opening.step, reply) {
-            (OpeningStep::List(pending_call), StorageReply::Got { result, .. })
+            (OpeningStep::List(pending_call), Metadata(MetadataReply::Got { result, .. }))
                 if call_id == Some(*pending_call) =>
             {
                 self.on_list_read(now, result, effects);
             }
-            (OpeningStep::Namespace(pending_call), StorageReply::Got { result, .. })
+            (OpeningStep::Namespace(pending_call), Metadata(MetadataReply::Got { result, .. }))
                 if call_id == Some(*pending_call) =>
             {
                 self.on_namespace_read(now, result, effects);
             }
-            (OpeningStep::Partitions(pending_call), StorageReply::Got { result, .. })
-                if call_id == Some(*pending_call) =>
-            {
+            (
+                OpeningStep::Partitions(pending_call),
+                Metadata(MetadataReply::Got { result, .. }),
+            ) if call_id == Some(*pending_call) => {
                 self.on_partitions_read(now, result, effects);
             }
-            (OpeningStep::Ledgers(pending), StorageReply::Recovered { result, .. }) => {
+            (OpeningStep::Ledgers(pending), Ledger(LedgerReply::Recovered { result, .. })) => {
                 if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
                     self.on_ledger_recovered(now, ledger, result, effects);
                 }
             }
-            (OpeningStep::Ledgers(pending), StorageReply::Deleted { result, .. }) => {
+            (OpeningStep::Ledgers(pending), Ledger(LedgerReply::Deleted { result, .. })) => {
                 if let Some(ledger) = call_id.and_then(|call_id| pending.remove(&call_id)) {
-                    if !matches!(result, Ok(()) | Err(StorageError::NotFound(_))) {
+                    if !matches!(result, Ok(()) | Err(LedgerError::NoSuchLedger(_))) {
                         self.dropped.push(ledger);
                     }
                     self.claim_if_recovered(now, effects);
@@ -131,9 +133,10 @@ impl ManagedLedger {
                 let progress = write.handle_reply(&mut ctx, reply);
                 self.on_claim_progress(now, progress, effects);
             }
-            (OpeningStep::CursorNames(pending_call), StorageReply::Listed { result, .. })
-                if call_id == Some(*pending_call) =>
-            {
+            (
+                OpeningStep::CursorNames(pending_call),
+                Metadata(MetadataReply::Children { result, .. }),
+            ) if call_id == Some(*pending_call) => {
                 self.on_cursors_listed(now, result, effects);
             }
             (OpeningStep::Cursors(recoveries), reply) => {
@@ -144,8 +147,9 @@ impl ManagedLedger {
                     self.on_cursor_progress(now, name, restored, effects);
                 }
             }
-            (OpeningStep::Buckets(pending), StorageReply::Read { result, .. }) => {
+            (OpeningStep::Buckets(pending), Ledger(LedgerReply::Read { first, result, .. })) => {
                 if let Some(bucket) = call_id.and_then(|call_id| pending.remove(&call_id)) {
+                    let result = result.map(|entries| bodies(first, entries));
                     self.on_bucket_read(now, bucket, result, effects);
                 }
             }
@@ -178,22 +182,19 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
         self.set_opening_step(OpeningStep::List(pending_call));
     }
 
     fn on_list_read(
         &mut self,
         now: Now,
-        result: Result<Option<(Bytes, i64)>, StorageError>,
+        result: Result<Option<(Bytes, Stat)>, MetadataError>,
         effects: &mut Vec<Effect>,
     ) {
         let create = matches!(&self.phase, Phase::Opening(opening) if opening.create);
         match result {
-            Ok(Some((value, version))) => {
+            Ok(Some((value, stat))) => {
                 let list = match LedgerList::decode(&value) {
                     Ok(list) => list,
                     // Deletion can proceed without the list, but the ledgers in it are not
@@ -206,7 +207,7 @@ impl ManagedLedger {
                 };
                 self.buckets = Buckets::from_list(&list);
                 self.list = list;
-                self.version = version;
+                self.version = stat.version;
                 match (is_marked_deleted(&self.list), self.delete_requested) {
                     (true, true) => self.resume_deletion(now, None, effects),
                     (true, false) => self.resume_deletion(now, Some(create), effects),
@@ -222,39 +223,35 @@ impl ManagedLedger {
     }
 
     fn read_namespace(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let path = self.namespace_path();
+        let path = paths::policies(self.topic.namespace());
         let mut ctx = Context {
             now,
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
         self.set_opening_step(OpeningStep::Namespace(pending_call));
     }
 
-    fn namespace_path(&self) -> String {
-        format!("/admin/policies/{}", self.topic.namespace())
-    }
-
     /// Records a node version that creating the log depends on.
-    fn add_precondition(&mut self, path: String, version: Option<i64>) {
+    fn add_precondition(&mut self, path: String, expect: Expect) {
         if let Phase::Opening(opening) = &mut self.phase {
-            opening.preconditions.push((path, version));
+            opening.preconditions.push(Condition::Key(path, expect));
         }
     }
 
     fn on_namespace_read(
         &mut self,
         now: Now,
-        result: Result<Option<(Bytes, i64)>, StorageError>,
+        result: Result<Option<(Bytes, Stat)>, MetadataError>,
         effects: &mut Vec<Effect>,
     ) {
         match result {
-            Ok(Some((_, version))) => {
-                self.add_precondition(self.namespace_path(), Some(version));
+            Ok(Some((_, stat))) => {
+                self.add_precondition(
+                    paths::policies(self.topic.namespace()),
+                    Expect::Version(stat.version),
+                );
                 match self.topic.partition() {
                     // A partition's parent topic has already been checked.
                     Some(_) => self.create_log(now, effects),
@@ -275,34 +272,25 @@ impl ManagedLedger {
     /// A client that looked up the topic before it was partitioned would use it as non-partitioned,
     /// and its messages would reach no consumer.
     fn read_partitions(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let path = self.partitions_path();
+        let path = paths::partitioned(&self.topic);
         let mut ctx = Context {
             now,
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Get { op_id, path });
         self.set_opening_step(OpeningStep::Partitions(pending_call));
-    }
-
-    fn partitions_path(&self) -> String {
-        let (namespace, domain) = (self.topic.namespace(), self.topic.domain().as_str());
-        let local = url_encode(self.topic.local());
-        format!("/admin/partitioned-topics/{namespace}/{domain}/{local}")
     }
 
     fn on_partitions_read(
         &mut self,
         now: Now,
-        result: Result<Option<(Bytes, i64)>, StorageError>,
+        result: Result<Option<(Bytes, Stat)>, MetadataError>,
         effects: &mut Vec<Effect>,
     ) {
         match result {
             Ok(None) => {
-                self.add_precondition(self.partitions_path(), None);
+                self.add_precondition(paths::partitioned(&self.topic), Expect::Absent);
                 self.create_log(now, effects);
             }
             // Also while the partitioned topic is being deleted: that would remove the new topic's

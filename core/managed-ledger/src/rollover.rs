@@ -1,10 +1,10 @@
 //! The current ledger and the conditions for rollover.
 
 use crate::settings::Settings;
-use crate::storage::StorageError;
 use bytes::Bytes;
 use hulse_collections::SmallQueue;
 use hulse_events::log::OpId;
+use hulse_model::ledger::LedgerError;
 use hulse_model::{Instant, Position};
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(crate) enum Outcome {
     /// The oldest pending append is stored at this position.
     Stored(OpId, Position),
     /// All pending appends fail.
-    Failed(Vec<OpId>, StorageError),
+    Failed(Vec<OpId>, LedgerError),
     /// The reply is for an append that was already failed.
     Ignored,
 }
@@ -89,7 +89,7 @@ impl CurrentLedger {
 
     /// Handles an append reply. The first failure fails all pending appends, because entries after
     /// a lost one must not be kept. It also closes the ledger, whose state is now unknown.
-    pub(crate) fn handle_reply(&mut self, entry: i64, result: Result<(), StorageError>) -> Outcome {
+    pub(crate) fn handle_reply(&mut self, entry: i64, result: Result<(), LedgerError>) -> Outcome {
         // Invariant: each append gets one reply, after those of earlier appends.
         assert!(
             self.in_flight > 0 && entry < self.next_entry,

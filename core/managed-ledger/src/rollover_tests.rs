@@ -1,7 +1,7 @@
 use crate::rollover::{CurrentLedger, Outcome, PendingAdd};
 use crate::settings::Settings;
-use crate::storage::StorageError;
 use bytes::Bytes;
+use hulse_model::ledger::LedgerError;
 use hulse_model::{Instant, Position};
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ fn entries_carry_last_confirmed_and_length() {
 #[test]
 fn success_after_a_failure_is_ignored() {
     let mut ledger = ledger_with(3, 1);
-    let error = StorageError::Io("x".to_owned());
+    let error = LedgerError::Io("x".to_owned());
     assert_eq!(
         ledger.handle_reply(0, Err(error.clone())),
         Outcome::Failed(vec![0, 1, 2], error)

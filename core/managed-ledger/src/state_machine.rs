@@ -16,72 +16,16 @@ use crate::properties::PropertyWrites;
 use crate::range::{self, LedgerRange};
 use crate::rollover::{CurrentLedger, PendingAdd};
 use crate::settings::Settings;
-use crate::storage::{StorageError, StorageReply};
+use crate::store::StoreReply::{self, Ledger};
 use crate::termination::Termination;
 use crate::trimming::TrimRequest;
-use bytes::Bytes;
 use hulse_collections::{SmallMap, prefetch};
-use hulse_events::log::{BucketId, CursorRecord, OpId};
-use hulse_events::{LogError, LogReply};
-use hulse_model::{Instant, Now, Position, TopicName};
+use hulse_events::log::OpId;
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_model::ledger::{LedgerError, LedgerReply};
+use hulse_model::{Instant, Now, Position, TopicName, paths};
 use std::collections::VecDeque;
 use std::sync::Arc;
-
-/// A topic's request to its log. [`hulse_events::LogRequest`] documents the replies.
-#[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "the variants mirror LogRequest")]
-pub enum Input {
-    Append {
-        op_id: OpId,
-        messages: u32,
-        /// The delivery time of a delayed entry, in Unix milliseconds.
-        deliver_at_ms: Option<u64>,
-        body: Bytes,
-    },
-    CreateCursor {
-        op_id: OpId,
-        name: String,
-        snapshot: Bytes,
-    },
-    SaveCursor {
-        op_id: OpId,
-        name: String,
-        record: CursorRecord,
-    },
-    DeleteCursor {
-        op_id: OpId,
-        name: String,
-    },
-    SetProperties {
-        op_id: OpId,
-        changes: Vec<(String, Option<String>)>,
-    },
-    WriteBucket {
-        op_id: OpId,
-        blocks: Vec<Bytes>,
-    },
-    ReadBlock {
-        op_id: OpId,
-        bucket: BucketId,
-        block: u32,
-    },
-    DeleteBuckets {
-        buckets: Vec<BucketId>,
-    },
-    Trim {
-        up_to: Position,
-        no_subscription: bool,
-    },
-    TrimNow {
-        op_id: OpId,
-        up_to: Position,
-        ignore_retention: bool,
-        include_open_ledger: bool,
-    },
-    Terminate,
-    Delete,
-    Close,
-}
 
 /// The log of one topic.
 #[derive(Debug)]
@@ -155,26 +99,31 @@ impl ManagedLedger {
         now: Now,
         topic: &TopicName,
         settings: Arc<Settings>,
+        first_op_id: OpId,
         effects: &mut Vec<Effect>,
     ) -> ManagedLedger {
         ManagedLedger {
             delete_requested: true,
-            ..ManagedLedger::open(now, topic, false, settings, effects)
+            ..ManagedLedger::open(now, topic, false, settings, first_op_id, effects)
         }
     }
 
     /// Starts opening a topic's log, creating it if `create` is set and the namespace exists.
     /// Replies with `Opened` or `OpenFailed`.
+    ///
+    /// The op ids of its store requests count up from `first_op_id` in the lowest 31 bits, so the
+    /// driver can route replies by the other bits.
     #[must_use]
     pub fn open(
         now: Now,
         topic: &TopicName,
         create: bool,
         settings: Arc<Settings>,
+        first_op_id: OpId,
         effects: &mut Vec<Effect>,
     ) -> ManagedLedger {
-        let mut calls = PendingCalls::default();
-        let path = ManagedLedger::path_of(topic);
+        let mut calls = PendingCalls::new(first_op_id);
+        let path = paths::log(topic);
         let mut ctx = Context {
             now,
             calls: &mut calls,
@@ -207,12 +156,6 @@ impl ManagedLedger {
             counters: Counters::default(),
             delete_requested: false,
         }
-    }
-
-    /// The metadata path of a topic's list of ledgers.
-    #[must_use]
-    pub fn path_of(topic: &TopicName) -> String {
-        format!("/managed-ledgers/{}", topic.persistence_name())
     }
 
     /// Whether the log is closed, deleted, lost or failed to open.
@@ -265,10 +208,10 @@ impl ManagedLedger {
         }
     }
 
-    /// Handles a request from the topic.
-    pub fn handle(&mut self, now: Now, input: Input, effects: &mut Vec<Effect>) {
-        match input {
-            Input::Append {
+    /// Handles a request from the topic. `Find`, `Open`, `DeleteUnopened` and reads are the driver's.
+    pub fn handle(&mut self, now: Now, request: LogRequest, effects: &mut Vec<Effect>) {
+        match request {
+            LogRequest::Append {
                 op_id,
                 messages,
                 deliver_at_ms,
@@ -282,32 +225,34 @@ impl ManagedLedger {
                 };
                 self.append(now, add, effects);
             }
-            Input::CreateCursor {
+            LogRequest::CreateCursor {
                 op_id,
                 name,
                 snapshot,
             } => {
                 self.submit_cursor_op(now, &name, CursorOp::Create { op_id, snapshot }, effects);
             }
-            Input::SaveCursor {
+            LogRequest::SaveCursor {
                 op_id,
                 name,
                 record,
             } => self.submit_cursor_op(now, &name, CursorOp::Save { op_id, record }, effects),
-            Input::DeleteCursor { op_id, name } => {
+            LogRequest::DeleteCursor { op_id, name } => {
                 self.submit_cursor_op(now, &name, CursorOp::Delete { op_id }, effects)
             }
-            Input::SetProperties { op_id, changes } => {
+            LogRequest::SetProperties { op_id, changes } => {
                 self.set_properties(now, op_id, changes, effects)
             }
-            Input::WriteBucket { op_id, blocks } => self.write_bucket(now, op_id, blocks, effects),
-            Input::ReadBlock {
+            LogRequest::WriteBucket { op_id, blocks } => {
+                self.write_bucket(now, op_id, blocks, effects)
+            }
+            LogRequest::ReadBlock {
                 op_id,
                 bucket,
                 block,
             } => self.read_block(now, op_id, (bucket, block), effects),
-            Input::DeleteBuckets { buckets } => self.delete_buckets(now, &buckets, effects),
-            Input::Trim {
+            LogRequest::DeleteBuckets { buckets } => self.delete_buckets(now, &buckets, effects),
+            LogRequest::Trim {
                 up_to,
                 no_subscription,
             } => {
@@ -315,7 +260,7 @@ impl ManagedLedger {
                 self.no_subscription = no_subscription;
                 self.advance(now, effects);
             }
-            Input::TrimNow {
+            LogRequest::TrimNow {
                 op_id,
                 up_to,
                 ignore_retention,
@@ -331,22 +276,29 @@ impl ManagedLedger {
                 };
                 self.trim_now(now, request, effects);
             }
-            Input::Terminate => self.terminate(now, effects),
-            Input::Delete => self.delete(now, effects),
-            Input::Close => self.close(now, effects),
+            LogRequest::Terminate => self.terminate(now, effects),
+            LogRequest::Delete => self.delete(now, effects),
+            LogRequest::Close => self.close(now, effects),
+            LogRequest::Find { .. }
+            | LogRequest::Open { .. }
+            | LogRequest::DeleteUnopened
+            | LogRequest::Read { .. }
+            | LogRequest::ReadAt { .. } => unreachable!("the driver handles {request:?}"),
         }
     }
 
     /// Handles a storage reply.
-    pub fn handle_reply(&mut self, now: Now, reply: StorageReply, effects: &mut Vec<Effect>) {
-        let caller = match (&reply, reply.call_id()) {
+    pub fn handle_reply(&mut self, now: Now, reply: StoreReply, effects: &mut Vec<Effect>) {
+        let caller = match (&reply, reply.op_id()) {
             (_, Some(call_id)) => self.calls.take(call_id),
             // Fast path: nearly all replies are of this kind, and the current ledger is accessed
             // anyway.
-            (StorageReply::Appended { ledger, .. }, None) if self.is_current(*ledger) => {
+            (Ledger(LedgerReply::Appended { ledger, .. }), None) if self.is_current(*ledger) => {
                 Some(Caller::Log)
             }
-            (StorageReply::Appended { ledger, .. }, None) => self.calls.writer(*ledger).cloned(),
+            (Ledger(LedgerReply::Appended { ledger, .. }), None) => {
+                self.calls.writer(*ledger).cloned()
+            }
             _ => None,
         };
         match caller {
@@ -362,11 +314,11 @@ impl ManagedLedger {
                 self.handle_deletion_reply(now, reply, effects)
             }
             Some(Caller::Log) => match reply {
-                StorageReply::Appended {
+                Ledger(LedgerReply::Appended {
                     ledger,
                     entry,
                     result,
-                } => self.on_appended(now, ledger, entry, result, effects),
+                }) => self.on_appended(now, ledger, entry, result, effects),
                 reply => self.handle_step_reply(now, reply, effects),
             },
             Some(Caller::Cursor(name)) => self.handle_cursor_reply(now, &name, reply, effects),
@@ -376,7 +328,7 @@ impl ManagedLedger {
     }
 
     /// Prefetches the state needed for an append reply from this ledger; see
-    /// [`shelving::prefetch()`].
+    /// [`hulse_collections::prefetch()`].
     pub fn prefetch_for_reply(&self, ledger: i64) {
         self.list.ledgers.last().into_iter().for_each(prefetch);
         if !self.is_current(ledger)
@@ -418,12 +370,12 @@ impl ManagedLedger {
     pub(crate) fn delete_orphan(
         &mut self,
         now: Now,
-        reply: &StorageReply,
+        reply: &StoreReply,
         effects: &mut Vec<Effect>,
     ) {
-        if let StorageReply::Created {
+        if let Ledger(LedgerReply::Created {
             result: Ok(ledger), ..
-        } = reply
+        }) = reply
         {
             let mut ctx = Context {
                 now,
@@ -439,10 +391,10 @@ impl ManagedLedger {
         now: Now,
         ledger: i64,
         tries: u32,
-        reply: &StorageReply,
+        reply: &StoreReply,
         effects: &mut Vec<Effect>,
     ) {
-        let failed = matches!(reply, StorageReply::Deleted { result: Err(error), .. } if !matches!(error, StorageError::NotFound(_)));
+        let failed = matches!(reply, Ledger(LedgerReply::Deleted { result: Err(error), .. }) if !matches!(error, LedgerError::NoSuchLedger(_)));
         if failed && tries + 1 < TRIES_MAX {
             let mut ctx = Context {
                 now,

@@ -9,8 +9,9 @@ use crate::registry::Context;
 use crate::schema_type::kind_name;
 use bytes::Bytes;
 use hulse_events::{BrokerError, ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
-use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
-use hulse_model::{RequestId, SessionId};
+use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::metadata::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat};
+use hulse_model::{RequestId, SessionId, paths};
 use std::collections::VecDeque;
 
 /// Consecutive storage failures before the pending requests fail.
@@ -86,32 +87,38 @@ impl SchemaHistory {
     }
 
     fn path(&self) -> String {
-        format!("/schemas/{}", self.id)
+        paths::schema(&self.id)
     }
 
-    pub fn handle_reply(&mut self, reply: StorageReply, ctx: &mut Context<'_>) {
+    pub fn handle_ledger_reply(&mut self, reply: LedgerReply, ctx: &mut Context<'_>) {
         match (std::mem::replace(&mut self.step, Step::Done), reply) {
-            (Step::ReadingLocator, StorageReply::Got { result, .. }) => {
-                self.on_locator_read(result, ctx)
-            }
-            (Step::Reading, StorageReply::Read { result, .. }) => self.on_version_read(result, ctx),
-            (Step::Creating, StorageReply::Created { result, .. }) => match result {
+            (Step::Reading, LedgerReply::Read { result, .. }) => self.on_version_read(result, ctx),
+            (Step::Creating, LedgerReply::Created { result, .. }) => match result {
                 Ok(ledger) => self.append(ledger, ctx),
                 Err(error) => self.on_write_failed(None, &error, ctx),
             },
-            (Step::Appending(ledger), StorageReply::Appended { result, .. }) => match result {
+            (Step::Appending(ledger), LedgerReply::Appended { result, .. }) => match result {
                 Ok(()) => self.seal(ledger, ctx),
                 Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
             },
-            (Step::Sealing(ledger), StorageReply::Sealed { result, .. }) => match result {
+            (Step::Sealing(ledger), LedgerReply::Sealed { result, .. }) => match result {
                 Ok(()) => self.write_locator(ledger, ctx),
                 Err(error) => self.on_write_failed(Some(ledger), &error, ctx),
             },
-            (Step::WritingLocator(location, stored), StorageReply::Put { result, .. }) => {
+            (step, _) => self.step = step,
+        }
+    }
+
+    pub fn handle_metadata_reply(&mut self, reply: MetadataReply, ctx: &mut Context<'_>) {
+        match (std::mem::replace(&mut self.step, Step::Done), reply) {
+            (Step::ReadingLocator, MetadataReply::Got { result, .. }) => {
+                self.on_locator_read(result, ctx)
+            }
+            (Step::WritingLocator(location, stored), MetadataReply::Put { result, .. }) => {
                 match result {
-                    Ok(version) => {
+                    Ok((_, stat)) => {
                         self.tries = 0;
-                        self.node_version = Some(version);
+                        self.node_version = Some(stat.version);
                         let version = location.version;
                         self.locator.locations.push(location);
                         self.stored.push(stored);
@@ -130,7 +137,7 @@ impl SchemaHistory {
                     }
                 }
             }
-            (Step::Purging, StorageReply::NodeDeleted { result, .. }) => match result {
+            (Step::Purging, MetadataReply::Deleted { result, .. }) => match result {
                 Ok(()) => self.on_purged(ctx),
                 Err(error) => {
                     self.retry_or_fail(
@@ -148,12 +155,12 @@ impl SchemaHistory {
     fn read_locator(&mut self, ctx: &mut Context<'_>) {
         self.step = Step::ReadingLocator;
         let path = self.path();
-        ctx.call(&self.id, |call_id| StorageCall::GetNode { call_id, path });
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Get { op_id, path });
     }
 
     fn on_locator_read(
         &mut self,
-        result: Result<Option<(Bytes, i64)>, StorageError>,
+        result: Result<Option<(Bytes, Stat)>, MetadataError>,
         ctx: &mut Context<'_>,
     ) {
         self.stored.clear();
@@ -170,7 +177,7 @@ impl SchemaHistory {
                 self.locator = Locator::default();
                 self.node_version = None;
             }
-            Ok(Some((value, version))) => match Locator::decode(&value) {
+            Ok(Some((value, Stat { version, .. }))) => match Locator::decode(&value) {
                 Ok(locator) => {
                     self.locator = locator;
                     self.node_version = Some(version);
@@ -215,8 +222,8 @@ impl SchemaHistory {
         };
         self.step = Step::Reading;
         let (ledger, entry) = (location.ledger, location.entry);
-        ctx.call(&self.id, |call_id| StorageCall::ReadLedger {
-            call_id,
+        ctx.call_ledger(&self.id, |op_id| LedgerRequest::Read {
+            op_id,
             ledger,
             first: entry,
             last: entry,
@@ -224,10 +231,14 @@ impl SchemaHistory {
         });
     }
 
-    fn on_version_read(&mut self, result: Result<Vec<Bytes>, StorageError>, ctx: &mut Context<'_>) {
+    fn on_version_read(&mut self, result: Result<Vec<Entry>, LedgerError>, ctx: &mut Context<'_>) {
         let code = ErrorCode::PersistenceError;
         let body = match result {
-            Ok(bodies) => bodies.into_iter().next().unwrap_or_default(),
+            Ok(entries) => entries
+                .into_iter()
+                .next()
+                .map(|entry| entry.body)
+                .unwrap_or_default(),
             Err(_) if self.start_queued_purge(ctx) => return,
             Err(error) => return self.retry_or_fail(code, &error, ctx, SchemaHistory::read_next),
         };
@@ -349,10 +360,7 @@ impl SchemaHistory {
             ("component".to_owned(), b"schema".to_vec()),
             ("pulsar/schemaId".to_owned(), self.id.clone().into_bytes()),
         ];
-        ctx.call(&self.id, |call_id| StorageCall::CreateLedger {
-            call_id,
-            custom,
-        });
+        ctx.call_ledger(&self.id, |op_id| LedgerRequest::Create { op_id, custom });
     }
 
     /// Responds to the first queued request if it is the delete whose tombstone was just stored.
@@ -372,10 +380,10 @@ impl SchemaHistory {
     fn purge(&mut self, expect: i64, ctx: &mut Context<'_>) {
         self.step = Step::Purging;
         let path = self.path();
-        ctx.call(&self.id, |call_id| StorageCall::DeleteNode {
-            call_id,
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Delete {
+            op_id,
             path,
-            expect,
+            expect: Expect::Version(expect),
         });
     }
 
@@ -423,8 +431,8 @@ impl SchemaHistory {
     fn seal(&mut self, ledger: i64, ctx: &mut Context<'_>) {
         let length = self.body(ctx).map_or(0, |body| body.len() as u64);
         self.step = Step::Sealing(ledger);
-        ctx.call(&self.id, |call_id| StorageCall::SealLedger {
-            call_id,
+        ctx.call_ledger(&self.id, |op_id| LedgerRequest::Seal {
+            op_id,
             ledger,
             last_entry: 0,
             length,
@@ -442,21 +450,16 @@ impl SchemaHistory {
         let stored_ms = i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX);
         self.step = Step::WritingLocator(location, StoredSchema { schema, stored_ms });
         let (path, value, expect) = (self.path(), locator.encode(), self.node_version);
-        ctx.call(&self.id, |call_id| StorageCall::PutNode {
-            call_id,
+        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Put {
+            op_id,
             path,
             value,
-            expect,
-            only_if: Vec::new(),
+            expect: expect.map_or(Expect::Absent, Expect::Version),
+            kind: KeyKind::Persistent,
         });
     }
 
-    fn on_write_failed(
-        &mut self,
-        ledger: Option<i64>,
-        error: &StorageError,
-        ctx: &mut Context<'_>,
-    ) {
+    fn on_write_failed(&mut self, ledger: Option<i64>, error: &LedgerError, ctx: &mut Context<'_>) {
         if let Some(ledger) = ledger {
             ctx.delete_in_background(ledger);
         }
@@ -471,7 +474,7 @@ impl SchemaHistory {
     fn retry_or_fail(
         &mut self,
         code: ErrorCode,
-        error: &StorageError,
+        error: &impl std::error::Error,
         ctx: &mut Context<'_>,
         retry: impl FnOnce(&mut SchemaHistory, &mut Context<'_>),
     ) {

@@ -6,16 +6,19 @@
 
 use crate::history::{PendingRequest, SchemaHistory};
 use hulse_events::{BrokerError, SchemaRequest, VersionedSchema};
-use hulse_managed_ledger::{CallId, StorageCall, StorageReply};
+use hulse_model::ledger::{LedgerReply, LedgerRequest};
+use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
-use hulse_model::{Now, RequestId, SessionId, TopicName};
+use hulse_model::{Now, OpId, RequestId, SessionId, TopicName};
 use std::collections::BTreeMap;
 
 /// An action for the registry's driver to perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Send a call to storage.
-    Call(StorageCall),
+    /// Send a request to the ledger store.
+    Ledger(LedgerRequest),
+    /// Send a request to the metadata store.
+    Metadata(MetadataRequest),
     /// Respond to a session.
     Respond {
         /// The requesting session.
@@ -47,28 +50,28 @@ pub struct Registry {
 /// Storage calls in flight.
 #[derive(Debug, Default)]
 pub(crate) struct PendingCalls {
-    next: CallId,
+    next: OpId,
     /// The schema id of each call.
-    owners: BTreeMap<CallId, String>,
+    owners: BTreeMap<OpId, String>,
     /// The schema id of each ledger being written.
     writers: BTreeMap<i64, String>,
 }
 
+/// The bits of an op id that count the registry's calls. The driver chooses the others.
+const COUNTER_MASK: OpId = (1 << 31) - 1;
+
 impl PendingCalls {
-    fn call(
-        &mut self,
-        owner: Option<&str>,
-        effects: &mut Vec<Effect>,
-        build: impl FnOnce(CallId) -> StorageCall,
-    ) -> CallId {
-        let call_id = self.next;
+    fn next_op_id(&mut self) -> OpId {
+        let op_id = self.next;
         // There are never 2^31 calls in flight, so an id is free again when the counter wraps.
-        self.next = (call_id + 1) & (CallId::MAX >> 1);
-        if let Some(owner) = owner {
-            self.owners.insert(call_id, owner.to_owned());
-        }
-        effects.push(Effect::Call(build(call_id)));
-        call_id
+        self.next = (op_id & !COUNTER_MASK) | ((op_id + 1) & COUNTER_MASK);
+        op_id
+    }
+
+    fn begin(&mut self, owner: &str) -> OpId {
+        let op_id = self.next_op_id();
+        self.owners.insert(op_id, owner.to_owned());
+        op_id
     }
 }
 
@@ -80,13 +83,19 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    pub fn call(&mut self, owner: &str, build: impl FnOnce(CallId) -> StorageCall) -> CallId {
-        self.calls.call(Some(owner), self.effects, build)
+    pub fn call_ledger(&mut self, owner: &str, build: impl FnOnce(OpId) -> LedgerRequest) {
+        self.effects
+            .push(Effect::Ledger(build(self.calls.begin(owner))));
+    }
+
+    pub fn call_metadata(&mut self, owner: &str, build: impl FnOnce(OpId) -> MetadataRequest) {
+        self.effects
+            .push(Effect::Metadata(build(self.calls.begin(owner))));
     }
 
     pub fn append(&mut self, owner: &str, ledger: i64, body: bytes::Bytes) {
         self.calls.writers.insert(ledger, owner.to_owned());
-        self.effects.push(Effect::Call(StorageCall::Append {
+        self.effects.push(Effect::Ledger(LedgerRequest::Append {
             ledger,
             entry: 0,
             last_confirmed: -1,
@@ -97,11 +106,9 @@ impl Context<'_> {
 
     /// Deletes an unreferenced ledger and ignores the reply.
     pub fn delete_in_background(&mut self, ledger: i64) {
-        self.calls
-            .call(None, self.effects, |call_id| StorageCall::DeleteLedger {
-                call_id,
-                ledger,
-            });
+        let op_id = self.calls.next_op_id();
+        self.effects
+            .push(Effect::Ledger(LedgerRequest::Delete { op_id, ledger }));
     }
 
     pub fn respond(
@@ -145,10 +152,13 @@ pub fn schema_id(base_topic: &TopicName) -> String {
 }
 
 impl Registry {
-    /// Creates an idle registry.
+    /// Creates an idle registry. The op ids of its store requests count up from `first_op_id` in the
+    /// lowest 31 bits, so the driver can route replies by the other bits.
     #[must_use]
-    pub fn new() -> Registry {
-        Registry::default()
+    pub fn new(first_op_id: OpId) -> Registry {
+        let mut registry = Registry::default();
+        registry.calls.next = first_op_id;
+        registry
     }
 
     /// Whether no request is pending.
@@ -198,13 +208,37 @@ impl Registry {
         }
     }
 
-    /// Handles a storage reply.
-    pub fn handle_reply(&mut self, now: Now, reply: StorageReply, effects: &mut Vec<Effect>) {
-        let owner = match (&reply, reply.call_id()) {
-            (_, Some(call_id)) => self.calls.owners.remove(&call_id),
-            (StorageReply::Appended { ledger, .. }, None) => self.calls.writers.remove(ledger),
-            _ => None,
+    /// Handles a reply of the ledger store.
+    pub fn handle_ledger_reply(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
+        let owner = match &reply {
+            LedgerReply::Appended { ledger, .. } => self.calls.writers.remove(ledger),
+            reply => reply.op_id().and_then(|id| self.calls.owners.remove(&id)),
         };
+        self.drive(now, owner, effects, |history, ctx| {
+            history.handle_ledger_reply(reply, ctx)
+        });
+    }
+
+    /// Handles a reply of the metadata store.
+    pub fn handle_metadata_reply(
+        &mut self,
+        now: Now,
+        reply: MetadataReply,
+        effects: &mut Vec<Effect>,
+    ) {
+        let owner = reply.op_id().and_then(|id| self.calls.owners.remove(&id));
+        self.drive(now, owner, effects, |history, ctx| {
+            history.handle_metadata_reply(reply, ctx)
+        });
+    }
+
+    fn drive(
+        &mut self,
+        now: Now,
+        owner: Option<String>,
+        effects: &mut Vec<Effect>,
+        input: impl FnOnce(&mut SchemaHistory, &mut Context<'_>),
+    ) {
         let Some(id) = owner else { return };
         let Some(history) = self.histories.get_mut(&id) else {
             return;
@@ -214,7 +248,7 @@ impl Registry {
             calls: &mut self.calls,
             effects,
         };
-        history.handle_reply(reply, ctx);
+        input(history, ctx);
         if history.is_done() {
             self.histories.remove(&id);
         }

@@ -3,8 +3,9 @@
 use crate::registry::{Effect, Registry};
 use bytes::Bytes;
 use hulse_events::{ErrorCode, SchemaData, SchemaRequest, schema_owner};
-use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
-use hulse_model::{Now, SessionId, TopicName};
+use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::metadata::{MetadataError, MetadataReply, MetadataRequest, Stat, check_expect};
+use hulse_model::{Now, SessionId, TopicName, WallTime};
 use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Default)]
@@ -13,7 +14,7 @@ struct Fixture {
     nodes: BTreeMap<String, (Bytes, i64)>,
     ledgers: BTreeMap<i64, (Bytes, bool)>,
     next_ledger: i64,
-    calls: VecDeque<StorageCall>,
+    calls: VecDeque<Effect>,
     /// Each response as `request: version`, or the error.
     responses: Vec<String>,
     /// The number of upcoming calls that fail.
@@ -68,7 +69,7 @@ impl Fixture {
     fn apply_effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Call(call) => self.calls.push_back(call),
+                Effect::Ledger(_) | Effect::Metadata(_) => self.calls.push_back(effect),
                 Effect::Respond {
                     request_id, result, ..
                 } => self.responses.push(match result {
@@ -97,101 +98,132 @@ impl Fixture {
         };
         let fails = self.failures > 0;
         self.failures = self.failures.saturating_sub(1);
-        let result = match fails {
-            true => Err(StorageError::Io("broken".to_owned())),
-            false => Ok(()),
-        };
-        let reply = self.execute(call, result);
-        let mut effects = Vec::new();
-        self.registry
-            .handle_reply(Now::at_millis(77), reply, &mut effects);
+        let (now, mut effects) = (Now::at_millis(77), Vec::new());
+        match call {
+            Effect::Ledger(request) => {
+                let reply = self.execute_ledger(request, fails);
+                self.registry.handle_ledger_reply(now, reply, &mut effects);
+            }
+            Effect::Metadata(request) => {
+                let reply = self
+                    .execute_metadata(&request, fails)
+                    .unwrap_or_else(|error| request.failed(error));
+                self.registry
+                    .handle_metadata_reply(now, reply, &mut effects);
+            }
+            other => panic!("unexpected call: {other:?}"),
+        }
         self.apply_effects(effects);
         true
     }
 
-    fn execute(&mut self, call: StorageCall, result: Result<(), StorageError>) -> StorageReply {
-        match call {
-            StorageCall::GetNode { call_id, path } => StorageReply::Got {
-                call_id,
-                result: result.map(|()| self.nodes.get(&path).cloned()),
-            },
-            StorageCall::CreateLedger { call_id, custom } => {
+    fn execute_ledger(&mut self, request: LedgerRequest, fails: bool) -> LedgerReply {
+        let result = match fails {
+            true => Err(LedgerError::Io("broken".to_owned())),
+            false => Ok(()),
+        };
+        match request {
+            LedgerRequest::Create { op_id, custom } => {
                 assert_eq!(custom[2].0, "pulsar/schemaId");
                 self.next_ledger += 1;
-                let ledger = self.next_ledger;
-                StorageReply::Created {
-                    call_id,
-                    result: result.map(|()| ledger),
-                }
+                let result = result.map(|()| self.next_ledger);
+                LedgerReply::Created { op_id, result }
             }
-            StorageCall::Append { ledger, body, .. } => {
+            LedgerRequest::Append {
+                ledger,
+                entry,
+                body,
+                ..
+            } => {
                 assert!(self.registry.is_writing(ledger));
                 self.ledgers.insert(ledger, (body, false));
-                StorageReply::Appended {
+                LedgerReply::Appended {
                     ledger,
-                    entry: 0,
+                    entry,
                     result,
                 }
             }
-            StorageCall::SealLedger {
-                call_id, ledger, ..
-            } => {
+            LedgerRequest::Seal { op_id, ledger, .. } => {
                 self.ledgers.get_mut(&ledger).unwrap().1 = true;
-                StorageReply::Sealed { call_id, result }
+                LedgerReply::Sealed {
+                    op_id,
+                    ledger,
+                    result,
+                }
             }
-            StorageCall::ReadLedger {
-                call_id, ledger, ..
+            LedgerRequest::Read {
+                op_id,
+                ledger,
+                first,
+                ..
             } => {
                 let (body, sealed) = self.ledgers[&ledger].clone();
                 assert!(sealed, "a ledger in the locator is sealed");
-                StorageReply::Read {
-                    call_id,
-                    result: result.map(|()| vec![body]),
+                LedgerReply::Read {
+                    op_id,
+                    ledger,
+                    first,
+                    result: result.map(|()| vec![Entry { entry: first, body }]),
                 }
             }
-            StorageCall::DeleteLedger { call_id, ledger } => {
+            LedgerRequest::Delete { op_id, ledger } => {
                 self.ledgers.remove(&ledger);
-                StorageReply::Deleted { call_id, result }
+                LedgerReply::Deleted {
+                    op_id,
+                    ledger,
+                    result,
+                }
             }
-            StorageCall::PutNode {
-                call_id,
-                path,
-                value,
-                expect,
-                ..
-            } => {
+            other => panic!("unexpected call: {other:?}"),
+        }
+    }
+
+    fn execute_metadata(
+        &mut self,
+        request: &MetadataRequest,
+        fails: bool,
+    ) -> Result<MetadataReply, MetadataError> {
+        let (op_id, path) = (request.op_id(), request.path().to_owned());
+        if fails {
+            return Err(MetadataError::Io(path, "broken".to_owned()));
+        }
+        let stat = |version| Stat {
+            version,
+            ..Stat::created(WallTime(0), false)
+        };
+        match request {
+            MetadataRequest::Get { .. } => {
+                let found = self.nodes.get(&path).cloned();
+                let result = Ok(found.map(|(value, version)| (value, stat(version))));
+                Ok(MetadataReply::Got {
+                    op_id,
+                    path,
+                    result,
+                })
+            }
+            MetadataRequest::Put { value, expect, .. } => {
                 if let Some(concurrent_write) = self.concurrent_write.take() {
                     self.nodes.insert(path.clone(), (concurrent_write, 0));
                 }
                 let found = self.nodes.get(&path).map(|(_, version)| *version);
+                check_expect(&path, *expect, found)?;
                 let next = found.map_or(0, |version| version + 1);
-                let mut result = match (result, found == expect) {
-                    (Err(error), _) => Err(error),
-                    (Ok(()), false) => Err(StorageError::Fenced("another version".to_owned())),
-                    (Ok(()), true) => {
-                        self.nodes.insert(path, (value, next));
-                        Ok(next)
-                    }
-                };
+                self.nodes.insert(path.clone(), (value.clone(), next));
                 if std::mem::take(&mut self.put_times_out) {
-                    result = Err(StorageError::Timeout("late".to_owned()));
+                    return Err(MetadataError::Timeout(path));
                 }
-                StorageReply::Put { call_id, result }
+                let result = Ok((path, stat(next)));
+                Ok(MetadataReply::Put { op_id, result })
             }
-            StorageCall::DeleteNode {
-                call_id,
-                path,
-                expect,
-            } => {
+            MetadataRequest::Delete { expect, .. } => {
                 let found = self.nodes.get(&path).map(|(_, version)| *version);
-                let result = match (result, found == Some(expect)) {
-                    (Ok(()), false) => Err(StorageError::Fenced("another version".to_owned())),
-                    (result, _) => result,
-                };
-                if result.is_ok() {
-                    self.nodes.remove(&path);
-                }
-                StorageReply::NodeDeleted { call_id, result }
+                check_expect(&path, *expect, found)?;
+                self.nodes.remove(&path);
+                Ok(MetadataReply::Deleted {
+                    op_id,
+                    path,
+                    result: Ok(()),
+                })
             }
             other => panic!("unexpected call: {other:?}"),
         }

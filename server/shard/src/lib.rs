@@ -152,7 +152,7 @@ impl Shard {
         Shard {
             manager: TopicManager::new(settings.topic, settings.names),
             logs: TopicLogs::new(settings.log),
-            schemas: Registry::new(),
+            schemas: Registry::new(schemas::REGISTRY_LOG_NUMBER << 32),
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             shard_index: settings.shard_index,

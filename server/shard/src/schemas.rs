@@ -5,18 +5,16 @@
 use crate::dead_letters::route_event;
 use crate::{Shard, ShardOutputs};
 use hulse_events::{SchemaRequest, SessionEvent, ToSession};
-use hulse_managed_ledger::CallId;
 use hulse_model::ledger::LedgerReply;
 use hulse_model::metadata::MetadataReply;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
-use hulse_topic_log::translate;
 
 /// The session id of the shard's own requests.
 const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
 
 /// Above any real log's number ([`hulse_topic_log::NUMBER_MAX`]).
-const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
+pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
 const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
 impl Shard {
@@ -54,7 +52,7 @@ impl Shard {
 
     /// Whether a reply of the ledger store is for the registry.
     pub(crate) fn is_schema_reply(&self, reply: &LedgerReply) -> bool {
-        match (translate::ledger_op_id(reply), reply) {
+        match (reply.op_id(), reply) {
             (Some(op_id), _) => op_id >> 32 == REGISTRY_LOG_NUMBER,
             (None, LedgerReply::Appended { ledger, .. }) => self.schemas.is_writing(*ledger),
             (None, _) => false,
@@ -67,10 +65,8 @@ impl Shard {
         reply: LedgerReply,
         outputs: &mut ShardOutputs,
     ) {
-        let op_id = translate::ledger_op_id(&reply).unwrap_or(0) as CallId;
-        let response = translate::from_ledger_reply(reply, op_id);
         let mut effects = Vec::new();
-        self.schemas.handle_reply(now, response, &mut effects);
+        self.schemas.handle_ledger_reply(now, reply, &mut effects);
         self.route_schema_effects(effects, outputs);
     }
 
@@ -81,34 +77,23 @@ impl Shard {
         reply: MetadataReply,
         outputs: &mut ShardOutputs,
     ) -> Option<MetadataReply> {
-        let op_id =
-            translate::metadata_op_id(&reply).filter(|op_id| op_id >> 32 == REGISTRY_LOG_NUMBER);
-        let Some(op_id) = op_id else {
+        if reply
+            .op_id()
+            .is_none_or(|op_id| op_id >> 32 != REGISTRY_LOG_NUMBER)
+        {
             return Some(reply);
-        };
-        if let Some(response) = translate::from_metadata_reply(reply, op_id as CallId) {
-            let mut effects = Vec::new();
-            self.schemas.handle_reply(now, response, &mut effects);
-            self.route_schema_effects(effects, outputs);
         }
+        let mut effects = Vec::new();
+        self.schemas.handle_metadata_reply(now, reply, &mut effects);
+        self.route_schema_effects(effects, outputs);
         None
     }
 
     fn route_schema_effects(&mut self, effects: Vec<Effect>, outputs: &mut ShardOutputs) {
         for effect in effects {
             match effect {
-                Effect::Call(call) => {
-                    match translate::request(call, |op_id| {
-                        REGISTRY_LOG_NUMBER << 32 | u64::from(op_id)
-                    }) {
-                        hulse_topic_log::Effect::Ledger(request) => outputs.ledger.push(request),
-                        hulse_topic_log::Effect::Metadata(request) => {
-                            outputs.metadata.push(request)
-                        }
-                        hulse_topic_log::Effect::Reply(..) | hulse_topic_log::Effect::WakeAt(_) => {
-                        }
-                    }
-                }
+                Effect::Ledger(request) => outputs.ledger.push(request),
+                Effect::Metadata(request) => outputs.metadata.push(request),
                 Effect::Respond {
                     session: INTERNAL_SESSION,
                     request_id,

@@ -13,7 +13,6 @@ use hulse_managed_ledger::formats::ledger_list::LedgerList;
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::paths::{self, MANAGED_LEDGERS};
 use hulse_model::{Instant, NamespaceName, Now, ShardId, TopicName};
-use hulse_topic_log::translate;
 use std::time::Duration;
 
 #[cfg(test)]
@@ -152,7 +151,9 @@ impl TopicScan {
 
     /// Whether a metadata reply belongs to the scan.
     pub(crate) fn owns(reply: &MetadataReply) -> bool {
-        translate::metadata_op_id(reply).is_some_and(|op_id| op_id >> 32 == SCAN_LOG_NUMBER)
+        reply
+            .op_id()
+            .is_some_and(|op_id| op_id >> 32 == SCAN_LOG_NUMBER)
     }
 
     /// Returns the topic if the reply shows that it has ledgers. Read errors are ignored; they

@@ -1,27 +1,22 @@
 //! Checks a topic's existence from three metadata nodes, without opening its log.
 
-use crate::translate::from_metadata_error;
 use bytes::Bytes;
 use hulse_events::log::{OpId, TopicExistence};
 use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::ManagedLedger;
+use hulse_managed_ledger::StoreError;
 use hulse_metadata_store::{MetadataError, Stat};
-use hulse_model::TopicName;
-use hulse_model::name::url_encode;
+use hulse_model::{TopicName, paths};
 use serde::Deserialize;
 
 /// The nodes to read, in request order.
 pub(crate) fn paths(topic: &TopicName) -> [String; 3] {
-    let namespace = topic.namespace();
     let parent = topic
         .partition()
         .and_then(|_| TopicName::parse(topic.base()).ok());
-    let local = url_encode(parent.as_ref().unwrap_or(topic).local());
-    let domain = topic.domain().as_str();
     [
-        ManagedLedger::path_of(topic),
-        format!("/admin/partitioned-topics/{namespace}/{domain}/{local}"),
-        format!("/admin/policies/{namespace}"),
+        paths::log(topic),
+        paths::partitioned(parent.as_ref().unwrap_or(topic)),
+        paths::policies(topic.namespace()),
     ]
 }
 
@@ -54,7 +49,7 @@ impl Find {
         }
     }
 
-    /// Handles the read of the node at `index` in [`paths`]. Returns the reply once all three are
+    /// Handles the read of the node at `index` in [`paths()`]. Returns the reply once all three are
     /// read.
     pub(crate) fn handle_reply(
         &mut self,
@@ -64,9 +59,7 @@ impl Find {
     ) -> Option<LogReply> {
         self.pending = self.pending.saturating_sub(1);
         match result {
-            Err(error) => {
-                self.error = Some(from_metadata_error(error).to_log_error(self.topic.as_str()))
-            }
+            Err(error) => self.error = Some(error.to_log_error(self.topic.as_str())),
             Ok(None) => {}
             Ok(Some((value, _))) => match index {
                 0 => self.existence.exists = true,

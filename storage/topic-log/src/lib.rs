@@ -16,7 +16,6 @@ pub mod find;
 pub mod read;
 mod retention;
 pub mod settings;
-pub mod translate;
 
 pub mod memory;
 

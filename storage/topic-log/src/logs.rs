@@ -15,12 +15,11 @@ use crate::find::Find;
 use crate::read::Read;
 use crate::retention::{RetentionPolicies, RetentionScope};
 use crate::settings::{Settings, Stats};
-use crate::translate;
 use bytes::Bytes;
 use hulse_collections::{SegmentedMap, SmallQueue};
 use hulse_events::{LogError, LogReply, LogRequest, Retention};
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
-use hulse_managed_ledger::{CallId, Input, ManagedLedger, StorageCall, StorageReply};
+use hulse_managed_ledger::{ManagedLedger, StoreReply};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::{Instant, Now, TopicName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -168,19 +167,14 @@ impl TopicLogs {
     }
 
     fn route_ledger_reply(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
-        let Some(op_id) = translate::ledger_op_id(&reply) else {
+        let Some(op_id) = reply.op_id() else {
             let LedgerReply::Appended { ledger, .. } = &reply else {
                 return;
             };
             let Some(number) = self.writers.get(ledger).copied() else {
                 return;
             };
-            return self.deliver_reply(
-                now,
-                number,
-                translate::from_ledger_reply(reply, 0),
-                effects,
-            );
+            return self.deliver_reply(now, number, StoreReply::Ledger(reply), effects);
         };
         let (number, call_id) = unpack_op_id(op_id);
         match reply {
@@ -194,27 +188,27 @@ impl TopicLogs {
                 let next = read.handle_reply(number, &log.machine, &mut self.cache, result);
                 self.continue_read(number, read, next, effects);
             }
-            reply => self.deliver_reply(
-                now,
-                number,
-                translate::from_ledger_reply(reply, call_id),
-                effects,
-            ),
+            // The log has closed meanwhile, so nothing will ever refer to this ledger.
+            LedgerReply::Created {
+                result: Ok(ledger), ..
+            } if !self.logs.contains_key(&number) => {
+                let op_id = pack_op_id(NO_LOG, 0);
+                effects.push(Effect::Ledger(LedgerRequest::Delete { op_id, ledger }));
+            }
+            reply => self.deliver_reply(now, number, StoreReply::Ledger(reply), effects),
         }
     }
 
     /// Handles a metadata store reply.
     pub fn handle_metadata(&mut self, now: Now, reply: MetadataReply, effects: &mut Vec<Effect>) {
-        let Some(op_id) = translate::metadata_op_id(&reply) else {
+        let Some(op_id) = reply.op_id() else {
             return;
         };
         let (number, call_id) = unpack_op_id(op_id);
         if number == 0 {
             return self.handle_find_reply(call_id, reply, effects);
         }
-        if let Some(storage_reply) = translate::from_metadata_reply(reply, call_id) {
-            self.deliver_reply(now, number, storage_reply, effects);
-        }
+        self.deliver_reply(now, number, StoreReply::Metadata(reply), effects);
     }
 
     /// Runs the work scheduled by [`Effect::WakeAt`]. May be called at any time.
@@ -283,8 +277,17 @@ impl TopicLogs {
             return effects.push(Effect::Reply(topic.clone(), LogReply::OpenFailed { error }));
         }
         let settings = Arc::clone(self.retentions.for_topic(topic));
-        let machine = ManagedLedger::open(now, topic, create, settings, &mut self.ledger_effects);
-        self.register(topic, machine, effects);
+        let number = self.allocate_number();
+        let first_op_id = pack_op_id(number, 0);
+        let machine = ManagedLedger::open(
+            now,
+            topic,
+            create,
+            settings,
+            first_op_id,
+            &mut self.ledger_effects,
+        );
+        self.register(number, topic, machine, effects);
     }
 
     fn delete_unopened(&mut self, now: Now, topic: &TopicName, effects: &mut Vec<Effect>) {
@@ -293,14 +296,26 @@ impl TopicLogs {
             return effects.push(Effect::Reply(topic.clone(), LogReply::Deleted { result }));
         }
         let settings = Arc::clone(self.retentions.for_topic(topic));
-        let machine =
-            ManagedLedger::delete_unopened(now, topic, settings, &mut self.ledger_effects);
-        self.register(topic, machine, effects);
+        let number = self.allocate_number();
+        let first_op_id = pack_op_id(number, 0);
+        let machine = ManagedLedger::delete_unopened(
+            now,
+            topic,
+            settings,
+            first_op_id,
+            &mut self.ledger_effects,
+        );
+        self.register(number, topic, machine, effects);
     }
 
     /// Adds a log and processes the effects that it has already emitted.
-    fn register(&mut self, topic: &TopicName, machine: ManagedLedger, effects: &mut Vec<Effect>) {
-        let number = self.allocate_number();
+    fn register(
+        &mut self,
+        number: u32,
+        topic: &TopicName,
+        machine: ManagedLedger,
+        effects: &mut Vec<Effect>,
+    ) {
         let log = Log {
             topic: topic.clone(),
             machine,
@@ -336,21 +351,10 @@ impl TopicLogs {
         request: LogRequest,
         effects: &mut Vec<Effect>,
     ) {
-        let input = match request {
-            LogRequest::Append {
-                op_id,
-                messages,
-                deliver_at_ms,
-                body,
-            } => {
+        match request {
+            LogRequest::Append { ref body, .. } => {
                 if let Some(log) = self.logs.get_mut(&number) {
-                    log.bodies.push_back(TailCache::detached(&body));
-                }
-                Input::Append {
-                    op_id,
-                    messages,
-                    deliver_at_ms,
-                    body,
+                    log.bodies.push_back(TailCache::detached(body));
                 }
             }
             LogRequest::Read {
@@ -369,13 +373,10 @@ impl TopicLogs {
             LogRequest::ReadAt { op_id, positions } => {
                 return self.read(number, Read::positions(op_id, positions), effects);
             }
-            other => match translate::input(other) {
-                Some(input) => input,
-                None => return,
-            },
-        };
+            _ => {}
+        }
         self.drive(number, effects, |machine, out| {
-            machine.handle(now, input, out)
+            machine.handle(now, request, out)
         });
     }
 
@@ -383,22 +384,11 @@ impl TopicLogs {
         &mut self,
         now: Now,
         number: u32,
-        storage_reply: StorageReply,
+        reply: StoreReply,
         effects: &mut Vec<Effect>,
     ) {
-        if let StorageReply::Created {
-            result: Ok(ledger), ..
-        } = storage_reply
-            && !self.logs.contains_key(&number)
-        {
-            // The log has closed meanwhile, so nothing will ever refer to this ledger.
-            let call = StorageCall::DeleteLedger { call_id: 0, ledger };
-            return effects.push(translate::request(call, |call_id| {
-                pack_op_id(NO_LOG, call_id)
-            }));
-        }
         self.drive(number, effects, |machine, out| {
-            machine.handle_reply(now, storage_reply, out)
+            machine.handle_reply(now, reply, out)
         });
     }
 }
@@ -410,10 +400,10 @@ fn not_open(topic: &TopicName) -> LogError {
 /// No log has this number, so ledger replies addressed to it are ignored.
 const NO_LOG: u32 = 0;
 
-fn pack_op_id(number: u32, call_id: CallId) -> u64 {
+fn pack_op_id(number: u32, call_id: u32) -> u64 {
     (u64::from(number) << 32) | u64::from(call_id)
 }
 
-fn unpack_op_id(op_id: u64) -> (u32, CallId) {
+fn unpack_op_id(op_id: u64) -> (u32, u32) {
     ((op_id >> 32) as u32, op_id as u32)
 }

@@ -9,8 +9,11 @@ use super::{CursorWriter, Fenced, Step};
 use crate::context::{Context, TRIES_MAX};
 use crate::formats::cursor_node::CursorNode;
 use crate::node_write::{NodeWrite, Progress};
-use crate::storage::{StorageCall, StorageError, StorageReply};
+use crate::store::StoreError;
+use crate::store::StoreReply::{self, Ledger, Metadata};
 use hulse_events::log::OpId;
+use hulse_model::ledger::{LedgerError, LedgerReply};
+use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest, Stat};
 
 impl CursorWriter {
     /// A deleted cursor whose tombstone an earlier process left.
@@ -52,7 +55,7 @@ impl CursorWriter {
     pub(super) fn handle_tombstone_reply(
         &mut self,
         ctx: &mut Context,
-        reply: StorageReply,
+        reply: StoreReply,
         mut write: NodeWrite,
         op_id: OpId,
     ) -> Result<(), Fenced> {
@@ -94,17 +97,12 @@ impl CursorWriter {
         }
     }
 
-    pub(super) fn on_ledger_deleted(
-        &mut self,
-        ctx: &mut Context,
-        reply: &StorageReply,
-        tries: u32,
-    ) {
+    pub(super) fn on_ledger_deleted(&mut self, ctx: &mut Context, reply: &StoreReply, tries: u32) {
         match reply {
-            StorageReply::Deleted {
-                result: Ok(()) | Err(StorageError::NotFound(_)),
+            Ledger(LedgerReply::Deleted {
+                result: Ok(()) | Err(LedgerError::NoSuchLedger(_)),
                 ..
-            } => {
+            }) => {
                 self.stale_ledgers.pop();
                 self.delete_next_ledger(ctx, 0);
             }
@@ -121,10 +119,7 @@ impl CursorWriter {
     /// `op_id` is the operation to reply to, unless the deletion was already confirmed.
     fn start_node_deletion(&mut self, ctx: &mut Context, op_id: Option<OpId>, tries: u32) {
         let path = self.path.clone();
-        let pending_call = ctx.call(&self.caller, |call_id| StorageCall::GetNode {
-            call_id,
-            path,
-        });
+        let pending_call = ctx.call(&self.caller, |op_id| MetadataRequest::Get { op_id, path });
         self.step = Step::DeletingNode {
             pending_call,
             tries,
@@ -137,15 +132,15 @@ impl CursorWriter {
     pub(super) fn handle_node_deletion_reply(
         &mut self,
         ctx: &mut Context,
-        reply: StorageReply,
+        reply: StoreReply,
         tries: u32,
         op_id: Option<OpId>,
     ) -> Result<(), Fenced> {
         match reply {
-            StorageReply::Got {
+            Metadata(MetadataReply::Got {
                 result: Ok(None), ..
-            }
-            | StorageReply::NodeDeleted { result: Ok(()), .. } => {
+            })
+            | Metadata(MetadataReply::Deleted { result: Ok(()), .. }) => {
                 self.version = None;
                 self.unconfirmed_writes.clear();
                 self.base_state = None;
@@ -154,11 +149,12 @@ impl CursorWriter {
                     self.reply_deleted(ctx, op_id, Ok(()));
                 }
             }
-            StorageReply::Got {
-                result: Ok(Some((value, expect))),
+            Metadata(MetadataReply::Got {
+                result: Ok(Some((value, Stat { version, .. }))),
                 ..
-            } => {
-                if Some(expect) != self.version && !self.unconfirmed_writes.contains(&Some(value)) {
+            }) => {
+                if Some(version) != self.version && !self.unconfirmed_writes.contains(&Some(value))
+                {
                     self.step = Step::DeletingNode {
                         pending_call: 0,
                         tries,
@@ -167,10 +163,10 @@ impl CursorWriter {
                     return Err(Fenced);
                 }
                 let path = self.path.clone();
-                let pending_call = ctx.call(&self.caller, |call_id| StorageCall::DeleteNode {
-                    call_id,
+                let pending_call = ctx.call(&self.caller, |op_id| MetadataRequest::Delete {
+                    op_id,
                     path,
-                    expect,
+                    expect: Expect::Version(version),
                 });
                 self.step = Step::DeletingNode {
                     pending_call,
@@ -178,12 +174,12 @@ impl CursorWriter {
                     op_id,
                 };
             }
-            StorageReply::Got {
+            Metadata(MetadataReply::Got {
                 result: Err(error), ..
-            }
-            | StorageReply::NodeDeleted {
+            })
+            | Metadata(MetadataReply::Deleted {
                 result: Err(error), ..
-            } => {
+            }) => {
                 if tries + 1 < TRIES_MAX {
                     self.start_node_deletion(ctx, op_id, tries + 1);
                     return Ok(());

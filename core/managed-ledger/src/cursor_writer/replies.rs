@@ -5,17 +5,19 @@ use crate::context::{Context, TRIES_MAX};
 use crate::cursor_ledger::CursorLedger;
 use crate::formats::cursor_node::CursorNode;
 use crate::node_write::Progress;
-use crate::storage::{StorageError, StorageReply};
+use crate::store::StoreError;
+use crate::store::StoreReply::{self, Ledger};
 use bytes::Bytes;
 use hulse_events::log::OpId;
+use hulse_model::ledger::{LedgerError, LedgerReply};
 
 impl CursorWriter {
     pub(super) fn handle_step_reply(
         &mut self,
         ctx: &mut Context,
-        reply: StorageReply,
+        reply: StoreReply,
     ) -> Result<(), Fenced> {
-        let call_id = reply.call_id();
+        let call_id = reply.op_id();
         match std::mem::replace(&mut self.step, Step::Idle) {
             Step::WritingInline {
                 mut write,
@@ -55,7 +57,7 @@ impl CursorWriter {
                 op_id,
                 records,
             } if call_id == Some(pending_call) => {
-                if let StorageReply::Created { result, .. } = reply {
+                if let Ledger(LedgerReply::Created { result, .. }) = reply {
                     self.on_created(ctx, result, tries, op_id, records);
                 }
             }
@@ -113,7 +115,7 @@ impl CursorWriter {
     fn on_created(
         &mut self,
         ctx: &mut Context,
-        result: Result<i64, StorageError>,
+        result: Result<i64, LedgerError>,
         tries: u32,
         op_id: OpId,
         records: Records,
@@ -146,9 +148,9 @@ impl CursorWriter {
         ctx: &mut Context,
         ledger: i64,
         entry: i64,
-        result: Result<(), StorageError>,
+        result: Result<(), LedgerError>,
     ) -> Result<(), Fenced> {
-        if matches!(result, Err(StorageError::Fenced(_))) {
+        if matches!(result, Err(LedgerError::Fenced(_))) {
             return Err(Fenced);
         }
         if let Some(open) = self.open.as_mut().filter(|open| open.ledger == ledger) {
@@ -212,7 +214,7 @@ impl CursorWriter {
         ctx.reply_cursor_saved(op_id, &self.name, Ok(()));
     }
 
-    fn fail(&mut self, ctx: &mut Context, op_id: OpId, error: &StorageError) {
+    fn fail(&mut self, ctx: &mut Context, op_id: OpId, error: &impl StoreError) {
         self.abandon_ledger();
         ctx.reply_cursor_saved(op_id, &self.name, Err(error.to_log_error(&self.path)));
     }

@@ -3,10 +3,11 @@
 use super::{Opening, OpeningStep};
 use crate::context::{Caller, Effect};
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{StorageCall, StorageError};
+use crate::store::{StoreError, is_data_lost};
 use bytes::Bytes;
 use hulse_events::log::SavedBucket;
 use hulse_model::Now;
+use hulse_model::ledger::{LedgerError, LedgerRequest};
 use std::collections::BTreeMap;
 
 impl ManagedLedger {
@@ -24,14 +25,12 @@ impl ManagedLedger {
 
     fn recover_bucket(&mut self, now: Now, bucket: (i64, u32), effects: &mut Vec<Effect>) {
         let last = i64::from(bucket.1) - 1;
-        let call_id = self.call(now, &Caller::Log, effects, |call_id| {
-            StorageCall::ReadLedger {
-                call_id,
-                ledger: bucket.0,
-                first: last,
-                last,
-                bytes_max: 1,
-            }
+        let call_id = self.call(now, &Caller::Log, effects, |op_id| LedgerRequest::Read {
+            op_id,
+            ledger: bucket.0,
+            first: last,
+            last,
+            bytes_max: 1,
         });
         if let Phase::Opening(Opening {
             step: OpeningStep::Buckets(pending),
@@ -47,16 +46,16 @@ impl ManagedLedger {
         &mut self,
         now: Now,
         bucket: (i64, u32),
-        result: Result<Vec<Bytes>, StorageError>,
+        result: Result<Vec<Bytes>, LedgerError>,
         effects: &mut Vec<Effect>,
     ) {
         let last = match result {
             Ok(blocks) => blocks.into_iter().next(),
-            Err(StorageError::NotFound(_) | StorageError::Corrupt(_)) => None,
+            Err(error) if is_data_lost(&error) => None,
             Err(_) if self.may_retry() => return self.recover_bucket(now, bucket, effects),
             // An unreadable index, even a temporarily unreadable one, must not make the messages
             // unavailable.
-            Err(StorageError::Timeout(_) | StorageError::Io(_)) => None,
+            Err(LedgerError::Timeout(_) | LedgerError::Io(_)) => None,
             Err(error) => {
                 return self.fail_to_open(error.to_log_error(self.topic.as_str()), effects);
             }

@@ -5,11 +5,12 @@ use crate::context::{Caller, Context, Effect};
 use crate::cursor_recovery::{CursorRecovery, RecoveredCursor, RecoveryProgress};
 use crate::cursor_writer::CursorWriter;
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{StorageCall, StorageError};
+use crate::store::StoreError;
 use hulse_events::LogError;
 use hulse_events::log::SavedCursor;
-use hulse_model::Now;
+use hulse_model::metadata::{MetadataError, MetadataRequest};
 use hulse_model::name::url_decode;
+use hulse_model::{Now, paths};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ impl ManagedLedger {
             calls: &mut self.calls,
             effects,
         };
-        let pending_call = ctx.call(&Caller::Log, |call_id| StorageCall::ListNodes {
-            call_id,
+        let pending_call = ctx.call(&Caller::Log, |op_id| MetadataRequest::Children {
+            op_id,
             path,
         });
         self.set_opening_step(OpeningStep::CursorNames(pending_call));
@@ -31,7 +32,7 @@ impl ManagedLedger {
     pub(super) fn on_cursors_listed(
         &mut self,
         now: Now,
-        result: Result<Vec<String>, StorageError>,
+        result: Result<Vec<String>, MetadataError>,
         effects: &mut Vec<Effect>,
     ) {
         let leaves = match result {
@@ -46,7 +47,7 @@ impl ManagedLedger {
         }
         let mut recoveries = BTreeMap::new();
         for leaf in leaves {
-            let path = format!("{}/{leaf}", self.path);
+            let path = paths::cursor(&self.path, &leaf);
             let Some(name) = url_decode(&leaf) else {
                 return self.fail_to_open(
                     LogError::Damaged(format!("{path}: invalid cursor name")),

@@ -4,9 +4,10 @@ use super::{Opening, OpeningStep};
 use crate::context::{Caller, Context, Effect};
 use crate::dropped_ledgers;
 use crate::state_machine::{ManagedLedger, Phase};
-use crate::storage::{StorageCall, StorageError};
+use crate::store::StoreError;
 use hulse_events::LogError;
 use hulse_model::Now;
+use hulse_model::ledger::{LedgerError, LedgerRequest};
 use std::collections::BTreeMap;
 
 impl ManagedLedger {
@@ -30,15 +31,15 @@ impl ManagedLedger {
         };
         let mut pending = BTreeMap::new();
         for ledger in open {
-            let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
-                call_id,
+            let call_id = ctx.call(&Caller::Log, |op_id| LedgerRequest::Recover {
+                op_id,
                 ledger,
             });
             pending.insert(call_id, ledger);
         }
         for ledger in dropped {
-            let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::DeleteLedger {
-                call_id,
+            let call_id = ctx.call(&Caller::Log, |op_id| LedgerRequest::Delete {
+                op_id,
                 ledger,
             });
             pending.insert(call_id, ledger);
@@ -50,12 +51,12 @@ impl ManagedLedger {
         &mut self,
         now: Now,
         ledger: i64,
-        result: Result<(i64, u64), StorageError>,
+        result: Result<(i64, u64), LedgerError>,
         effects: &mut Vec<Effect>,
     ) {
         match result {
             // The ledger is definitely empty or missing.
-            Ok((-1, _)) | Err(StorageError::NotFound(_)) => {
+            Ok((-1, _)) | Err(LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..)) => {
                 self.list.ledgers.retain(|listed| listed.ledger != ledger);
                 self.dropped.push(ledger);
             }
@@ -71,8 +72,8 @@ impl ManagedLedger {
                     listed.closed_at_ms = i64::try_from(now.wall.0).unwrap_or(i64::MAX).max(1);
                 }
             }
-            Err(StorageError::Corrupt(text)) => {
-                return self.fail_to_open(LogError::Damaged(text), effects);
+            Err(error @ LedgerError::Corrupt(..)) => {
+                return self.fail_to_open(LogError::Damaged(error.to_string()), effects);
             }
             Err(_) if self.may_retry() => {
                 let mut ctx = Context {
@@ -80,8 +81,8 @@ impl ManagedLedger {
                     calls: &mut self.calls,
                     effects,
                 };
-                let call_id = ctx.call(&Caller::Log, |call_id| StorageCall::RecoverLedger {
-                    call_id,
+                let call_id = ctx.call(&Caller::Log, |op_id| LedgerRequest::Recover {
+                    op_id,
                     ledger,
                 });
                 if let Phase::Opening(Opening {

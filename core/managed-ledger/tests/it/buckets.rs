@@ -3,9 +3,9 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::LogReply;
 use hulse_events::log::BucketId;
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 
 fn opened(seed: u64) -> (Fixture, OwnerId) {
     let mut fixture = Fixture::new(seed, Settings::default());
@@ -17,7 +17,7 @@ fn opened(seed: u64) -> (Fixture, OwnerId) {
 
 fn write(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
     let blocks = ["a", "b", "c"].map(Bytes::from).to_vec();
-    let input = Input::WriteBucket { op_id, blocks };
+    let input = LogRequest::WriteBucket { op_id, blocks };
     fixture.send(owner, input);
 }
 
@@ -80,7 +80,7 @@ fn closing_leaves_no_orphan_ledger() {
         let body = Bytes::from("m");
         fixture.send(
             owner,
-            Input::Append {
+            LogRequest::Append {
                 op_id: 9,
                 messages: 1,
                 deliver_at_ms: None,
@@ -92,7 +92,7 @@ fn closing_leaves_no_orphan_ledger() {
         for _ in 0..steps {
             fixture.step();
         }
-        fixture.send(owner, Input::Close);
+        fixture.send(owner, LogRequest::Close);
         fixture.settle();
         let (_, buckets) = reopen(&mut fixture);
         let kept = 1 + buckets.len();
@@ -127,7 +127,7 @@ fn storage_faults_are_reported_and_leak_nothing() {
         fixture.crash(owner);
         let (next, buckets) = reopen(&mut fixture);
         assert!(!results[0] || buckets.len() == 1, "seed {seed}");
-        fixture.send(next, Input::Delete);
+        fixture.send(next, LogRequest::Delete);
         fixture.settle();
         let full = fixture.storage.ledgers.values();
         let full = full.filter(|ledger| !ledger.entries.is_empty()).count();

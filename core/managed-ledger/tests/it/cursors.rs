@@ -3,9 +3,9 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::LogReply;
 use hulse_events::log::CursorRecord;
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use std::time::Duration;
 
 fn no_min_rollover_age() -> Settings {
@@ -25,7 +25,7 @@ fn opened(fixture: &mut Fixture) -> OwnerId {
 fn save(fixture: &mut Fixture, owner: OwnerId, op_id: u64, record: CursorRecord) {
     fixture.send(
         owner,
-        Input::SaveCursor {
+        LogRequest::SaveCursor {
             op_id,
             name: "a/b".to_owned(),
             record,
@@ -75,7 +75,7 @@ fn with_cursor(settings: Settings) -> (Fixture, OwnerId) {
     let snapshot = Bytes::from_static(b"zero");
     fixture.send(
         owner,
-        Input::CreateCursor {
+        LogRequest::CreateCursor {
             op_id: 1,
             name: "a/b".to_owned(),
             snapshot,
@@ -115,7 +115,7 @@ fn a_cursor_is_recovered_from_its_node_and_successive_ledgers() {
     );
     fixture.send(
         owner,
-        Input::DeleteCursor {
+        LogRequest::DeleteCursor {
             op_id: 6,
             name: "a/b".to_owned(),
         },
@@ -343,7 +343,7 @@ fn a_snapshot_restores_a_cursor_after_a_failed_delete() {
         fixture.take_replies();
         fixture.storage.write_timeouts = removals.into();
         let name = "a/b".to_owned();
-        fixture.send(owner, Input::DeleteCursor { op_id: 2, name });
+        fixture.send(owner, LogRequest::DeleteCursor { op_id: 2, name });
         fixture.settle();
         save(&mut fixture, owner, 3, delta("3"));
         save(&mut fixture, owner, 4, snapshot("four"));
@@ -370,7 +370,7 @@ fn own_timed_out_writes_are_not_conflicts() {
     for seed in 0..300 {
         let mut fixture = Fixture::new(seed, no_min_rollover_age());
         let owner = opened(&mut fixture);
-        let create = Input::CreateCursor {
+        let create = LogRequest::CreateCursor {
             op_id: 1,
             name: "a/b".to_owned(),
             snapshot: Bytes::from_static(b"0"),
@@ -407,7 +407,7 @@ fn a_failed_cursor_creation_can_be_retried() {
         let owner = opened(&mut fixture);
         fixture.storage.faults.timeouts = 700;
         let make = |fixture: &mut Fixture, op_id: u64, text: &'static str| {
-            let create = Input::CreateCursor {
+            let create = LogRequest::CreateCursor {
                 op_id,
                 name: "a/b".to_owned(),
                 snapshot: Bytes::from_static(text.as_bytes()),

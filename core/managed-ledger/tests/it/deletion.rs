@@ -4,8 +4,8 @@ use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
 use hulse_events::log::CursorRecord;
-use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::{Input, ManagedLedger, Settings};
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use std::time::Duration;
 
 /// A log with three ledgers and two cursors, of which one has a ledger.
@@ -21,7 +21,7 @@ fn filled(seed: u64) -> (Fixture, OwnerId) {
     for (op_id, name) in [(1, "a"), (2, "b c")] {
         fixture.send(
             owner,
-            Input::CreateCursor {
+            LogRequest::CreateCursor {
                 op_id,
                 name: name.to_owned(),
                 snapshot: Bytes::from_static(b"s"),
@@ -31,7 +31,7 @@ fn filled(seed: u64) -> (Fixture, OwnerId) {
     for op_id in 3..8 {
         fixture.send(
             owner,
-            Input::Append {
+            LogRequest::Append {
                 op_id,
                 messages: 3,
                 deliver_at_ms: None,
@@ -42,7 +42,7 @@ fn filled(seed: u64) -> (Fixture, OwnerId) {
     }
     fixture.send(
         owner,
-        Input::SaveCursor {
+        LogRequest::SaveCursor {
             op_id: 9,
             name: "a".to_owned(),
             record: CursorRecord::Delta(Bytes::from_static(b"d")),
@@ -51,7 +51,7 @@ fn filled(seed: u64) -> (Fixture, OwnerId) {
     fixture.settle();
     fixture.send(
         owner,
-        Input::WriteBucket {
+        LogRequest::WriteBucket {
             op_id: 10,
             blocks: vec![Bytes::from_static(b"block")],
         },
@@ -70,7 +70,7 @@ fn is_clean(fixture: &Fixture) -> bool {
 #[test]
 fn deletion_removes_all_nodes_and_ledgers() {
     let (mut fixture, owner) = filled(1);
-    fixture.send(owner, Input::Delete);
+    fixture.send(owner, LogRequest::Delete);
     fixture.settle();
     assert_eq!(
         fixture.take_replies(),
@@ -84,7 +84,7 @@ fn deletion_is_atomic_across_crashes() {
     for steps in 0..60 {
         let (mut fixture, owner) = filled(steps);
         let entries = fixture.entries(owner).len();
-        fixture.send(owner, Input::Delete);
+        fixture.send(owner, LogRequest::Delete);
         for _ in 0..steps {
             fixture.step();
         }
@@ -130,7 +130,7 @@ fn an_unopenable_log_can_be_deleted() {
 fn a_log_with_a_damaged_list_can_be_deleted() {
     let (mut fixture, owner) = filled(1);
     fixture.crash(owner);
-    let path = ManagedLedger::path_of(&fixture.topic);
+    let path = hulse_model::paths::log(&fixture.topic);
     let list = fixture.storage.nodes.get_mut(&path).expect("a list");
     list.0 = Bytes::from_static(b"\xff\xff");
     let last = fixture.delete_unopened();
@@ -148,7 +148,7 @@ fn a_failed_deletion_is_reported_and_can_be_retried() {
             timeouts: 150,
             errors: 100,
         };
-        fixture.send(owner, Input::Delete);
+        fixture.send(owner, LogRequest::Delete);
         fixture.settle();
         for _ in 0..100 {
             fixture.advance_time(60_000);
@@ -164,7 +164,7 @@ fn a_failed_deletion_is_reported_and_can_be_retried() {
         if !done {
             owner = fixture.open();
             fixture.settle();
-            fixture.send(owner, Input::Delete);
+            fixture.send(owner, LogRequest::Delete);
             fixture.settle();
             let replies = fixture.take_replies();
             assert!(
@@ -184,7 +184,7 @@ fn a_fenced_owner_deletes_nothing() {
     fixture.settle();
     let entries = fixture.entries(new).len();
     fixture.take_replies();
-    fixture.send(old, Input::Delete);
+    fixture.send(old, LogRequest::Delete);
     fixture.settle();
     let replies = fixture.take_replies();
     let fenced = replies.iter().any(|(of, reply)| {

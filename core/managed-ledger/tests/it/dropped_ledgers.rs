@@ -3,9 +3,9 @@
 use crate::support::OwnerId;
 use crate::support::fixture::Fixture;
 use bytes::Bytes;
-use hulse_events::LogReply;
 use hulse_events::log::CursorRecord;
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use hulse_model::Position;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -36,7 +36,7 @@ fn filled(seed: u64) -> (Fixture, OwnerId) {
 
 fn append(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
     let (messages, body) = (1, Bytes::from_static(b"m"));
-    let append = Input::Append {
+    let append = LogRequest::Append {
         op_id,
         messages,
         deliver_at_ms: None,
@@ -48,7 +48,7 @@ fn append(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
 fn trim(fixture: &mut Fixture, owner: OwnerId, up_to: Position) {
     fixture.send(
         owner,
-        Input::Trim {
+        LogRequest::Trim {
             up_to,
             no_subscription: false,
         },
@@ -108,7 +108,7 @@ fn a_failed_delete_does_not_move_the_first_position_back() {
         for _ in 0..seed % 8 {
             fixture.step();
         }
-        let all = Input::TrimNow {
+        let all = LogRequest::TrimNow {
             op_id: 1,
             up_to: Position::new(3, 0),
             ignore_retention: true,
@@ -131,7 +131,7 @@ fn a_failed_delete_does_not_move_the_first_position_back() {
 #[test]
 fn log_deletion_removes_dropped_ledgers() {
     let (mut fixture, owner) = with_failed_delete();
-    fixture.send(owner, Input::Delete);
+    fixture.send(owner, LogRequest::Delete);
     fixture.settle();
     assert!(fixture.storage.ledgers.is_empty());
 }
@@ -157,7 +157,7 @@ fn save(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
         "a".to_owned(),
         CursorRecord::Reset(Bytes::from_static(b"s")),
     );
-    let save = Input::SaveCursor {
+    let save = LogRequest::SaveCursor {
         op_id,
         name,
         record,
@@ -169,7 +169,7 @@ fn with_cursor(seed: u64) -> (Fixture, OwnerId) {
     let mut fixture = Fixture::new(seed, Settings::default());
     let owner = opened(&mut fixture);
     let (op_id, name, snapshot) = (1, "a".to_owned(), Bytes::from_static(b"s"));
-    let create = Input::CreateCursor {
+    let create = LogRequest::CreateCursor {
         op_id,
         name,
         snapshot,
@@ -208,14 +208,14 @@ fn log_deletion_removes_replaced_cursor_ledgers() {
     fixture.settle();
     assert_eq!(orphans(&fixture, owner), [1]);
     fixture.storage.undeletable = false;
-    fixture.send(owner, Input::Delete);
+    fixture.send(owner, LogRequest::Delete);
     fixture.settle();
     assert!(fixture.storage.ledgers.is_empty());
 }
 
 fn unsubscribe(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
     let name = "a".to_owned();
-    fixture.send(owner, Input::DeleteCursor { op_id, name });
+    fixture.send(owner, LogRequest::DeleteCursor { op_id, name });
 }
 
 fn is_removed(fixture: &mut Fixture) -> bool {
@@ -269,7 +269,7 @@ fn cursor_cleanup_is_retried_on_resubscribe_or_open() {
         fixture.storage.undeletable = false;
         if is_subscribed_again {
             let (op_id, name, snapshot) = (4, "a".to_owned(), Bytes::from_static(b"new"));
-            let create = Input::CreateCursor {
+            let create = LogRequest::CreateCursor {
                 op_id,
                 name,
                 snapshot,
@@ -301,7 +301,7 @@ fn log_deletion_removes_ledgers_of_deleted_cursors() {
     unsubscribe(&mut fixture, owner, 3);
     fixture.settle();
     fixture.storage.undeletable = false;
-    fixture.send(owner, Input::Delete);
+    fixture.send(owner, LogRequest::Delete);
     fixture.settle();
     assert!(fixture.storage.ledgers.is_empty());
 }

@@ -4,9 +4,9 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::LogReply;
 use hulse_events::log::CursorRecord;
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use hulse_model::Position;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,7 +113,7 @@ impl Scenario {
             self.model.pending.entry(owner).or_default().push(op_id);
             self.fixture.send(
                 owner,
-                Input::Append {
+                LogRequest::Append {
                     op_id,
                     messages: 1,
                     deliver_at_ms: None,
@@ -138,7 +138,7 @@ impl Scenario {
             self.model.cursor_submitted.insert(text, true);
             return self.fixture.send(
                 owner,
-                Input::CreateCursor {
+                LogRequest::CreateCursor {
                     op_id,
                     name,
                     snapshot: body,
@@ -155,7 +155,7 @@ impl Scenario {
         self.model.needs_snapshot = false;
         self.fixture.send(
             owner,
-            Input::SaveCursor {
+            LogRequest::SaveCursor {
                 op_id,
                 name,
                 record,
@@ -171,7 +171,7 @@ impl Scenario {
         self.model.next_op_id += 1;
         let changes = vec![("grows".to_owned(), Some(op_id.to_string()))];
         self.fixture
-            .send(owner, Input::SetProperties { op_id, changes });
+            .send(owner, LogRequest::SetProperties { op_id, changes });
     }
 
     fn trim(&mut self) {
@@ -182,13 +182,13 @@ impl Scenario {
         if let Some(up_to) = self.model.confirmed.keys().nth(index).copied() {
             self.model.trimmed = self.model.trimmed.max(Some(up_to));
             let trim = match self.fixture.rng.chance(300) {
-                true => Input::TrimNow {
+                true => LogRequest::TrimNow {
                     op_id: 0,
                     up_to,
                     ignore_retention: true,
                     include_open_ledger: self.fixture.rng.chance(500),
                 },
-                false => Input::Trim {
+                false => LogRequest::Trim {
                     up_to,
                     no_subscription: false,
                 },
@@ -207,7 +207,7 @@ impl Scenario {
     fn close(&mut self) {
         if let Some(owner) = self.owner.filter(|_| self.usable) {
             self.usable = false;
-            self.fixture.send(owner, Input::Close);
+            self.fixture.send(owner, LogRequest::Close);
         }
     }
 

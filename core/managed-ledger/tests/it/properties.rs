@@ -3,8 +3,8 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 
 fn opened(fixture: &mut Fixture) -> OwnerId {
     let owner = fixture.open();
@@ -15,7 +15,7 @@ fn opened(fixture: &mut Fixture) -> OwnerId {
 
 fn set(fixture: &mut Fixture, owner: OwnerId, op_id: u64, key: &str, value: &str) {
     let changes = vec![(key.to_owned(), Some(value.to_owned()))];
-    fixture.send(owner, Input::SetProperties { op_id, changes });
+    fixture.send(owner, LogRequest::SetProperties { op_id, changes });
 }
 
 fn set_ok(op_id: u64) -> LogReply {
@@ -56,7 +56,7 @@ fn changes_during_a_write_are_batched_in_order() {
     set(&mut fixture, owner, 4, "other", "x");
     fixture.send(
         owner,
-        Input::Append {
+        LogRequest::Append {
             op_id: 5,
             messages: 1,
             deliver_at_ms: None,
@@ -89,7 +89,7 @@ fn closing_finishes_pending_changes_and_rejects_new_ones() {
     let owner = opened(&mut fixture);
     set(&mut fixture, owner, 1, "epoch", "0");
     set(&mut fixture, owner, 2, "epoch", "1");
-    fixture.send(owner, Input::Close);
+    fixture.send(owner, LogRequest::Close);
     set(&mut fixture, owner, 3, "epoch", "2");
     fixture.settle();
     let replies = fixture.take_replies();

@@ -3,8 +3,8 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use hulse_model::Position;
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn append(fixture: &mut Fixture, owner: OwnerId, numbers: std::ops::Range<u64>) 
     for op_id in numbers {
         fixture.send(
             owner,
-            Input::Append {
+            LogRequest::Append {
                 op_id,
                 messages: 3,
                 deliver_at_ms: (op_id < 2).then_some(70 - op_id),
@@ -65,7 +65,7 @@ fn no_ledger_is_created_before_the_first_append() {
     assert!(fixture.storage.ledgers.is_empty());
     fixture.send(
         owner,
-        Input::CreateCursor {
+        LogRequest::CreateCursor {
             op_id: 1,
             name: "a".to_owned(),
             snapshot: Bytes::from_static(b"s"),
@@ -187,7 +187,7 @@ fn consumed_ledgers_are_unlisted_then_deleted() {
     fixture.take_replies();
     fixture.send(
         owner,
-        Input::Trim {
+        LogRequest::Trim {
             up_to: Position::new(2, 0),
             no_subscription: false,
         },
@@ -205,7 +205,7 @@ fn consumed_ledgers_are_unlisted_then_deleted() {
     assert_eq!(fixture.storage.deleted, [1]);
     fixture.send(
         owner,
-        Input::Trim {
+        LogRequest::Trim {
             up_to: Position::new(3, 0),
             no_subscription: false,
         },
@@ -220,7 +220,7 @@ fn trim_now_can_delete_the_consumed_current_ledger() {
     let owner = opened(&mut fixture);
     append(&mut fixture, owner, 0..3);
     fixture.settle();
-    let trim = |entry| Input::TrimNow {
+    let trim = |entry| LogRequest::TrimNow {
         op_id: 7,
         up_to: Position::new(1, entry),
         ignore_retention: false,
@@ -245,14 +245,14 @@ fn trim_now_respects_newer_subscriptions() {
     fixture.settle();
     fixture.send(
         owner,
-        Input::Trim {
+        LogRequest::Trim {
             up_to: Position::new(1, 1),
             no_subscription: false,
         },
     );
     fixture.send(
         owner,
-        Input::TrimNow {
+        LogRequest::TrimNow {
             op_id: 7,
             up_to: Position::LATEST,
             ignore_retention: false,
@@ -271,7 +271,7 @@ fn trimming_is_delayed_without_a_subscription() {
         append(&mut fixture, owner, 0..5);
         fixture.settle();
         let up_to = Position::new(2, 1);
-        let trim = Input::Trim {
+        let trim = LogRequest::Trim {
             up_to,
             no_subscription,
         };
@@ -303,7 +303,7 @@ fn retention_keeps_consumed_ledgers_for_their_time() {
     fixture.settle();
     fixture.send(
         owner,
-        Input::Trim {
+        LogRequest::Trim {
             up_to: Position::new(2, 0),
             no_subscription: false,
         },
@@ -339,7 +339,7 @@ fn a_failed_append_fails_later_ones_and_rolls_over() {
         .collect();
     let failed = |op_id| LogReply::NotStored {
         op_id,
-        error: LogError::Io("broken".to_owned()),
+        error: LogError::Io("ledger storage failed: broken".to_owned()),
     };
     let position = Position::new(2, 0);
     assert_eq!(
@@ -472,7 +472,7 @@ fn a_log_that_stalled_can_be_closed() {
     };
     fixture.settle();
     fixture.storage.faults = Faults::default();
-    fixture.send(owner, Input::Close);
+    fixture.send(owner, LogRequest::Close);
     fixture.settle();
     let replies = fixture.take_replies();
     assert!(
@@ -496,7 +496,7 @@ fn a_clean_close_needs_no_recovery() {
     let mut fixture = Fixture::new(1, no_min_rollover_age());
     let owner = opened(&mut fixture);
     append(&mut fixture, owner, 0..3);
-    fixture.send(owner, Input::Close);
+    fixture.send(owner, LogRequest::Close);
     append(&mut fixture, owner, 3..4);
     fixture.settle();
     let replies: Vec<LogReply> = fixture

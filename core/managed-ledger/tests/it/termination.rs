@@ -3,8 +3,8 @@
 use crate::support::fixture::Fixture;
 use crate::support::{Faults, OwnerId};
 use bytes::Bytes;
-use hulse_events::{LogError, LogReply};
-use hulse_managed_ledger::{Input, Settings};
+use hulse_events::{LogError, LogReply, LogRequest};
+use hulse_managed_ledger::Settings;
 use hulse_model::Position;
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn append(fixture: &mut Fixture, owner: OwnerId, op_id: u64) {
     let body = Bytes::from(format!("m{op_id}"));
     fixture.send(
         owner,
-        Input::Append {
+        LogRequest::Append {
             op_id,
             messages: 1,
             deliver_at_ms: None,
@@ -53,7 +53,7 @@ fn termination_stores_earlier_appends_and_rejects_later_ones() {
             fixture.settle();
         }
         append(&mut fixture, owner, 2);
-        fixture.send(owner, Input::Terminate);
+        fixture.send(owner, LogRequest::Terminate);
         append(&mut fixture, owner, 3);
         fixture.settle();
         append(&mut fixture, owner, 4);
@@ -84,7 +84,7 @@ fn termination_stores_earlier_appends_and_rejects_later_ones() {
 fn an_empty_log_terminates_at_earliest() {
     let (mut fixture, owner) = opened(Settings::default());
     for _ in 0..2 {
-        fixture.send(owner, Input::Terminate);
+        fixture.send(owner, LogRequest::Terminate);
         fixture.settle();
         let last = Position::EARLIEST;
         let ended = LogReply::Terminated { result: Ok(last) };
@@ -103,7 +103,7 @@ fn a_failed_termination_is_reported_and_can_be_retried() {
         errors: 1000,
         timeouts: 0,
     };
-    fixture.send(owner, Input::Terminate);
+    fixture.send(owner, LogRequest::Terminate);
     append(&mut fixture, owner, 2);
     fixture.settle();
     let replies = take_replies(&mut fixture);
@@ -115,7 +115,7 @@ fn a_failed_termination_is_reported_and_can_be_retried() {
         panic!("{replies:?}")
     };
     fixture.storage.faults = Faults::default();
-    fixture.send(owner, Input::Terminate);
+    fixture.send(owner, LogRequest::Terminate);
     fixture.settle();
     let last = Position::new(1, 0);
     assert_eq!(
@@ -135,7 +135,7 @@ fn a_termination_stored_after_an_error_is_reported() {
         errors: 1000,
         timeouts: 0,
     };
-    fixture.send(owner, Input::Terminate);
+    fixture.send(owner, LogRequest::Terminate);
     fixture.settle();
     assert!(matches!(
         take_replies(&mut fixture)[..],
@@ -165,7 +165,7 @@ fn trim_now_respects_retention_unless_overridden() {
         fixture.settle();
     }
     fixture.take_replies();
-    let trim = |op_id, ignore_retention| Input::TrimNow {
+    let trim = |op_id, ignore_retention| LogRequest::TrimNow {
         op_id,
         up_to: Position::new(2, 0),
         ignore_retention,

@@ -1,11 +1,11 @@
 //! Feeds an input to one managed ledger and processes its effects.
 
 use super::reads::fail_reads;
-use super::{Effect, Log, TopicLogs, Writers, pack_op_id};
-use crate::translate;
+use super::{Effect, Log, TopicLogs, Writers};
 use hulse_events::LogReply;
-use hulse_managed_ledger::{ManagedLedger, StorageCall};
+use hulse_managed_ledger::ManagedLedger;
 use hulse_model::Instant;
+use hulse_model::ledger::LedgerRequest;
 use std::collections::BTreeSet;
 
 impl TopicLogs {
@@ -22,11 +22,12 @@ impl TopicLogs {
         input(&mut log.machine, &mut self.ledger_effects);
         for effect in self.ledger_effects.drain(..) {
             match effect {
-                hulse_managed_ledger::Effect::Call(call) => {
-                    log.track_writer(number, &call, &mut self.writers);
-                    effects.push(translate::request(call, |call_id| {
-                        pack_op_id(number, call_id)
-                    }));
+                hulse_managed_ledger::Effect::Ledger(request) => {
+                    log.track_writer(number, &request, &mut self.writers);
+                    effects.push(Effect::Ledger(request));
+                }
+                hulse_managed_ledger::Effect::Metadata(request) => {
+                    effects.push(Effect::Metadata(request))
                 }
                 hulse_managed_ledger::Effect::Reply(reply) => {
                     match &reply {
@@ -70,15 +71,15 @@ impl TopicLogs {
 
 impl Log {
     /// Tracks which log writes each ledger, to route append replies.
-    fn track_writer(&mut self, number: u32, call: &StorageCall, writers: &mut Writers) {
-        match call {
-            StorageCall::Append {
+    fn track_writer(&mut self, number: u32, request: &LedgerRequest, writers: &mut Writers) {
+        match request {
+            LedgerRequest::Append {
                 ledger, entry: 0, ..
             } => {
                 writers.insert(*ledger, number);
                 self.ledgers.insert(*ledger);
             }
-            StorageCall::SealLedger { ledger, .. } | StorageCall::DeleteLedger { ledger, .. } => {
+            LedgerRequest::Seal { ledger, .. } | LedgerRequest::Delete { ledger, .. } => {
                 writers.remove(ledger);
                 self.ledgers.remove(ledger);
             }

@@ -1,4 +1,4 @@
-//! Prefetches logs that will be needed soon; see [`shelving::prefetch()`]. Each stage runs for all
+//! Prefetches logs that will be needed soon; see [`hulse_collections::prefetch()`]. Each stage runs for all
 //! logs before the next, so that CPU cache misses overlap.
 
 use super::{Log, TopicLogs};

@@ -1,10 +1,10 @@
 //! Drives one log, or several competing owners of it, on simulated storage.
 
-use super::{OwnerId, Rng, Storage};
+use super::{Call, OwnerId, Rng, Storage};
 use bytes::Bytes;
-use hulse_events::LogReply;
+use hulse_events::{LogReply, LogRequest};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
-use hulse_managed_ledger::{Effect, Input, ManagedLedger, Settings};
+use hulse_managed_ledger::{Effect, ManagedLedger, Settings};
 use hulse_model::{Now, Position, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,7 +44,9 @@ impl Fixture {
     }
 
     pub fn open(&mut self) -> OwnerId {
-        self.begin(|now, topic, settings, out| ManagedLedger::open(now, topic, true, settings, out))
+        self.begin(|now, topic, settings, first_op_id, out| {
+            ManagedLedger::open(now, topic, true, settings, first_op_id, out)
+        })
     }
 
     pub fn delete_unopened(&mut self) -> OwnerId {
@@ -53,22 +55,28 @@ impl Fixture {
 
     fn begin(
         &mut self,
-        begin: impl FnOnce(Now, &TopicName, Arc<Settings>, &mut Vec<Effect>) -> ManagedLedger,
+        begin: impl FnOnce(Now, &TopicName, Arc<Settings>, u64, &mut Vec<Effect>) -> ManagedLedger,
     ) -> OwnerId {
         let owner = self.next_owner;
         self.next_owner += 1;
         let mut effects = Vec::new();
-        let log = begin(self.now(), &self.topic, self.settings.clone(), &mut effects);
+        let log = begin(
+            self.now(),
+            &self.topic,
+            self.settings.clone(),
+            owner << 32,
+            &mut effects,
+        );
         self.owners.insert(owner, log);
         self.execute(owner, effects);
         owner
     }
 
-    pub fn send(&mut self, owner: OwnerId, input: Input) {
+    pub fn send(&mut self, owner: OwnerId, request: LogRequest) {
         let now = self.now();
         let mut effects = Vec::new();
         if let Some(log) = self.owners.get_mut(&owner) {
-            log.handle(now, input, &mut effects);
+            log.handle(now, request, &mut effects);
         }
         self.execute(owner, effects);
     }
@@ -157,7 +165,8 @@ impl Fixture {
     fn execute(&mut self, owner: OwnerId, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Call(call) => self.storage.submit(owner, call),
+                Effect::Ledger(request) => self.storage.submit(owner, Call::Ledger(request)),
+                Effect::Metadata(request) => self.storage.submit(owner, Call::Metadata(request)),
                 Effect::Reply(reply) => self.replies.push((owner, reply)),
             }
         }

@@ -4,7 +4,12 @@
 pub mod fixture;
 
 use bytes::Bytes;
-use hulse_managed_ledger::{StorageCall, StorageError, StorageReply};
+use hulse_managed_ledger::StoreReply;
+use hulse_model::WallTime;
+use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
+use hulse_model::metadata::{
+    Condition, MetadataError, MetadataReply, MetadataRequest, Stat, check_expect,
+};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A seeded random number generator (splitmix64).
@@ -43,6 +48,19 @@ pub struct Ledger {
     fenced: bool,
 }
 
+/// A request to either store.
+#[derive(Debug)]
+pub enum Call {
+    Ledger(LedgerRequest),
+    Metadata(MetadataRequest),
+}
+
+/// An injected failure.
+enum Fault {
+    Timeout,
+    Io(&'static str),
+}
+
 /// Identifies the log instance that made a call and receives its reply.
 pub type OwnerId = u64;
 
@@ -65,12 +83,12 @@ pub struct Storage {
     pub unreadable: Vec<i64>,
     /// The last allocated ledger id.
     pub next_ledger: i64,
-    lanes: BTreeMap<String, VecDeque<(OwnerId, StorageCall)>>,
+    lanes: BTreeMap<String, VecDeque<(OwnerId, Call)>>,
     pub deleted: Vec<i64>,
 }
 
 impl Storage {
-    pub fn submit(&mut self, owner: OwnerId, call: StorageCall) {
+    pub fn submit(&mut self, owner: OwnerId, call: Call) {
         self.lanes
             .entry(lane(&call))
             .or_default()
@@ -86,7 +104,7 @@ impl Storage {
     }
 
     /// Executes the oldest call of a random lane.
-    pub fn step(&mut self, rng: &mut Rng) -> Option<(OwnerId, StorageReply)> {
+    pub fn step(&mut self, rng: &mut Rng) -> Option<(OwnerId, StoreReply)> {
         let keys: Vec<String> = self.lanes.keys().cloned().collect();
         let key = keys.get(rng.below(keys.len() as u64) as usize)?.clone();
         let lane = self.lanes.get_mut(&key)?;
@@ -94,72 +112,70 @@ impl Storage {
         if lane.is_empty() {
             self.lanes.remove(&key);
         }
-        if let StorageCall::PutNode { .. } = &call
-            && let Some((path, value)) = self.concurrent_write.take()
-        {
+        let is_change = matches!(&call, Call::Metadata(request) if request.is_change());
+        let is_put = is_change && !matches!(call, Call::Metadata(MetadataRequest::Delete { .. }));
+        if is_put && let Some((path, value)) = self.concurrent_write.take() {
             match value {
                 Some(value) => self.nodes.insert(path, (value, 0)),
                 None => self.nodes.remove(&path),
             };
         }
-        if let (StorageCall::PutNode { .. }, Some(is_applied)) = (&call, self.next_put_timeout) {
-            self.next_put_timeout = None;
-            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
+        if is_put && let Some(is_applied) = self.next_put_timeout.take() {
+            let reply = error_reply(&call, Fault::Timeout);
             if is_applied {
                 self.execute(call);
             }
             return Some((owner, reply));
         }
-        if let StorageCall::PutNode { .. } | StorageCall::DeleteNode { .. } = &call
-            && let Some(is_applied) = self.write_timeouts.pop_front()
-        {
-            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
+        if is_change && let Some(is_applied) = self.write_timeouts.pop_front() {
+            let reply = error_reply(&call, Fault::Timeout);
             if is_applied {
                 self.execute(call);
             }
             return Some((owner, reply));
         }
-        if let (StorageCall::DeleteLedger { .. }, true) = (&call, self.undeletable) {
-            return Some((
-                owner,
-                error_reply(&call, StorageError::Io("not now".to_owned())),
-            ));
+        if let (Call::Ledger(LedgerRequest::Delete { .. }), true) = (&call, self.undeletable) {
+            return Some((owner, error_reply(&call, Fault::Io("not now"))));
         }
-        if let StorageCall::ReadLedger { ledger, .. } = &call
+        if let Call::Ledger(LedgerRequest::Read { ledger, .. }) = &call
             && self.unreadable.contains(ledger)
         {
-            return Some((
-                owner,
-                error_reply(&call, StorageError::Io("bad sector".to_owned())),
-            ));
+            return Some((owner, error_reply(&call, Fault::Io("bad sector"))));
         }
         if rng.chance(self.faults.timeouts) {
-            let reply = error_reply(&call, StorageError::Timeout("late".to_owned()));
+            let reply = error_reply(&call, Fault::Timeout);
             if rng.chance(500) {
                 self.execute(call);
             }
             return Some((owner, reply));
         }
         if rng.chance(self.faults.errors) {
-            return Some((
-                owner,
-                error_reply(&call, StorageError::Io("broken".to_owned())),
-            ));
+            return Some((owner, error_reply(&call, Fault::Io("broken"))));
         }
         Some((owner, self.execute(call)))
     }
 
-    fn execute(&mut self, call: StorageCall) -> StorageReply {
+    fn execute(&mut self, call: Call) -> StoreReply {
         match call {
-            StorageCall::CreateLedger { call_id, .. } => {
+            Call::Ledger(request) => StoreReply::Ledger(self.execute_ledger(request)),
+            Call::Metadata(request) => StoreReply::Metadata(
+                self.execute_metadata(&request)
+                    .unwrap_or_else(|error| request.failed(error)),
+            ),
+        }
+    }
+
+    fn execute_ledger(&mut self, request: LedgerRequest) -> LedgerReply {
+        match request {
+            LedgerRequest::Create { op_id, .. } => {
                 self.next_ledger += 1;
                 self.ledgers.insert(self.next_ledger, Ledger::default());
-                StorageReply::Created {
-                    call_id,
+                LedgerReply::Created {
+                    op_id,
                     result: Ok(self.next_ledger),
                 }
             }
-            StorageCall::RecoverLedger { call_id, ledger } => {
+            LedgerRequest::Recover { op_id, ledger } => {
                 let result = self.ledger(ledger).map(|found| {
                     found.fenced = true;
                     found.sealed = true;
@@ -168,9 +184,13 @@ impl Storage {
                         found.entries.iter().map(|e| e.len() as u64).sum(),
                     )
                 });
-                StorageReply::Recovered { call_id, result }
+                LedgerReply::Recovered {
+                    op_id,
+                    ledger,
+                    result,
+                }
             }
-            StorageCall::Append {
+            LedgerRequest::Append {
                 ledger,
                 entry,
                 body,
@@ -178,15 +198,15 @@ impl Storage {
             } => {
                 let result = self
                     .ledger(ledger)
-                    .and_then(|found| found.append(entry, body));
-                StorageReply::Appended {
+                    .and_then(|found| found.append(ledger, entry, body));
+                LedgerReply::Appended {
                     ledger,
                     entry,
                     result,
                 }
             }
-            StorageCall::ReadLedger {
-                call_id,
+            LedgerRequest::Read {
+                op_id,
                 ledger,
                 first,
                 last,
@@ -195,124 +215,142 @@ impl Storage {
                 let is_damaged = self.damaged.contains(&ledger);
                 let result = self.ledger(ledger).and_then(|found| {
                     if is_damaged {
-                        return Err(StorageError::Corrupt("a wrong checksum".to_owned()));
+                        return Err(LedgerError::Corrupt(
+                            ledger,
+                            first,
+                            "a wrong checksum".to_owned(),
+                        ));
                     }
-                    let range = usize::try_from(first).unwrap_or(usize::MAX)
-                        ..=usize::try_from(last).unwrap_or(usize::MAX);
-                    found
-                        .entries
-                        .get(range)
-                        .map(<[Bytes]>::to_vec)
-                        .ok_or(StorageError::NotFound("no such entry".to_owned()))
+                    let read = |entry| {
+                        let body = found.entries.get(usize::try_from(entry).ok()?)?.clone();
+                        Some(Entry { entry, body })
+                    };
+                    let entries: Option<Vec<Entry>> = (first..=last).map(read).collect();
+                    entries.ok_or(LedgerError::NoSuchEntry(ledger, last))
                 });
-                StorageReply::Read { call_id, result }
+                LedgerReply::Read {
+                    op_id,
+                    ledger,
+                    first,
+                    result,
+                }
             }
-            StorageCall::SealLedger {
-                call_id,
+            LedgerRequest::Seal {
+                op_id,
                 ledger,
                 last_entry,
                 ..
-            } => StorageReply::Sealed {
-                call_id,
-                result: self.ledger(ledger).and_then(|found| found.seal(last_entry)),
+            } => LedgerReply::Sealed {
+                op_id,
+                ledger,
+                result: self
+                    .ledger(ledger)
+                    .and_then(|found| found.seal(ledger, last_entry)),
             },
-            StorageCall::DeleteLedger { call_id, ledger } => {
+            LedgerRequest::Delete { op_id, ledger } => {
                 self.ledgers.remove(&ledger);
                 self.deleted.push(ledger);
-                StorageReply::Deleted {
-                    call_id,
+                LedgerReply::Deleted {
+                    op_id,
+                    ledger,
                     result: Ok(()),
                 }
             }
-            StorageCall::GetNode { call_id, path } => StorageReply::Got {
-                call_id,
-                result: Ok(self.nodes.get(&path).cloned()),
-            },
-            StorageCall::PutNode {
-                call_id,
-                path,
-                value,
-                expect,
-                only_if,
-            } => {
-                let found = self.nodes.get(&path).map(|(_, version)| *version);
-                let version = |path: &String| self.nodes.get(path).map(|(_, version)| *version);
-                let conditions_hold = only_if
-                    .iter()
-                    .all(|(path, expect)| version(path) == *expect);
-                if found != expect || !conditions_hold {
-                    return StorageReply::Put {
-                        call_id,
-                        result: Err(StorageError::Fenced(format!("{path} is at {found:?}"))),
-                    };
-                }
-                let version = found.map_or(0, |version| version + 1);
-                self.nodes.insert(path, (value, version));
-                StorageReply::Put {
-                    call_id,
-                    result: Ok(version),
+        }
+    }
+
+    fn execute_metadata(
+        &mut self,
+        request: &MetadataRequest,
+    ) -> Result<MetadataReply, MetadataError> {
+        let (op_id, path) = (request.op_id(), request.path().to_owned());
+        let stat = |version| Stat {
+            version,
+            ..Stat::created(WallTime(0), false)
+        };
+        Ok(match request {
+            MetadataRequest::Get { .. } => {
+                let found = self.nodes.get(&path).cloned();
+                let result = Ok(found.map(|(value, version)| (value, stat(version))));
+                MetadataReply::Got {
+                    op_id,
+                    path,
+                    result,
                 }
             }
-            StorageCall::DeleteNode {
-                call_id,
-                path,
-                expect,
-            } => {
-                let found = self.nodes.get(&path).map(|(_, version)| *version);
-                if found != Some(expect) {
-                    return StorageReply::NodeDeleted {
-                        call_id,
-                        result: Err(StorageError::Fenced(format!("{path} is at {found:?}"))),
-                    };
-                }
+            MetadataRequest::Put { value, expect, .. } => {
+                check_expect(&path, *expect, self.version(&path))?;
+                let version = self.version(&path).map_or(0, |version| version + 1);
+                self.nodes.insert(path.clone(), (value.clone(), version));
+                let result = Ok((path, stat(version)));
+                MetadataReply::Put { op_id, result }
+            }
+            MetadataRequest::Delete { expect, .. } => {
+                check_expect(&path, *expect, self.version(&path))?;
                 self.nodes.remove(&path);
-                StorageReply::NodeDeleted {
-                    call_id,
+                MetadataReply::Deleted {
+                    op_id,
+                    path,
                     result: Ok(()),
                 }
             }
-            StorageCall::ListNodes { call_id, path } => {
+            MetadataRequest::Children { .. } => {
                 let below = format!("{path}/");
                 let names = self
                     .nodes
                     .keys()
                     .filter_map(|key| key.strip_prefix(&below).map(str::to_owned))
                     .collect();
-                StorageReply::Listed {
-                    call_id,
+                MetadataReply::Children {
+                    op_id,
+                    path,
                     result: Ok(names),
                 }
             }
-        }
+            MetadataRequest::OnlyIf { conditions, change } => {
+                for condition in conditions {
+                    let Condition::Key(path, expect) = condition else {
+                        panic!("unexpected condition: {condition:?}");
+                    };
+                    check_expect(path, *expect, self.version(path))?;
+                }
+                self.execute_metadata(change)?
+            }
+        })
     }
 
-    fn ledger(&mut self, ledger: i64) -> Result<&mut Ledger, StorageError> {
+    fn version(&self, path: &str) -> Option<i64> {
+        self.nodes.get(path).map(|(_, version)| *version)
+    }
+
+    fn ledger(&mut self, ledger: i64) -> Result<&mut Ledger, LedgerError> {
         self.ledgers
             .get_mut(&ledger)
-            .ok_or(StorageError::NotFound(format!(
-                "ledger {ledger} does not exist"
-            )))
+            .ok_or(LedgerError::NoSuchLedger(ledger))
     }
 }
 
 impl Ledger {
-    fn append(&mut self, entry: i64, body: Bytes) -> Result<(), StorageError> {
+    fn append(&mut self, id: i64, entry: i64, body: Bytes) -> Result<(), LedgerError> {
         if self.fenced {
-            return Err(StorageError::Fenced("fenced".to_owned()));
+            return Err(LedgerError::Fenced(id));
         }
         if self.sealed || entry != self.entries.len() as i64 {
-            return Err(StorageError::Rejected(format!("entry {entry} is not next")));
+            return Err(LedgerError::NotAllowed(
+                id,
+                format!("entry {entry} is not next"),
+            ));
         }
         self.entries.push(body);
         Ok(())
     }
 
-    fn seal(&mut self, last_entry: i64) -> Result<(), StorageError> {
+    fn seal(&mut self, id: i64, last_entry: i64) -> Result<(), LedgerError> {
         if self.fenced || self.sealed {
-            return Err(StorageError::Rejected("sealed already".to_owned()));
+            return Err(LedgerError::NotAllowed(id, "sealed already".to_owned()));
         }
         if last_entry >= self.entries.len() as i64 {
-            return Err(StorageError::Rejected("no such last entry".to_owned()));
+            return Err(LedgerError::NotAllowed(id, "no such last entry".to_owned()));
         }
         self.entries.truncate(last_entry as usize + 1);
         self.sealed = true;
@@ -321,62 +359,74 @@ impl Ledger {
 }
 
 /// Calls in the same lane are executed in order.
-fn lane(call: &StorageCall) -> String {
+fn lane(call: &Call) -> String {
     match call {
-        StorageCall::CreateLedger { .. } => "create".to_owned(),
-        StorageCall::RecoverLedger { ledger, .. }
-        | StorageCall::Append { ledger, .. }
-        | StorageCall::ReadLedger { ledger, .. }
-        | StorageCall::SealLedger { ledger, .. }
-        | StorageCall::DeleteLedger { ledger, .. } => format!("ledger {ledger}"),
-        StorageCall::GetNode { path, .. }
-        | StorageCall::PutNode { path, .. }
-        | StorageCall::DeleteNode { path, .. }
-        | StorageCall::ListNodes { path, .. } => path.clone(),
+        Call::Ledger(LedgerRequest::Create { .. }) => "create".to_owned(),
+        Call::Ledger(
+            LedgerRequest::Recover { ledger, .. }
+            | LedgerRequest::Append { ledger, .. }
+            | LedgerRequest::Read { ledger, .. }
+            | LedgerRequest::Seal { ledger, .. }
+            | LedgerRequest::Delete { ledger, .. },
+        ) => format!("ledger {ledger}"),
+        Call::Metadata(request) => request.path().to_owned(),
     }
 }
 
-fn error_reply(call: &StorageCall, error: StorageError) -> StorageReply {
+fn error_reply(call: &Call, fault: Fault) -> StoreReply {
     match call {
-        StorageCall::CreateLedger { call_id, .. } => StorageReply::Created {
-            call_id: *call_id,
+        Call::Ledger(request) => StoreReply::Ledger(ledger_error_reply(
+            request,
+            match fault {
+                Fault::Timeout => LedgerError::Timeout("late".to_owned()),
+                Fault::Io(text) => LedgerError::Io(text.to_owned()),
+            },
+        )),
+        Call::Metadata(request) => {
+            let path = request.path().to_owned();
+            StoreReply::Metadata(request.failed(match fault {
+                Fault::Timeout => MetadataError::Timeout(path),
+                Fault::Io(text) => MetadataError::Io(path, text.to_owned()),
+            }))
+        }
+    }
+}
+
+fn ledger_error_reply(request: &LedgerRequest, error: LedgerError) -> LedgerReply {
+    match *request {
+        LedgerRequest::Create { op_id, .. } => LedgerReply::Created {
+            op_id,
             result: Err(error),
         },
-        StorageCall::RecoverLedger { call_id, .. } => StorageReply::Recovered {
-            call_id: *call_id,
+        LedgerRequest::Recover { op_id, ledger } => LedgerReply::Recovered {
+            op_id,
+            ledger,
             result: Err(error),
         },
-        StorageCall::Append { ledger, entry, .. } => StorageReply::Appended {
-            ledger: *ledger,
-            entry: *entry,
+        LedgerRequest::Append { ledger, entry, .. } => LedgerReply::Appended {
+            ledger,
+            entry,
             result: Err(error),
         },
-        StorageCall::ReadLedger { call_id, .. } => StorageReply::Read {
-            call_id: *call_id,
+        LedgerRequest::Read {
+            op_id,
+            ledger,
+            first,
+            ..
+        } => LedgerReply::Read {
+            op_id,
+            ledger,
+            first,
             result: Err(error),
         },
-        StorageCall::SealLedger { call_id, .. } => StorageReply::Sealed {
-            call_id: *call_id,
+        LedgerRequest::Seal { op_id, ledger, .. } => LedgerReply::Sealed {
+            op_id,
+            ledger,
             result: Err(error),
         },
-        StorageCall::DeleteLedger { call_id, .. } => StorageReply::Deleted {
-            call_id: *call_id,
-            result: Err(error),
-        },
-        StorageCall::GetNode { call_id, .. } => StorageReply::Got {
-            call_id: *call_id,
-            result: Err(error),
-        },
-        StorageCall::PutNode { call_id, .. } => StorageReply::Put {
-            call_id: *call_id,
-            result: Err(error),
-        },
-        StorageCall::DeleteNode { call_id, .. } => StorageReply::NodeDeleted {
-            call_id: *call_id,
-            result: Err(error),
-        },
-        StorageCall::ListNodes { call_id, .. } => StorageReply::Listed {
-            call_id: *call_id,
+        LedgerRequest::Delete { op_id, ledger } => LedgerReply::Deleted {
+            op_id,
+            ledger,
             result: Err(error),
         },
     }
