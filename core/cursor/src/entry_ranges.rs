@@ -88,7 +88,7 @@ impl EntryRanges {
         }
     }
 
-    /// Prefetches the newest ledger's range into the CPU cache; see [`shelving::prefetch()`].
+    /// Prefetches the newest ledger's range into the CPU cache; see [`hulse_collections::prefetch()`].
     pub fn prefetch(&self) {
         self.ledgers
             .back()

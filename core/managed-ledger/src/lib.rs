@@ -6,7 +6,7 @@
 //! topic.
 //!
 //! Start with [`state_machine`], then `append`, `list_update` (rollover and trimming), `open`,
-//! `cursor_writer` and `buckets`. [`formats`] defines the stored bytes.
+//! `fencing`, `cursor_writer` and `buckets`. [`formats`] defines the stored bytes.
 
 pub mod state_machine;
 
@@ -16,6 +16,7 @@ mod close;
 mod deletion;
 mod details;
 mod dropped_ledgers;
+mod fencing;
 mod list_update;
 mod open;
 mod properties;

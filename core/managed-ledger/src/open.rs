@@ -6,7 +6,7 @@
 
 mod bucket_recovery;
 mod cursors;
-mod ledgers;
+mod fence_and_recover;
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};

@@ -20,8 +20,8 @@ use crate::store::StoreReply::{self, Ledger};
 use crate::termination::Termination;
 use crate::trimming::TrimRequest;
 use hulse_collections::{SmallMap, prefetch};
+use hulse_events::LogRequest;
 use hulse_events::log::OpId;
-use hulse_events::{LogError, LogReply, LogRequest};
 use hulse_model::ledger::{LedgerError, LedgerReply};
 use hulse_model::{Instant, Now, Position, TopicName, paths};
 use std::collections::VecDeque;
@@ -407,44 +407,5 @@ impl ManagedLedger {
         if !failed {
             self.on_bucket_deleted(ledger);
         }
-    }
-
-    /// Another owner has taken over the log.
-    pub(crate) fn on_fenced(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let error = LogError::Fenced(self.topic.to_string());
-        self.fail_log(now, error, effects);
-    }
-
-    /// Fails all pending operations and sends `Lost` to the topic.
-    pub(crate) fn fail_log(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
-        self.phase = Phase::Closed;
-        self.step = Step::Idle;
-        for op_id in self
-            .current
-            .take()
-            .map(|mut current| current.abort())
-            .unwrap_or_default()
-        {
-            effects.push(Effect::Reply(LogReply::NotStored {
-                op_id,
-                error: error.clone(),
-            }));
-        }
-        self.fail_queued_appends(&error, effects);
-        self.fail_properties(&error, effects);
-        self.fail_bucket_ops(&error, effects);
-        self.fail_trims(&error, effects);
-        self.reject_late_appends(effects);
-        self.fail_termination(&error, effects);
-        let mut ctx = Context {
-            now,
-            calls: &mut self.calls,
-            effects,
-        };
-        for writer in self.cursors.values_mut() {
-            writer.fail_pending(&mut ctx, &error);
-        }
-        self.cursors.clear();
-        ctx.reply(LogReply::Lost { error });
     }
 }

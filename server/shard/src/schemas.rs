@@ -13,7 +13,7 @@ use hulse_schema_registry::Effect;
 /// The session id of the shard's own requests.
 const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
 
-/// Above any real log's number ([`hulse_topic_log::NUMBER_MAX`]).
+/// Above any real log's number ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
 const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 

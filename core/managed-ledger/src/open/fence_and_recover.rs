@@ -1,4 +1,5 @@
-//! Ledger recovery during open: seals the previous writer's ledgers and deletes dropped ones.
+//! Ledger recovery during open: fences and seals the previous owner's open ledgers, and deletes
+//! dropped ones. See `crate::fencing`.
 
 use super::{Opening, OpeningStep};
 use crate::context::{Caller, Context, Effect};
