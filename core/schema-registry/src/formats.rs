@@ -5,10 +5,10 @@
 //! ledger N, entry 0                                       SchemaEntry: a SchemaInfo, and the versions before it
 //! ```
 
-use crate::sha256::sha256;
 use bytes::Bytes;
 use hulse_events::{SchemaData, VersionedSchema};
 use prost::Message;
+use sha2::{Digest, Sha256};
 
 /// Why stored bytes could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ impl VersionLocation {
             version,
             ledger,
             entry: 0,
-            hash: Bytes::copy_from_slice(&sha256(&schema.data)),
+            hash: Bytes::copy_from_slice(&Sha256::digest(&schema.data)),
         }
     }
 

@@ -18,7 +18,6 @@ pub mod equality;
 pub mod formats;
 mod history;
 mod schema_type;
-mod sha256;
 
 pub use registry::{Effect, Registry};
 pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};

@@ -473,3 +473,13 @@ fn a_failed_purge_is_retried() {
     assert_eq!(fixture.settle(), ["2: none"]);
     assert!(fixture.ledgers.is_empty() && fixture.nodes.is_empty());
 }
+
+/// The expected digest is the FIPS 180 test vector for "abc".
+#[test]
+fn a_version_is_stored_with_the_sha256_of_its_definition() {
+    let location = crate::formats::VersionLocation::new(0, 1, &schema_data(1, "abc"));
+    assert_eq!(
+        format!("{:x}", location.hash),
+        "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
+    );
+}

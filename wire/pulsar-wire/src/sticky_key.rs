@@ -1,6 +1,8 @@
 //! The sticky key by which a Key_Shared subscription routes messages.
 
 use crate::peek::MetadataPeek;
+use base64::alphabet::STANDARD;
+use base64::engine::{DecodePaddingMode, Engine, GeneralPurpose, GeneralPurposeConfig};
 use std::borrow::Cow;
 
 /// The sticky key of an entry whose metadata or key cannot be read.
@@ -25,37 +27,19 @@ impl<'a> MetadataPeek<'a> {
     }
 }
 
-/// Decodes like Java's decoder: padding may be omitted, but must not be partial.
+/// Decodes like Java's decoder: padding may be omitted but must not be partial, and unused bits of
+/// the last digit are ignored.
 fn decode_base64(text: &[u8]) -> Option<Vec<u8>> {
-    let digits = match text {
-        [digits @ .., b'=', b'='] if text.len().is_multiple_of(4) => digits,
-        [digits @ .., b'='] if text.len().is_multiple_of(4) => digits,
-        _ => text,
-    };
-    if digits.len() % 4 == 1 {
+    const LENIENT: GeneralPurpose = GeneralPurpose::new(
+        &STANDARD,
+        GeneralPurposeConfig::new()
+            .with_decode_padding_mode(DecodePaddingMode::Indifferent)
+            .with_decode_allow_trailing_bits(true),
+    );
+    if text.ends_with(b"=") && !text.len().is_multiple_of(4) {
         return None;
     }
-    let mut bytes = Vec::with_capacity(digits.len() * 3 / 4);
-    for group in digits.chunks(4) {
-        let mut word = 0u32;
-        for digit in group {
-            word = word << 6 | base64_digit(*digit)?;
-        }
-        let word = word << (6 * (4 - group.len())) << 8;
-        bytes.extend(word.to_be_bytes().into_iter().take(group.len() * 3 / 4));
-    }
-    Some(bytes)
-}
-
-fn base64_digit(digit: u8) -> Option<u32> {
-    Some(u32::from(match digit {
-        b'A'..=b'Z' => digit - b'A',
-        b'a'..=b'z' => digit - b'a' + 26,
-        b'0'..=b'9' => digit - b'0' + 52,
-        b'+' => 62,
-        b'/' => 63,
-        _ => return None,
-    }))
+    LENIENT.decode(text).ok()
 }
 
 #[cfg(test)]

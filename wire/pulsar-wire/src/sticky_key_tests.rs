@@ -40,13 +40,16 @@ fn base64_key_is_decoded_and_invalid_one_is_none_key() {
 
 #[test]
 fn base64_is_read_as_java_reads_it() {
-    let cases: [(&str, Option<&[u8]>); 10] = [
+    let cases: [(&str, Option<&[u8]>); 13] = [
         ("", Some(b"")),
         ("Zg==", Some(b"f")),
         ("Zg", Some(b"f")),
         ("Zm8=", Some(b"fo")),
         ("Zm9vYmFy", Some(b"foobar")),
         ("//79", Some(&[0xff, 0xfe, 0xfd])),
+        ("Zh==", Some(b"f")),
+        ("Z===", None),
+        ("Zg==Zg==", None),
         ("Zg=", None),
         ("Z", None),
         ("Zm9v\n", None),

@@ -16,6 +16,8 @@ pub fn topics_hash<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
 /// the hash of a long list can be updated incrementally.
 ///
 /// A CRC is a polynomial remainder, so `crc(a + b) = crc(a) * x^bits(b) + crc(b)`.
+/// `crc_fast::checksum_combine` derives `x^bits(b)` from 64 by 64 bit matrices on every call, which
+/// is too slow for one call per topic, so the factor is stored here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartialTopicsHash {
     checksum: u32,

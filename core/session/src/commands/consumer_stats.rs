@@ -9,6 +9,7 @@ use hulse_events::{BrokerError, ConsumerReport, ErrorCode, SubscriptionType, Top
 use hulse_model::{TopicName, WallTime};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConsumerStats, CommandConsumerStatsResponse};
+use jiff::Timestamp;
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &CommandConsumerStats) {
     let (consumer_id, request_id) = (command.consumer_id(), command.request_id());
@@ -86,34 +87,10 @@ pub(crate) fn on_stats(session: &mut Session, ctx: &mut Context<'_>, report: Con
 
 /// Formats a time as Pulsar does, without trailing zeros in the fraction: `2024-02-29T23:59:59.5Z`.
 fn format_utc(time: WallTime) -> String {
-    let (seconds, millis) = (time.0 / 1000, time.0 % 1000);
-    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
-    let fraction = match millis {
-        0 => String::new(),
-        _ => format!(".{millis:03}").trim_end_matches('0').to_owned(),
-    };
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
-}
-
-/// The Gregorian date `days` after 1970-01-01. Years start in March so that leap days come last,
-/// and are grouped in 400-year eras of equal length.
-fn date(days: u64) -> (u64, u64, u64) {
-    const ERA_DAYS: u64 = 146_097;
-    // 0000-03-01 lies 719 468 days before 1970-01-01.
-    let days = days.saturating_add(719_468);
-    let (era, day) = (days / ERA_DAYS, days % ERA_DAYS);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day_of_year = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month + 2) / 5 + 1;
-    let (month, later) = if month < 10 {
-        (month + 3, 0)
-    } else {
-        (month - 9, 1)
-    };
-    (era * 400 + year + later, month, day_of_month)
+    let millis = i64::try_from(time.0).unwrap_or(i64::MAX);
+    Timestamp::from_millisecond(millis)
+        .unwrap_or(Timestamp::MAX)
+        .to_string()
 }
 
 #[cfg(test)]
