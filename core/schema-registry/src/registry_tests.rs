@@ -395,7 +395,7 @@ fn a_version_conflict_reevaluates_the_request() {
 fn malformed_locator_errors_name_the_path() {
     let mut fixture = Fixture::default();
     for value in [&b"\xff\xff"[..], b"", b"\x12\x02\x08\x01"] {
-        let path = "schemas/public/default/t".to_owned();
+        let path = "/schemas/public/default/t".to_owned();
         fixture
             .nodes
             .insert(path, (Bytes::copy_from_slice(value), 0));

@@ -533,7 +533,7 @@ fn a_clean_close_needs_no_recovery() {
 
 #[test]
 fn malformed_metadata_errors_name_the_node() {
-    let path = "managed-ledgers/public/default/persistent/orders";
+    let path = "/managed-ledgers/public/default/persistent/orders";
     let long = |start: &[u8]| [start, &[0xff; 40]].concat();
     let list_values = [
         vec![0xff],
