@@ -149,7 +149,11 @@ impl Transcript {
         let mut player = Player::new(broker, web);
         for step in &mut self.steps {
             player.send(step)?;
-            step.responses = player.receive(None)?;
+            // A response that follows a timer, as after a failover, can come after a long silence.
+            let mut responses = player.receive(Some(step.responses.len()))?;
+            responses.extend(player.receive(None)?);
+            responses.sort_by_key(|(connection, _)| *connection);
+            step.responses = responses;
         }
         Ok(())
     }
