@@ -13,6 +13,7 @@ mod configuration;
 mod mutants;
 mod prefetch;
 mod pulsar;
+mod pulsar_admin_clients;
 mod pulsar_bench;
 mod pulsar_compare;
 mod readme;
@@ -67,14 +68,7 @@ enum Task {
         hulse: Option<std::path::PathBuf>,
     },
     /// Sends the same requests to Apache Pulsar and Hulse and compares the responses.
-    Oracle {
-        /// Records Pulsar's responses instead of comparing.
-        #[arg(long)]
-        write: bool,
-        /// Use this binary instead of a release build.
-        #[arg(long)]
-        hulse: Option<std::path::PathBuf>,
-    },
+    Oracle(pulsar_compare::Options),
     /// Benchmarks Apache Pulsar and Hulse alternately with the same clients.
     Beside(pulsar_bench::Options),
     /// Kills the broker repeatedly under load from the Java client.
@@ -148,9 +142,7 @@ fn run(arguments: Arguments) -> Result<Report> {
             scenarios,
             hulse,
         } => recordings::record(&workspace, hulse, &guest, &scenarios)?,
-        Task::Oracle { write, hulse } => {
-            pulsar_compare::run(&workspace, hulse, write, &mut report)?
-        }
+        Task::Oracle(options) => pulsar_compare::run(&workspace, options, &mut report)?,
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, &mut report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, &mut report)?,
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, &mut report)?,

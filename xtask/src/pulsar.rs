@@ -15,6 +15,30 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(900);
 /// Timeout for killing Pulsar.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The addresses of a running broker.
+#[derive(Clone)]
+pub struct Endpoints {
+    /// `pulsar://HOST:PORT`
+    pub url: String,
+    /// `HOST:PORT` of the admin API.
+    pub web: String,
+}
+
+impl Endpoints {
+    /// `web` may begin with `http://`.
+    pub fn new(url: &str, web: &str) -> Endpoints {
+        Endpoints {
+            url: url.to_owned(),
+            web: web.trim_start_matches("http://").to_owned(),
+        }
+    }
+
+    /// `HOST:PORT` of the binary protocol.
+    pub fn binary(&self) -> &str {
+        self.url.trim_start_matches("pulsar://")
+    }
+}
+
 /// A running Pulsar standalone, killed on drop.
 pub struct Pulsar {
     script: PathBuf,
@@ -96,6 +120,18 @@ pub fn fetch(workspace: &Workspace) -> Result<()> {
     let directory = workspace.scratch("oracle-fetching")?;
     let mut command = script(&workspace.root.join("oracle/pulsar"), "stop", &directory);
     run_checked(&mut command, LONG_TIMEOUT).map(drop)
+}
+
+/// Fetches the jars and returns the directory in which the script keeps them.
+pub fn jars(workspace: &Workspace) -> Result<PathBuf> {
+    fetch(workspace)?;
+    let cache = match std::env::var_os("ORACLE_CACHE").filter(|path| !path.is_empty()) {
+        Some(cache) => PathBuf::from(cache),
+        None => std::env::home_dir()
+            .context("there is no home directory")?
+            .join(".cache/pulsar-oracle"),
+    };
+    Ok(cache.join("lib-4.0.8"))
 }
 
 fn script(script: &Path, task: &str, directory: &Path) -> Command {

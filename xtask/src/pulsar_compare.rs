@@ -1,23 +1,23 @@
 //! `cargo xtask oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
 //! match the recorded responses. Hulse must too, except for the differences listed in
-//! `docs/differences.md`.
+//! `docs/differences.md`. Then [`crate::pulsar_admin_clients`] compares the two through real admin
+//! clients.
 //!
 //! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
 //! not part of the product.
 
 use crate::broker::Broker;
-use crate::pulsar::{self, Pulsar};
+use crate::pulsar::{self, Endpoints, Pulsar};
+use crate::pulsar_admin_clients;
 use crate::report::Report;
 use crate::run::run_checked;
 use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_admin_compare::protocol::{self, Transcript};
-use hulse_admin_compare::{
-    AdminClient, Differences, Mismatch, Response, Row, Table, mismatches, normalize,
-};
+use hulse_admin_compare::{AdminClient, Differences, Response, Row, Table, mismatches, normalize};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -33,57 +33,55 @@ const DIFFERENCES: &str = "docs/differences.md";
 /// Timeout of a `hulse` command.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Compares both brokers with the recordings. With `write`, records Pulsar's responses instead.
-pub fn run(
-    workspace: &Workspace,
-    hulse: Option<PathBuf>,
+/// The options of `cargo xtask oracle`.
+#[derive(clap::Args, Default)]
+pub struct Options {
+    /// Records Pulsar's responses instead of comparing.
+    #[arg(long)]
     write: bool,
-    report: &mut Report,
-) -> Result<()> {
+    /// Use this binary instead of a release build.
+    #[arg(long)]
+    hulse: Option<PathBuf>,
+    /// Use this running Pulsar standalone instead of starting one. It gets only the admin clients'
+    /// calls, in new tenants; the recorded requests need an empty broker and go to Hulse alone.
+    #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"], conflicts_with = "write")]
+    reference: Vec<String>,
+}
+
+/// Compares the brokers, or records Pulsar's responses.
+pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Result<()> {
     if !pulsar::can_run("oracle", report) {
         return Ok(());
     }
-    let tool = match hulse {
+    let tool = match options.hulse {
         Some(program) => program,
         None => {
             simulator::build(workspace)?;
             workspace.release("hulse")
         }
     };
+    let mut started = None;
+    let mut reference = match &options.reference[..] {
+        [url, web] => Some(Endpoints::new(url, web)),
+        _ => None,
+    };
     report.step("Hulse's responses match Apache Pulsar's", || {
-        let pulsar = Pulsar::start(workspace, &[])?;
-        let data = workspace.scratch("oracle-hulse")?;
-        // Use the same configuration as Pulsar.
-        let hulse =
-            Broker::start_from(&tool, &data, &workspace.root.join("oracle/standalone.conf"))?;
-        let table = workspace.root.join(TABLE);
-        let text = std::fs::read_to_string(&table)?;
-        let mut rows = Table::parse(&text).map_err(|reason| anyhow!("{TABLE}: {reason}"))?;
-        let brokers = BrokerPair {
-            tool,
-            urls: [pulsar.url.clone(), hulse.url.clone()],
-            webs: [pulsar.web.clone(), http_address(&hulse.http)],
-        };
-        let transcript_path = workspace.root.join(TRANSCRIPTS);
-        let mut transcripts = protocol::parse(&std::fs::read_to_string(&transcript_path)?)
-            .map_err(|reason| anyhow!("{TRANSCRIPTS}: {reason}"))?;
-        if write {
-            brokers.record(&mut rows)?;
-            std::fs::write(&table, rows.to_text())?;
-            for transcript in &mut transcripts {
-                transcript.record(&brokers.binary(0), &brokers.webs[0])?;
+        let mut recordings = Recordings::read(workspace, &tool)?;
+        let mut problems = Vec::new();
+        if reference.is_none() {
+            let pulsar = started.insert(Pulsar::start(workspace, &[])?);
+            let pulsar = reference.insert(Endpoints::new(&pulsar.url, &pulsar.web));
+            if options.write {
+                return recordings.record(workspace, pulsar);
             }
-            std::fs::write(&transcript_path, protocol::to_text(&transcripts))?;
-            println!("recorded Pulsar's responses in {TABLE} and {TRANSCRIPTS}");
-            return Ok(());
+            let found = recordings.replay(pulsar, &Differences::default())?;
+            problems.extend(found.iter().map(|one| format!("Pulsar itself: {one}")));
         }
         let page = std::fs::read_to_string(workspace.root.join(DIFFERENCES))?;
         let differences =
             Differences::parse(&page).map_err(|reason| anyhow!("{DIFFERENCES}: {reason}"))?;
-        let calls = brokers.compare_admin(&rows, &differences.clone().for_http())?;
-        let transcripts =
-            brokers.compare_transcripts(&transcripts, &differences.for_transcripts())?;
-        let problems: Vec<String> = calls.into_iter().chain(transcripts).collect();
+        let hulse = start_hulse(workspace, &tool)?;
+        problems.extend(recordings.replay(&Endpoints::new(&hulse.url, &hulse.http), &differences)?);
         ensure!(
             problems.is_empty(),
             "{} fields differ (fix them, or give the reason in {DIFFERENCES}):\n{}",
@@ -92,50 +90,65 @@ pub fn run(
         );
         Ok(())
     });
+    if let Some(pulsar) = reference.filter(|_| !options.write) {
+        report.step("the admin clients get the same results from both", || {
+            let hulse = start_hulse(workspace, &tool)?;
+            let endpoints = Endpoints::new(&hulse.url, &hulse.http);
+            pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
+        });
+    }
     Ok(())
 }
 
-fn http_address(url: &str) -> String {
-    url.trim_start_matches("http://").to_owned()
+/// Starts an empty Hulse with the same configuration as Pulsar.
+fn start_hulse(workspace: &Workspace, tool: &Path) -> Result<Broker> {
+    let data = workspace.scratch("oracle-hulse")?;
+    Broker::start_from(tool, &data, &workspace.root.join("oracle/standalone.conf"))
 }
 
-/// The two brokers. Index 0 is Pulsar and 1 is Hulse.
-struct BrokerPair {
-    tool: PathBuf,
-    urls: [String; 2],
-    webs: [String; 2],
+/// The recorded requests with Pulsar's responses.
+struct Recordings<'a> {
+    /// The `hulse` binary, which publishes the messages that the requests need.
+    tool: &'a Path,
+    table: Table,
+    transcripts: Vec<Transcript>,
 }
 
-impl BrokerPair {
-    fn compare_admin(&self, table: &Table, differences: &Differences) -> Result<Vec<String>> {
+impl<'a> Recordings<'a> {
+    fn read(workspace: &Workspace, tool: &'a Path) -> Result<Recordings<'a>> {
+        let read = |file: &str| std::fs::read_to_string(workspace.root.join(file));
+        Ok(Recordings {
+            tool,
+            table: Table::parse(&read(TABLE)?).map_err(|reason| anyhow!("{TABLE}: {reason}"))?,
+            transcripts: protocol::parse(&read(TRANSCRIPTS)?)
+                .map_err(|reason| anyhow!("{TRANSCRIPTS}: {reason}"))?,
+        })
+    }
+
+    /// Returns the mismatches that `differences` does not list, and its rows that match none.
+    fn replay(&self, broker: &Endpoints, differences: &Differences) -> Result<Vec<String>> {
         let mut matched = BTreeSet::new();
         let mut problems = Vec::new();
-        let mut clients = [
-            AdminClient::new(&self.webs[0]),
-            AdminClient::new(&self.webs[1]),
-        ];
-        let mut count = 0;
-        for (number, row) in table.rows.iter().enumerate() {
+        let mut client = AdminClient::new(&broker.web);
+        for (number, row) in self.table.rows.iter().enumerate() {
             if row.is_send() {
-                self.send(row, &self.urls)?;
+                publish(self.tool, row, broker)?;
                 continue;
             }
-            count += 1;
-            let [pulsar, hulse] = &mut clients;
-            let found = row_mismatches(row, &send_request(pulsar, row)?);
-            let line = number + 2;
-            for mismatch in found {
-                problems.push(format!(
-                    "line {line}: Pulsar itself: {}",
-                    format_row_mismatch(row, &mismatch)
-                ));
+            let (name, response) = (row.name(), send_request(&mut client, row)?);
+            let found = mismatches(
+                (row.status, &row.response),
+                (response.status, &response.body),
+            );
+            for mismatch in differences.unexplained(&name, found, &mut matched) {
+                let line = number + 2;
+                problems.push(format!("line {line}: {name} {}: {mismatch}", row.body));
             }
-            let found = row_mismatches(row, &send_request(hulse, row)?);
-            for mismatch in differences.unexplained(&row.name(), found, &mut matched) {
-                problems.push(format!(
-                    "line {line}: {}",
-                    format_row_mismatch(row, &mismatch)
-                ));
+        }
+        for transcript in &self.transcripts {
+            for (name, found) in transcript.compare(broker.binary(), &broker.web)? {
+                let left = differences.unexplained(&name, found, &mut matched);
+                problems.extend(left.iter().map(|mismatch| format!("{name}: {mismatch}")));
             }
         }
         for difference in differences.stale(&matched) {
@@ -145,113 +158,50 @@ impl BrokerPair {
             ));
         }
         println!(
-            "{count} requests sent to both brokers; {} known differences",
+            "{} table rows and {} transcripts replayed on {}; {} known differences",
+            self.table.rows.len(),
+            self.transcripts.len(),
+            broker.url,
             differences.all.len()
         );
         Ok(problems)
     }
 
-    /// Replays the transcripts against both brokers.
-    fn compare_transcripts(
-        &self,
-        transcripts: &[Transcript],
-        differences: &Differences,
-    ) -> Result<Vec<String>> {
-        let mut matched = BTreeSet::new();
-        let mut problems = Vec::new();
-        let mut count = 0;
-        for transcript in transcripts {
-            for (name, found) in transcript.compare(&self.binary(0), &self.webs[0])? {
-                problems.extend(
-                    found
-                        .iter()
-                        .map(|mismatch| format_step_mismatch(&name, "Pulsar itself: ", mismatch)),
-                );
-            }
-            for (name, found) in transcript.compare(&self.binary(1), &self.webs[1])? {
-                count += 1;
-                let left = differences.unexplained(&name, found, &mut matched);
-                problems.extend(
-                    left.iter()
-                        .map(|mismatch| format_step_mismatch(&name, "", mismatch)),
-                );
-            }
-        }
-        for difference in differences.stale(&matched) {
-            problems.push(format!(
-                "{DIFFERENCES} lists a difference that no longer exists: {} {}",
-                difference.call, difference.field
-            ));
-        }
-        println!(
-            "{count} commands sent to both brokers in {} transcripts",
-            transcripts.len()
-        );
-        Ok(problems)
-    }
-
-    /// The binary protocol address of a broker.
-    fn binary(&self, index: usize) -> String {
-        let url = self.urls.get(index).map_or("", String::as_str);
-        url.trim_start_matches("pulsar://").to_owned()
-    }
-
-    /// Stores Pulsar's responses in the table.
-    fn record(&self, table: &mut Table) -> Result<()> {
-        let mut pulsar = AdminClient::new(&self.webs[0]);
-        for row in &mut table.rows {
+    /// Replaces the recorded responses with Pulsar's.
+    fn record(&mut self, workspace: &Workspace, pulsar: &Endpoints) -> Result<()> {
+        let mut client = AdminClient::new(&pulsar.web);
+        for row in &mut self.table.rows {
             if row.is_send() {
-                self.send(row, &self.urls[..1])?;
+                publish(self.tool, row, pulsar)?;
                 continue;
             }
-            let response = send_request(&mut pulsar, row)?;
+            let response = send_request(&mut client, row)?;
             row.status = response.status;
             row.response = normalize(&response.body);
         }
-        Ok(())
-    }
-
-    /// Publishes with `hulse produce`, which works with both brokers.
-    fn send(&self, row: &Row, urls: &[String]) -> Result<()> {
-        for url in urls {
-            let mut command = Command::new(&self.tool);
-            command.args(["produce", &row.path, "--url", url]);
-            for message in row.messages() {
-                command.args(["-m", message]);
-            }
-            run_checked(&mut command, SHORT_TIMEOUT)?;
+        std::fs::write(workspace.root.join(TABLE), self.table.to_text())?;
+        for transcript in &mut self.transcripts {
+            transcript.record(pulsar.binary(), &pulsar.web)?;
         }
+        let text = protocol::to_text(&self.transcripts);
+        std::fs::write(workspace.root.join(TRANSCRIPTS), text)?;
+        println!("recorded Pulsar's responses in {TABLE} and {TRANSCRIPTS}");
         Ok(())
     }
+}
+
+/// Publishes with `hulse produce`, which works with both brokers.
+fn publish(tool: &Path, row: &Row, broker: &Endpoints) -> Result<()> {
+    let mut command = Command::new(tool);
+    command.args(["produce", &row.path, "--url", &broker.url]);
+    for message in row.messages() {
+        command.args(["-m", message]);
+    }
+    run_checked(&mut command, SHORT_TIMEOUT).map(drop)
 }
 
 fn send_request(client: &mut AdminClient, row: &Row) -> Result<Response> {
     client
         .send(row)
         .with_context(|| format!("no response to {}", row.name()))
-}
-
-fn row_mismatches(row: &Row, response: &Response) -> Vec<Mismatch> {
-    mismatches(
-        (row.status, &row.response),
-        (response.status, &response.body),
-    )
-}
-
-fn format_step_mismatch(name: &str, prefix: &str, mismatch: &Mismatch) -> String {
-    format!(
-        "{prefix}{name}: {} is {}, not {}",
-        mismatch.field, mismatch.found, mismatch.expected
-    )
-}
-
-fn format_row_mismatch(row: &Row, mismatch: &Mismatch) -> String {
-    format!(
-        "{} {}: {} is {}, not {}",
-        row.name(),
-        row.body,
-        mismatch.field,
-        mismatch.found,
-        mismatch.expected
-    )
 }

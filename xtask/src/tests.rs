@@ -27,7 +27,7 @@ pub fn all(workspace: &Workspace, report: &mut Report) -> Result<()> {
     simulator::run_seeds(workspace, &simulator::SeedRange::first(SEEDS), report)?;
     strace::receipts_after_syncs(workspace, report)?;
     client_compat::run(workspace, &[], false, report)?;
-    pulsar_compare::run(workspace, None, false, report)?;
+    pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
     client_compat::kills(workspace, KILLS, 1, report)?;
     readme::tour(workspace, report)
 }

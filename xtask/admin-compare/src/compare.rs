@@ -75,6 +75,12 @@ pub struct Mismatch {
     pub found: String,
 }
 
+impl std::fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} is {}, not {}", self.field, self.found, self.expected)
+    }
+}
+
 /// Replaces volatile fields, local addresses, the ledger ids of positions, stack traces and HTML
 /// pages with `*`, and sorts arrays of strings.
 #[must_use]

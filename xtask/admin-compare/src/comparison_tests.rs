@@ -1,4 +1,4 @@
-use crate::{Differences, Mismatch, Row, Table, mismatches, normalize};
+use crate::{ClientOutput, Differences, Mismatch, Row, Table, mismatches, normalize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -76,4 +76,49 @@ fn difference_covers_its_field_and_children() {
     assert_eq!(left("b/c", "x.y"), 1);
     assert_eq!(differences.stale(&matched).len(), 1);
     assert!(Differences::parse("| `GET a` | `x` | |").is_err());
+}
+
+#[test]
+fn a_star_matches_any_text_in_a_call_and_in_a_field() {
+    let differences = Differences::parse("| `java * größe *` | `*.state` | why |").unwrap();
+    let is_explained = |name: &str, field: &str| {
+        let found = vec![Mismatch {
+            field: field.to_owned(),
+            expected: String::new(),
+            found: String::new(),
+        }];
+        let left = differences.unexplained(name, found, &mut BTreeSet::new());
+        left.is_empty()
+    };
+    assert!(is_explained("java ü größe x", "cursors.s.state"));
+    assert!(is_explained("java a größe x", "cursors.state.name"));
+    assert!(!is_explained("java a größe x", "cursors.states"));
+    assert!(!is_explained("java a größer", "cursors.s.state"));
+    assert!(!is_explained("go a größe x", "cursors.s.state"));
+}
+
+#[test]
+fn client_outputs_differ_in_changed_fields_and_in_calls_that_one_lacks() {
+    let parse = |text: &str| ClientOutput::parse(text).unwrap();
+    let expected = parse("a\t{\"n\":1,\"producerId\":1}\nb\tnull\nc\t\"pulsar://127.0.0.1:1\"");
+    let found = parse("c\t\"pulsar://127.0.0.1:2\"\na\t{\"n\":2,\"producerId\":2}\nd\t1");
+    let mut lines = Vec::new();
+    for (name, found) in expected.compare(&found) {
+        lines.extend(found.iter().map(|mismatch| format!("{name}: {mismatch}")));
+    }
+    assert_eq!(
+        lines,
+        [
+            "a: n is 2, not 1",
+            "b: body is \"not run\", not null",
+            "d: body is 1, not \"not run\"",
+        ]
+    );
+}
+
+#[test]
+fn client_output_that_could_hide_a_difference_is_refused() {
+    for text in ["", "a\t1\na\t2", "a log line", "a\t{"] {
+        assert!(ClientOutput::parse(text).is_err(), "{text:?}");
+    }
 }

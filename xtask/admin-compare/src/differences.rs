@@ -4,9 +4,8 @@
 //! | `GET persistent/…/stats` | `subscriptions.s.field` | why |
 //! ```
 //!
-//! The first cell names a request; a trailing `*` matches by prefix. The second names a field and
-//! its children: `status`, `body`, a field path, or `*` for all. Other tables on the page are
-//! ignored.
+//! The first cell names a request; the second names a field and its children: `status`, `body`
+//! or a field path. In both, `*` matches any text. Other tables on the page are ignored.
 
 use crate::Mismatch;
 use std::collections::BTreeSet;
@@ -100,14 +99,20 @@ impl Differences {
 
 impl Difference {
     fn applies_to(&self, name: &str) -> bool {
-        match self.call.strip_suffix('*') {
-            Some(prefix) => name.starts_with(prefix),
-            None => self.call == name,
-        }
+        matches(&self.call, name)
     }
 
     fn covers(&self, field: &str) -> bool {
-        let below = field.strip_prefix(self.field.as_str());
-        self.field == "*" || below.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        matches(&self.field, field) || matches(&format!("{}.*", self.field), field)
     }
+}
+
+/// Whether `text` matches a pattern in which `*` stands for any text.
+fn matches(pattern: &str, text: &str) -> bool {
+    let Some((prefix, pattern)) = pattern.split_once('*') else {
+        return pattern == text;
+    };
+    text.strip_prefix(prefix).is_some_and(|rest| {
+        (0..=rest.len()).any(|at| rest.get(at..).is_some_and(|tail| matches(pattern, tail)))
+    })
 }

@@ -5,13 +5,16 @@
 //! response is correct.
 //!
 //! Start with [`table`], then [`protocol`], [`compare`], [`differences`] and [`http`].
+//! [`client_output`] compares what the real admin clients return.
 
+pub mod client_output;
 pub mod compare;
 pub mod differences;
 pub mod http;
 pub mod protocol;
 pub mod table;
 
+pub use client_output::ClientOutput;
 pub use compare::{Mismatch, mismatches, normalize};
 pub use differences::Differences;
 pub use http::{AdminClient, Response};
