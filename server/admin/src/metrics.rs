@@ -1,19 +1,21 @@
-//! The Prometheus endpoint. Metrics use Pulsar's names where they exist and the `hulse_` prefix
+//! Collects Prometheus metrics. They use Pulsar's names where they exist and the `hulse_` prefix
 //! otherwise.
 
+mod lag;
 mod rates;
-pub(crate) mod samples;
+mod samples;
 #[cfg(test)]
 mod scrape_tests;
-pub(crate) mod text;
+mod text;
 mod topics;
 mod varint_vec;
 
-use super::HttpApi;
-use super::limiter::{RequestLimiter, RequestPermit};
-use super::response::HttpResponse;
+use crate::facade::BrokerFacade;
+use crate::http::error::ApiResult;
+use crate::http::limiter::{RequestLimiter, RequestPermit};
 use hulse_broker::handle::get;
 use samples::{MetricType, Samples};
+use text::MetricsText;
 use tokio::sync::Mutex;
 use topics::ShardRates;
 
@@ -39,23 +41,21 @@ impl Default for MetricsManager {
 
 impl MetricsManager {
     /// Acquires a permit for a response that covers all topics. Hold it until the response is sent.
-    pub(super) async fn acquire(&self) -> Result<RequestPermit, HttpResponse> {
+    pub async fn acquire(&self) -> ApiResult<RequestPermit> {
         self.limiter.acquire().await
     }
-}
 
-impl HttpApi {
-    pub(super) async fn get_metrics(&self) -> HttpResponse {
-        let permit = match self.metrics.acquire().await {
-            Ok(permit) => permit,
-            Err(response) => return response,
-        };
-        let mut samples = Samples::new(&self.broker.settings.cluster);
-        self.add_server_metrics(&mut samples);
-        self.add_topic_metrics(&mut samples).await;
+    /// Collects all metrics. The text is rendered while it is sent.
+    pub async fn scrape(&self, broker: &BrokerFacade) -> ApiResult<MetricsText> {
+        let permit = self.acquire().await?;
+        let mut samples = Samples::new(&broker.settings().cluster);
+        add_server_metrics(broker, &mut samples);
+        // Collect one scrape at a time to limit the load on the shards.
+        let mut shard_rates = self.shard_rates.lock().await;
+        topics::add_topic_metrics(broker, &mut shard_rates, &mut samples).await;
         let labels = samples.common_labels();
         let mut histograms = String::new();
-        let counters = &self.broker.counters;
+        let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),
             ("hulse_journal_commit_seconds", &counters.journal_commit),
@@ -64,46 +64,46 @@ impl HttpApi {
             histograms.push_str(&format!("# TYPE {name} histogram\n"));
             histogram.render(name, &labels, &mut histograms);
         }
-        HttpResponse::metrics(samples.finish(histograms).with_permit(permit))
+        Ok(samples.finish(histograms).with_permit(permit))
     }
+}
 
-    fn add_server_metrics(&self, samples: &mut Samples) {
-        let counters = &self.broker.counters;
-        let connections = self.broker.registry.connections();
-        samples.add("pulsar_active_connections", MetricType::Gauge, connections);
-        // Dashboards discover clusters through this metric.
-        let version = Some(("version", env!("CARGO_PKG_VERSION")));
-        samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
-        let free = get(&counters.disk_free_bytes);
-        samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
-        for (name, counter) in [
-            (
-                "pulsar_connection_created_total_count",
-                &counters.connections_opened,
-            ),
-            (
-                "pulsar_connection_create_success_count",
-                &counters.connections_opened,
-            ),
-            (
-                "pulsar_connection_create_fail_count",
-                &counters.connections_rejected,
-            ),
-            (
-                "pulsar_connection_closed_total_count",
-                &counters.connections_closed,
-            ),
-            ("hulse_read_bytes_total", &counters.bytes_read),
-            ("hulse_written_bytes_total", &counters.bytes_written),
-            ("hulse_desk_inputs_total", &counters.shard_inputs),
-            ("hulse_requests_ignored_total", &counters.requests_ignored),
-            ("hulse_sends_dropped_total", &counters.sends_dropped),
-            (
-                "hulse_acks_of_unreadable_entries_total",
-                &counters.acks_of_unreadable_entries,
-            ),
-        ] {
-            samples.add(name, MetricType::Counter, get(counter));
-        }
+fn add_server_metrics(broker: &BrokerFacade, samples: &mut Samples) {
+    let counters = broker.counters();
+    let connections = broker.connections();
+    samples.add("pulsar_active_connections", MetricType::Gauge, connections);
+    // Dashboards discover clusters through this metric.
+    let version = Some(("version", env!("CARGO_PKG_VERSION")));
+    samples.add_labeled("pulsar_version_info", version, MetricType::Gauge, 1_u64);
+    let free = get(&counters.disk_free_bytes);
+    samples.add("hulse_disk_free_bytes", MetricType::Gauge, free);
+    for (name, counter) in [
+        (
+            "pulsar_connection_created_total_count",
+            &counters.connections_opened,
+        ),
+        (
+            "pulsar_connection_create_success_count",
+            &counters.connections_opened,
+        ),
+        (
+            "pulsar_connection_create_fail_count",
+            &counters.connections_rejected,
+        ),
+        (
+            "pulsar_connection_closed_total_count",
+            &counters.connections_closed,
+        ),
+        ("hulse_read_bytes_total", &counters.bytes_read),
+        ("hulse_written_bytes_total", &counters.bytes_written),
+        ("hulse_desk_inputs_total", &counters.shard_inputs),
+        ("hulse_requests_ignored_total", &counters.requests_ignored),
+        ("hulse_sends_dropped_total", &counters.sends_dropped),
+        (
+            "hulse_acks_of_unreadable_entries_total",
+            &counters.acks_of_unreadable_entries,
+        ),
+    ] {
+        samples.add(name, MetricType::Counter, get(counter));
     }
 }

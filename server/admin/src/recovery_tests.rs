@@ -1,3 +1,5 @@
+use crate::authorization::AllowAll;
+use crate::ownership::Standalone;
 use bytes::{Bytes, BytesMut};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -12,6 +14,7 @@ use hulse_pulsar_wire::proto::command_subscribe::SubType;
 use hulse_pulsar_wire::proto::{BaseCommand, CommandConnect, CommandSubscribe};
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -19,7 +22,7 @@ async fn start(folder: &Path) -> Broker {
     start_with_api(folder).await.0
 }
 
-async fn start_with_api(folder: &Path) -> (Broker, std::sync::Arc<crate::HttpApi>) {
+async fn start_with_api(folder: &Path) -> (Broker, crate::Api) {
     let (sender, api) = tokio::sync::oneshot::channel();
     let broker = Broker::start(
         BrokerSettings {
@@ -29,7 +32,10 @@ async fn start_with_api(folder: &Path) -> (Broker, std::sync::Arc<crate::HttpApi
             web_port: 0,
             ..BrokerSettings::default()
         },
-        async |broker, listener| drop(sender.send(crate::start_api(broker, listener).await)),
+        async |broker, listener| {
+            let api = crate::start_api(broker, listener, Arc::new(AllowAll), Arc::new(Standalone));
+            drop(sender.send(api.await));
+        },
     );
     (broker.await.unwrap(), api.await.unwrap())
 }
@@ -268,7 +274,10 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
     // Simulate the delayed cleanup of a deletion that found no topic.
     let topic = TopicName::parse("public/default/anew").unwrap();
-    api.delete_policies_and_schemas(&topic).await.unwrap();
+    api.workflows
+        .delete_policies_and_schemas(&topic)
+        .await
+        .unwrap();
     let response = call_admin(&broker, "GET", path, "").await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let response = call(&broker, "GET", "anew/maxConsumers", "").await;
@@ -323,7 +332,7 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     );
     drop(consumer);
     assert_eq!(broker.stop().await, ShutdownOutcome::Clean);
-    let path = "admin/partitioned-topics/public/default/persistent/parted".to_owned();
+    let path = "/admin/partitioned-topics/public/default/persistent/parted".to_owned();
     let record = run_metadata(folder.path(), vec![MetadataRequest::Get { op_id: 0, path }]).pop();
     let Some(MetadataReply::Got { result, .. }) = record else {
         panic!("{record:?}")

@@ -1,109 +1,94 @@
-//! The `stats` and `partitioned-stats` endpoints.
+//! Topic statistics in Pulsar's JSON formats.
 
-pub(crate) mod broker_stats;
+mod clients;
 pub(crate) mod internal;
-pub(crate) mod lag;
-mod partitioned;
+pub(crate) mod partitioned;
+pub(crate) mod summary;
 pub(crate) mod topic_stats;
 
-use super::HttpApi;
-use super::admin::{is_true, query_value};
-use super::response::HttpResponse;
-use hulse_model::{Domain, TopicName};
-use hulse_shard::DetailedTopicStats;
-use hulse_topic::SubscriptionStats;
-use partitioned::AggregatedStats;
-use serde_json::{Map, Value, json};
+use hulse_events::SubscriptionType;
+use hulse_managed_ledger::LogDetails;
+use hulse_model::{Position, WallTime};
+use jiff::Timestamp;
 
-impl HttpApi {
-    pub(super) async fn stats(
-        &self,
-        topic: &TopicName,
-        query: &str,
-    ) -> Result<HttpResponse, HttpResponse> {
-        Ok(HttpResponse::json(&self.stats_of(topic, query).await?))
-    }
+/// Sums a rate. `Iterator::sum` would return -0.0 if there are no items.
+fn sum_of<T>(all: impl IntoIterator<Item = T>, rate: impl Fn(T) -> f64) -> f64 {
+    all.into_iter().fold(0.0, |sum, one| sum + rate(one))
+}
 
-    pub(super) async fn partitioned_stats(
-        &self,
-        topic: &TopicName,
-        query: &str,
-    ) -> Result<HttpResponse, HttpResponse> {
-        let parts = self.require_partitions(topic).await?;
-        let mut sum = AggregatedStats::default();
-        let mut per_partition = Map::new();
-        let count = parts.len();
-        let include_partitions =
-            query_value(query, "perPartition").is_none() || is_true(query, "perPartition");
-        for part in parts {
-            let stats = match self.stats_of(&part, query).await {
-                Ok(stats) => stats,
-                // This partition was deleted individually.
-                Err(response) if response.is_not_found() => continue,
-                Err(response) => return Err(response),
-            };
-            sum.add(&stats);
-            if include_partitions {
-                per_partition.insert(part.to_string(), stats);
+/// The total size of a log's ledgers.
+fn bytes_stored(log: &LogDetails) -> u64 {
+    log.ledgers.iter().map(|ledger| ledger.bytes).sum()
+}
+
+/// Estimates the bytes after a position, assuming equally sized entries within a ledger.
+pub fn bytes_after(log: &LogDetails, position: Position) -> u64 {
+    let of =
+        |ledger: &hulse_managed_ledger::LedgerDetails| match ledger.ledger.cmp(&position.ledger) {
+            std::cmp::Ordering::Less => 0,
+            std::cmp::Ordering::Greater => ledger.bytes,
+            std::cmp::Ordering::Equal => {
+                let before = position.entry.saturating_add(1).max(0).unsigned_abs();
+                let left = ledger.entries.saturating_sub(before);
+                let each = ledger.bytes.checked_div(ledger.entries).unwrap_or(0);
+                left * each
             }
-        }
-        let metadata = self.partitioned_metadata(topic, count).await;
-        Ok(HttpResponse::json(&sum.into_json(metadata, per_partition)))
-    }
-
-    async fn stats_of(&self, topic: &TopicName, query: &str) -> Result<Value, HttpResponse> {
-        let snapshot = self.detailed_stats(topic).await?;
-        let now = self.broker.now().wall;
-        let mut json = topic_stats::topic_json(&snapshot, now, &self.broker_id());
-        match topic.domain() {
-            Domain::NonPersistent => topic_stats::add_drop_rates(&mut json, &snapshot.stats, now),
-            Domain::Persistent if is_true(query, "getEarliestTimeInBacklog") => {
-                self.add_earliest_publish_times(topic, &snapshot, &mut json)
-                    .await?;
-            }
-            Domain::Persistent => {}
-        }
-        if is_true(query, "excludePublishers") {
-            json["publishers"] = json!([]);
-        }
-        if is_true(query, "excludeConsumers") {
-            let all = json["subscriptions"].as_object_mut().into_iter().flatten();
-            all.for_each(|(_, subscription)| subscription["consumers"] = json!([]));
-        }
-        Ok(json)
-    }
-
-    /// Adds the publish time of each subscription's oldest unacknowledged message, or -1 if it has
-    /// no backlog.
-    async fn add_earliest_publish_times(
-        &self,
-        topic: &TopicName,
-        snapshot: &DetailedTopicStats,
-        json: &mut Value,
-    ) -> Result<(), HttpResponse> {
-        let mut first = None;
-        for subscription in &snapshot.stats.subscriptions {
-            let time = self.earliest_publish_time(topic, subscription).await?;
-            let field = "earliestMsgPublishTimeInBacklog";
-            json["subscriptions"][&subscription.name][field] = json!(time);
-            let times = [first, Some(time).filter(|time| *time > 0)];
-            first = times.into_iter().flatten().min();
-        }
-        json["earliestMsgPublishTimeInBacklogs"] = json!(first.unwrap_or(0));
-        Ok(())
-    }
-
-    async fn earliest_publish_time(
-        &self,
-        topic: &TopicName,
-        subscription: &SubscriptionStats,
-    ) -> Result<i64, HttpResponse> {
-        let time = match subscription.lag.oldest {
-            None => return Ok(-1),
-            Some((_, Some(time))) => Some(time),
-            Some((position, None)) => self.published_ms(topic, position).await?,
         };
-        // Report 0 if the entry can no longer be read.
-        Ok(time.map_or(0, |time| i64::try_from(time).unwrap_or(i64::MAX)))
+    log.ledgers.iter().map(of).sum()
+}
+
+/// The average rate since `since`, over at least one second.
+fn per_second(count: u64, since: WallTime, now: WallTime) -> f64 {
+    let millis = now.0.saturating_sub(since.0);
+    count as f64 * 1000.0 / millis.max(1000) as f64
+}
+
+/// The average message size.
+fn average(bytes: f64, messages: f64) -> f64 {
+    if messages == 0.0 {
+        0.0
+    } else {
+        bytes / messages
+    }
+}
+
+/// The subscription type as spelled in Pulsar's stats.
+fn kind_name(kind: Option<SubscriptionType>) -> &'static str {
+    match kind {
+        None => "None",
+        Some(SubscriptionType::Exclusive) => "Exclusive",
+        Some(SubscriptionType::Shared) => "Shared",
+        Some(SubscriptionType::Failover) => "Failover",
+        Some(SubscriptionType::KeyShared) => "Key_Shared",
+    }
+}
+
+/// ISO 8601 in UTC, as Pulsar writes it. Times after the year 9999 are clamped.
+pub fn format_timestamp(time: WallTime) -> String {
+    let time = i64::try_from(time.0).ok();
+    let time = time.and_then(|millis| Timestamp::from_millisecond(millis).ok());
+    format!("{:.3}", time.unwrap_or(Timestamp::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::format_timestamp;
+    use hulse_model::WallTime;
+
+    #[test]
+    fn timestamps_are_iso_8601() {
+        assert_eq!(format_timestamp(WallTime(0)), "1970-01-01T00:00:00.000Z");
+        assert_eq!(
+            format_timestamp(WallTime(951_782_399_999)),
+            "2000-02-28T23:59:59.999Z"
+        );
+        assert_eq!(
+            format_timestamp(WallTime(951_868_800_000)),
+            "2000-03-01T00:00:00.000Z"
+        );
+        assert_eq!(
+            format_timestamp(WallTime(1_709_164_800_000)),
+            "2024-02-29T00:00:00.000Z"
+        );
     }
 }

@@ -3,9 +3,8 @@
 pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
-pub use crate::counters::get;
-pub use crate::shard_client::ShardClient;
-pub use crate::topic_admin_client::TopicAdminClient;
+pub use crate::counters::{Counters, get};
+pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
 use std::sync::Arc;
 use tokio::sync::watch;
 

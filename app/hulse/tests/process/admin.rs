@@ -58,7 +58,7 @@ fn responses_match_pulsar() {
 fn unenforced_policies_are_stored_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "admin/v2/namespaces/public/default/compactionThreshold";
+    let path = "/admin/v2/namespaces/public/default/compactionThreshold";
     let (status, warning, _) = call(&broker, "PUT", path, "60");
     assert_eq!(status, 204);
     let warning = warning.unwrap();
@@ -66,7 +66,7 @@ fn unenforced_policies_are_stored_with_a_warning() {
         warning.contains("not enforced in this version: compaction_threshold"),
         "{warning}"
     );
-    let path = "admin/v2/namespaces/public/default/dispatchRate";
+    let path = "/admin/v2/namespaces/public/default/dispatchRate";
     let relative = r#"{"dispatchThrottlingRateInMsg":10,"relativeToPublishRate":true}"#;
     let (_, warning, _) = call(&broker, "POST", path, relative);
     assert!(warning.unwrap().contains("not enforced"));
@@ -142,7 +142,7 @@ fn broker_stats_list_all_topics() {
         }
     }
     assert_eq!(found, BTreeSet::from(["a", "b", "c"].map(str::to_owned)));
-    let path = "admin/v2/brokers/standalone/any/ownedNamespaces";
+    let path = "/admin/v2/brokers/standalone/any/ownedNamespaces";
     let owned: Value = serde_json::from_str(&call(&broker, "GET", path, "").2).unwrap();
     assert_eq!(owned.as_object().unwrap().len(), bundles.len(), "{owned}");
 }

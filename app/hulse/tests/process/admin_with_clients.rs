@@ -183,7 +183,7 @@ fn initial_namespace_policies_are_validated() {
     let policies = get_json(&broker, "namespaces/public/n");
     assert_eq!(policies["message_ttl_in_seconds"], 60);
     // The policies returned for one namespace are valid for creating another.
-    let path = "admin/v2/namespaces/public/copy";
+    let path = "/admin/v2/namespaces/public/copy";
     let copied = call(&broker.web, "PUT", path, &policies.to_string()).unwrap();
     assert_eq!(copied.status, 204, "{copied:?}");
     // Default values cause no warning.
@@ -317,7 +317,7 @@ fn http_lookup_does_not_create_the_topic() {
         "defaultNumPartitions=8",
     ];
     let broker = Broker::start(folder.path(), &settings);
-    let path = "lookup/v2/topic/persistent/public/default/typo";
+    let path = "/lookup/v2/topic/persistent/public/default/typo";
     let response = call(&broker.web, "GET", path, "").unwrap();
     assert_eq!(response.status, 200, "{}", response.body);
     assert_eq!(

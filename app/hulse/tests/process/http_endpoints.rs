@@ -19,7 +19,7 @@ fn clients_find_topics_over_http() {
         "{body}"
     );
 
-    let path = "admin/v2/persistent/public/default/with%20space/partitions";
+    let path = "/admin/v2/persistent/public/default/with%20space/partitions";
     assert_eq!(
         broker.get(path),
         (200, r#"{"deleted":false,"partitions":0}"#.to_owned())

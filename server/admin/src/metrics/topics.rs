@@ -1,12 +1,12 @@
 //! Topic and subscription metrics. Stats are fetched in small batches so that a shard with 100,000
 //! unloaded topics stays responsive.
 
+use super::lag;
 use super::rates::{Rates, Scrape};
 use super::samples::{MetricType, Samples};
-use crate::HttpApi;
-use crate::stats::lag;
+use crate::facade::BrokerFacade;
 use hulse_model::{Instant, NamespaceName, TopicName, WallTime};
-use hulse_shard::{ShardRequest, ShardResponse, TopicStatsEntry};
+use hulse_shard::TopicStatsEntry;
 use hulse_topic::{SubscriptionStats, TopicStats};
 use hulse_topic_log::Stats as LogStats;
 use std::collections::BTreeMap;
@@ -26,45 +26,34 @@ pub(super) struct ShardScrape<'a> {
     subscriptions: Scrape<'a, (TopicName, String), 4>,
 }
 
-impl HttpApi {
-    /// Adds metrics for loaded topics and for unloaded topics with retained stats. Unresponsive
-    /// shards are skipped; the health check reports them.
-    pub(crate) async fn add_topic_metrics(&self, samples: &mut Samples) {
-        // Collect one scrape at a time to limit the load on the shards.
-        let mut shard_rates = self.metrics.shard_rates.lock().await;
-        shard_rates.resize_with(self.broker.inboxes.len(), ShardRates::default);
-        let now = self.broker.now();
-        let mut totals = Totals::default();
-        for ((number, inbox), shard_rates) in self
-            .broker
-            .inboxes
-            .iter()
-            .enumerate()
-            .zip(shard_rates.iter_mut())
-        {
-            let mut scrape = shard_rates.begin_scrape(now.instant);
-            let mut last = None;
-            loop {
-                let request = |id| ShardRequest::Stats { id, last };
-                let response = self.shard_client.request(inbox, request).await;
-                let Some(ShardResponse::Stats { topics, logs, .. }) = response else {
-                    break;
-                };
-                for snapshot in &topics {
-                    totals.add(snapshot);
-                    scrape.write(snapshot, now.wall, samples);
-                }
-                if let Some(logs) = logs {
-                    scrape.finish();
-                    samples.begin_shard(number);
-                    add_log_samples(&logs, samples);
-                    break;
-                }
-                last = topics.into_iter().last().map(|snapshot| snapshot.topic);
+/// Adds metrics for loaded topics and for unloaded topics with retained stats. Unresponsive shards
+/// are skipped; the health check reports them.
+pub(super) async fn add_topic_metrics(
+    broker: &BrokerFacade,
+    shard_rates: &mut Vec<ShardRates>,
+    samples: &mut Samples,
+) {
+    shard_rates.resize_with(broker.shard_count(), ShardRates::default);
+    let now = broker.now();
+    let mut totals = Totals::default();
+    for (number, shard_rates) in shard_rates.iter_mut().enumerate() {
+        let mut scrape = shard_rates.begin_scrape(now.instant);
+        let mut last = None;
+        while let Ok((topics, logs)) = broker.stats_page(number, last).await {
+            for snapshot in &topics {
+                totals.add(snapshot);
+                scrape.write(snapshot, now.wall, samples);
             }
+            if let Some(logs) = logs {
+                scrape.finish();
+                samples.begin_shard(number);
+                add_log_samples(&logs, samples);
+                break;
+            }
+            last = topics.into_iter().last().map(|snapshot| snapshot.topic);
         }
-        totals.write(samples);
     }
+    totals.write(samples);
 }
 
 impl ShardRates {

@@ -1,13 +1,13 @@
 //! Validation of the `autoTopicCreation` namespace policy.
 
 use super::table::coerce;
-use crate::response::HttpResponse;
+use crate::http::error::{ApiError, ApiResult};
 use serde_json::{Value, json};
 
 /// Validates and normalizes the policy using Pulsar's rules and error messages. `max` is the
 /// configured partition limit, or 0 for none.
-pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
-    let bad_request = |reason: String| HttpResponse::error(400, &reason);
+pub fn normalize(mut value: Value, max: u32) -> ApiResult<Value> {
+    let bad_request = |reason: String| ApiError::new(400, reason);
     if !value.is_object() && !value.is_null() {
         return Err(bad_request(format!(
             "invalid autoTopicCreation policy: {value}"
@@ -34,7 +34,7 @@ pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
     let reject = |reason: &str| {
         let text =
             format!("Invalid configuration for autoTopicCreationOverride. the detail is {reason}");
-        Err(HttpResponse::error(412, &text))
+        Err(ApiError::new(412, text))
     };
     let kind = value.get("topicType").and_then(Value::as_str);
     let partitions = value.get("defaultNumPartitions").and_then(Value::as_i64);
@@ -62,7 +62,7 @@ pub fn normalize(mut value: Value, max: u32) -> Result<Value, HttpResponse> {
     let max = hulse_resources::partitions_max(max);
     if kind == Some("partitioned") && partitions > Some(i64::from(max)) {
         let text = format!("Number of partitions should be less than or equal to {max}");
-        return Err(HttpResponse::error(406, &text));
+        return Err(ApiError::new(406, text));
     }
     Ok(value)
 }

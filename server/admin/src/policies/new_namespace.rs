@@ -1,39 +1,38 @@
 //! Validates the policies supplied when a namespace is created, with the same rules as their
 //! individual endpoints.
 
+use super::LEGACY_ALIAS;
 use super::auto_topic_creation;
+use super::backlog_quota::normalize_quota;
 use super::table::Policy;
 use super::validation::check;
-use super::{LEGACY_ALIAS, normalize_quota, parse_string_map};
-use crate::HttpApi;
-use crate::response::HttpResponse;
+use crate::http::error::{ApiError, ApiResult};
+use crate::http::json;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// Returned with the policies but never stored.
 const COMPUTED_FIELD: &str = "clusterThatCanDeleteNamespace";
 
-impl HttpApi {
-    /// Converts all policies to the stored format, or returns the first error. The policies
-    /// returned for one namespace are valid input for another.
-    pub(crate) fn normalize_initial_policies(
-        &self,
-        namespace: &NamespaceName,
-        given: Value,
-    ) -> Result<Value, HttpResponse> {
-        let max = self.broker.settings.partitions_per_topic_max;
-        let Value::Object(fields) = given else {
-            return Ok(given);
-        };
-        // Expectation: the Go client sends "" for unset values.
-        let is_set = |value: &Value| !value.is_null() && value != "";
-        let fields = fields
-            .into_iter()
-            .filter(|(field, value)| field != COMPUTED_FIELD && is_set(value));
-        try_map_fields(fields, |field, value| {
-            normalize_field(namespace, field, value, max)
-        })
-    }
+/// Converts all policies to the stored format, or returns the first error. The policies
+/// returned for one namespace are valid input for another. `max` is the partition limit.
+pub fn normalize_initial_policies(
+    namespace: &NamespaceName,
+    given: Value,
+    max: u32,
+) -> ApiResult<Value> {
+    let Value::Object(fields) = given else {
+        return Ok(given);
+    };
+    // Expectation: the Go client sends "" for unset values.
+    let is_set = |value: &Value| !value.is_null() && value != "";
+    let fields = fields
+        .into_iter()
+        .filter(|(field, value)| field != COMPUTED_FIELD && is_set(value));
+    try_map_fields(fields, |field, value| {
+        normalize_field(namespace, field, value, max)
+    })
 }
 
 fn normalize_field(
@@ -41,7 +40,7 @@ fn normalize_field(
     field: &str,
     value: Value,
     max: u32,
-) -> Result<Value, HttpResponse> {
+) -> ApiResult<Value> {
     let known = if field == LEGACY_ALIAS.1 {
         LEGACY_ALIAS.0
     } else {
@@ -53,7 +52,10 @@ fn normalize_field(
         ("backlog_quota_map", _, Value::Object(quotas)) => {
             try_map_fields(quotas, |_, value| normalize_quota(namespace, value))
         }
-        ("properties", _, value) => parse_string_map(value).map(Value::Object),
+        ("properties", _, value) => {
+            let properties: BTreeMap<String, Option<String>> = json::convert(value, field)?;
+            Ok(properties.into_iter().collect())
+        }
         // An empty list means the local cluster.
         ("replication_clusters", _, Value::Array(names)) if names.is_empty() => {
             Ok(Value::Array(names))
@@ -66,28 +68,28 @@ fn normalize_field(
     }
 }
 
-fn normalize_value(policy: &Policy, value: Value) -> Result<Value, HttpResponse> {
+fn normalize_value(policy: &Policy, value: Value) -> ApiResult<Value> {
     let value = policy
         .coerce(value)
-        .map_err(|reason| HttpResponse::error(400, &reason))?;
+        .map_err(|reason| ApiError::new(400, reason))?;
     // Other negative values mean unset, which is how older brokers report them.
     if policy.field == "message_ttl_in_seconds"
         && let Some(text) = policy.negative_error(&value, true)
     {
-        return Err(HttpResponse::error(412, &text));
+        return Err(ApiError::new(412, text));
     }
     check(policy.field, &value).map(|()| value)
 }
 
 fn try_map_fields(
     fields: impl IntoIterator<Item = (String, Value)>,
-    normalize: impl Fn(&str, Value) -> Result<Value, HttpResponse>,
-) -> Result<Value, HttpResponse> {
+    normalize: impl Fn(&str, Value) -> ApiResult<Value>,
+) -> ApiResult<Value> {
     let fields = fields
         .into_iter()
         .map(|(field, value)| Ok((field.clone(), normalize(&field, value)?)));
     fields
-        .collect::<Result<Map<String, Value>, HttpResponse>>()
+        .collect::<ApiResult<Map<String, Value>>>()
         .map(Value::Object)
 }
 

@@ -5,12 +5,14 @@
 //! | --- | --- |
 //! | `field` | field in the stored policies; a `.*` suffix means keyed by cluster |
 //! | `namespace`, `topic` | last path segment at that level; empty if there is no endpoint |
+//! | `permission` | Pulsar's `PolicyName`; empty if only tenant admins have access |
 //! | `template` | JSON of the expected shape, with defaults; a string lists allowed values |
 //! | `empty` | an empty POST to a topic `removes` the policy, `keeps` it, or is `refused` |
 //! | `unset` | response for a topic without the policy: a body, `204`, or empty |
 //! | `below 0` | Pulsar's specific error for a negative topic-level value, if any |
 //! | `broker` | default, as JSON of configuration keys; if empty, `?applied=true` is ignored |
 
+use crate::authorization::Permission;
 use serde_json::{Map, Number, Value};
 use std::sync::LazyLock;
 
@@ -24,32 +26,43 @@ static TABLE: LazyLock<Vec<Policy>> = LazyLock::new(|| {
 pub struct Policy {
     pub field: &'static str,
     pub is_by_cluster: bool,
-    namespace: &'static str,
-    topic: &'static str,
+    pub namespace_path: &'static str,
+    pub topic_path: &'static str,
     template: Value,
     pub empty: &'static str,
     pub unset: &'static str,
     negative_error: &'static str,
     pub broker: Value,
+    permission: &'static str,
 }
 
 impl Policy {
-    /// Finds a policy by the last segment of its namespace path.
-    pub fn by_namespace_path(path: &str) -> Option<&'static Policy> {
-        let mut all = TABLE.iter().filter(|policy| !policy.namespace.is_empty());
-        all.find(|policy| policy.namespace == path)
+    /// The policies that namespaces have.
+    pub fn of_namespaces() -> impl Iterator<Item = &'static Policy> {
+        TABLE
+            .iter()
+            .filter(|policy| !policy.namespace_path.is_empty())
+    }
+
+    /// The policies that topics have.
+    pub fn of_topics() -> impl Iterator<Item = &'static Policy> {
+        TABLE.iter().filter(|policy| !policy.topic_path.is_empty())
     }
 
     /// Finds a namespace policy by its stored field name.
     pub fn by_field(field: &str) -> Option<&'static Policy> {
-        let mut all = TABLE.iter().filter(|policy| !policy.namespace.is_empty());
-        all.find(|policy| policy.field == field)
+        Policy::of_namespaces().find(|policy| policy.field == field)
     }
 
-    /// Finds a policy by the last segment of its topic path.
-    pub fn by_topic_path(path: &str) -> Option<&'static Policy> {
-        let mut all = TABLE.iter().filter(|policy| !policy.topic.is_empty());
-        all.find(|policy| policy.topic == path)
+    /// The permissions to read and to change the policy.
+    pub fn permissions(&self, on_topic: bool) -> (Permission, Permission) {
+        match self.permission {
+            "" => (Permission::TenantAdmin, Permission::TenantAdmin),
+            name @ "DELAYED_DELIVERY" if !on_topic => {
+                (Permission::ReadPolicy(name), Permission::Superuser)
+            }
+            name => (Permission::ReadPolicy(name), Permission::WritePolicy(name)),
+        }
     }
 
     fn from_line(line: &'static str) -> Policy {
@@ -61,8 +74,9 @@ impl Policy {
         Policy {
             field: field.trim_end_matches(".*"),
             is_by_cluster: field.ends_with(".*"),
-            namespace: next(),
-            topic: next(),
+            namespace_path: next(),
+            topic_path: next(),
+            permission: next(),
             template: json(next()),
             empty: next(),
             unset: next(),
@@ -83,8 +97,8 @@ impl Policy {
             return None;
         }
         Some(match (on_topic, self.negative_error) {
-            (false, _) => format!("{} must be 0 or more", self.namespace),
-            (true, "") => format!("{} must be 0 or more", self.topic),
+            (false, _) => format!("{} must be 0 or more", self.namespace_path),
+            (true, "") => format!("{} must be 0 or more", self.topic_path),
             (true, text) => text.to_owned(),
         })
     }
@@ -208,6 +222,7 @@ mod tests {
                 field,
                 namespace,
                 topic,
+                _permission,
                 template,
                 empty,
                 unset,
@@ -232,12 +247,12 @@ mod tests {
             );
             assert!(below.is_empty() || template == "0", "{line}");
         }
-        assert_eq!(TABLE.len(), 44);
+        assert_eq!(TABLE.len(), 43);
     }
 
     #[test]
     fn values_are_coerced_to_the_stored_format() {
-        let rate = Policy::by_topic_path("publishRate").unwrap();
+        let rate = Policy::by_field("publishMaxMessageRate").unwrap();
         let half = json!({"publishThrottlingRateInMsg": "5", "unknown": 1});
         let whole = json!({"publishThrottlingRateInMsg": 5, "publishThrottlingRateInByte": -1});
         assert_eq!(rate.coerce(half), Ok(whole));
@@ -251,7 +266,7 @@ mod tests {
 
     #[test]
     fn negative_values_get_the_endpoint_specific_error() {
-        let consumers = Policy::by_topic_path("maxConsumers").unwrap();
+        let consumers = Policy::by_field("max_consumers_per_topic").unwrap();
         let text = consumers.negative_error(&json!(-1), true);
         assert_eq!(text.as_deref(), Some("maxConsumers must be 0 or more"));
         let text = consumers.negative_error(&json!(-1), false);
@@ -260,7 +275,7 @@ mod tests {
             Some("maxConsumersPerTopic must be 0 or more")
         );
         assert_eq!(consumers.negative_error(&json!(0), true), None);
-        let offload = Policy::by_namespace_path("offloadThreshold").unwrap();
+        let offload = Policy::by_field("offload_threshold").unwrap();
         assert_eq!(offload.negative_error(&json!(-1), false), None);
     }
 }

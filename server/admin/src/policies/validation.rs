@@ -1,160 +1,172 @@
 //! Validation of namespace and topic policies, with Pulsar's error messages and statuses.
 
-use super::normalize_quota;
-use super::topic_policies::{PolicyTarget, QUOTAS, policy_scope};
-use crate::HttpApi;
-use crate::admin::{AdminCall, resource_error};
-use crate::response::HttpResponse;
+use super::applied::{PolicyEntry, default_backlog_quota};
+use super::backlog_quota::{QUOTA_TYPES, QUOTAS, check_quota_type, normalize_quota};
+use super::{Policy, auto_topic_creation};
+use crate::facade::BrokerFacade;
+use crate::http::error::{ApiError, ApiResult};
 use hulse_entry_filter::Filter;
 use hulse_model::TopicName;
 use hulse_resources::{ResourceRequest, exceeds_retention};
 use serde_json::{Value, json};
 
-const QUOTA_KINDS: [&str; 2] = ["destination_storage", "message_age"];
-
-impl HttpApi {
-    /// Validates a value and returns it in the stored format.
-    pub(super) async fn validate_topic_policy(
-        &self,
-        topic: &TopicName,
-        target: &PolicyTarget,
-        value: Value,
-        call: &AdminCall<'_>,
-    ) -> Result<Value, HttpResponse> {
-        if target.field == QUOTAS {
-            return self.validate_topic_quota(topic, target, value, call).await;
-        }
-        let policy = target.policy;
-        let value = policy
-            .coerce(value)
-            .map_err(|reason| HttpResponse::error(400, &reason))?;
-        if let Some(text) = policy.negative_error(&value, true) {
-            return Err(HttpResponse::error(412, &text));
-        }
-        check(target.field, &value)?;
-        match target.field {
-            "max_message_size" => {
-                let max = i64::from(self.broker.settings.message_size_max);
-                let text = policy.negative_error(&json!(-1), true).unwrap_or_default();
-                if value.as_i64() > Some(max) {
-                    return Err(HttpResponse::error(412, &text));
-                }
-            }
-            "replication_clusters" => self.check_clusters(&value, policy_scope(call)).await?,
-            "shadow_topics" => self.check_shadows(&value).await?,
-            "retention_policies" => self.check_retention(topic, &value, call).await?,
-            _ => {}
-        }
-        // `UNDEFINED` means unset.
-        Ok(Some(value)
-            .filter(|value| value != "UNDEFINED")
-            .unwrap_or_default())
+/// Validates a namespace policy and returns it in the stored format. Null removes the policy.
+pub async fn validate_namespace_policy(
+    broker: &BrokerFacade,
+    policy: &Policy,
+    value: Value,
+) -> ApiResult<Value> {
+    let is_ttl = policy.namespace_path == "messageTTL";
+    if value.is_null() {
+        // An empty body does not remove the TTL.
+        let refusal = ApiError::new(400, "the request body must be a number of seconds");
+        return if is_ttl { Err(refusal) } else { Ok(value) };
     }
-
-    async fn validate_topic_quota(
-        &self,
-        topic: &TopicName,
-        target: &PolicyTarget,
-        value: Value,
-        call: &AdminCall<'_>,
-    ) -> Result<Value, HttpResponse> {
-        let kind = target.key.as_deref().unwrap_or_default();
-        if !QUOTA_KINDS.contains(&kind) {
-            let text = format!(
-                "invalid backlogQuotaType {kind}: expected destination_storage or message_age"
-            );
-            return Err(HttpResponse::error(412, &text));
-        }
-        let quota = normalize_quota(topic.namespace(), value)?;
-        let own = self.topic_policies(topic).await?;
-        let own = own[policy_scope(call)].get("retention_policies").cloned();
-        let retention = match own {
-            Some(own) => own,
-            None => self.namespace_policies(topic).await?["retention_policies"].take(),
-        };
-        match exceeds_retention(&quota, &retention) {
-            true => Err(HttpResponse::error(
-                412,
-                "Backlog Quota exceeds configured retention quota for topic. Please increase retention quota and retry",
-            )),
-            false => Ok(quota),
-        }
+    let value = policy
+        .coerce(value)
+        .map_err(|reason| ApiError::new(400, reason))?;
+    if let Some(text) = policy.negative_error(&value, false) {
+        let of_ttl = "Invalid value for message TTL, message TTL must >= 0";
+        return Err(ApiError::new(412, if is_ttl { of_ttl } else { &text }));
     }
-
-    async fn check_retention(
-        &self,
-        topic: &TopicName,
-        retention: &Value,
-        call: &AdminCall<'_>,
-    ) -> Result<(), HttpResponse> {
-        let own = self.topic_policies(topic).await?;
-        let inherited = self.namespace_policies(topic).await?;
-        for kind in QUOTA_KINDS {
-            let quota = [&own[policy_scope(call)], &inherited].map(|all| &all[QUOTAS][kind]);
-            let quota = quota.into_iter().find(|quota| !quota.is_null());
-            let quota = quota
-                .cloned()
-                .unwrap_or_else(|| self.default_backlog_quota());
-            if exceeds_retention(&quota, retention) {
-                let text = "Retention Quota must exceed configured backlog quota for topic. Please increase retention \
-                            quota and retry";
-                return Err(HttpResponse::error(412, text));
-            }
+    check(policy.field, &value)?;
+    match policy.namespace_path {
+        "autoTopicCreation" => {
+            auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
         }
-        Ok(())
-    }
-
-    async fn check_clusters(&self, names: &Value, scope: &str) -> Result<(), HttpResponse> {
-        if scope == "global" {
-            let text = "Please do not use the global topic level policy when namespace-level replication is not enabled, \
-                        because the global level policy relies on namespace-level replication";
-            return Err(HttpResponse::error(412, text));
-        }
-        if !contains(names, &self.broker.settings.cluster) {
-            let text = "Can not remove local cluster from the local topic-level replication clusters policy";
-            return Err(HttpResponse::error(412, text));
-        }
-        self.ensure_clusters_exist(names).await
-    }
-
-    /// Rejects unknown cluster names.
-    pub(super) async fn ensure_clusters_exist(&self, names: &Value) -> Result<(), HttpResponse> {
-        let known = self
-            .broker
-            .resources
-            .request(ResourceRequest::Clusters)
-            .await;
-        let known = known.map_err(|error| resource_error(&error))?;
-        let names = names.as_array().into_iter().flatten();
-        let mut names = names.filter_map(Value::as_str);
-        match names.find(|name| !contains(&known, name)) {
-            Some(name) => Err(HttpResponse::error(
-                403,
-                &format!("Invalid cluster id: {name}"),
-            )),
-            None => Ok(()),
-        }
-    }
-
-    async fn check_shadows(&self, names: &Value) -> Result<(), HttpResponse> {
-        for name in names.as_array().into_iter().flatten() {
-            let name = name.as_str().unwrap_or_default();
-            let topic = TopicName::parse(name);
-            let exists = match &topic {
-                Ok(topic) => self.topic_admin.find(topic.clone(), false).await.is_ok(),
-                Err(_) => false,
-            };
-            if !exists {
-                let text = format!("Shadow topic [{name}] not exists.");
-                return Err(HttpResponse::error(412, &text));
-            }
-        }
-        Ok(())
+        "replication" => check_clusters_exist(broker, &value).await.and(Ok(value)),
+        _ => Ok(value),
     }
 }
 
+/// Validates a topic policy of `scope` and returns it in the stored format.
+pub async fn validate_topic_policy(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    entry: &PolicyEntry,
+    scope: &str,
+    value: Value,
+) -> ApiResult<Value> {
+    if entry.field == QUOTAS {
+        return validate_topic_quota(broker, topic, entry, scope, value).await;
+    }
+    let policy = entry.policy;
+    let value = policy
+        .coerce(value)
+        .map_err(|reason| ApiError::new(400, reason))?;
+    if let Some(text) = policy.negative_error(&value, true) {
+        return Err(ApiError::new(412, text));
+    }
+    check(entry.field, &value)?;
+    match entry.field {
+        "max_message_size" => {
+            let max = i64::from(broker.settings().message_size_max);
+            let text = policy.negative_error(&json!(-1), true).unwrap_or_default();
+            if value.as_i64() > Some(max) {
+                return Err(ApiError::new(412, text));
+            }
+        }
+        "replication_clusters" => check_clusters(broker, &value, scope).await?,
+        "shadow_topics" => check_shadows(broker, &value).await?,
+        "retention_policies" => check_retention(broker, topic, &value, scope).await?,
+        _ => {}
+    }
+    // `UNDEFINED` means unset.
+    Ok(Some(value)
+        .filter(|value| value != "UNDEFINED")
+        .unwrap_or_default())
+}
+
+async fn validate_topic_quota(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    entry: &PolicyEntry,
+    scope: &str,
+    value: Value,
+) -> ApiResult<Value> {
+    check_quota_type(entry.key.as_deref().unwrap_or_default())?;
+    let quota = normalize_quota(topic.namespace(), value)?;
+    let own = broker.topic_policies(topic).await?;
+    let own = own[scope].get("retention_policies").cloned();
+    let retention = match own {
+        Some(own) => own,
+        None => broker.namespace_policies(topic.namespace()).await?["retention_policies"].take(),
+    };
+    match exceeds_retention(&quota, &retention) {
+        true => Err(ApiError::new(
+            412,
+            "Backlog Quota exceeds configured retention quota for topic. Please increase retention quota and retry",
+        )),
+        false => Ok(quota),
+    }
+}
+
+async fn check_retention(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    retention: &Value,
+    scope: &str,
+) -> ApiResult<()> {
+    let own = broker.topic_policies(topic).await?;
+    let inherited = broker.namespace_policies(topic.namespace()).await?;
+    for kind in QUOTA_TYPES {
+        let quota = [&own[scope], &inherited].map(|all| &all[QUOTAS][kind]);
+        let quota = quota.into_iter().find(|quota| !quota.is_null());
+        let quota = quota
+            .cloned()
+            .unwrap_or_else(|| default_backlog_quota(broker.settings()));
+        if exceeds_retention(&quota, retention) {
+            let text = "Retention Quota must exceed configured backlog quota for topic. Please increase retention \
+                            quota and retry";
+            return Err(ApiError::new(412, text));
+        }
+    }
+    Ok(())
+}
+
+async fn check_clusters(broker: &BrokerFacade, names: &Value, scope: &str) -> ApiResult<()> {
+    if scope == "global" {
+        let text = "Please do not use the global topic level policy when namespace-level replication is not enabled, \
+                        because the global level policy relies on namespace-level replication";
+        return Err(ApiError::new(412, text));
+    }
+    if !contains(names, &broker.settings().cluster) {
+        let text =
+            "Can not remove local cluster from the local topic-level replication clusters policy";
+        return Err(ApiError::new(412, text));
+    }
+    check_clusters_exist(broker, names).await
+}
+
+/// Rejects unknown cluster names.
+async fn check_clusters_exist(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
+    let known: Value = broker.metadata(ResourceRequest::Clusters).await?;
+    let names = names.as_array().into_iter().flatten();
+    let mut names = names.filter_map(Value::as_str);
+    match names.find(|name| !contains(&known, name)) {
+        Some(name) => Err(ApiError::new(403, format!("Invalid cluster id: {name}"))),
+        None => Ok(()),
+    }
+}
+
+async fn check_shadows(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
+    for name in names.as_array().into_iter().flatten() {
+        let name = name.as_str().unwrap_or_default();
+        let topic = TopicName::parse(name);
+        let exists = match &topic {
+            Ok(topic) => broker.partition_count(topic, false).await.is_ok(),
+            Err(_) => false,
+        };
+        if !exists {
+            let text = format!("Shadow topic [{name}] not exists.");
+            return Err(ApiError::new(412, text));
+        }
+    }
+    Ok(())
+}
+
 /// Validates a policy value. Null stands for an empty body and is rejected.
-pub fn check(field: &str, value: &Value) -> Result<(), HttpResponse> {
+pub fn check(field: &str, value: &Value) -> ApiResult<()> {
     let number = |name: &str| value.get(name).and_then(Value::as_i64).unwrap_or(0);
     let (status, text) = match field {
         "persistence" if value.is_null() => (400, "persistence policies should not be null"),
@@ -171,7 +183,7 @@ pub fn check(field: &str, value: &Value) -> Result<(), HttpResponse> {
             let text = format!(
                 "Bookkeeper Ensemble ({ensemble}) >= WriteQuorum ({write}) >= AckQuorum ({ack})"
             );
-            return Err(HttpResponse::error(400, &text));
+            return Err(ApiError::new(400, text));
         }
         "retention_policies" => {
             match (
@@ -195,10 +207,10 @@ pub fn check(field: &str, value: &Value) -> Result<(), HttpResponse> {
             let is_name = |names: &&str| names.split(',').any(|name| !name.trim().is_empty());
             let Some(names) = names.filter(is_name) else {
                 let text = "entryFilterNames can't be empty. To remove entry filters use the remove method.";
-                return Err(HttpResponse::error(400, text));
+                return Err(ApiError::new(400, text));
             };
             let filter = Filter::from_filter_names(names).map(drop);
-            return filter.map_err(|error| HttpResponse::error(400, &error.to_string()));
+            return filter.map_err(|error| ApiError::new(400, error.to_string()));
         }
         "replication_clusters" if contains(value, "global") => (
             412,
@@ -221,7 +233,7 @@ pub fn check(field: &str, value: &Value) -> Result<(), HttpResponse> {
         _ if value.is_null() => (400, "The request entity cannot be empty."),
         _ => return Ok(()),
     };
-    Err(HttpResponse::error(status, text))
+    Err(ApiError::new(status, text))
 }
 
 fn contains(names: &Value, name: &str) -> bool {
@@ -233,14 +245,10 @@ fn is_empty(names: &Value) -> bool {
     names.as_array().is_none_or(Vec::is_empty)
 }
 
-/// A backlog quota in Pulsar's format. A negative limit means unlimited.
-pub fn quota_json(bytes: i64, seconds: i64, policy: &str) -> Value {
-    json!({"limit": bytes, "limitSize": bytes, "limitTime": seconds, "policy": policy})
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{check, quota_json};
+    use super::check;
+    use crate::policies::backlog_quota::quota_json;
     use hulse_resources::exceeds_retention;
     use serde_json::json;
 

@@ -4,65 +4,117 @@ use hulse_managed_ledger::{LedgerDetails, LogDetails};
 use hulse_model::Position;
 use hulse_shard::DetailedTopicStats;
 use hulse_topic::{SubscriptionDetails, SubscriptionStats, TopicStats};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use std::collections::BTreeMap;
 
-/// Builds the internal stats response. Ledger timestamps are not tracked and are omitted.
-pub(crate) fn topic_json(snapshot: &DetailedTopicStats) -> Value {
-    let DetailedTopicStats {
-        stats,
-        details,
-        log,
-    } = snapshot;
-    // Pulsar treats the last ledger of a terminated topic as current.
-    let is_current = |ledger: &&LedgerDetails| ledger.is_open || log.terminated.is_some();
-    let open = log.ledgers.last().filter(is_current);
-    let state = match (log.terminated, open) {
-        (Some(_), _) => "Terminated",
-        (None, Some(_)) => "LedgerOpened",
-        (None, None) => "ClosedLedger",
-    };
-    let ledgers: Vec<Value> = log
-        .ledgers
-        .iter()
-        .map(|ledger| {
+/// Pulsar's `PersistentTopicInternalStats`. Ledger timestamps are not tracked and are omitted.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InternalStatsJson {
+    entries_added_counter: u64,
+    number_of_entries: u64,
+    total_size: u64,
+    current_ledger_entries: u64,
+    current_ledger_size: u64,
+    waiting_cursors_count: usize,
+    pending_add_entries_count: usize,
+    last_confirmed_entry: String,
+    state: &'static str,
+    ledgers: Vec<LedgerInfoJson>,
+    cursors: BTreeMap<String, CursorStatsJson>,
+    schema_ledgers: Vec<LedgerInfoJson>,
+    compacted_ledger: LedgerInfoJson,
+}
+
+/// Pulsar's `LedgerInfo`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LedgerInfoJson {
+    ledger_id: i64,
+    entries: i64,
+    size: i64,
+    offloaded: bool,
+    under_replicated: bool,
+}
+
+/// Pulsar's `CursorStats`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CursorStatsJson {
+    mark_delete_position: String,
+    read_position: String,
+    waiting_read_op: bool,
+    pending_read_ops: u8,
+    messages_consumed_counter: i64,
+    cursor_ledger: i64,
+    cursor_ledger_last_entry: i64,
+    individually_deleted_messages: String,
+    state: &'static str,
+    active: bool,
+    number_of_entries_since_first_not_acked_message: u64,
+    total_non_contiguous_deleted_messages_range: usize,
+    subscription_have_pending_read: bool,
+    subscription_have_pending_replay_read: bool,
+    properties: BTreeMap<String, i64>,
+}
+
+impl InternalStatsJson {
+    pub fn new(snapshot: &DetailedTopicStats) -> InternalStatsJson {
+        let DetailedTopicStats {
+            stats,
+            details,
+            log,
+        } = snapshot;
+        // Pulsar treats the last ledger of a terminated topic as current.
+        let is_current = |ledger: &&LedgerDetails| ledger.is_open || log.terminated.is_some();
+        let open = log.ledgers.last().filter(is_current);
+        let state = match (log.terminated, open) {
+            (Some(_), _) => "Terminated",
+            (None, Some(_)) => "LedgerOpened",
+            (None, None) => "ClosedLedger",
+        };
+        let ledgers = log.ledgers.iter().map(|ledger| {
             // Pulsar reports a ledger's size only after it is closed.
-            let is_open = open.is_some_and(|open| open.ledger == ledger.ledger);
-            let (entries, bytes) = match is_open {
-                true => (0, 0),
-                false => (ledger.entries, ledger.bytes),
-            };
-            json!({
-                "ledgerId": ledger.ledger,
-                "entries": entries,
-                "size": bytes,
-                "offloaded": false,
-                "underReplicated": false,
-            })
-        })
-        .collect();
-    let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
-    let cursors: Map<String, Value> = detailed
-        .map(|(one, details)| (encoded(&one.name), cursor_json(one, details, stats, log)))
-        .collect();
-    let waits = |cursor: &&Value| cursor["waitingReadOp"] == true;
-    let waiting = cursors.values().filter(waits).count();
-    json!({
-        "entriesAddedCounter": stats.entries_in,
-        "numberOfEntries": details.entries,
-        "totalSize": super::topic_stats::bytes_stored(log),
-        "currentLedgerEntries": open.map_or(0, |ledger| ledger.entries),
-        "currentLedgerSize": open.map_or(0, |ledger| ledger.bytes),
-        "waitingCursorsCount": waiting,
-        "pendingAddEntriesCount": details.pending_appends,
-        "lastConfirmedEntry": stats.last_position.unwrap_or(last_ledger_start(log)).to_string(),
-        "state": state,
-        "ledgers": ledgers,
-        "cursors": cursors,
-        "schemaLedgers": [],
-        "compactedLedger": {
-            "ledgerId": -1, "entries": -1, "size": -1, "offloaded": false, "underReplicated": false,
-        },
-    })
+            match open.is_some_and(|open| open.ledger == ledger.ledger) {
+                true => LedgerInfoJson::new(ledger.ledger, 0, 0),
+                false => {
+                    LedgerInfoJson::new(ledger.ledger, ledger.entries as i64, ledger.bytes as i64)
+                }
+            }
+        });
+        let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
+        let cursors: BTreeMap<String, CursorStatsJson> = detailed
+            .map(|(one, details)| (encoded(&one.name), cursor_json(one, details, stats, log)))
+            .collect();
+        let last_confirmed = stats.last_position.unwrap_or(last_ledger_start(log));
+        InternalStatsJson {
+            entries_added_counter: stats.entries_in,
+            number_of_entries: details.entries,
+            total_size: super::bytes_stored(log),
+            current_ledger_entries: open.map_or(0, |ledger| ledger.entries),
+            current_ledger_size: open.map_or(0, |ledger| ledger.bytes),
+            waiting_cursors_count: cursors.values().filter(|one| one.waiting_read_op).count(),
+            pending_add_entries_count: details.pending_appends,
+            last_confirmed_entry: last_confirmed.to_string(),
+            state,
+            ledgers: ledgers.collect(),
+            cursors,
+            schema_ledgers: Vec::new(),
+            compacted_ledger: LedgerInfoJson::new(-1, -1, -1),
+        }
+    }
+}
+
+impl LedgerInfoJson {
+    fn new(ledger_id: i64, entries: i64, size: i64) -> LedgerInfoJson {
+        LedgerInfoJson {
+            ledger_id,
+            entries,
+            size,
+            offloaded: false,
+            under_replicated: false,
+        }
+    }
 }
 
 fn last_ledger_start(log: &LogDetails) -> Position {
@@ -77,7 +129,7 @@ fn cursor_json(
     details: &SubscriptionDetails,
     topic: &TopicStats,
     log: &LogDetails,
-) -> Value {
+) -> CursorStatsJson {
     // The cursor is waiting if it has read everything and a consumer has permits.
     let has_read_all = topic.last_position < Some(details.read_position);
     let is_waiting = has_read_all && stats.consumers.iter().any(|one| one.permits > 0);
@@ -100,23 +152,27 @@ fn cursor_json(
             )
         })
         .collect();
-    json!({
-        "markDeletePosition": stats.mark_delete.to_string(),
-        "readPosition": details.read_position.to_string(),
-        "waitingReadOp": is_waiting,
-        "pendingReadOps": u8::from(details.is_reading),
-        "messagesConsumedCounter": consumed,
-        "cursorLedger": cursor_ledger.map_or(-1, |(_, ledger)| *ledger),
-        "cursorLedgerLastEntry": -1,
-        "individuallyDeletedMessages": format!("[{}]", runs.join(",")),
-        "state": if cursor_ledger.is_some() { "Open" } else { "NoLedger" },
-        "active": !stats.consumers.is_empty(),
-        "numberOfEntriesSinceFirstNotAckedMessage": between(log, stats.mark_delete, details.read_position),
-        "totalNonContiguousDeletedMessagesRange": details.individually_acked.len(),
-        "subscriptionHavePendingRead": is_waiting || details.is_reading,
-        "subscriptionHavePendingReplayRead": false,
-        "properties": {},
-    })
+    CursorStatsJson {
+        mark_delete_position: stats.mark_delete.to_string(),
+        read_position: details.read_position.to_string(),
+        waiting_read_op: is_waiting,
+        pending_read_ops: u8::from(details.is_reading),
+        messages_consumed_counter: consumed,
+        cursor_ledger: cursor_ledger.map_or(-1, |(_, ledger)| *ledger),
+        cursor_ledger_last_entry: -1,
+        individually_deleted_messages: format!("[{}]", runs.join(",")),
+        state: cursor_ledger.map_or("NoLedger", |_| "Open"),
+        active: !stats.consumers.is_empty(),
+        number_of_entries_since_first_not_acked_message: between(
+            log,
+            stats.mark_delete,
+            details.read_position,
+        ),
+        total_non_contiguous_deleted_messages_range: details.individually_acked.len(),
+        subscription_have_pending_read: is_waiting || details.is_reading,
+        subscription_have_pending_replay_read: false,
+        properties: BTreeMap::new(),
+    }
 }
 
 /// Counts the entries in `(after, up_to]`. `up_to` may be the next position to be written.

@@ -4,7 +4,7 @@ use serde_json::{Map, Number, Value, json};
 
 /// The combined stats of the partitions added so far.
 #[derive(Debug, Default)]
-pub(super) struct AggregatedStats {
+pub struct AggregatedStats {
     fields: Map<String, Value>,
 }
 

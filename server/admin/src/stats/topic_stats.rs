@@ -1,439 +1,333 @@
-//! Topic stats in Pulsar's format: `/admin/v2/persistent/…/stats`. Untracked fields are 0, as in a
-//! Pulsar that does not use the feature. Rates are averaged since the producer or consumer
-//! connected, whereas Pulsar's cover the last minute.
+//! Topic and subscription stats. Untracked fields are 0, as in a Pulsar that does not use the
+//! feature.
 
-use hulse_events::{AccessMode, SubscriptionType};
+use super::clients::{ConsumerStatsJson, PublisherStatsJson};
+use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
 use hulse_managed_ledger::LogDetails;
-use hulse_model::{Position, WallTime};
+use hulse_model::{Domain, WallTime};
 use hulse_shard::DetailedTopicStats;
-use hulse_topic::{
-    ConsumerStats, DrainingHash, KeySharedStats, ProducerStats, SubscriptionDetails,
-    SubscriptionStats, TopicStats,
-};
-use serde_json::{Map, Value, json};
+use hulse_topic::{ConsumerStats, SubscriptionDetails, SubscriptionStats, TopicStats};
+use serde::Serialize;
+use std::collections::BTreeMap;
 
-/// Builds the stats response.
-pub(crate) fn topic_json(snapshot: &DetailedTopicStats, now: WallTime, broker: &str) -> Value {
-    let DetailedTopicStats {
-        stats,
-        details,
-        log,
-    } = snapshot;
-    let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
-    let subscriptions: Map<String, Value> = detailed
-        .map(|(stats, details)| {
-            let json = subscription_json(stats, details, log, now);
-            (stats.name.clone(), json)
-        })
-        .collect();
-    let publishers: Vec<Value> = stats
-        .producers
-        .iter()
-        .map(|producer| producer_json(producer, now))
-        .collect();
-    let sum_publishers = |field: &str| sum_of(&publishers, field);
-    let consumers: Vec<Value> = subscriptions.values().cloned().collect();
-    let sum_subscriptions = |field: &str| sum_of(&consumers, field);
-    let backlog = &stats.backlog;
-    let limit = |limit: Option<u64>| limit.map_or(json!(-1), Value::from);
-    // The oldest publish time is read from storage only for a time-based quota. Otherwise it is
-    // known only for entries stored since startup.
-    let known = stats.subscriptions.iter();
-    let known = known.filter_map(|one| {
-        Some((
-            one.name.clone(),
-            one.lag.oldest?.1.or(one.lag.oldest_estimated_ms)?,
-        ))
-    });
-    let known = known.min_by_key(|(_, since_ms)| *since_ms);
-    let oldest = backlog.oldest.as_ref().or(known.as_ref());
-    let age = oldest.map(|(_, published_ms)| now.0.saturating_sub(*published_ms) / 1000);
-    let rates = (
-        sum_publishers("msgRateIn"),
-        sum_publishers("msgThroughputIn"),
-    );
-    let mut json = json!({
-        "msgRateIn": rates.0,
-        "msgThroughputIn": rates.1,
-        "msgRateOut": sum_subscriptions("msgRateOut"),
-        "msgThroughputOut": sum_subscriptions("msgThroughputOut"),
-        "bytesInCounter": stats.bytes_in,
-        "msgInCounter": stats.messages_in,
-        "systemTopicBytesInCounter": 0,
-        "bytesOutCounter": stats.bytes_out,
-        "msgOutCounter": stats.messages_out,
-        "bytesOutInternalCounter": 0,
-        "averageMsgSize": if rates.0 == 0.0 { 0.0 } else { rates.1 / rates.0 },
-        "msgChunkPublished": false,
-        "storageSize": bytes_stored(log),
-        "backlogSize": backlog.bytes,
-        "backlogQuotaLimitSize": limit(backlog.bytes_limit),
-        "backlogQuotaLimitTime": limit(backlog.age_limit),
-        "oldestBacklogMessageAgeSeconds": limit(age),
-        "publishRateLimitedTimes": stats.publishes_throttled,
-        "earliestMsgPublishTimeInBacklogs": 0,
-        "offloadedStorageSize": 0,
-        "lastOffloadLedgerId": 0,
-        "lastOffloadSuccessTimeStamp": 0,
-        "lastOffloadFailureTimeStamp": 0,
-        "ongoingTxnCount": 0,
-        "abortedTxnCount": 0,
-        "committedTxnCount": 0,
-        "publishers": publishers,
-        "waitingPublishers": stats.pending_admissions,
-        "subscriptions": subscriptions,
-        "replication": {},
-        "deduplicationStatus": stats.deduplication,
-        "nonContiguousDeletedMessagesRanges": sum_subscriptions("nonContiguousDeletedMessagesRanges") as u64,
-        "nonContiguousDeletedMessagesRangesSerializedSize": 0,
-        "delayedMessageIndexSizeInBytes": stats.delayed_index_bytes + sum_subscriptions("delayedMessageIndexSizeInBytes") as u64,
-        "compaction": {
-            "lastCompactionRemovedEventCount": 0,
-            "lastCompactionSucceedTimestamp": 0,
-            "lastCompactionFailedTimestamp": 0,
-            "lastCompactionDurationTimeInMills": 0,
-        },
-        "ownerBroker": broker,
-    });
-    if let Some((name, _)) = oldest {
-        json["oldestBacklogMessageSubscriptionName"] = json!(name);
-    }
-    json
+/// Pulsar's `TopicStats`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TopicStatsJson {
+    msg_rate_in: f64,
+    msg_throughput_in: f64,
+    msg_rate_out: f64,
+    msg_throughput_out: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    msg_drop_rate: Option<f64>,
+    bytes_in_counter: u64,
+    msg_in_counter: u64,
+    system_topic_bytes_in_counter: u64,
+    bytes_out_counter: u64,
+    msg_out_counter: u64,
+    bytes_out_internal_counter: u64,
+    average_msg_size: f64,
+    msg_chunk_published: bool,
+    storage_size: u64,
+    backlog_size: u64,
+    backlog_quota_limit_size: i64,
+    backlog_quota_limit_time: i64,
+    oldest_backlog_message_age_seconds: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    oldest_backlog_message_subscription_name: Option<String>,
+    publish_rate_limited_times: u64,
+    earliest_msg_publish_time_in_backlogs: i64,
+    offloaded_storage_size: u64,
+    last_offload_ledger_id: u64,
+    last_offload_success_time_stamp: u64,
+    last_offload_failure_time_stamp: u64,
+    ongoing_txn_count: u64,
+    aborted_txn_count: u64,
+    committed_txn_count: u64,
+    waiting_publishers: usize,
+    deduplication_status: &'static str,
+    non_contiguous_deleted_messages_ranges: usize,
+    non_contiguous_deleted_messages_ranges_serialized_size: u64,
+    delayed_message_index_size_in_bytes: u64,
+    compaction: CompactionStatsJson,
+    owner_broker: String,
+    publishers: Vec<PublisherStatsJson>,
+    subscriptions: BTreeMap<String, SubscriptionStatsJson>,
+    replication: BTreeMap<String, ()>,
 }
 
-/// The sum of a field.
-pub(super) fn sum_of(all: &[Value], field: &str) -> f64 {
-    let values = all.iter().filter_map(|one| one.get(field)?.as_f64());
-    // `sum` would return -0.0 for an empty iterator.
-    values.fold(0.0, |sum, value| sum + value)
+/// Pulsar's `CompactionStats`.
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CompactionStatsJson {
+    last_compaction_removed_event_count: u64,
+    last_compaction_succeed_timestamp: u64,
+    last_compaction_failed_timestamp: u64,
+    last_compaction_duration_time_in_mills: u64,
 }
 
-/// The total size of a log's ledgers.
-pub(super) fn bytes_stored(log: &LogDetails) -> u64 {
-    log.ledgers.iter().map(|ledger| ledger.bytes).sum()
-}
-
-/// Estimates the bytes after a position, assuming equally sized entries within a ledger.
-pub(crate) fn bytes_after(log: &LogDetails, position: Position) -> u64 {
-    let of =
-        |ledger: &hulse_managed_ledger::LedgerDetails| match ledger.ledger.cmp(&position.ledger) {
-            std::cmp::Ordering::Less => 0,
-            std::cmp::Ordering::Greater => ledger.bytes,
-            std::cmp::Ordering::Equal => {
-                let before = position.entry.saturating_add(1).max(0).unsigned_abs();
-                let left = ledger.entries.saturating_sub(before);
-                let each = ledger.bytes.checked_div(ledger.entries).unwrap_or(0);
-                left * each
-            }
-        };
-    log.ledgers.iter().map(of).sum()
-}
-
-pub(super) fn producer_json(producer: &ProducerStats, now: WallTime) -> Value {
-    let rate = |count| per_second(count, producer.connected_since, now);
-    json!({
-        "accessMode": access_mode_name(producer.access_mode),
-        "msgRateIn": rate(producer.messages_in),
-        "msgThroughputIn": rate(producer.bytes_in),
-        "averageMsgSize": average(producer.bytes_in, producer.messages_in),
-        "chunkedMessageRate": 0.0,
-        "producerId": producer.producer_id,
-        "supportsPartialProducer": false,
-        "producerName": producer.name,
-        "address": producer.address,
-        "connectedSince": format_timestamp(producer.connected_since),
-        "clientVersion": producer.client_version,
-        "metadata": pairs(&producer.metadata),
-    })
-}
-
-fn access_mode_name(mode: AccessMode) -> &'static str {
-    match mode {
-        AccessMode::Shared => "Shared",
-        AccessMode::Exclusive => "Exclusive",
-        AccessMode::WaitForExclusive => "WaitForExclusive",
-        AccessMode::ExclusiveWithFencing => "ExclusiveWithFencing",
-    }
-}
-
-fn subscription_json(
-    subscription: &SubscriptionStats,
-    details: &SubscriptionDetails,
-    log: &LogDetails,
-    now: WallTime,
-) -> Value {
-    let active = subscription.active.and_then(|(session, id)| {
-        subscription
-            .consumers
+impl TopicStatsJson {
+    pub fn new(
+        snapshot: &DetailedTopicStats,
+        domain: Domain,
+        now: WallTime,
+        broker_id: &str,
+    ) -> TopicStatsJson {
+        let DetailedTopicStats {
+            stats,
+            details,
+            log,
+        } = snapshot;
+        let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
+        let subscriptions: BTreeMap<String, SubscriptionStatsJson> = detailed
+            .map(|(stats, details)| {
+                let json = SubscriptionStatsJson::new(stats, details, log, domain, now);
+                (stats.name.clone(), json)
+            })
+            .collect();
+        let publishers = stats.producers.iter();
+        let publishers: Vec<_> = publishers
+            .map(|one| PublisherStatsJson::new(one, domain, now))
+            .collect();
+        let msg_rate_in = sum_of(&publishers, |one| one.msg_rate_in);
+        let msg_throughput_in = sum_of(&publishers, |one| one.msg_throughput_in);
+        let delayed_index_bytes = stats
+            .subscriptions
             .iter()
-            .find(|c| c.session == session && c.consumer_id == id)
+            .map(|one| one.delayed_index_bytes);
+        let oldest = oldest_backlog(stats);
+        TopicStatsJson {
+            msg_rate_in,
+            msg_throughput_in,
+            msg_rate_out: sum_of(subscriptions.values(), |one| one.msg_rate_out),
+            msg_throughput_out: sum_of(subscriptions.values(), |one| one.msg_throughput_out),
+            msg_drop_rate: (domain == Domain::NonPersistent).then(|| {
+                sum_of(subscriptions.values(), |one| {
+                    one.msg_drop_rate.unwrap_or(0.0)
+                })
+            }),
+            bytes_in_counter: stats.bytes_in,
+            msg_in_counter: stats.messages_in,
+            system_topic_bytes_in_counter: 0,
+            bytes_out_counter: stats.bytes_out,
+            msg_out_counter: stats.messages_out,
+            bytes_out_internal_counter: 0,
+            average_msg_size: average(msg_throughput_in, msg_rate_in),
+            msg_chunk_published: false,
+            storage_size: bytes_stored(log),
+            backlog_size: stats.backlog.bytes,
+            backlog_quota_limit_size: or_minus_one(stats.backlog.bytes_limit),
+            backlog_quota_limit_time: or_minus_one(stats.backlog.age_limit),
+            oldest_backlog_message_age_seconds: or_minus_one(
+                oldest.map(|(_, since_ms)| now.0.saturating_sub(since_ms) / 1000),
+            ),
+            oldest_backlog_message_subscription_name: oldest.map(|(name, _)| name.to_owned()),
+            publish_rate_limited_times: stats.publishes_throttled,
+            earliest_msg_publish_time_in_backlogs: 0,
+            offloaded_storage_size: 0,
+            last_offload_ledger_id: 0,
+            last_offload_success_time_stamp: 0,
+            last_offload_failure_time_stamp: 0,
+            ongoing_txn_count: 0,
+            aborted_txn_count: 0,
+            committed_txn_count: 0,
+            waiting_publishers: stats.pending_admissions,
+            deduplication_status: stats.deduplication,
+            non_contiguous_deleted_messages_ranges: subscriptions
+                .values()
+                .map(|one| one.non_contiguous_deleted_messages_ranges)
+                .sum(),
+            non_contiguous_deleted_messages_ranges_serialized_size: 0,
+            delayed_message_index_size_in_bytes: stats.delayed_index_bytes
+                + delayed_index_bytes.sum::<u64>(),
+            compaction: CompactionStatsJson::default(),
+            owner_broker: broker_id.to_owned(),
+            publishers,
+            subscriptions,
+            replication: BTreeMap::new(),
+        }
+    }
+
+    /// Sets the publish time of a subscription's oldest message. The topic reports the earliest.
+    pub fn set_earliest_publish_time(&mut self, subscription: &str, time: i64) {
+        if let Some(subscription) = self.subscriptions.get_mut(subscription) {
+            subscription.earliest_msg_publish_time_in_backlog = time;
+        }
+        let earliest = &mut self.earliest_msg_publish_time_in_backlogs;
+        if time > 0 && (*earliest == 0 || time < *earliest) {
+            *earliest = time;
+        }
+    }
+
+    pub fn exclude_publishers(&mut self) {
+        self.publishers.clear();
+    }
+
+    pub fn exclude_consumers(&mut self) {
+        for subscription in self.subscriptions.values_mut() {
+            subscription.consumers.clear();
+        }
+    }
+}
+
+/// The subscription with the oldest message, and that message's publish time. The time is read from
+/// storage only for a time-based quota. Otherwise it is known only for entries stored since startup.
+fn oldest_backlog(stats: &TopicStats) -> Option<(&str, u64)> {
+    if let Some((name, since_ms)) = &stats.backlog.oldest {
+        return Some((name, *since_ms));
+    }
+    let known = stats.subscriptions.iter().filter_map(|one| {
+        let since_ms = one.lag.oldest?.1.or(one.lag.oldest_estimated_ms)?;
+        Some((one.name.as_str(), since_ms))
     });
-    let consumers: Vec<Value> = subscription
-        .consumers
-        .iter()
-        .map(|consumer| {
-            let mut json = consumer_json(consumer, now);
-            if let Some(keys) = subscription.key_shared {
-                add_key_shared_stats(&mut json, consumer, keys);
-            }
-            json
-        })
-        .collect();
-    let draining = |field| {
-        let counts = consumers.iter().filter_map(|one| one.get(field)?.as_u64());
-        counts.sum::<u64>()
-    };
-    let sum = |field: &str| sum_of(&consumers, field);
-    // The latest time among connected consumers.
-    let last = |of: fn(&ConsumerStats) -> WallTime| {
-        let times = subscription.consumers.iter().map(|one| of(one).0);
-        times.max().unwrap_or(0)
-    };
-    let mut json = json!({
-        "msgRateOut": sum("msgRateOut"),
-        "msgThroughputOut": sum("msgThroughputOut"),
-        "bytesOutCounter": subscription.bytes_out,
-        "msgOutCounter": subscription.messages_out,
-        "msgRateRedeliver": sum("msgRateRedeliver"),
-        "messageAckRate": sum("messageAckRate"),
-        "chunkedMessageRate": 0.0,
-        "msgBacklog": subscription.backlog_entries,
-        "backlogSize": bytes_after(log, subscription.mark_delete),
-        "earliestMsgPublishTimeInBacklog": 0,
-        "msgBacklogNoDelayed": subscription.backlog_entries.saturating_sub(subscription.delayed_entries),
-        "blockedSubscriptionOnUnackedMsgs": subscription.blocked_on_unacked,
-        "msgDelayed": subscription.delayed_entries,
-        "msgInReplay": subscription.replay_entries,
-        "unackedMessages": subscription.unacked_messages,
-        "type": subscription.kind.map_or("None", kind_name),
-        "msgRateExpired": 0.0,
-        "totalMsgExpired": subscription.expired.0,
-        "lastExpireTimestamp": subscription.expired.1.0,
-        "lastConsumedFlowTimestamp": subscription.last_flow_at.0,
-        "lastConsumedTimestamp": last(|consumer| consumer.delivered_at),
-        "lastAckedTimestamp": last(|consumer| consumer.acked_at),
-        "lastMarkDeleteAdvancedTimestamp": subscription.mark_delete_advanced_at.0,
-        "consumers": consumers,
-        "isDurable": subscription.is_durable,
-        "isReplicated": details.is_replicated,
-        "allowOutOfOrderDelivery": subscription.key_shared.is_some_and(|keys| keys.out_of_order),
-        "consumersAfterMarkDeletePosition": {},
-        "nonContiguousDeletedMessagesRanges": details.individually_acked.len(),
-        "nonContiguousDeletedMessagesRangesSerializedSize": 0,
-        "delayedMessageIndexSizeInBytes": subscription.delayed_index_bytes,
-        "filterProcessedMsgCount": subscription.filtered.evaluated,
-        "filterAcceptedMsgCount": subscription.filtered.evaluated - subscription.filtered.rejected,
-        "filterRejectedMsgCount": subscription.filtered.rejected,
-        "subscriptionProperties": pairs(&details.properties),
-        "durable": subscription.is_durable,
-        "replicated": details.is_replicated,
-    });
-    if let Value::Object(fields) = &mut json {
-        fields.extend(UNSUPPORTED_FIELDS.map(|field| (field.to_owned(), json!(0))));
-        for field in [
-            "drainingHashesCount",
-            "drainingHashesClearedTotal",
-            "drainingHashesUnackedMessages",
-        ] {
-            fields.insert(field.to_owned(), json!(draining(field)));
+    known.min_by_key(|(_, since_ms)| *since_ms)
+}
+
+fn or_minus_one(value: Option<u64>) -> i64 {
+    value.map_or(-1, |value| i64::try_from(value).unwrap_or(i64::MAX))
+}
+
+/// Pulsar's `SubscriptionStats`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SubscriptionStatsJson {
+    msg_rate_out: f64,
+    msg_throughput_out: f64,
+    bytes_out_counter: u64,
+    msg_out_counter: u64,
+    msg_rate_redeliver: f64,
+    message_ack_rate: f64,
+    chunked_message_rate: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    msg_drop_rate: Option<f64>,
+    msg_backlog: u64,
+    backlog_size: u64,
+    earliest_msg_publish_time_in_backlog: i64,
+    msg_backlog_no_delayed: u64,
+    blocked_subscription_on_unacked_msgs: bool,
+    msg_delayed: u64,
+    msg_in_replay: usize,
+    unacked_messages: u64,
+    r#type: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    active_consumer_name: Option<String>,
+    msg_rate_expired: f64,
+    total_msg_expired: u64,
+    last_expire_timestamp: u64,
+    last_consumed_flow_timestamp: u64,
+    last_consumed_timestamp: u64,
+    last_acked_timestamp: u64,
+    last_mark_delete_advanced_timestamp: u64,
+    is_durable: bool,
+    durable: bool,
+    is_replicated: bool,
+    replicated: bool,
+    allow_out_of_order_delivery: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_shared_mode: Option<&'static str>,
+    consumers_after_mark_delete_position: BTreeMap<String, String>,
+    draining_hashes_count: u64,
+    draining_hashes_cleared_total: u64,
+    draining_hashes_unacked_messages: u64,
+    non_contiguous_deleted_messages_ranges: usize,
+    non_contiguous_deleted_messages_ranges_serialized_size: u64,
+    delayed_message_index_size_in_bytes: u64,
+    filter_processed_msg_count: u64,
+    filter_accepted_msg_count: u64,
+    filter_rejected_msg_count: u64,
+    filter_rescheduled_msg_count: u64,
+    dispatch_throttled_msg_events_by_subscription_limit: u64,
+    dispatch_throttled_bytes_events_by_subscription_limit: u64,
+    dispatch_throttled_msg_events_by_topic_limit: u64,
+    dispatch_throttled_bytes_events_by_topic_limit: u64,
+    dispatch_throttled_msg_events_by_broker_limit: u64,
+    dispatch_throttled_bytes_events_by_broker_limit: u64,
+    subscription_properties: BTreeMap<String, String>,
+    consumers: Vec<ConsumerStatsJson>,
+}
+
+impl SubscriptionStatsJson {
+    fn new(
+        stats: &SubscriptionStats,
+        details: &SubscriptionDetails,
+        log: &LogDetails,
+        domain: Domain,
+        now: WallTime,
+    ) -> SubscriptionStatsJson {
+        let (keys, connected) = (stats.key_shared, stats.consumers.iter());
+        let consumers: Vec<_> = connected
+            .clone()
+            .map(|one| ConsumerStatsJson::new(one, keys, now))
+            .collect();
+        let total = |of: fn(&ConsumerStatsJson) -> u64| consumers.iter().map(of).sum();
+        let active = connected
+            .clone()
+            .find(|one| stats.active == Some((one.session, one.consumer_id)));
+        let first_connected = connected.clone().map(|one| one.connected_since).min();
+        // On non-persistent topics, Pulsar reports timestamps for consumers only.
+        let is_persistent = domain == Domain::Persistent;
+        let timestamp = |time: WallTime| if is_persistent { time.0 } else { 0 };
+        let latest = |of: fn(&ConsumerStats) -> WallTime| {
+            connected.clone().map(of).max().map_or(0, timestamp)
+        };
+        SubscriptionStatsJson {
+            msg_rate_out: sum_of(&consumers, |one| one.msg_rate_out),
+            msg_throughput_out: sum_of(&consumers, |one| one.msg_throughput_out),
+            bytes_out_counter: stats.bytes_out,
+            msg_out_counter: stats.messages_out,
+            msg_rate_redeliver: sum_of(&consumers, |one| one.msg_rate_redeliver),
+            message_ack_rate: sum_of(&consumers, |one| one.message_ack_rate),
+            chunked_message_rate: 0.0,
+            msg_drop_rate: (!is_persistent)
+                .then(|| per_second(stats.messages_dropped, first_connected.unwrap_or(now), now)),
+            msg_backlog: stats.backlog_entries,
+            backlog_size: bytes_after(log, stats.mark_delete),
+            earliest_msg_publish_time_in_backlog: 0,
+            msg_backlog_no_delayed: stats.backlog_entries.saturating_sub(stats.delayed_entries),
+            blocked_subscription_on_unacked_msgs: stats.blocked_on_unacked,
+            msg_delayed: stats.delayed_entries,
+            msg_in_replay: stats.replay_entries,
+            unacked_messages: stats.unacked_messages,
+            r#type: kind_name(stats.kind),
+            active_consumer_name: active.map(|consumer| consumer.name.clone()),
+            msg_rate_expired: 0.0,
+            total_msg_expired: stats.expired.0,
+            last_expire_timestamp: stats.expired.1.0,
+            last_consumed_flow_timestamp: timestamp(stats.last_flow_at),
+            last_consumed_timestamp: latest(|consumer| consumer.delivered_at),
+            last_acked_timestamp: latest(|consumer| consumer.acked_at),
+            last_mark_delete_advanced_timestamp: timestamp(stats.mark_delete_advanced_at),
+            is_durable: stats.is_durable,
+            durable: stats.is_durable,
+            is_replicated: details.is_replicated,
+            replicated: details.is_replicated,
+            allow_out_of_order_delivery: keys.is_some_and(|keys| keys.out_of_order),
+            key_shared_mode: keys.map(|keys| {
+                if keys.is_sticky {
+                    "STICKY"
+                } else {
+                    "AUTO_SPLIT"
+                }
+            }),
+            consumers_after_mark_delete_position: BTreeMap::new(),
+            draining_hashes_count: total(|one| one.draining_hashes_count),
+            draining_hashes_cleared_total: total(|one| one.draining_hashes_cleared_total),
+            draining_hashes_unacked_messages: total(|one| one.draining_hashes_unacked_messages),
+            non_contiguous_deleted_messages_ranges: details.individually_acked.len(),
+            non_contiguous_deleted_messages_ranges_serialized_size: 0,
+            delayed_message_index_size_in_bytes: stats.delayed_index_bytes,
+            filter_processed_msg_count: stats.filtered.evaluated,
+            filter_accepted_msg_count: stats.filtered.evaluated - stats.filtered.rejected,
+            filter_rejected_msg_count: stats.filtered.rejected,
+            filter_rescheduled_msg_count: 0,
+            dispatch_throttled_msg_events_by_subscription_limit: 0,
+            dispatch_throttled_bytes_events_by_subscription_limit: 0,
+            dispatch_throttled_msg_events_by_topic_limit: 0,
+            dispatch_throttled_bytes_events_by_topic_limit: 0,
+            dispatch_throttled_msg_events_by_broker_limit: 0,
+            dispatch_throttled_bytes_events_by_broker_limit: 0,
+            subscription_properties: details.properties.iter().cloned().collect(),
+            consumers,
         }
-        if let Some(keys) = subscription.key_shared {
-            let mode = if keys.is_sticky {
-                "STICKY"
-            } else {
-                "AUTO_SPLIT"
-            };
-            fields.insert("keySharedMode".to_owned(), json!(mode));
-        }
-        if let Some(active) = active {
-            fields.insert("activeConsumerName".to_owned(), json!(active.name));
-        }
-    }
-    json
-}
-
-/// Stats that this version does not track; always 0.
-const UNSUPPORTED_FIELDS: [&str; 7] = [
-    "filterRescheduledMsgCount",
-    "dispatchThrottledMsgEventsBySubscriptionLimit",
-    "dispatchThrottledBytesEventsBySubscriptionLimit",
-    "dispatchThrottledMsgEventsByTopicLimit",
-    "dispatchThrottledBytesEventsByTopicLimit",
-    "dispatchThrottledMsgEventsByBrokerLimit",
-    "dispatchThrottledBytesEventsByBrokerLimit",
-];
-
-pub(super) fn consumer_json(consumer: &ConsumerStats, now: WallTime) -> Value {
-    let rate = |count| per_second(count, consumer.connected_since, now);
-    let entries = consumer.draining.iter().map(|one| u64::from(one.entries));
-    json!({
-        "msgRateOut": rate(consumer.messages_out),
-        "msgThroughputOut": rate(consumer.bytes_out),
-        "bytesOutCounter": consumer.bytes_out,
-        "msgOutCounter": consumer.messages_out,
-        "msgRateRedeliver": rate(consumer.entries_redelivered),
-        "messageAckRate": rate(consumer.acked),
-        "chunkedMessageRate": 0.0,
-        "consumerName": consumer.name,
-        "availablePermits": consumer.permits,
-        "unackedMessages": consumer.unacked_messages,
-        "avgMessagesPerEntry": consumer.messages_per_entry.round() as u64,
-        "blockedConsumerOnUnackedMsgs": consumer.blocked_on_unacked,
-        "drainingHashesCount": consumer.draining.len(),
-        "drainingHashesClearedTotal": consumer.hashes_drained,
-        "drainingHashesUnackedMessages": entries.sum::<u64>(),
-        "address": consumer.address,
-        "connectedSince": format_timestamp(consumer.connected_since),
-        "clientVersion": consumer.client_version,
-        "lastAckedTimestamp": consumer.acked_at.0,
-        "lastConsumedTimestamp": consumer.delivered_at.0,
-        "lastConsumedFlowTimestamp": consumer.last_flow_at.0,
-        "metadata": pairs(&consumer.metadata),
-    })
-}
-
-/// Adds a Key_Shared consumer's hash ranges and draining hashes.
-fn add_key_shared_stats(json: &mut Value, consumer: &ConsumerStats, keys: KeySharedStats) {
-    let Some(fields) = json.as_object_mut() else {
-        return;
-    };
-    let hash_ranges = consumer
-        .hash_ranges
-        .iter()
-        .map(|(first, last)| json!([first, last]));
-    let hash_ranges: Vec<Value> = hash_ranges.collect();
-    if !hash_ranges.is_empty() {
-        fields.insert("keyHashRangeArrays".to_owned(), hash_ranges.into());
-    }
-    if !keys.is_sticky && !keys.out_of_order {
-        let of = |one: &DrainingHash| json!({"hash": one.hash, "unackMsgs": one.entries, "blockedAttempts": one.blocked_attempts});
-        let draining: Vec<Value> = consumer.draining.iter().map(of).collect();
-        fields.insert("drainingHashes".to_owned(), draining.into());
-    }
-}
-
-/// The average rate since `since`, over at least one second.
-fn per_second(count: u64, since: WallTime, now: WallTime) -> f64 {
-    let millis = now.0.saturating_sub(since.0);
-    count as f64 * 1000.0 / millis.max(1000) as f64
-}
-
-/// Adds `msgDropRate`, which only non-persistent topics report.
-pub(super) fn add_drop_rates(json: &mut Value, stats: &TopicStats, now: WallTime) {
-    let producer_rates = stats.producers.iter().map(|producer| {
-        let since = producer.connected_since;
-        per_second(producer.messages_dropped, since, now)
-    });
-    if let Some(publishers) = json.get_mut("publishers").and_then(Value::as_array_mut) {
-        for (publisher, rate) in publishers.iter_mut().zip(producer_rates) {
-            set_drop_rate(publisher, rate);
-        }
-    }
-    let mut sum = 0.0;
-    for found in &stats.subscriptions {
-        let since = found.consumers.iter().map(|one| one.connected_since).min();
-        let rate = per_second(found.messages_dropped, since.unwrap_or(now), now);
-        sum += rate;
-        let entry = json
-            .get_mut("subscriptions")
-            .and_then(|all| all.get_mut(&found.name));
-        if let Some(subscription) = entry {
-            set_drop_rate(subscription, rate);
-            if let Some(fields) = subscription.as_object_mut() {
-                fields.extend(CONSUMER_ONLY_FIELDS.map(|field| (field.to_owned(), json!(0))));
-            }
-        }
-    }
-    set_drop_rate(json, sum);
-}
-
-/// On non-persistent topics, Pulsar reports these timestamps for consumers but not for
-/// subscriptions.
-const CONSUMER_ONLY_FIELDS: [&str; 4] = [
-    "lastConsumedFlowTimestamp",
-    "lastConsumedTimestamp",
-    "lastAckedTimestamp",
-    "lastMarkDeleteAdvancedTimestamp",
-];
-
-fn set_drop_rate(json: &mut Value, drop_rate: f64) {
-    if let Some(fields) = json.as_object_mut() {
-        fields.insert("msgDropRate".to_owned(), json!(drop_rate));
-    }
-}
-
-/// The subscription type as spelled in Pulsar's stats.
-pub(super) fn kind_name(kind: SubscriptionType) -> &'static str {
-    match kind {
-        SubscriptionType::Exclusive => "Exclusive",
-        SubscriptionType::Shared => "Shared",
-        SubscriptionType::Failover => "Failover",
-        SubscriptionType::KeyShared => "Key_Shared",
-    }
-}
-
-fn pairs(metadata: &[(String, String)]) -> Value {
-    metadata
-        .iter()
-        .map(|(key, value)| (key.clone(), Value::from(value.clone())))
-        .collect::<Map<_, _>>()
-        .into()
-}
-
-fn average(bytes: u64, messages: u64) -> f64 {
-    if messages == 0 {
-        0.0
-    } else {
-        bytes as f64 / messages as f64
-    }
-}
-
-/// ISO 8601 in UTC, as Pulsar writes it.
-pub(crate) fn format_timestamp(time: WallTime) -> String {
-    let (days, millis) = (time.0 / 86_400_000, time.0 % 86_400_000);
-    let (year, month, day) = civil_from_days(days as i64);
-    let (hours, minutes) = (millis / 3_600_000, millis / 60_000 % 60);
-    let (seconds, rest) = (millis / 1_000 % 60, millis % 1_000);
-    format!("{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}.{rest:03}Z")
-}
-
-/// Year, month and day of a day counted from 1970-01-01 (Howard Hinnant's `civil_from_days`).
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let era = shifted.div_euclid(146_097);
-    let day_of_era = shifted.rem_euclid(146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::format_timestamp;
-    use hulse_model::WallTime;
-
-    #[test]
-    fn timestamps_are_iso_8601() {
-        assert_eq!(format_timestamp(WallTime(0)), "1970-01-01T00:00:00.000Z");
-        assert_eq!(
-            format_timestamp(WallTime(951_782_399_999)),
-            "2000-02-28T23:59:59.999Z"
-        );
-        assert_eq!(
-            format_timestamp(WallTime(951_868_800_000)),
-            "2000-03-01T00:00:00.000Z"
-        );
-        assert_eq!(
-            format_timestamp(WallTime(1_709_164_800_000)),
-            "2024-02-29T00:00:00.000Z"
-        );
     }
 }

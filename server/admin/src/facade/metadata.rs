@@ -1,0 +1,101 @@
+//! Reads and changes clusters, tenants, namespaces, policies and topic records.
+
+use super::BrokerFacade;
+use crate::bundles::Bundles;
+use crate::http::error::{ApiError, ApiResult};
+use crate::http::response::Empty;
+use hulse_model::{NamespaceName, TopicName};
+use hulse_resources::ResourceRequest;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+/// Pulsar's `PartitionedTopicMetadata`.
+#[derive(Serialize)]
+pub struct PartitionedTopicMetadata {
+    deleted: bool,
+    partitions: usize,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    properties: Map<String, Value>,
+}
+
+impl BrokerFacade {
+    /// Runs a metadata request and returns its result as `T`.
+    pub async fn metadata<T: DeserializeOwned>(&self, request: ResourceRequest) -> ApiResult<T> {
+        let result = self.0.context.resources.request(request).await?;
+        serde_json::from_value(result)
+            .map_err(|error| ApiError::new(500, format!("the stored metadata is invalid: {error}")))
+    }
+
+    /// Runs a metadata request that has no result.
+    pub async fn update_metadata(&self, request: ResourceRequest) -> ApiResult<Empty> {
+        self.0.context.resources.request(request).await?;
+        Ok(Empty::NoContent)
+    }
+
+    /// All policies of a namespace.
+    pub async fn namespace_policies(&self, namespace: &NamespaceName) -> ApiResult<Value> {
+        let namespace = namespace.clone();
+        self.metadata(ResourceRequest::Policies { namespace }).await
+    }
+
+    /// One field of a namespace's policies.
+    pub async fn namespace_policy<T: DeserializeOwned>(
+        &self,
+        namespace: &NamespaceName,
+        field: &'static str,
+    ) -> ApiResult<T> {
+        let namespace = namespace.clone();
+        let request = ResourceRequest::Policy { namespace, field };
+        self.metadata(request).await
+    }
+
+    /// A topic's own policies by scope, or null if it has none.
+    pub async fn topic_policies(&self, topic: &TopicName) -> ApiResult<Value> {
+        let topic = topic.clone();
+        let request = ResourceRequest::TopicPolicies { topic };
+        self.metadata(request).await
+    }
+
+    /// The bundles of a namespace.
+    pub async fn bundles(&self, namespace: &NamespaceName) -> ApiResult<Bundles> {
+        match self.namespace_policy(namespace, "bundles").await {
+            Ok(bundles) => Ok(Option::unwrap_or_default(bundles)),
+            Err(error) if error.is_not_found() => Err(ApiError::namespace_not_found()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The names of a namespace's persistent topics and partitions, sorted.
+    pub async fn persistent_topics(
+        &self,
+        namespace: &NamespaceName,
+        with_system_topics: bool,
+    ) -> ApiResult<Vec<String>> {
+        let request = ResourceRequest::Topics {
+            namespace: namespace.clone(),
+            with_system_topics,
+            must_exist: true,
+        };
+        self.metadata(request).await
+    }
+
+    /// The partition count of a topic together with its properties.
+    pub async fn partitioned_metadata(
+        &self,
+        topic: &TopicName,
+        partitions: usize,
+    ) -> PartitionedTopicMetadata {
+        let mut properties = Map::new();
+        if partitions > 0 {
+            let topic = topic.clone();
+            let request = ResourceRequest::PartitionedProperties { topic };
+            properties = self.metadata(request).await.unwrap_or_default();
+        }
+        PartitionedTopicMetadata {
+            deleted: false,
+            partitions,
+            properties,
+        }
+    }
+}

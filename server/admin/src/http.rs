@@ -1,0 +1,14 @@
+//! The HTTP layer under the REST resources. A request passes `connections`, `server` (body limits)
+//! and `router` (target, authorization, ownership) before it reaches its handler.
+
+mod connections;
+pub(crate) mod error;
+pub(crate) mod extract;
+pub(crate) mod json;
+pub(crate) mod limiter;
+pub(crate) mod response;
+pub(crate) mod route;
+pub(crate) mod router;
+pub(crate) mod server;
+pub(crate) mod streaming_body;
+pub(crate) mod target;

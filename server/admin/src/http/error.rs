@@ -1,0 +1,118 @@
+//! The error of a request, and the status that Pulsar uses for each broker and metadata error.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use hulse_events::{BrokerError, ErrorCode};
+use hulse_model::TopicName;
+use hulse_resources::{ResourceError, ResourceErrorKind};
+use serde::Serialize;
+use std::fmt;
+
+pub type ApiResult<T> = Result<T, ApiError>;
+
+/// An error response. Serializes to Pulsar's `ErrorData`.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct ApiError {
+    #[serde(skip)]
+    status: u16,
+    reason: String,
+    /// Set if a topic reported the error.
+    #[serde(skip)]
+    code: Option<ErrorCode>,
+}
+
+impl ApiError {
+    pub fn new(status: u16, reason: impl Into<String>) -> ApiError {
+        ApiError {
+            status,
+            reason: reason.into(),
+            code: None,
+        }
+    }
+
+    /// Converts a topic's error, with Pulsar's reason for a missing topic or namespace.
+    pub fn of_topic(topic: &TopicName, error: BrokerError) -> ApiError {
+        match error.code {
+            _ if error.is_missing_topic() => ApiError::topic_not_found(topic),
+            ErrorCode::TopicNotFound => ApiError::namespace_not_found(),
+            _ => error.into(),
+        }
+    }
+
+    pub fn topic_not_found(topic: &TopicName) -> ApiError {
+        BrokerError::new(ErrorCode::TopicNotFound, format!("Topic {topic} not found")).into()
+    }
+
+    pub fn namespace_not_found() -> ApiError {
+        ApiError::new(404, "Namespace not found")
+    }
+
+    pub fn with_status(self, status: u16) -> ApiError {
+        ApiError { status, ..self }
+    }
+
+    pub fn reason(&self) -> &str {
+        &self.reason
+    }
+
+    pub fn is_not_found(&self) -> bool {
+        self.status == 404
+    }
+
+    pub fn has_code(&self, code: ErrorCode) -> bool {
+        self.code == Some(code)
+    }
+
+    pub fn is_missing_topic(&self) -> bool {
+        self.has_code(ErrorCode::TopicNotFound)
+    }
+}
+
+impl From<BrokerError> for ApiError {
+    fn from(error: BrokerError) -> ApiError {
+        let status = match error.code {
+            ErrorCode::TopicNotFound | ErrorCode::SubscriptionNotFound => 404,
+            ErrorCode::AuthorizationError => 403,
+            ErrorCode::AuthenticationError => 401,
+            ErrorCode::InvalidTopicName | ErrorCode::NotAllowedError | ErrorCode::ConsumerBusy => {
+                412
+            }
+            ErrorCode::ServiceNotReady | ErrorCode::TooManyRequests => 503,
+            _ => 500,
+        };
+        ApiError {
+            code: Some(error.code),
+            ..ApiError::new(status, error.message)
+        }
+    }
+}
+
+impl From<ResourceError> for ApiError {
+    fn from(error: ResourceError) -> ApiError {
+        let status = match error.kind {
+            ResourceErrorKind::Forbidden => 403,
+            ResourceErrorKind::NotFound => 404,
+            ResourceErrorKind::NotAcceptable => 406,
+            ResourceErrorKind::Conflict => 409,
+            ResourceErrorKind::Precondition => 412,
+            ResourceErrorKind::Unprocessable => 422,
+            ResourceErrorKind::Storage => 500,
+        };
+        ApiError::new(status, error.message)
+    }
+}
+
+impl fmt::Display for ApiError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.reason)
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status);
+        let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        (status, Json(self)).into_response()
+    }
+}

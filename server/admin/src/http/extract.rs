@@ -1,0 +1,129 @@
+//! The extractors that handlers take as arguments.
+
+use super::error::{ApiError, ApiResult};
+use super::json;
+use super::target::Target;
+use crate::Api;
+use crate::facade::BrokerFacade;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::request::Parts;
+use hulse_model::{Domain, NamespaceName, TopicName};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+/// The namespace in the path.
+pub struct Namespace(pub NamespaceName);
+
+/// The topic in the path.
+pub struct Topic(pub TopicName);
+
+/// The topic in the path. A non-persistent topic is refused.
+pub struct PersistentTopic(pub TopicName);
+
+/// The subscription name in the path.
+pub struct Subscription(pub String);
+
+/// The query parameters. Of a repeated parameter the first counts, as in Pulsar.
+pub struct Query<T>(pub T);
+
+/// The JSON body, whatever its `Content-Type`. An empty body is null.
+pub struct JsonBody<T>(pub T);
+
+/// A boolean query parameter: `true` in any case (Python sends `True`). All else is false.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Flag(bool);
+
+impl Flag {
+    pub fn is_true(self) -> bool {
+        self.0
+    }
+}
+
+impl<'de> Deserialize<'de> for Flag {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Flag, D::Error> {
+        String::deserialize(deserializer).map(|text| Flag(text.eq_ignore_ascii_case("true")))
+    }
+}
+
+/// `?force=true`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct ForceQuery {
+    pub force: Flag,
+}
+
+/// Fails only if a handler asks for something that its route's path does not have.
+fn from_target<T>(parts: &Parts, select: impl FnOnce(&Target) -> Option<T>) -> ApiResult<T> {
+    let selected = parts.extensions.get().and_then(select);
+    selected.ok_or_else(|| ApiError::new(500, "the route lacks a path parameter"))
+}
+
+macro_rules! extractor {
+    ($type:ty, |$parts:pat_param, $api:pat_param| $body:expr) => {
+        impl FromRequestParts<Api> for $type {
+            type Rejection = ApiError;
+
+            async fn from_request_parts($parts: &mut Parts, $api: &Api) -> ApiResult<Self> {
+                $body
+            }
+        }
+    };
+}
+
+extractor!(Api, |_, api| Ok(api.clone()));
+extractor!(BrokerFacade, |_, api| Ok(api.broker.clone()));
+extractor!(Target, |parts, _| {
+    from_target(parts, |target| Some(target.clone()))
+});
+extractor!(Namespace, |parts, _| {
+    from_target(parts, |target| target.namespace().cloned().map(Namespace))
+});
+extractor!(Topic, |parts, _| {
+    from_target(parts, |target| target.topic().cloned().map(Topic))
+});
+extractor!(Subscription, |parts, _| {
+    from_target(parts, |target| target.subscription().map(str::to_owned)).map(Subscription)
+});
+extractor!(PersistentTopic, |parts, _| {
+    let topic = from_target(parts, |target| target.topic().cloned())?;
+    let refusal = "This operation is not supported on a non-persistent topic";
+    require_persistent(&topic, 405, refusal)?;
+    Ok(PersistentTopic(topic))
+});
+
+/// Refuses a non-persistent topic. Pulsar's status and reason differ from route to route.
+pub fn require_persistent(topic: &TopicName, status: u16, reason: &str) -> ApiResult<()> {
+    match topic.domain() {
+        Domain::Persistent => Ok(()),
+        Domain::NonPersistent => Err(ApiError::new(status, reason)),
+    }
+}
+
+impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Api) -> ApiResult<Self> {
+        json::convert(query_object(parts)?, "query").map(Query)
+    }
+}
+
+fn query_object(parts: &Parts) -> ApiResult<Value> {
+    let pairs = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
+    let pairs = pairs.map_err(|error| ApiError::new(400, error.body_text()))?;
+    Ok(pairs.0.into_iter().rev().collect())
+}
+
+impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &Api) -> ApiResult<Self> {
+        json::convert(json_of(request).await?, "request body").map(JsonBody)
+    }
+}
+
+async fn json_of(request: Request) -> ApiResult<Value> {
+    let body = Bytes::from_request(request, &()).await;
+    json::parse(&body.map_err(|error| ApiError::new(400, error.body_text()))?)
+}

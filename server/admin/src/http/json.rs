@@ -1,0 +1,82 @@
+//! Parses JSON request bodies and converts them to typed values, coercing scalars as Pulsar's
+//! parser (Jackson) does.
+
+use super::error::{ApiError, ApiResult};
+use serde::de::value::{MapDeserializer, SeqDeserializer};
+use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde_json::{Error, Value};
+
+/// Parses a JSON body. An empty body is null.
+pub fn parse(body: &[u8]) -> ApiResult<Value> {
+    if body.iter().all(u8::is_ascii_whitespace) {
+        return Ok(Value::Null);
+    }
+    serde_json::from_slice(body)
+        .map_err(|error| ApiError::new(400, format!("the request body is not valid JSON: {error}")))
+}
+
+/// Converts JSON to a typed value. `subject` names it in the error.
+pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T> {
+    T::deserialize(Coercing(value))
+        .map_err(|error| ApiError::new(400, format!("invalid {subject}: {error}")))
+}
+
+struct Coercing(Value);
+
+impl<'de> Deserializer<'de> for Coercing {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Array(items) => {
+                visitor.visit_seq(SeqDeserializer::new(items.into_iter().map(Coercing)))
+            }
+            Value::Object(fields) => {
+                let fields = fields.into_iter();
+                let fields = fields.map(|(name, value)| (name, Coercing(value)));
+                visitor.visit_map(MapDeserializer::new(fields))
+            }
+            scalar => scalar.deserialize_any(visitor),
+        }
+    }
+
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Null => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
+    }
+
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Number(_) | Value::Bool(_) => visitor.visit_string(self.0.to_string()),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    /// serde would also fill a struct from an array.
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Object(_) => self.deserialize_any(visitor),
+            other => other.deserialize_map(visitor),
+        }
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit
+        unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+impl IntoDeserializer<'_, Error> for Coercing {
+    type Deserializer = Coercing;
+
+    fn into_deserializer(self) -> Coercing {
+        self
+    }
+}

@@ -1,0 +1,75 @@
+//! Builds axum's router from the declared routes. Every request is authorized and checked for
+//! ownership here, before its handler runs.
+
+use super::error::{ApiError, ApiResult};
+use super::route::Route;
+use super::target::Target;
+use crate::Api;
+use crate::ownership::{Owner, RunsOn, ServiceUnit};
+use axum::Router;
+use axum::extract::Request;
+use axum::http::{Method, Uri};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{MethodRouter, any};
+use std::sync::Arc;
+
+/// Uses one router per method, so that a fixed segment in another method's path does not hide a
+/// name: `PUT …/partitioned` creates the topic `partitioned`.
+pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
+    let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
+    let router_of = |method: Method| -> Router {
+        let mut router = Router::new().fallback(not_served);
+        for route in routes.iter().filter(|route| route.method == method) {
+            let (shared, api) = (Arc::clone(route), api.clone());
+            let handler = move |request: Request| dispatch(shared, api, request);
+            router = router.route(&route.path, any(handler));
+        }
+        router.with_state(())
+    };
+    MethodRouter::new()
+        .get_service(router_of(Method::GET))
+        .put_service(router_of(Method::PUT))
+        .post_service(router_of(Method::POST))
+        .delete_service(router_of(Method::DELETE))
+        .fallback(not_served)
+}
+
+async fn dispatch(route: Arc<Route>, api: Api, mut request: Request) -> ApiResult<Response> {
+    let target = Target::parse(&route.path, request.uri().path())?;
+    let authorized = api.authorizer.authorize(route.permission, &target);
+    authorized.map_err(|reason| ApiError::new(403, reason))?;
+    if let Owner::Remote(url) = owner(&api, route.runs_on, &target).await? {
+        let path = request.uri().path_and_query();
+        let location = format!("{url}{}", path.map_or("", |path| path.as_str()));
+        return Ok(Redirect::temporary(&location).into_response());
+    }
+    request.extensions_mut().insert(target);
+    Ok((route.handler)(request, api).await)
+}
+
+async fn owner(api: &Api, runs_on: RunsOn, target: &Target) -> ApiResult<Owner> {
+    let unit = match runs_on {
+        RunsOn::AnyBroker => return Ok(Owner::Local),
+        RunsOn::TopicOwner => target.topic().map(ServiceUnit::Topic),
+        RunsOn::BundleOwner => {
+            let bundle = target.namespace().zip(target.bundle());
+            bundle.map(|(namespace, range)| ServiceUnit::Bundle(namespace, range))
+        }
+    };
+    let unit = unit.ok_or_else(|| ApiError::new(500, "the path names no topic or bundle"))?;
+    let owner = api.ownership.owner_of(unit).await;
+    owner.map_err(|reason| ApiError::new(503, reason))
+}
+
+async fn not_served(method: Method, uri: Uri) -> ApiError {
+    let path = uri.path();
+    match method {
+        Method::GET | Method::HEAD => {
+            ApiError::new(404, format!("{path} is not served by this broker"))
+        }
+        _ => ApiError::new(
+            501,
+            format!("{method} {path} is not served by this broker yet"),
+        ),
+    }
+}

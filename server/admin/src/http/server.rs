@@ -1,0 +1,94 @@
+//! Serves the router: reads each request body within the memory budget, then runs the request to
+//! completion.
+
+use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
+use super::error::{ApiError, ApiResult};
+use axum::Router;
+use axum::body::{HttpBody, to_bytes};
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::Uri;
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use axum::routing::MethodRouter;
+use hulse_broker::handle::BrokerStage;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::{Semaphore, watch};
+
+/// Request body size limit. Namespace policies are the largest bodies.
+const BODY_BYTES_MAX: usize = 1024 * 1024;
+
+/// Bodies up to this size need no permit.
+const SMALL_BODY_BYTES: u32 = 64 * 1024;
+
+/// Total memory for larger bodies. Further requests wait.
+const LARGE_BODIES_BYTES_MAX: u32 = 16 * 1024 * 1024;
+
+/// Upper bound on the memory of all request bodies.
+pub const BODIES_BYTES_MAX: u64 =
+    LARGE_BODIES_BYTES_MAX as u64 + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
+
+/// Serves HTTP until the broker stops.
+pub async fn serve(
+    router: MethodRouter,
+    listener: TcpListener,
+    mut stage: watch::Receiver<BrokerStage>,
+) {
+    let large_bodies = Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize));
+    let service = Router::new()
+        .fallback_service(router)
+        .layer(from_fn_with_state(large_bodies, run_request))
+        .into_make_service_with_connect_info::<ActiveRequests>();
+    let served = axum::serve(HttpListener::new(listener), service)
+        .with_graceful_shutdown(async move {
+            let _ = stage.wait_for(|stage| *stage == BrokerStage::Stopped).await;
+        })
+        .await;
+    if let Err(error) = served {
+        tracing::error!(
+            "HTTP server stopped: {error}. The binary protocol listener is still running"
+        );
+    }
+}
+
+/// Runs the handler in its own task, so that a client disconnect cannot cancel an operation such as
+/// a deletion halfway.
+async fn run_request(
+    State(large_bodies): State<Arc<Semaphore>>,
+    ConnectInfo(active_requests): ConnectInfo<ActiveRequests>,
+    request: Request,
+    next: Next,
+) -> ApiResult<Response> {
+    let (mut head, body) = request.into_parts();
+    let permit = match body.size_hint().upper() {
+        Some(bytes) if bytes <= u64::from(SMALL_BODY_BYTES) => None,
+        _ => {
+            // Waiting for a permit must not count towards the idle timeout.
+            let _guard = active_requests.begin();
+            let permit = large_bodies.acquire_many_owned(BODY_BYTES_MAX as u32);
+            permit.await.ok()
+        }
+    };
+    let body = to_bytes(body, BODY_BYTES_MAX).await.map_err(|error| {
+        let text = format!("cannot read the request body (limit {BODY_BYTES_MAX} bytes): {error}");
+        ApiError::new(413, text)
+    })?;
+    head.uri = trim_slashes(head.uri);
+    let guard = active_requests.begin();
+    let handler = tokio::spawn(async move {
+        let _held = (guard, permit);
+        next.run(Request::from_parts(head, body.into())).await
+    });
+    let failed = |error| ApiError::new(500, format!("the request handler failed: {error}"));
+    handler.await.map_err(failed)
+}
+
+/// Expectation: Prometheus scrapes `/metrics/`, and tools append paths to URLs that end in `/`.
+fn trim_slashes(uri: Uri) -> Uri {
+    let path = uri.path().trim_matches('/');
+    if path.len() + 1 == uri.path().len() {
+        return uri;
+    }
+    let query = uri.query().unwrap_or_default();
+    format!("/{path}?{query}").parse().unwrap_or(uri)
+}

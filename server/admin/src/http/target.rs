@@ -1,0 +1,121 @@
+//! The resource that a request's path names. All path segments are decoded here.
+//!
+//! axum's `Path` is not used: it cannot tell `+` from `%2B`, and in a topic name `+` is a space.
+
+use super::error::{ApiError, ApiResult};
+use hulse_model::name::url_decode;
+use hulse_model::{Domain, NamespaceName, TopicName};
+use std::str::FromStr;
+
+/// The tenant, namespace, topic and subscription that a path names, and its other parameters.
+#[derive(Clone, Debug, Default)]
+pub struct Target {
+    domain: Option<Domain>,
+    namespace: Option<NamespaceName>,
+    topic: Option<TopicName>,
+    /// The decoded parameters by name.
+    parameters: Vec<(String, String)>,
+}
+
+impl Target {
+    /// Reads the parameters of a `path` that matches the route's `template`.
+    pub(super) fn parse(template: &str, path: &str) -> ApiResult<Target> {
+        let mut target = Target::default();
+        for (pattern, segment) in template.split('/').zip(path.split('/')) {
+            match pattern {
+                "persistent" | "non-persistent" | "{topic-domain}" => {
+                    target.domain = Some(parse_domain(segment)?);
+                }
+                _ if pattern.starts_with('{') => {
+                    let name = pattern.trim_matches(['{', '}']);
+                    let value = decode(name, segment)?;
+                    target.parameters.push((name.to_owned(), value));
+                }
+                _ => {}
+            }
+        }
+        let (tenant, namespace) = (target.parameter("tenant"), target.parameter("namespace"));
+        if let Some(local) = target.find("topic") {
+            // Schema paths have no domain.
+            let domain = target.domain.unwrap_or(Domain::Persistent);
+            let topic = TopicName::from_parts(domain, tenant, namespace, local);
+            let topic = topic.map_err(|error| ApiError::new(412, error.to_string()))?;
+            target.namespace = Some(topic.namespace().clone());
+            target.topic = Some(topic);
+        } else if target.find("namespace").is_some() {
+            let namespace = NamespaceName::new(tenant, namespace);
+            let invalid = |_| ApiError::new(412, "Namespace name is not valid");
+            target.namespace = Some(namespace.map_err(invalid)?);
+        }
+        Ok(target)
+    }
+
+    /// The tenant.
+    pub fn tenant(&self) -> Option<&str> {
+        self.find("tenant")
+    }
+
+    /// The namespace.
+    pub fn namespace(&self) -> Option<&NamespaceName> {
+        self.namespace.as_ref()
+    }
+
+    /// The range of the namespace's bundle.
+    pub fn bundle(&self) -> Option<&str> {
+        self.find("bundle")
+    }
+
+    /// The topic domain.
+    pub fn domain(&self) -> Option<Domain> {
+        self.domain
+    }
+
+    /// The topic.
+    pub fn topic(&self) -> Option<&TopicName> {
+        self.topic.as_ref()
+    }
+
+    /// The subscription.
+    pub fn subscription(&self) -> Option<&str> {
+        self.find("subName").or(self.find("subscription"))
+    }
+
+    /// A decoded path parameter, or "" if the route has none of this name.
+    pub(crate) fn parameter(&self, name: &str) -> &str {
+        self.find(name).unwrap_or_default()
+    }
+
+    /// A numeric path parameter. Pulsar returns 404 if it is not a number.
+    pub(crate) fn number<T: FromStr>(&self, name: &str) -> ApiResult<T> {
+        let text = self.parameter(name);
+        let invalid = || format!("'{text}' is not a valid number for this path");
+        text.parse().map_err(|_| ApiError::new(404, invalid()))
+    }
+
+    fn find(&self, name: &str) -> Option<&str> {
+        let found = self.parameters.iter().find(|(found, _)| found == name);
+        found.map(|(_, value)| value.as_str())
+    }
+}
+
+fn parse_domain(segment: &str) -> ApiResult<Domain> {
+    match segment {
+        "persistent" => Ok(Domain::Persistent),
+        "non-persistent" => Ok(Domain::NonPersistent),
+        other => Err(ApiError::new(
+            412,
+            format!("Invalid topic domain '{other}': expected persistent or non-persistent"),
+        )),
+    }
+}
+
+/// Decodes a segment by the rule for its parameter.
+fn decode(parameter: &str, segment: &str) -> ApiResult<String> {
+    let (decoded, status, expected) = match parameter {
+        "topic" => (url_decode(segment), 412, "a URL-encoded topic name"),
+        "subName" | "subscription" => (url_decode(segment), 412, "a URL-encoded subscription name"),
+        "key" | "value" | "role" => (url_decode(&segment.replace('+', "%2B")), 400, "URL-encoded"),
+        _ => return Ok(segment.to_owned()),
+    };
+    decoded.ok_or_else(|| ApiError::new(status, format!("'{segment}' is not {expected}")))
+}

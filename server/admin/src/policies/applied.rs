@@ -1,0 +1,106 @@
+//! The effective value of a topic's policy: its own, else its namespace's, else the broker's.
+
+use super::Policy;
+use super::backlog_quota::{QUOTA_TYPES, QUOTAS, quota_json};
+use crate::facade::BrokerFacade;
+use crate::http::error::ApiResult;
+use hulse_broker::BrokerSettings;
+use hulse_model::TopicName;
+use serde_json::{Map, Value, json};
+
+/// The field that holds dispatch rates by subscription name.
+pub const SUBSCRIPTION_RATES: &str = "subscriptionDispatchRates";
+
+/// A policy, or one entry of a map-valued policy.
+pub struct PolicyEntry {
+    pub policy: &'static Policy,
+    pub field: &'static str,
+    pub key: Option<String>,
+}
+
+impl PolicyEntry {
+    /// The whole policy, or the local cluster's entry if it is keyed by cluster.
+    pub fn new(policy: &'static Policy, settings: &BrokerSettings) -> PolicyEntry {
+        PolicyEntry {
+            policy,
+            field: policy.field,
+            key: policy.is_by_cluster.then(|| settings.cluster.clone()),
+        }
+    }
+
+    /// The value in a namespace's policies or in one scope of a topic's, if it is set.
+    pub fn read(&self, policies: &Value) -> Option<Value> {
+        let found = &policies[self.field];
+        let found = self.key.as_ref().map_or(found, |key| &found[key]);
+        (!found.is_null() && *found != json!({})).then(|| found.clone())
+    }
+}
+
+/// Resolves the effective value. `stored` holds the topic's own policies by scope.
+pub async fn applied_policy(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    entry: &PolicyEntry,
+    stored: &Value,
+) -> ApiResult<Option<Value>> {
+    let own = |entry: &PolicyEntry| {
+        let mut scopes = ["local", "global"].into_iter();
+        scopes.find_map(|scope| entry.read(&stored[scope]))
+    };
+    if let Some(own) = own(entry) {
+        return Ok(Some(own));
+    }
+    let policy = match entry.field == SUBSCRIPTION_RATES {
+        // A subscription inherits the topic's subscription dispatch rate.
+        true => Policy::by_field("subscriptionDispatchRate").unwrap_or(entry.policy),
+        false => entry.policy,
+    };
+    let settings = broker.settings();
+    let topic_wide = PolicyEntry::new(policy, settings);
+    let inherited = topic_wide.read(&broker.namespace_policies(topic.namespace()).await?);
+    // At namespace level these values mean unset.
+    let inherited = inherited.filter(|value| *value != json!([]) && *value != "UNDEFINED");
+    let unset: Value = serde_json::from_str(policy.unset).unwrap_or_default();
+    let inherited = inherited.filter(|value| *value != unset);
+    let default = || match policy.field {
+        QUOTAS => Value::from_iter(QUOTA_TYPES.map(|kind| (kind, default_backlog_quota(settings)))),
+        _ => resolve_config(settings, &policy.broker),
+    };
+    let applied = own(&topic_wide).or(inherited).unwrap_or_else(default);
+    Ok(Some(applied).filter(|applied| !applied.is_null()))
+}
+
+/// The broker's default backlog quota, by size and by age.
+pub fn default_backlog_quota(settings: &BrokerSettings) -> Value {
+    let quota = &settings.backlog_quota;
+    let bytes = quota.size_quota().limit;
+    let bytes = bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));
+    let policy = resolve_config(settings, &json!("backlogQuotaDefaultRetentionPolicy"));
+    quota_json(bytes, quota.seconds, policy.as_str().unwrap_or_default())
+}
+
+/// Replaces configuration keys in a template with their values. `one|other` takes the first
+/// non-empty value.
+fn resolve_config(settings: &BrokerSettings, template: &Value) -> Value {
+    match template {
+        Value::String(keys) => {
+            let all = &settings.configuration;
+            let value = |key| all.iter().find(|(name, _)| name == key);
+            let mut values = keys.split('|').filter_map(value);
+            let value = values.find(|(_, value)| !value.is_empty());
+            let value = value.map_or("", |(_, value)| value.as_str());
+            serde_json::from_str(value).unwrap_or_else(|_| value.into())
+        }
+        Value::Array(templates) => templates
+            .iter()
+            .map(|template| resolve_config(settings, template))
+            .collect(),
+        Value::Object(templates) => {
+            let pairs = templates.iter();
+            let pairs =
+                pairs.map(|(name, template)| (name.clone(), resolve_config(settings, template)));
+            Value::Object(pairs.collect::<Map<String, Value>>())
+        }
+        other => other.clone(),
+    }
+}

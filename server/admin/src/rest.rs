@@ -1,0 +1,95 @@
+//! The REST resources. Each file starts with its routes: method, path, permission, the broker that
+//! it runs on, and the handler. `docs/status/routes.tsv` is tested against these declarations.
+
+mod broker_stats;
+mod brokers;
+mod clusters;
+mod lag;
+mod lookup;
+pub(crate) mod messages;
+mod metrics;
+mod namespace_bundles;
+mod namespace_policies;
+mod namespace_properties;
+mod namespace_subscriptions;
+mod namespaces;
+mod partitions;
+mod permissions;
+mod schemas;
+mod subscription_cursors;
+mod subscriptions;
+mod tenants;
+mod topic_maintenance;
+mod topic_policies;
+mod topic_properties;
+mod topic_stats;
+mod topics;
+mod why;
+
+use crate::http::route::{Route, Routes};
+
+/// Declares all routes.
+pub fn routes() -> Vec<Route> {
+    let mut routes = Routes::default();
+    for declare in [
+        broker_stats::declare,
+        brokers::declare,
+        clusters::declare,
+        lag::declare,
+        lookup::declare,
+        messages::declare,
+        metrics::declare,
+        namespace_bundles::declare,
+        namespace_policies::declare,
+        namespace_properties::declare,
+        namespace_subscriptions::declare,
+        namespaces::declare,
+        partitions::declare,
+        permissions::declare,
+        schemas::declare,
+        subscription_cursors::declare,
+        subscriptions::declare,
+        tenants::declare,
+        topic_maintenance::declare,
+        topic_policies::declare,
+        topic_properties::declare,
+        topic_stats::declare,
+        topics::declare,
+        why::declare,
+    ] {
+        declare(&mut routes);
+    }
+    routes.into_vec()
+}
+
+/// What every resource needs to declare routes and write handlers.
+mod prelude {
+    pub(super) use crate::Api;
+    pub(super) use crate::authorization::NamespaceOperation as NamespaceOp;
+    pub(super) use crate::authorization::Permission::*;
+    pub(super) use crate::authorization::TopicOperation as TopicOp;
+    pub(super) use crate::facade::BrokerFacade;
+    pub(super) use crate::http::error::{ApiError, ApiResult};
+    pub(super) use crate::http::extract::*;
+    pub(super) use crate::http::response::{Empty, JsonOrEmpty, Warned};
+    pub(super) use crate::http::route::Routes;
+    pub(super) use crate::http::target::Target;
+    pub(super) use crate::ownership::RunsOn::*;
+    pub(super) use axum::Json;
+    pub(super) use axum::response::{IntoResponse, Response};
+    pub(super) use hulse_resources::ResourceRequest;
+    pub(super) use serde::{Deserialize, Serialize};
+
+    use axum::http::Method;
+
+    pub(super) const GET: Method = Method::GET;
+    pub(super) const PUT: Method = Method::PUT;
+    pub(super) const POST: Method = Method::POST;
+    pub(super) const DELETE: Method = Method::DELETE;
+
+    pub(super) const NAMESPACE: &str = "/admin/v2/namespaces/{tenant}/{namespace}";
+    pub(super) const TOPIC: &str = "/admin/v2/{domain}/{tenant}/{namespace}/{topic}";
+
+    /// User-defined properties.
+    pub(super) type Properties = std::collections::BTreeMap<String, String>;
+}

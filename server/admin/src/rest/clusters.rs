@@ -1,0 +1,135 @@
+//! Clusters, their peers and their migration to another cluster.
+
+use super::prelude::*;
+use axum::http::Method;
+use serde_json::{Map, Value, json};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/clusters")
+        .route(GET, "", Authenticated, AnyBroker, list)
+        .route(GET, "/{cluster}", Superuser, AnyBroker, get)
+        .route(PUT, "/{cluster}", Superuser, AnyBroker, put)
+        .route(POST, "/{cluster}", Superuser, AnyBroker, put)
+        .route(DELETE, "/{cluster}", Superuser, AnyBroker, delete)
+        .route(GET, "/{cluster}/peers", Superuser, AnyBroker, peers)
+        .route(GET, "/{cluster}/failureDomains", Superuser, AnyBroker, failure_domains)
+        .route(GET, "/{cluster}/namespaceIsolationPolicies", Superuser, AnyBroker, isolation_policies)
+        .route(GET, "/{cluster}/migrate", Superuser, AnyBroker, migration)
+        .route(POST, "/{cluster}/migrate", Superuser, AnyBroker, set_migration);
+}
+
+/// Pulsar's `ClusterData`. Its fields vary with Pulsar's version, so all are stored as given.
+type ClusterData = Value;
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ClusterPolicies {
+    migrated: bool,
+    migrated_cluster_url: ClusterUrl,
+}
+
+/// Clients are redirected to the broker service URLs.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ClusterUrl {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker_service_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    broker_service_url_tls: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_url: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    service_url_tls: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct MigrationQuery {
+    migrated: Flag,
+}
+
+fn cluster(target: &Target) -> String {
+    target.parameter("cluster").to_owned()
+}
+
+async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
+    broker.metadata(ResourceRequest::Clusters).await.map(Json)
+}
+
+async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterData>> {
+    let cluster = cluster(&target);
+    let request = ResourceRequest::Cluster { cluster };
+    broker.metadata(request).await.map(Json)
+}
+
+/// PUT creates a cluster and POST updates one.
+async fn put(
+    broker: BrokerFacade,
+    method: Method,
+    target: Target,
+    JsonBody(data): JsonBody<Option<ClusterData>>,
+) -> ApiResult<Empty> {
+    let request = ResourceRequest::PutCluster {
+        cluster: cluster(&target),
+        data: data.ok_or_else(|| ApiError::new(400, "cluster data is required"))?,
+        must_be_new: method == PUT,
+    };
+    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+}
+
+async fn delete(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
+    let cluster = cluster(&target);
+    let request = ResourceRequest::DeleteCluster { cluster };
+    broker.update_metadata(request).await
+}
+
+async fn peers(broker: BrokerFacade, target: Target) -> ApiResult<JsonOrEmpty<Value>> {
+    let Json(data) = get(broker, target).await?;
+    let peers = data.get("peerClusterNames").cloned();
+    Ok(JsonOrEmpty(peers.filter(|peers| !peers.is_null())))
+}
+
+/// Failure domains cannot be created.
+async fn failure_domains() -> Json<Map<String, Value>> {
+    Json::default()
+}
+
+/// Isolation policies cannot be created.
+async fn isolation_policies(broker: BrokerFacade, target: Target) -> ApiError {
+    let cluster = cluster(&target);
+    let reason = match get(broker, target).await {
+        Ok(_) => format!("NamespaceIsolationPolicies for cluster {cluster} does not exist"),
+        Err(error) if error.is_not_found() => format!("Cluster {cluster} does not exist."),
+        Err(error) => return error,
+    };
+    ApiError::new(404, reason)
+}
+
+async fn migration(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterPolicies>> {
+    let cluster = cluster(&target);
+    let request = ResourceRequest::Migration { cluster };
+    broker.metadata(request).await.map(Json)
+}
+
+/// Unlike Pulsar, rejects a migration without a broker URL, which would strand clients.
+async fn set_migration(
+    broker: BrokerFacade,
+    target: Target,
+    Query(query): Query<MigrationQuery>,
+    JsonBody(urls): JsonBody<Option<ClusterUrl>>,
+) -> ApiResult<Empty> {
+    let (migrated, urls) = (query.migrated.is_true(), urls.unwrap_or_default());
+    let broker_urls = [&urls.broker_service_url, &urls.broker_service_url_tls];
+    if migrated && broker_urls.into_iter().flatten().all(String::is_empty) {
+        return Err(ApiError::new(400, "Cluster url must not be empty"));
+    }
+    let request = ResourceRequest::SetMigration {
+        cluster: cluster(&target),
+        policies: json!(ClusterPolicies {
+            migrated,
+            migrated_cluster_url: urls,
+        }),
+    };
+    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+}

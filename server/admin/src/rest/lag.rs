@@ -1,0 +1,137 @@
+//! `GET /hulse/lag/DOMAIN/TENANT/NAMESPACE/TOPIC[?subscription=NAME]`: subscription lag in messages
+//! and in time, and the estimated time to catch up. This is a Hulse extension; Pulsar's stats count
+//! entries.
+//!
+//! Rates come from two samples one second apart, so a request takes at least that long, and longer
+//! if stored messages have to be counted first.
+
+use super::prelude::*;
+use hulse_events::AdminOp;
+use hulse_model::{Instant, TopicName, WallTime};
+use hulse_topic::{Lag, TopicStats};
+use std::time::Duration;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/hulse/lag/{topic-domain}/{tenant}/{namespace}/{topic}")
+        .route(GET, "", OnTopic(TopicOp::GetStats), TopicOwner, lag);
+}
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Total time allowed for counting messages, one partition after another.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A topic's stats at one instant.
+struct LagSample {
+    topic: TopicName,
+    at: Instant,
+    stats: TopicStats,
+}
+
+#[derive(Deserialize)]
+struct LagQuery {
+    subscription: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SubscriptionLag {
+    topic: TopicName,
+    subscription: String,
+    messages: u64,
+    deliverable: u64,
+    delayed: u64,
+    #[serde(rename = "resting")]
+    in_backoff: u64,
+    in_flight: u64,
+    #[serde(rename = "guessed")]
+    estimated: u64,
+    oldest_message: Option<String>,
+    oldest_age_millis: Option<u64>,
+    publish_rate: f64,
+    drain_rate: f64,
+    seconds_to_drain: Option<f64>,
+}
+
+async fn lag(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(LagQuery { subscription }): Query<LagQuery>,
+) -> ApiResult<Json<Vec<SubscriptionLag>>> {
+    let partitions = broker.partitions(&topic).await?;
+    // Best effort: missing counts are estimated, and errors surface when sampling.
+    let _ = tokio::time::timeout(COUNT_TIMEOUT, count_messages(&broker, &partitions.names)).await;
+    let (mut before, mut after) = (Vec::new(), Vec::new());
+    for partition in &partitions.names {
+        before.extend(partitions.unless_deleted(sample(&broker, partition).await)?);
+    }
+    tokio::time::sleep(SAMPLE_INTERVAL).await;
+    for earlier in &before {
+        after.push(sample(&broker, &earlier.topic).await?);
+    }
+    let wanted = |name: &str| subscription.as_deref().is_none_or(|wanted| wanted == name);
+    let mut all = Vec::new();
+    for samples @ (_, after) in before.iter().zip(&after) {
+        let found = after.stats.subscriptions.iter();
+        for found in found.filter(|found| wanted(&found.name)) {
+            let mut lag = found.lag;
+            // The entry was stored before the topic was loaded.
+            if let Some((position, None)) = lag.oldest {
+                let since_ms = broker.publish_time(&after.topic, position).await?;
+                lag.oldest = Some((position, since_ms));
+            }
+            all.push(summarize(&found.name, lag, samples, broker.now().wall));
+        }
+    }
+    match (all.is_empty(), subscription) {
+        (true, Some(name)) => {
+            let text = format!("Subscription {name} not found for topic {topic}");
+            Err(ApiError::new(404, text))
+        }
+        _ => Ok(Json(all)),
+    }
+}
+
+/// Counts stored messages so that the lag is exact instead of estimated.
+async fn count_messages(broker: &BrokerFacade, partitions: &[TopicName]) {
+    for topic in partitions {
+        let _ = broker.execute(topic, AdminOp::ComputeLag).await;
+    }
+}
+
+async fn sample(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<LagSample> {
+    let stats = broker.stats(topic).await?.stats;
+    Ok(LagSample {
+        topic: topic.clone(),
+        at: broker.now().instant,
+        stats,
+    })
+}
+
+fn summarize(
+    name: &str,
+    lag: Lag,
+    (before, after): (&LagSample, &LagSample),
+    now: WallTime,
+) -> SubscriptionLag {
+    let seconds = after.at.since(before.at).as_secs_f64().max(0.001);
+    let (published, acked) = after.stats.progress_since(&before.stats, name);
+    let (published, acked) = (published as f64 / seconds, acked as f64 / seconds);
+    let oldest_ms = lag.oldest.and_then(|(_, since_ms)| since_ms);
+    SubscriptionLag {
+        topic: after.topic.clone(),
+        subscription: name.to_owned(),
+        messages: lag.messages(),
+        deliverable: lag.deliverable,
+        delayed: lag.delayed,
+        in_backoff: lag.in_backoff,
+        in_flight: lag.in_flight,
+        estimated: lag.estimated,
+        oldest_message: lag.oldest.map(|(position, _)| position.to_string()),
+        oldest_age_millis: oldest_ms.map(|since_ms| now.0.saturating_sub(since_ms)),
+        publish_rate: published,
+        drain_rate: acked,
+        seconds_to_drain: lag.seconds_to_drain(published, acked),
+    }
+}

@@ -1,0 +1,245 @@
+//! Returns an entry over HTTP as Pulsar does: the payload in the body and the metadata in headers.
+
+use super::MESSAGE_BYTES_MAX;
+use crate::http::error::{ApiError, ApiResult};
+use crate::http::limiter::RequestPermit;
+use crate::http::response::header_value;
+use crate::stats::format_timestamp;
+use axum::body::Bytes;
+use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use hulse_compression::decompress;
+use hulse_events::StoredEntry;
+use hulse_model::WallTime;
+use hulse_pulsar_wire::Message;
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::lenient;
+use hulse_pulsar_wire::proto::{CompressionType, MessageMetadata};
+use serde_json::{Map, Value};
+
+type Headers = Vec<(&'static str, String)>;
+
+/// A payload that holds its permit until it is sent.
+struct GuardedBytes {
+    bytes: Bytes,
+    _permit: RequestPermit,
+}
+
+impl AsRef<[u8]> for GuardedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Decompresses the payload unless it is encrypted.
+pub(super) fn render(entry: &StoredEntry, permit: RequestPermit) -> ApiResult<Response> {
+    let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
+    let read = read.and_then(|headers| {
+        let metadata = lenient::message_metadata(headers.metadata);
+        let metadata = metadata.map_err(|error| format!("corrupt message metadata: {error}"))?;
+        Ok((headers.payload, metadata))
+    });
+    let (payload, metadata) = read.map_err(|error| {
+        let text = format!("the entry at {} cannot be read: {error}", entry.position);
+        ApiError::new(500, text)
+    })?;
+    let bytes = uncompressed_payload(entry, payload, &metadata).map_err(|error| {
+        let text = format!("cannot return the entry at {}: {error}", entry.position);
+        ApiError::new(500, text)
+    })?;
+    let guarded = GuardedBytes {
+        bytes,
+        _permit: permit,
+    };
+    let mut response = Bytes::from_owner(guarded).into_response();
+    for (name, value) in headers_of(entry, payload.len(), &metadata) {
+        // Skip producer-supplied values that are not valid in a header.
+        if let Some(value) = header_value(&value) {
+            response.headers_mut().append(name, value);
+        }
+    }
+    Ok(response)
+}
+
+fn uncompressed_payload(
+    entry: &StoredEntry,
+    payload: &[u8],
+    metadata: &MessageMetadata,
+) -> Result<Bytes, String> {
+    let is_encrypted = !metadata.encryption_keys.is_empty();
+    if is_encrypted || metadata.compression() == CompressionType::None {
+        return Ok(entry.body.slice_ref(payload));
+    }
+    let size = metadata.uncompressed_size() as usize;
+    if size > MESSAGE_BYTES_MAX {
+        return Err(format!(
+            "its uncompressed size of {size} bytes exceeds the HTTP limit of \
+             {MESSAGE_BYTES_MAX}; read it with a consumer"
+        ));
+    }
+    let uncompressed = decompress(metadata.compression(), payload, size);
+    uncompressed
+        .map(Bytes::from)
+        .map_err(|error| error.to_string())
+}
+
+/// How many messages an entry has, if it is a batch.
+pub fn batch_size(entry: &StoredEntry) -> Option<u32> {
+    let headers = EntryHeaders::parse(&entry.body).ok()?;
+    let metadata = lenient::message_metadata(headers.metadata).ok()?;
+    u32::try_from(metadata.num_messages_in_batch?).ok()
+}
+
+fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetadata) -> Headers {
+    let pairs = metadata.properties.iter();
+    let properties: Map<String, Value> = pairs
+        .map(|pair| (pair.key().to_owned(), Value::from(pair.value())))
+        .collect();
+    let time = |millis: u64| format_timestamp(WallTime(millis));
+    let mut headers: Headers = vec![
+        ("x-pulsar-message-id", entry.position.to_string()),
+        (
+            "x-pulsar-property",
+            to_ascii_json(&Value::Object(properties)),
+        ),
+        ("x-pulsar-publish-time", time(metadata.publish_time())),
+        (
+            "x-pulsar-is-encrypted",
+            (!metadata.encryption_keys.is_empty()).to_string(),
+        ),
+        (
+            "x-pulsar-producer-name",
+            metadata.producer_name().to_owned(),
+        ),
+        ("x-pulsar-sequence-id", metadata.sequence_id().to_string()),
+        ("x-pulsar-txn-uncommitted", "false".to_owned()),
+    ];
+    let mut add_header = |name, value: Option<String>| {
+        headers.extend(value.map(|value| (name, value)));
+    };
+    let number = |value: Option<i32>| value.map(|value| value.to_string());
+    add_header("x-pulsar-event-time", metadata.event_time.map(time));
+    let deliver_at = metadata.deliver_at_time;
+    let deliver_at = deliver_at.and_then(|millis| u64::try_from(millis).ok());
+    add_header("x-pulsar-deliver-at-time", deliver_at.map(time));
+    let batch = metadata.num_messages_in_batch;
+    add_header("x-pulsar-num-batch-message", number(batch));
+    add_header(
+        "x-pulsar-batch-size",
+        batch.map(|_| payload_bytes.to_string()),
+    );
+    let null_value = metadata.null_value;
+    add_header("x-pulsar-null-value", null_value.map(|is| is.to_string()));
+    let chunks = metadata.num_chunks_from_msg;
+    add_header("x-pulsar-property-total-chunks", number(chunks));
+    add_header("x-pulsar-property-chunk-id", number(metadata.chunk_id));
+    add_header("x-pulsar-num-chunks-from-msg", number(chunks));
+    let total = metadata.total_chunk_msg_size;
+    add_header("x-pulsar-total-chunk-msg-size", number(total));
+    add_header("x-pulsar-chunk-id", number(metadata.chunk_id));
+    add_header("x-pulsar-replicated-from", metadata.replicated_from.clone());
+    for cluster in &metadata.replicate_to {
+        add_header("x-pulsar-replicated-to", Some(cluster.clone()));
+    }
+    add_header("x-pulsar-partition-key", metadata.partition_key.clone());
+    let codec = metadata.compression;
+    let codec = codec.and_then(|codec| CompressionType::try_from(codec).ok());
+    let codec = codec.map(|codec| codec.as_str_name().to_owned());
+    add_header("x-pulsar-compression", codec);
+    let size = metadata.uncompressed_size;
+    add_header(
+        "x-pulsar-uncompressed-size",
+        size.map(|size| size.to_string()),
+    );
+    add_header("x-pulsar-encryption-algo", metadata.encryption_algo.clone());
+    for key in &metadata.encryption_keys {
+        let bytes = key.encode_to_vec();
+        add_header(
+            "x-pulsar-base64-encryption-keys",
+            Some(BASE64_STANDARD.encode(bytes)),
+        );
+    }
+    let to_base64 = |bytes: Option<&[u8]>| bytes.map(|bytes| BASE64_STANDARD.encode(bytes));
+    let parameter = metadata.encryption_param.as_deref();
+    add_header("x-pulsar-base64-encryption-param", to_base64(parameter));
+    let version = metadata.schema_version.as_deref();
+    add_header("x-pulsar-base64-schema-version", to_base64(version));
+    let ordering = metadata.ordering_key.as_deref();
+    add_header("x-pulsar-base64-ordering-key", to_base64(ordering));
+    let encoded = metadata.partition_key_b64_encoded;
+    add_header(
+        "x-pulsar-partition-key-b64-encoded",
+        encoded.map(|is| is.to_string()),
+    );
+    add_header("x-pulsar-marker-type", number(metadata.marker_type));
+    let highest = metadata.highest_sequence_id;
+    add_header(
+        "x-pulsar-highest-sequence-id",
+        highest.map(|id| id.to_string()),
+    );
+    add_header("x-pulsar-uuid", metadata.uuid.clone());
+    let null_key = metadata.null_partition_key;
+    add_header(
+        "x-pulsar-null-partition-key",
+        null_key.map(|is| is.to_string()),
+    );
+    headers
+}
+
+/// Escapes non-ASCII characters so that the JSON is safe in a header. They can occur only inside
+/// JSON strings.
+fn to_ascii_json(json: &Value) -> String {
+    let mut text = String::new();
+    for character in json.to_string().chars() {
+        match character {
+            ' '..='~' => text.push(character),
+            _ => {
+                let units = character.encode_utf16(&mut [0; 2]).to_vec();
+                text.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
+            }
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::render;
+    use hulse_events::StoredEntry;
+    use hulse_model::Position;
+    use hulse_pulsar_wire::entry::encode_entry;
+    use hulse_pulsar_wire::proto::{KeyValue, MessageMetadata};
+    use serde_json::{Value, json};
+
+    #[test]
+    fn headers_are_readable_by_java_clients() {
+        let metadata = MessageMetadata {
+            producer_name: Some("zo\u{eb}".to_owned()),
+            partition_key: Some("\u{65e5}".to_owned()),
+            ordering_key: Some([0xff, 0xfe, 0xfd, b'f'].as_slice().into()),
+            properties: vec![KeyValue {
+                key: Some("caf\u{e9}".to_owned()),
+                value: Some("\u{1f600}\u{7f}".to_owned()),
+            }],
+            ..MessageMetadata::default()
+        };
+        let entry = StoredEntry {
+            position: Position {
+                ledger: 1,
+                entry: 2,
+            },
+            body: encode_entry(&metadata, b"x"),
+        };
+        let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
+        let permit = permits.try_acquire_owned().unwrap();
+        let response = render(&entry, permit).unwrap();
+        let header = |name| response.headers().get(name).unwrap().as_bytes();
+        assert_eq!(header("x-pulsar-producer-name"), b"zo\xeb");
+        assert_eq!(header("x-pulsar-partition-key"), b"?");
+        assert_eq!(header("x-pulsar-base64-ordering-key"), b"//79Zg==");
+        let properties = header("x-pulsar-property");
+        assert!(properties.is_ascii(), "{properties:?}");
+        let read: Value = serde_json::from_slice(properties).unwrap();
+        assert_eq!(read, json!({"caf\u{e9}": "\u{1f600}\u{7f}"}));
+    }
+}

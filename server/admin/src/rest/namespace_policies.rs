@@ -1,0 +1,133 @@
+//! Namespace policies: retention, TTL, backlog quotas, rates and the other rows of
+//! `policies/policies.tsv`. Every policy is stored and returned; setting one that is not enforced
+//! adds a warning to the response.
+
+use super::prelude::*;
+use crate::policies::backlog_quota::{QUOTAS, check_quota_type, normalize_quota, quota_type};
+use crate::policies::validation::validate_namespace_policy;
+use crate::policies::{LEGACY_ALIAS, Policy, warn_if_unenforced};
+use hulse_model::NamespaceName;
+use serde_json::{Map, Value};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let mut routes = routes.under(NAMESPACE);
+    for policy in Policy::of_namespaces() {
+        let path = format!("/{}", policy.namespace_path);
+        let (read, write) = policy.permissions(false);
+        routes.route(GET, &path, read, AnyBroker, move |broker, namespace| get(policy, broker, namespace));
+        let set = move |broker, namespace, body| set(policy, broker, namespace, body);
+        let remove = move |broker, namespace| remove(policy, broker, namespace);
+        if policy.field == QUOTAS {
+            routes
+                .route(POST, "/backlogQuota", write, AnyBroker, set_backlog_quota)
+                .route(DELETE, "/backlogQuota", write, AnyBroker, remove_backlog_quota);
+            continue;
+        }
+        routes
+            .route(POST, &path, write, AnyBroker, set)
+            .route(DELETE, &path, write, AnyBroker, remove);
+        if !policy.is_by_cluster {
+            routes.route(PUT, &path, write, AnyBroker, set);
+        }
+        if policy.field == "offload_policies" {
+            routes.route(DELETE, "/removeOffloadPolicies", write, AnyBroker, remove);
+        }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct QuotaQuery {
+    backlog_quota_type: Option<String>,
+}
+
+async fn get(
+    policy: &Policy,
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<JsonOrEmpty<Value>> {
+    let mut value: Value = broker.namespace_policy(&namespace, policy.field).await?;
+    if policy.is_by_cluster {
+        value = value[&broker.settings().cluster].clone();
+    }
+    Ok(JsonOrEmpty(Some(value).filter(|value| !value.is_null())))
+}
+
+async fn set(
+    policy: &Policy,
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    JsonBody(value): JsonBody<Value>,
+) -> ApiResult<Warned<Empty>> {
+    let value = validate_namespace_policy(&broker, policy, value).await?;
+    store(&broker, namespace, policy, value).await
+}
+
+async fn remove(
+    policy: &Policy,
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<Warned<Empty>> {
+    store(&broker, namespace, policy, Value::Null).await
+}
+
+async fn set_backlog_quota(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Query(query): Query<QuotaQuery>,
+    JsonBody(quota): JsonBody<Value>,
+) -> ApiResult<Warned<Empty>> {
+    let kind = check_quota_type(quota_type(&query.backlog_quota_type))?;
+    let quota = normalize_quota(&namespace, quota)?;
+    set_entries(&broker, namespace, &[QUOTAS], kind, quota).await
+}
+
+async fn remove_backlog_quota(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Query(query): Query<QuotaQuery>,
+) -> ApiResult<Warned<Empty>> {
+    let kind = check_quota_type(quota_type(&query.backlog_quota_type))?;
+    set_entries(&broker, namespace, &[QUOTAS], kind, Value::Null).await
+}
+
+/// Stores a policy. Null removes it.
+async fn store(
+    broker: &BrokerFacade,
+    namespace: NamespaceName,
+    policy: &Policy,
+    value: Value,
+) -> ApiResult<Warned<Empty>> {
+    let field = policy.field;
+    if policy.is_by_cluster {
+        let mut fields = vec![field];
+        fields.extend((field == LEGACY_ALIAS.0).then_some(LEGACY_ALIAS.1));
+        let cluster = &broker.settings().cluster;
+        return set_entries(broker, namespace, &fields, cluster, value).await;
+    }
+    let warning = warn_if_unenforced(broker.settings(), &namespace, &[field], &value);
+    let request = ResourceRequest::SetPolicy {
+        namespace,
+        field,
+        value,
+    };
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}
+
+/// Sets one entry of map-valued policies. Null removes it.
+pub(super) async fn set_entries(
+    broker: &BrokerFacade,
+    namespace: NamespaceName,
+    fields: &[&'static str],
+    key: &str,
+    value: Value,
+) -> ApiResult<Warned<Empty>> {
+    let warning = warn_if_unenforced(broker.settings(), &namespace, fields, &value);
+    let request = ResourceRequest::SetPolicyEntries {
+        namespace,
+        fields: fields.to_vec(),
+        entries: Map::from_iter([(key.to_owned(), value)]),
+    };
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}

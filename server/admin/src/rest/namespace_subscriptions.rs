@@ -1,0 +1,62 @@
+//! Clear-backlog and unsubscribe for all topics of a namespace or bundle. A failure on one topic
+//! does not stop the others.
+
+use super::prelude::*;
+use hulse_events::AdminOp;
+use hulse_model::{NamespaceName, TopicName};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let may_clear = OnNamespace(NamespaceOp::ClearBacklog);
+    let may_unsubscribe = OnNamespace(NamespaceOp::Unsubscribe);
+    routes.under(NAMESPACE)
+        .route(POST, "/clearBacklog", may_clear, AnyBroker, clear_backlog)
+        .route(POST, "/clearBacklog/{subscription}", may_clear, AnyBroker, clear_backlog)
+        .route(POST, "/unsubscribe/{subscription}", may_unsubscribe, AnyBroker, unsubscribe)
+        .route(POST, "/{bundle}/clearBacklog", may_clear, BundleOwner, clear_backlog)
+        .route(POST, "/{bundle}/clearBacklog/{subscription}", may_clear, BundleOwner, clear_backlog)
+        .route(POST, "/{bundle}/unsubscribe/{subscription}", may_unsubscribe, BundleOwner, unsubscribe);
+}
+
+async fn clear_backlog(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+) -> ApiResult<Empty> {
+    let mut result = Ok(());
+    for topic in topics(&broker, &namespace, target.bundle()).await? {
+        result = result.and(broker.clear_backlog(&topic, target.subscription()).await);
+    }
+    result.and(Ok(Empty::NoContent))
+}
+
+async fn unsubscribe(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Subscription(subscription): Subscription,
+    target: Target,
+) -> ApiResult<Empty> {
+    let op = AdminOp::Unsubscribe {
+        subscription,
+        force: false,
+    };
+    let mut result = Ok(());
+    for topic in topics(&broker, &namespace, target.bundle()).await? {
+        result = result.and(broker.execute_if_exists(&topic, op.clone()).await);
+    }
+    result.and(Ok(Empty::NoContent))
+}
+
+async fn topics(
+    broker: &BrokerFacade,
+    namespace: &NamespaceName,
+    bundle: Option<&str>,
+) -> ApiResult<Vec<TopicName>> {
+    let mut names = broker.persistent_topics(namespace, false).await?;
+    if let Some(bundle) = bundle {
+        let range = broker.bundles(namespace).await?.find(namespace, bundle)?;
+        names.retain(|name| range.contains_topic(name));
+    }
+    let topics = names.iter().filter_map(|name| TopicName::parse(name).ok());
+    Ok(topics.collect())
+}

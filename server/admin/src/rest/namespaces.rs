@@ -1,0 +1,110 @@
+//! Lists, creates, migrates and deletes namespaces, and lists their topics.
+
+use super::prelude::*;
+use crate::policies::{normalize_initial_policies, warn_unenforced};
+use hulse_resources::enforced::is_enforced;
+use hulse_resources::is_default;
+use serde_json::Value;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/namespaces/{tenant}")
+        .route(GET, "", TenantAdmin, AnyBroker, list);
+    routes.under(NAMESPACE)
+        .route(GET, "", ReadPolicy("ALL"), AnyBroker, policies)
+        .route(PUT, "", TenantAdmin, AnyBroker, create)
+        .route(DELETE, "", TenantAdmin, AnyBroker, delete)
+        .route(GET, "/topics", OnNamespace(NamespaceOp::GetTopics), AnyBroker, topics)
+        .route(POST, "/migration", Superuser, AnyBroker, set_migrated);
+}
+
+/// Pulsar's `defaultNumberOfNamespaceBundles`.
+const DEFAULT_BUNDLES: u32 = 4;
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct TopicsQuery {
+    mode: String,
+    include_system_topic: Flag,
+}
+
+async fn list(broker: BrokerFacade, target: Target) -> ApiResult<Json<Vec<String>>> {
+    let tenant = target.parameter("tenant").to_owned();
+    let request = ResourceRequest::Namespaces { tenant };
+    broker.metadata(request).await.map(Json)
+}
+
+async fn policies(broker: BrokerFacade, Namespace(namespace): Namespace) -> ApiResult<Json<Value>> {
+    broker.namespace_policies(&namespace).await.map(Json)
+}
+
+async fn create(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    JsonBody(policies): JsonBody<Value>,
+) -> ApiResult<Warned<Empty>> {
+    let settings = broker.settings();
+    let max = settings.partitions_per_topic_max;
+    let policies = normalize_initial_policies(&namespace, policies, max)?;
+    // Expectation: pulsar-admin sends every policy, including those with default values.
+    let given = policies.as_object().into_iter().flatten();
+    let unenforced =
+        given.filter(|(field, value)| !is_enforced(field) && !is_default(field, value));
+    let unenforced: Vec<&str> = unenforced.map(|(field, _)| field.as_str()).collect();
+    let warning = warn_unenforced(&namespace, &unenforced);
+    let request = ResourceRequest::CreateNamespace {
+        namespace,
+        policies: Some(policies),
+        default_cluster: settings.cluster.clone(),
+        bundles: DEFAULT_BUNDLES,
+    };
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}
+
+async fn delete(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Empty> {
+    if query.force.is_true() {
+        let reason = "Broker doesn't allow forced deletion of namespaces";
+        return Err(ApiError::new(405, reason));
+    }
+    // Non-persistent topics in use also make a namespace non-empty.
+    if !broker.non_persistent_topics(&namespace).await?.is_empty() {
+        return Err(ApiError::new(409, "Cannot delete non empty namespace"));
+    }
+    let request = ResourceRequest::DeleteNamespace { namespace };
+    broker.update_metadata(request).await
+}
+
+async fn topics(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Query(query): Query<TopicsQuery>,
+) -> ApiResult<Json<Vec<String>>> {
+    let mode = query.mode.to_ascii_uppercase();
+    let mut names = Vec::new();
+    if mode == "NON_PERSISTENT" || mode == "ALL" {
+        names = broker.non_persistent_topics(&namespace).await?;
+    }
+    if mode != "NON_PERSISTENT" {
+        let with_system = query.include_system_topic.is_true();
+        names.extend(broker.persistent_topics(&namespace, with_system).await?);
+    }
+    Ok(Json(names))
+}
+
+/// Pulsar stores `migrated` in the namespace's local policies but returns it with the others.
+async fn set_migrated(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    JsonBody(migrated): JsonBody<bool>,
+) -> ApiResult<Empty> {
+    let request = ResourceRequest::SetPolicy {
+        namespace,
+        field: "migrated",
+        value: migrated.into(),
+    };
+    broker.update_metadata(request).await
+}

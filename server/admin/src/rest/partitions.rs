@@ -1,0 +1,105 @@
+//! Lists, creates, expands and deletes partitioned topics.
+
+use super::prelude::*;
+use crate::facade::PartitionedTopicMetadata;
+use crate::http::json;
+use hulse_model::Domain;
+use serde_json::{Value, json};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/{domain}/{tenant}/{namespace}")
+        .route(GET, "/partitioned", OnNamespace(NamespaceOp::GetTopics), AnyBroker, list);
+    routes.under(TOPIC)
+        .route(GET, "/partitions", OnTopic(TopicOp::Lookup), AnyBroker, get)
+        .route(PUT, "/partitions", OnNamespace(NamespaceOp::CreateTopic), AnyBroker, create)
+        .route(POST, "/partitions", WritePolicy("PARTITION"), AnyBroker, expand)
+        .route(DELETE, "/partitions", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct GetQuery {
+    check_allow_auto_creation: Flag,
+}
+
+#[derive(Deserialize)]
+struct PartitionsBody {
+    partitions: i64,
+    properties: Option<Properties>,
+}
+
+impl PartitionsBody {
+    /// The body may also be the number alone.
+    fn parse(body: Value) -> ApiResult<PartitionsBody> {
+        match body.is_object() {
+            true => json::convert(body, "request body"),
+            false => Ok(PartitionsBody {
+                partitions: json::convert(body, "number of partitions")?,
+                properties: None,
+            }),
+        }
+    }
+
+    /// Saturates, so that the limits produce Pulsar's errors.
+    fn count(&self) -> u32 {
+        u32::try_from(self.partitions.max(0)).unwrap_or(u32::MAX)
+    }
+}
+
+async fn list(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+) -> ApiResult<Json<Vec<String>>> {
+    let request = ResourceRequest::PartitionedTopics {
+        namespace,
+        persistent: target.domain() == Some(Domain::Persistent),
+    };
+    broker.metadata(request).await.map(Json)
+}
+
+async fn get(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(query): Query<GetQuery>,
+) -> ApiResult<Json<PartitionedTopicMetadata>> {
+    let may_create = query.check_allow_auto_creation.is_true();
+    let count = broker.partition_count(&topic, may_create).await? as usize;
+    Ok(Json(broker.partitioned_metadata(&topic, count).await))
+}
+
+async fn create(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(body): JsonBody<Value>,
+) -> ApiResult<Empty> {
+    let body = PartitionsBody::parse(body)?;
+    let request = ResourceRequest::CreatePartitioned {
+        topic,
+        partitions: body.count(),
+        limit: broker.settings().partitions_per_topic_max,
+        properties: json!(body.properties),
+    };
+    broker.update_metadata(request).await
+}
+
+async fn expand(
+    api: Api,
+    Topic(topic): Topic,
+    JsonBody(body): JsonBody<Value>,
+) -> ApiResult<Empty> {
+    let count = PartitionsBody::parse(body)?.count();
+    api.workflows.expand_partitions(&topic, count).await?;
+    Ok(Empty::NoContent)
+}
+
+async fn delete(
+    api: Api,
+    Topic(topic): Topic,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Empty> {
+    let force = query.force.is_true();
+    api.workflows.delete_topic(&topic, true, force).await?;
+    Ok(Empty::NoContent)
+}

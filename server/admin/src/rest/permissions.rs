@@ -1,0 +1,78 @@
+//! The actions granted to roles on namespaces and topics. They are stored and returned but not
+//! enforced, because clients are not authenticated.
+
+use super::prelude::*;
+use crate::policies::warn_unenforced;
+use hulse_model::{NamespaceName, TopicName};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let may_get = OnNamespace(NamespaceOp::GetPermission);
+    routes.under(NAMESPACE)
+        .route(GET, "/permissions", may_get, AnyBroker, list)
+        .route(GET, "/permissions/subscription", may_get, AnyBroker, list_by_subscription)
+        .route(POST, "/permissions/{role}", OnNamespace(NamespaceOp::GrantPermission), AnyBroker, grant)
+        .route(DELETE, "/permissions/{role}", OnNamespace(NamespaceOp::RevokePermission), AnyBroker, revoke);
+    routes.under(TOPIC)
+        .route(GET, "/permissions", TenantAdmin, AnyBroker, list)
+        .route(POST, "/permissions/{role}", TenantAdmin, AnyBroker, grant)
+        .route(DELETE, "/permissions/{role}", TenantAdmin, AnyBroker, revoke);
+}
+
+/// Actions by role, or roles by subscription.
+type Grants = BTreeMap<String, Vec<String>>;
+
+#[derive(Deserialize)]
+struct AuthPolicies {
+    #[serde(default)]
+    subscription_auth_roles: Grants,
+}
+
+async fn list(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+) -> ApiResult<Json<Grants>> {
+    let topic = target.topic().map(TopicName::to_string);
+    let request = ResourceRequest::Permissions { namespace, topic };
+    broker.metadata(request).await.map(Json)
+}
+
+async fn list_by_subscription(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<Json<Grants>> {
+    let policies: AuthPolicies = broker.namespace_policy(&namespace, "auth_policies").await?;
+    Ok(Json(policies.subscription_auth_roles))
+}
+
+async fn grant(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+    JsonBody(actions): JsonBody<Option<Vec<String>>>,
+) -> ApiResult<Warned<Empty>> {
+    let warning = warn_unenforced(&namespace, &["auth_policies"]);
+    let request = set_request(namespace, &target, actions.into());
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}
+
+async fn revoke(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+) -> ApiResult<Empty> {
+    let request = set_request(namespace, &target, Value::Null);
+    broker.update_metadata(request).await
+}
+
+fn set_request(namespace: NamespaceName, target: &Target, actions: Value) -> ResourceRequest {
+    ResourceRequest::SetPermission {
+        namespace,
+        topic: target.topic().map(TopicName::to_string),
+        role: target.parameter("role").to_owned(),
+        actions,
+    }
+}

@@ -1,0 +1,210 @@
+//! Schemas. They are independent of the topic domain, so the paths omit it.
+
+mod key_value;
+
+use super::prelude::*;
+use axum::http::StatusCode;
+use hulse_events::{ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
+use hulse_model::TopicName;
+use hulse_schema_registry::{kind_name, kind_of};
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let may_read = OnTopic(TopicOp::GetMetadata);
+    routes.under("/admin/v2/schemas/{tenant}/{namespace}/{topic}")
+        .route(GET, "/schema", may_read, TopicOwner, latest)
+        .route(GET, "/schema/{version}", may_read, TopicOwner, by_version)
+        .route(GET, "/schemas", may_read, TopicOwner, all)
+        .route(POST, "/schema", OnTopic(TopicOp::Produce), TopicOwner, upload)
+        .route(DELETE, "/schema", TenantAdmin, TopicOwner, delete)
+        .route(POST, "/compatibility", TenantAdmin, TopicOwner, test_compatibility)
+        .route(POST, "/version", may_read, TopicOwner, find_version);
+}
+
+/// The strategy that is reported regardless of the configured one.
+const COMPATIBILITY_STRATEGY: &str = "FULL";
+
+#[derive(Default, Deserialize)]
+struct PostSchemaPayload {
+    r#type: Option<String>,
+    schema: Option<String>,
+    properties: Option<BTreeMap<String, Option<String>>>,
+}
+
+#[derive(Serialize)]
+struct GetSchemaResponse {
+    data: String,
+    properties: Properties,
+    timestamp: i64,
+    r#type: &'static str,
+    version: i64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GetAllVersionsSchemaResponse {
+    get_schema_responses: Vec<GetSchemaResponse>,
+}
+
+/// -1 means that there is no such schema.
+#[derive(Serialize)]
+struct SchemaVersion {
+    version: i64,
+}
+
+#[derive(Serialize)]
+struct PostSchemaResponse {
+    version: SchemaVersion,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct IsCompatibilityResponse {
+    compatibility: bool,
+    schema_compatibility_strategy: &'static str,
+}
+
+async fn latest(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<GetSchemaResponse>> {
+    get(&broker, &topic, None).await
+}
+
+async fn by_version(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    target: Target,
+) -> ApiResult<Json<GetSchemaResponse>> {
+    let invalid = |error| ApiError::new(400, format!("invalid schema version: {error}"));
+    let version = target.parameter("version").parse().map_err(invalid)?;
+    get(&broker, &topic, Some(version)).await
+}
+
+async fn get(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    version: Option<i64>,
+) -> ApiResult<Json<GetSchemaResponse>> {
+    let found = broker.schema(topic, SchemaRequest::Get { version }).await?;
+    let found = found.ok_or_else(|| ApiError::new(404, "Schema not found"))?;
+    Ok(Json(to_response(found)))
+}
+
+async fn all(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+) -> ApiResult<Json<GetAllVersionsSchemaResponse>> {
+    let all = broker.schemas(&topic).await?;
+    Ok(Json(GetAllVersionsSchemaResponse {
+        get_schema_responses: all.into_iter().map(to_response).collect(),
+    }))
+}
+
+async fn upload(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
+) -> ApiResult<Json<PostSchemaResponse>> {
+    let request = SchemaRequest::Put {
+        schema: to_schema(payload)?,
+        may_register: true,
+    };
+    // The namespace must exist.
+    broker.namespace_policies(topic.namespace()).await?;
+    match broker.schema(&topic, request).await {
+        Ok(Some(VersionedSchema { version, .. })) => Ok(Json(PostSchemaResponse {
+            version: SchemaVersion { version },
+        })),
+        Ok(None) => Err(ApiError::new(500, "the schema was not stored")),
+        Err(error) if !error.has_code(ErrorCode::IncompatibleSchema) => Err(error),
+        Err(error) if error.reason().starts_with("Invalid") => Err(error.with_status(422)),
+        Err(error) => Err(error.with_status(409)),
+    }
+}
+
+async fn delete(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Json<SchemaVersion>> {
+    let force = query.force.is_true();
+    let found = broker
+        .schema(&topic, SchemaRequest::Delete { force })
+        .await?;
+    let version = found.map_or(-1, |found| found.version);
+    Ok(Json(SchemaVersion { version }))
+}
+
+async fn test_compatibility(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
+) -> ApiResult<(StatusCode, Json<IsCompatibilityResponse>)> {
+    let schema = to_schema(payload)?;
+    let latest = SchemaRequest::Get { version: None };
+    let response = IsCompatibilityResponse {
+        compatibility: broker.schema(&topic, latest).await?.is_none()
+            || version_of(&broker, &topic, schema).await?.is_some(),
+        schema_compatibility_strategy: COMPATIBILITY_STRATEGY,
+    };
+    Ok((StatusCode::ACCEPTED, Json(response)))
+}
+
+async fn find_version(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
+) -> ApiResult<Json<SchemaVersion>> {
+    let found = version_of(&broker, &topic, to_schema(payload)?).await?;
+    let version = found.unwrap_or(-1);
+    Ok(Json(SchemaVersion { version }))
+}
+
+/// The version of an equal schema.
+async fn version_of(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    schema: SchemaData,
+) -> ApiResult<Option<i64>> {
+    let request = SchemaRequest::Put {
+        schema,
+        may_register: false,
+    };
+    match broker.schema(topic, request).await {
+        Err(error) if error.has_code(ErrorCode::IncompatibleSchema) => Ok(None),
+        found => Ok(found?.map(|found| found.version)),
+    }
+}
+
+fn to_schema(payload: Option<PostSchemaPayload>) -> ApiResult<SchemaData> {
+    let payload = payload.unwrap_or_default();
+    let name = payload.r#type.unwrap_or_default();
+    let Some(kind) = kind_of(&name) else {
+        let text = format!("missing or unknown schema type: {name:?}");
+        return Err(ApiError::new(422, text));
+    };
+    let data = payload.schema.unwrap_or_default();
+    let data = match kind_name(kind) {
+        "KEY_VALUE" => key_value::encode(&data).map_err(|reason| ApiError::new(422, reason))?,
+        _ => data.into_bytes(),
+    };
+    let properties = payload.properties.into_iter().flatten();
+    let properties = properties.filter_map(|(key, value)| Some((key, value?)));
+    Ok(SchemaData {
+        kind,
+        data: data.into(),
+        properties: properties.collect(),
+    })
+}
+
+fn to_response(found: VersionedSchema) -> GetSchemaResponse {
+    let (name, data) = (kind_name(found.schema.kind), &found.schema.data);
+    let key_value = (name == "KEY_VALUE").then(|| key_value::decode(data));
+    let text = || String::from_utf8_lossy(data).into_owned();
+    GetSchemaResponse {
+        data: key_value.flatten().unwrap_or_else(text),
+        properties: found.schema.properties.into_iter().collect(),
+        timestamp: found.stored_ms,
+        r#type: name,
+        version: found.version,
+    }
+}

@@ -1,0 +1,219 @@
+//! Lists, creates and deletes subscriptions, and sets their properties. An operation on a
+//! partitioned topic applies to all its partitions.
+
+use super::prelude::*;
+use super::subscription_cursors::ResetCursorData;
+use hulse_entry_filter::{Filter, PROPERTY};
+use hulse_events::{AdminOp, AdminResult, ErrorCode, SeekTarget};
+use hulse_model::{Position, TopicName};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under(TOPIC)
+        .route(GET, "/subscriptions", OnTopic(TopicOp::GetSubscriptions), TopicOwner, list);
+    routes.under(&format!("{TOPIC}/subscription/{{subName}}"))
+        .route(PUT, "", OnTopic(TopicOp::Subscribe), TopicOwner, create)
+        .route(DELETE, "", OnTopic(TopicOp::Unsubscribe), TopicOwner, delete)
+        .route(GET, "/properties", OnTopic(TopicOp::Consume), TopicOwner, properties)
+        .route(PUT, "/properties", OnTopic(TopicOp::Subscribe), TopicOwner, set_properties)
+        .route(GET, "/replicatedSubscriptionStatus", OnTopic(TopicOp::GetReplicatedSubscriptionStatus), TopicOwner, replicated)
+        .route(POST, "/replicatedSubscriptionStatus", OnTopic(TopicOp::SetReplicatedSubscriptionStatus), TopicOwner, set_replicated);
+}
+
+const NOT_REPLICATED: &str =
+    "stored, but not enforced in this version: subscriptions are not replicated";
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct CreateQuery {
+    replicated: Flag,
+}
+
+/// A subscription's settings on one partition.
+struct PartitionSubscription {
+    partition: TopicName,
+    properties: Vec<(String, String)>,
+    is_replicated: bool,
+}
+
+async fn list(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<BTreeSet<String>>> {
+    let partitions = broker.partitions(&topic).await?;
+    let mut names = BTreeSet::new();
+    for partition in &partitions.names {
+        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
+            names.extend(snapshot.stats.subscriptions.into_iter().map(|one| one.name));
+        }
+    }
+    Ok(Json(names))
+}
+
+async fn create(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Subscription(subscription): Subscription,
+    Query(query): Query<CreateQuery>,
+    body: ResetCursorData,
+) -> ApiResult<Warned<Empty>> {
+    let reason = "Create subscription on non-persistent topic can only be done through client";
+    require_persistent(&topic, 400, reason)?;
+    let start = match body.has_position() {
+        true => body.position()?,
+        false => Position::LATEST,
+    };
+    let is_replicated = query.replicated.is_true();
+    let op = AdminOp::Subscribe {
+        subscription,
+        start: SeekTarget::Id(start, None),
+        properties: validate_properties(body.properties)?,
+        is_replicated,
+    };
+    let mut partitions = vec![topic.clone()];
+    if let count @ 1.. = broker.partition_count(&topic, true).await? {
+        partitions = topic.partitions(count).collect();
+    }
+    let mut is_created = false;
+    for partition in &partitions {
+        is_created |= broker.execute(partition, op.clone()).await? == AdminResult::Done;
+    }
+    if !is_created {
+        return Err(ApiError::new(409, "Subscription already exists for topic"));
+    }
+    let warning = is_replicated.then(|| NOT_REPLICATED.to_owned());
+    Ok(Warned(Empty::NoContent, warning))
+}
+
+async fn delete(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Subscription(subscription): Subscription,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Empty> {
+    let partitions = broker.partitions(&topic).await?;
+    let op = AdminOp::Unsubscribe {
+        subscription,
+        force: query.force.is_true(),
+    };
+    let (mut is_deleted, mut is_missing, mut first_error) = (false, false, None);
+    // Continue after a partition fails or lacks the subscription, or the remaining ones could
+    // never be deleted.
+    for partition in &partitions.names {
+        match partitions.unless_deleted(broker.execute(partition, op.clone()).await) {
+            Ok(done) => is_deleted |= done.is_some(),
+            Err(error)
+                if partitions.is_partitioned && error.has_code(ErrorCode::SubscriptionNotFound) =>
+            {
+                is_missing = true;
+            }
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    match first_error {
+        Some(error) => Err(error),
+        None if is_missing || !is_deleted => Err(ApiError::new(404, "Subscription not found")),
+        None => Ok(Empty::NoContent),
+    }
+}
+
+async fn properties(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(name): Subscription,
+) -> ApiResult<Json<Properties>> {
+    let all = by_partition(&broker, &topic, &name).await?.into_iter();
+    Ok(Json(all.flat_map(|found| found.properties).collect()))
+}
+
+async fn set_properties(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(name): Subscription,
+    JsonBody(properties): JsonBody<Option<Properties>>,
+) -> ApiResult<Empty> {
+    let op = AdminOp::SetProperties {
+        subscription: name.clone(),
+        properties: validate_properties(properties)?,
+    };
+    execute_on_partitions(&broker, &topic, &name, op).await
+}
+
+async fn replicated(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(name): Subscription,
+) -> ApiResult<Json<BTreeMap<TopicName, bool>>> {
+    let all = by_partition(&broker, &topic, &name).await?.into_iter();
+    let all = all.map(|found| (found.partition, found.is_replicated));
+    Ok(Json(all.collect()))
+}
+
+async fn set_replicated(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    Subscription(name): Subscription,
+    JsonBody(is_replicated): JsonBody<Option<bool>>,
+) -> ApiResult<Warned<Empty>> {
+    let op = AdminOp::SetReplicated {
+        subscription: name.clone(),
+        is_replicated: is_replicated.unwrap_or_default(),
+    };
+    let done = execute_on_partitions(&broker, &topic, &name, op).await?;
+    Ok(Warned(done, Some(NOT_REPLICATED.to_owned())))
+}
+
+/// Runs an operation on a subscription of the topic or of all its partitions.
+pub(super) async fn execute_on_partitions(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    name: &str,
+    op: AdminOp,
+) -> ApiResult<Empty> {
+    if broker.partition_count(topic, false).await? == 0 {
+        broker.execute(topic, op).await?;
+        return Ok(Empty::NoContent);
+    }
+    // Check that every partition has the subscription first, to avoid a predictable partial
+    // failure.
+    for found in by_partition(broker, topic, name).await? {
+        broker.execute(&found.partition, op.clone()).await?;
+    }
+    Ok(Empty::NoContent)
+}
+
+/// Reads a subscription from each partition. Deleted partitions are skipped, but at least one must
+/// exist.
+async fn by_partition(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    name: &str,
+) -> ApiResult<Vec<PartitionSubscription>> {
+    let (mut existing, mut missing) = (Vec::new(), None);
+    for partition in broker.partitions(topic).await?.names {
+        let subscription = name.to_owned();
+        let op = AdminOp::Properties { subscription };
+        match broker.execute(&partition, op).await {
+            Ok(AdminResult::Properties {
+                properties,
+                is_replicated,
+            }) => existing.push(PartitionSubscription {
+                partition,
+                properties,
+                is_replicated,
+            }),
+            Ok(_) => {}
+            Err(error) if error.is_missing_topic() => missing = Some(error),
+            Err(error) => return Err(error),
+        }
+    }
+    let missing = missing.filter(|_| existing.is_empty());
+    missing.map_or(Ok(existing), Err)
+}
+
+/// Validates the filter expression, if there is one.
+fn validate_properties(properties: Option<Properties>) -> ApiResult<Vec<(String, String)>> {
+    let properties = properties.unwrap_or_default();
+    if let Some(text) = properties.get(PROPERTY).filter(|text| !text.is_empty()) {
+        Filter::parse(text).map_err(|error| ApiError::new(412, format!("{PROPERTY}: {error}")))?;
+    }
+    Ok(properties.into_iter().collect())
+}

@@ -1,0 +1,61 @@
+//! Tenants.
+
+use super::prelude::*;
+use axum::http::Method;
+use serde_json::json;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/tenants")
+        .route(GET, "", Superuser, AnyBroker, list)
+        .route(GET, "/{tenant}", Superuser, AnyBroker, get)
+        .route(PUT, "/{tenant}", Superuser, AnyBroker, put)
+        .route(POST, "/{tenant}", Superuser, AnyBroker, put)
+        .route(DELETE, "/{tenant}", Superuser, AnyBroker, delete);
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TenantInfo {
+    admin_roles: Option<Vec<String>>,
+    allowed_clusters: Option<Vec<String>>,
+}
+
+async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
+    broker.metadata(ResourceRequest::Tenants).await.map(Json)
+}
+
+async fn get(broker: BrokerFacade, target: Target) -> ApiResult<Json<TenantInfo>> {
+    let tenant = target.parameter("tenant").to_owned();
+    let request = ResourceRequest::Tenant { tenant };
+    broker.metadata(request).await.map(Json)
+}
+
+/// PUT creates a tenant and POST updates one.
+async fn put(
+    broker: BrokerFacade,
+    method: Method,
+    target: Target,
+    JsonBody(info): JsonBody<Option<TenantInfo>>,
+) -> ApiResult<Empty> {
+    let request = ResourceRequest::PutTenant {
+        tenant: target.parameter("tenant").to_owned(),
+        info: json!(info),
+        must_be_new: method == PUT,
+    };
+    broker.update_metadata(request).await
+}
+
+async fn delete(
+    broker: BrokerFacade,
+    target: Target,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Empty> {
+    if query.force.is_true() {
+        let reason = "Broker doesn't allow forced deletion of tenants";
+        return Err(ApiError::new(405, reason));
+    }
+    let tenant = target.parameter("tenant").to_owned();
+    let request = ResourceRequest::DeleteTenant { tenant };
+    broker.update_metadata(request).await
+}

@@ -1,0 +1,138 @@
+//! Unloads, terminates, trims, truncates and compacts topics.
+
+use super::messages::MessageId;
+use super::prelude::*;
+use super::topic_properties::NOT_PERSISTENT;
+use hulse_events::{AdminOp, AdminResult};
+use hulse_model::TopicName;
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under(TOPIC)
+        .route(PUT, "/unload", OnTopic(TopicOp::Unload), TopicOwner, unload)
+        .route(POST, "/terminate", OnTopic(TopicOp::Terminate), TopicOwner, terminate)
+        .route(POST, "/terminate/partitions", OnTopic(TopicOp::Terminate), AnyBroker, terminate_partitions)
+        .route(POST, "/trim", OnTopic(TopicOp::TrimTopic), TopicOwner, trim)
+        .route(DELETE, "/truncate", TenantAdmin, TopicOwner, truncate)
+        .route(GET, "/compaction", OnTopic(TopicOp::Compact), TopicOwner, compaction_status)
+        .route(PUT, "/compaction", OnTopic(TopicOp::Compact), TopicOwner, compact);
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LongRunningProcessStatus {
+    last_error: &'static str,
+    status: &'static str,
+}
+
+async fn unload(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
+    let partitions = broker.partitions(&topic).await?;
+    for partition in &partitions.names {
+        partitions.unless_deleted(broker.execute(partition, AdminOp::Unload).await)?;
+    }
+    Ok(Empty::NoContent)
+}
+
+async fn terminate(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<MessageId>> {
+    require_persistent(&topic, 406, NOT_PERSISTENT)?;
+    if hulse_resources::is_system_topic(topic.local()) {
+        let reason = "Termination of a system topic is not allowed";
+        return Err(ApiError::new(405, reason));
+    }
+    let reason = "Termination of a partitioned topic is not allowed";
+    broker.require_non_partitioned(&topic, reason).await?;
+    terminate_one(&broker, &topic).await.map(Json)
+}
+
+async fn terminate_partitions(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+) -> ApiResult<Json<BTreeMap<usize, MessageId>>> {
+    let partitions = match broker.partitions(&topic).await {
+        Ok(partitions) if partitions.is_partitioned => partitions,
+        Err(error) if !error.is_missing_topic() => return Err(error),
+        // A missing topic is reported as not partitioned.
+        _ => {
+            let reason = "Termination of a non-partitioned topic is not allowed using \
+                          partitioned-terminate, please use terminate commands";
+            return Err(ApiError::new(405, reason));
+        }
+    };
+    let mut last_ids = BTreeMap::new();
+    for (index, partition) in partitions.names.iter().enumerate() {
+        let last = partitions.unless_deleted(terminate_one(&broker, partition).await)?;
+        last_ids.extend(last.map(|last| (index, last)));
+    }
+    Ok(Json(last_ids))
+}
+
+/// The returned id has no partition index even for a partition, as in Pulsar.
+async fn terminate_one(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<MessageId> {
+    match broker.execute(topic, AdminOp::Terminate).await? {
+        AdminResult::Position(last) => Ok(MessageId::new(last, None, None)),
+        _ => Err(ApiError::new(
+            500,
+            "the topic did not return its last position",
+        )),
+    }
+}
+
+/// Immediately deletes consumed ledgers that retention does not keep.
+async fn trim(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
+    require_persistent(&topic, 405, "Trim on a non-persistent topic is not allowed")?;
+    let partitions = match broker.partitions(&topic).await {
+        // Here Pulsar reports a missing namespace as a missing topic.
+        Err(error) if error.is_not_found() => return Err(ApiError::topic_not_found(&topic)),
+        partitions => partitions?,
+    };
+    for partition in &partitions.names {
+        let op = AdminOp::Trim {
+            ignore_retention: false,
+        };
+        partitions.unless_deleted(broker.execute(partition, op).await)?;
+    }
+    Ok(Empty::Ok)
+}
+
+/// Clears every subscription's backlog and deletes all ledgers before the current one.
+async fn truncate(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
+    require_persistent(&topic, 412, "unsupport truncate")?;
+    let partitions = broker.partitions(&topic).await?;
+    let mut result = Ok(None);
+    for partition in &partitions.names {
+        result = result.and(partitions.unless_deleted(truncate_one(&broker, partition).await));
+    }
+    result.and(Ok(Empty::NoContent))
+}
+
+async fn truncate_one(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<AdminResult> {
+    broker.clear_backlog(topic, None).await?;
+    let op = AdminOp::Trim {
+        ignore_retention: true,
+    };
+    broker.execute(topic, op).await
+}
+
+/// Compaction never runs.
+async fn compaction_status(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+) -> ApiResult<Json<LongRunningProcessStatus>> {
+    if broker.partition_count(&topic, false).await? > 0 {
+        return Err(ApiError::topic_not_found(&topic));
+    }
+    Ok(Json(LongRunningProcessStatus {
+        last_error: "",
+        status: "NOT_RUN",
+    }))
+}
+
+async fn compact(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+) -> ApiResult<Empty> {
+    broker.partition_count(&topic, false).await?;
+    let text = format!("Compaction is not served by this broker yet: {topic} keeps every message");
+    Err(ApiError::new(501, text))
+}

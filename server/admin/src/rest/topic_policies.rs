@@ -1,0 +1,160 @@
+//! Topic-level policies: the rows of `policies/policies.tsv` that have a topic path. They override
+//! namespace policies, which override broker settings; `?applied=true` returns the effective value.
+//! A partitioned topic's policies apply to all its partitions.
+
+use super::prelude::*;
+use crate::http::json;
+use crate::policies::applied::{PolicyEntry, SUBSCRIPTION_RATES, applied_policy};
+use crate::policies::backlog_quota::{QUOTAS, quota_type};
+use crate::policies::validation::{check, validate_topic_policy};
+use crate::policies::{Policy, warn_if_unenforced};
+use axum::body::Bytes;
+use axum::http::Method;
+use hulse_model::TopicName;
+use hulse_resources::enforced::is_enforced;
+use serde_json::{Value, json};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let mut routes = routes.under(TOPIC);
+    routes.route(DELETE, "/policies", WritePolicy("MAX_PRODUCERS"), AnyBroker, remove_all);
+    for policy in Policy::of_topics() {
+        let (read, write) = policy.permissions(true);
+        let get = move |broker, topic, target, query| get(policy, broker, topic, target, query);
+        let set = move |broker, method, topic, target, query, body| set(policy, broker, method, topic, target, query, body);
+        let path = format!("/{}", policy.topic_path);
+        let paths: &[(&str, &str)] = match policy.topic_path {
+            "backlogQuotaMap" => &[(&path, "/backlogQuota")],
+            "dispatchRate" => &[(&path, &path), ("/{subName}/dispatchRate", "/{subName}/dispatchRate")],
+            _ => &[(&path, &path)],
+        };
+        for (read_path, write_path) in paths {
+            routes.route(GET, read_path, read, TopicOwner, get);
+            for method in [POST, PUT, DELETE] {
+                routes.route(method, write_path, write, TopicOwner, set);
+            }
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct PolicyQuery {
+    applied: Flag,
+    /// Addresses the policies for all clusters instead of the local ones.
+    is_global: Flag,
+    backlog_quota_type: Option<String>,
+    #[serde(rename = "messageTTL")]
+    message_ttl: Option<String>,
+}
+
+impl PolicyQuery {
+    fn scope(&self) -> &'static str {
+        match self.is_global.is_true() {
+            true => "global",
+            false => "local",
+        }
+    }
+}
+
+async fn remove_all(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
+    let request = ResourceRequest::DeleteTopicPolicies { topic };
+    broker.update_metadata(request).await
+}
+
+async fn get(
+    policy: &'static Policy,
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    target: Target,
+    Query(query): Query<PolicyQuery>,
+) -> ApiResult<Response> {
+    require_policies_allowed(&broker, &topic).await?;
+    let entry = addressed_entry(&broker, policy, &target);
+    let stored = broker.topic_policies(&topic).await?;
+    if let Some(own) = entry.read(&stored[query.scope()]) {
+        return Ok(Json(own).into_response());
+    }
+    if !query.applied.is_true() || policy.broker.is_null() && policy.field != QUOTAS {
+        return Ok(unset(policy.unset, !stored.is_null()));
+    }
+    let applied = applied_policy(&broker, &topic, &entry, &stored).await?;
+    let warning = (applied.is_some() && !is_enforced(policy.field))
+        .then(|| format!("not enforced in this version: {}", policy.field));
+    Ok(Warned(JsonOrEmpty(applied), warning).into_response())
+}
+
+/// Sets a policy, or removes it for DELETE.
+async fn set(
+    policy: &'static Policy,
+    broker: BrokerFacade,
+    method: Method,
+    Topic(topic): Topic,
+    target: Target,
+    Query(query): Query<PolicyQuery>,
+    body: Bytes,
+) -> ApiResult<Warned<Empty>> {
+    require_policies_allowed(&broker, &topic).await?;
+    let mut entry = addressed_entry(&broker, policy, &target);
+    if policy.field == QUOTAS {
+        entry.key = Some(quota_type(&query.backlog_quota_type).to_owned());
+    }
+    let mut value = match policy.field {
+        _ if method == DELETE => Value::Null,
+        // These have no body.
+        "dispatcherPauseOnAckStatePersistentEnabled" => json!(true),
+        "message_ttl_in_seconds" => json!(query.message_ttl),
+        _ => json::parse(&body)?,
+    };
+    if !value.is_null() {
+        value = validate_topic_policy(&broker, &topic, &entry, query.scope(), value).await?;
+    } else if method != DELETE {
+        match policy.empty {
+            "keeps" => return Ok(Warned(Empty::NoContent, None)),
+            "refused" => check(policy.field, &value)?,
+            _ => {}
+        }
+    }
+    let warning = warn_if_unenforced(broker.settings(), &topic, &[entry.field], &value);
+    let request = ResourceRequest::SetTopicPolicy {
+        topic,
+        is_global: query.is_global.is_true(),
+        field: entry.field,
+        key: entry.key,
+        value,
+    };
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}
+
+fn addressed_entry(broker: &BrokerFacade, policy: &'static Policy, target: &Target) -> PolicyEntry {
+    match target.subscription() {
+        Some(name) => PolicyEntry {
+            policy,
+            field: SUBSCRIPTION_RATES,
+            key: Some(name.to_owned()),
+        },
+        None => PolicyEntry::new(policy, broker.settings()),
+    }
+}
+
+/// Fails unless topic-level policies are enabled and the topic exists and is not a partition.
+async fn require_policies_allowed(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<()> {
+    if !broker.settings().topic_policies_enabled {
+        let text = "Topic level policies is disabled, to enable the topic level policy and retry.";
+        return Err(ApiError::new(405, text));
+    }
+    if topic.partition().is_some() {
+        let text = "Not allowed to set/get topic policy for a partition";
+        return Err(ApiError::new(412, text));
+    }
+    broker.partition_count(topic, false).await.map(drop)
+}
+
+/// The response for a policy that is not set, from the table's `unset` column.
+fn unset(column: &str, has_policies: bool) -> Response {
+    match column {
+        "204 []" if has_policies => Json(json!([])).into_response(),
+        "204" | "204 []" => Empty::NoContent.into_response(),
+        json => JsonOrEmpty(serde_json::from_str::<Value>(json).ok()).into_response(),
+    }
+}

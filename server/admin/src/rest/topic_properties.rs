@@ -1,0 +1,84 @@
+//! A topic's user-defined properties. A partitioned topic stores them in its partitioned topic
+//! metadata.
+
+use super::prelude::*;
+use hulse_events::{AdminOp, AdminResult};
+use hulse_model::TopicName;
+use serde_json::Value;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under(TOPIC)
+        .route(GET, "/properties", OnTopic(TopicOp::GetMetadata), TopicOwner, get)
+        .route(PUT, "/properties", OnTopic(TopicOp::UpdateMetadata), TopicOwner, update)
+        .route(DELETE, "/properties", OnTopic(TopicOp::DeleteMetadata), TopicOwner, remove);
+}
+
+pub(super) const NOT_PERSISTENT: &str = "Need to provide a persistent topic name";
+
+/// Properties to set, or to remove (`None`).
+type Changes = Vec<(String, Option<String>)>;
+
+#[derive(Deserialize)]
+struct RemoveQuery {
+    key: Option<String>,
+}
+
+async fn get(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<JsonOrEmpty<Value>> {
+    require_persistent(&topic, 406, NOT_PERSISTENT)?;
+    if broker.partition_count(&topic, false).await? > 0 {
+        let request = ResourceRequest::PartitionedProperties { topic };
+        return broker.metadata(request).await.map(JsonOrEmpty);
+    }
+    match broker.execute(&topic, AdminOp::TopicProperties).await? {
+        AdminResult::Properties { properties, .. } => {
+            Ok(JsonOrEmpty(Some(properties.into_iter().collect())))
+        }
+        _ => Err(ApiError::new(
+            500,
+            "the topic did not return its properties",
+        )),
+    }
+}
+
+async fn update(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(properties): JsonBody<Option<Properties>>,
+) -> ApiResult<Empty> {
+    require_persistent(&topic, 406, NOT_PERSISTENT)?;
+    change_properties(&broker, topic, to_changes(properties)).await
+}
+
+async fn remove(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(query): Query<RemoveQuery>,
+) -> ApiResult<Empty> {
+    require_persistent(&topic, 406, NOT_PERSISTENT)?;
+    let missing = || ApiError::new(412, "specify the property with ?key=");
+    let key = query.key.ok_or_else(missing)?;
+    change_properties(&broker, topic, vec![(key, None)]).await
+}
+
+pub(super) fn to_changes(properties: Option<Properties>) -> Changes {
+    let properties = properties.into_iter().flatten();
+    properties.map(|(key, value)| (key, Some(value))).collect()
+}
+
+pub(super) async fn change_properties(
+    broker: &BrokerFacade,
+    topic: TopicName,
+    changes: Changes,
+) -> ApiResult<Empty> {
+    if changes.is_empty() {
+        return Ok(Empty::NoContent);
+    }
+    if broker.partition_count(&topic, false).await? > 0 {
+        let request = ResourceRequest::ChangePartitionedProperties { topic, changes };
+        return broker.update_metadata(request).await;
+    }
+    let op = AdminOp::ChangeTopicProperties { changes };
+    broker.execute(&topic, op).await?;
+    Ok(Empty::NoContent)
+}

@@ -1,0 +1,157 @@
+//! Topic stats, internal stats and backlog size.
+
+use super::prelude::*;
+use super::subscription_cursors::ResetCursorData;
+use crate::facade::{PartitionedTopicMetadata, Partitions};
+use crate::stats::bytes_after;
+use crate::stats::internal::InternalStatsJson;
+use crate::stats::partitioned::AggregatedStats;
+use crate::stats::topic_stats::TopicStatsJson;
+use hulse_model::{Domain, TopicName};
+use hulse_topic::SubscriptionStats;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    let may_read = OnTopic(TopicOp::GetStats);
+    routes.under(TOPIC)
+        .route(GET, "/stats", may_read, TopicOwner, stats)
+        .route(GET, "/internalStats", may_read, TopicOwner, internal_stats)
+        .route(GET, "/partitioned-stats", may_read, AnyBroker, partitioned_stats)
+        .route(GET, "/partitioned-internalStats", may_read, AnyBroker, partitioned_internal_stats)
+        .route(PUT, "/backlogSize", OnTopic(TopicOp::GetBacklogSize), TopicOwner, backlog_size);
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct StatsQuery {
+    get_earliest_time_in_backlog: Flag,
+    exclude_publishers: Flag,
+    exclude_consumers: Flag,
+    per_partition: Option<Flag>,
+}
+
+#[derive(Serialize)]
+struct PartitionedInternalStats {
+    metadata: PartitionedTopicMetadata,
+    partitions: BTreeMap<TopicName, InternalStatsJson>,
+}
+
+async fn stats(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(query): Query<StatsQuery>,
+) -> ApiResult<Json<TopicStatsJson>> {
+    stats_of(&broker, &topic, &query).await.map(Json)
+}
+
+async fn internal_stats(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+) -> ApiResult<Json<InternalStatsJson>> {
+    let snapshot = broker.stats(&topic).await?;
+    Ok(Json(InternalStatsJson::new(&snapshot)))
+}
+
+async fn partitioned_stats(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    Query(query): Query<StatsQuery>,
+) -> ApiResult<Json<Value>> {
+    let partitions = require_partitioned(&broker, &topic).await?;
+    let mut sum = AggregatedStats::default();
+    let mut per_partition = Map::new();
+    for partition in &partitions.names {
+        let stats = stats_of(&broker, partition, &query).await;
+        let Some(stats) = partitions.unless_deleted(stats)? else {
+            continue;
+        };
+        let stats = json!(stats);
+        sum.add(&stats);
+        if query.per_partition.is_none_or(Flag::is_true) {
+            per_partition.insert(partition.to_string(), stats);
+        }
+    }
+    let count = partitions.names.len();
+    let metadata = broker.partitioned_metadata(&topic, count).await;
+    Ok(Json(sum.into_json(json!(metadata), per_partition)))
+}
+
+async fn partitioned_internal_stats(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+) -> ApiResult<Json<PartitionedInternalStats>> {
+    let partitions = require_partitioned(&broker, &topic).await?;
+    let mut per_partition = BTreeMap::new();
+    for partition in &partitions.names {
+        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
+            per_partition.insert(partition.clone(), InternalStatsJson::new(&snapshot));
+        }
+    }
+    let count = partitions.names.len();
+    Ok(Json(PartitionedInternalStats {
+        metadata: broker.partitioned_metadata(&topic, count).await,
+        partitions: per_partition,
+    }))
+}
+
+async fn backlog_size(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+    body: ResetCursorData,
+) -> ApiResult<Json<u64>> {
+    let reason = "backlogSize is not allowed on a partitioned topic; specify a partition";
+    broker.require_non_partitioned(&topic, reason).await?;
+    let position = body.position()?;
+    let snapshot = broker.stats(&topic).await?;
+    Ok(Json(bytes_after(&snapshot.log, position)))
+}
+
+async fn require_partitioned(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<Partitions> {
+    match broker.partitions(topic).await {
+        Ok(partitions) if partitions.is_partitioned => Ok(partitions),
+        Err(error) if !error.is_missing_topic() => Err(error),
+        _ => Err(ApiError::new(
+            404,
+            format!("Partitioned Topic {topic} not found"),
+        )),
+    }
+}
+
+async fn stats_of(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    query: &StatsQuery,
+) -> ApiResult<TopicStatsJson> {
+    let snapshot = broker.stats(topic).await?;
+    let mut json = TopicStatsJson::new(&snapshot, topic.domain(), broker.now().wall, broker.id());
+    if topic.domain() == Domain::Persistent && query.get_earliest_time_in_backlog.is_true() {
+        for subscription in &snapshot.stats.subscriptions {
+            let time = earliest_publish_time(broker, topic, subscription).await?;
+            json.set_earliest_publish_time(&subscription.name, time);
+        }
+    }
+    if query.exclude_publishers.is_true() {
+        json.exclude_publishers();
+    }
+    if query.exclude_consumers.is_true() {
+        json.exclude_consumers();
+    }
+    Ok(json)
+}
+
+/// The publish time of a subscription's oldest unacknowledged message, or -1 if it has no backlog.
+async fn earliest_publish_time(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    subscription: &SubscriptionStats,
+) -> ApiResult<i64> {
+    let time = match subscription.lag.oldest {
+        None => return Ok(-1),
+        Some((_, Some(time))) => Some(time),
+        Some((position, None)) => broker.publish_time(topic, position).await?,
+    };
+    // Report 0 if the entry can no longer be read.
+    Ok(time.map_or(0, |time| i64::try_from(time).unwrap_or(i64::MAX)))
+}

@@ -1,0 +1,70 @@
+//! Lists topics, and creates and deletes non-partitioned ones.
+
+use super::prelude::*;
+use super::topic_properties::{change_properties, to_changes};
+use hulse_events::AdminOp;
+use hulse_model::Domain;
+use hulse_topic::{is_broker_property, validate_topic_properties};
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/{domain}/{tenant}/{namespace}")
+        .route(GET, "", OnNamespace(NamespaceOp::GetTopics), AnyBroker, list);
+    routes.under(TOPIC)
+        .route(PUT, "", OnNamespace(NamespaceOp::CreateTopic), TopicOwner, create)
+        .route(DELETE, "", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ListQuery {
+    bundle: String,
+    include_system_topic: Flag,
+}
+
+async fn list(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    target: Target,
+    Query(query): Query<ListQuery>,
+) -> ApiResult<Json<Vec<String>>> {
+    let with_system = query.include_system_topic.is_true();
+    let names = match target.domain() {
+        Some(Domain::NonPersistent) => broker.non_persistent_topics(&namespace).await?,
+        _ => broker.persistent_topics(&namespace, with_system).await?,
+    };
+    Ok(Json(match query.bundle.as_str() {
+        "" => names,
+        bundle => broker.bundles(&namespace).await?.filter(bundle, names),
+    }))
+}
+
+async fn create(
+    broker: BrokerFacade,
+    Topic(topic): Topic,
+    JsonBody(properties): JsonBody<Option<Properties>>,
+) -> ApiResult<Empty> {
+    let mut changes = to_changes(properties);
+    changes.retain(|(key, _)| !is_broker_property(key));
+    validate_topic_properties(&changes).map_err(|reason| ApiError::new(412, reason))?;
+    let request = ResourceRequest::CreateTopic {
+        topic: topic.clone(),
+    };
+    broker.update_metadata(request).await?;
+    if topic.domain() == Domain::NonPersistent {
+        // A non-persistent topic exists only in its shard's memory.
+        broker.execute(&topic, AdminOp::CreateNonPersistent).await?;
+        return Ok(Empty::NoContent);
+    }
+    change_properties(&broker, topic, changes).await
+}
+
+async fn delete(
+    api: Api,
+    Topic(topic): Topic,
+    Query(query): Query<ForceQuery>,
+) -> ApiResult<Empty> {
+    let force = query.force.is_true();
+    api.workflows.delete_topic(&topic, false, force).await?;
+    Ok(Empty::NoContent)
+}

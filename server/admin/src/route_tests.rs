@@ -1,0 +1,153 @@
+//! Tests that run over all declared routes.
+
+use crate::Target;
+use crate::authorization::{AllowAll, Authorizer, Permission};
+use crate::http::route::Route;
+use crate::ownership::{Owner, OwnerLookup, Ownership, RunsOn, ServiceUnit, Standalone};
+use crate::policies::Policy;
+use crate::rest::routes;
+use hulse_broker::{Broker, BrokerSettings};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+/// Replaces each `{parameter}` of a path.
+fn fill(path: &str, value: impl Fn(&str) -> &str) -> String {
+    let segments = path.split('/');
+    let segments = segments.map(|one| {
+        if one.starts_with('{') {
+            value(one)
+        } else {
+            one
+        }
+    });
+    segments.collect::<Vec<&str>>().join("/")
+}
+
+/// The status and note of each documented route, by method and path without parameter names.
+fn documented() -> BTreeMap<(String, String), (String, String)> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/status/routes.tsv");
+    let table = std::fs::read_to_string(path).unwrap();
+    let rows = table.lines().skip(1).map(|line| {
+        let cells: Vec<String> = line.split('\t').map(str::to_owned).collect();
+        let [method, path, status, note] = cells.try_into().unwrap();
+        ((method, fill(&path, |_| "{}")), (status, note))
+    });
+    rows.collect()
+}
+
+/// A route that is "not yet" supported may be declared only to refuse it with a specific reason.
+#[test]
+fn status_table_lists_exactly_the_declared_routes() {
+    let mut documented = documented();
+    let mut wrong = Vec::new();
+    // Policies accept every method that writes, whichever Pulsar uses.
+    let is_policy = |path: &str| {
+        let last = path.rsplit('/').next().unwrap();
+        Policy::of_namespaces().any(|policy| policy.namespace_path == last)
+            || Policy::of_topics().any(|policy| policy.topic_path == last)
+            || ["backlogQuota", "properties"].contains(&last)
+    };
+    for Route { method, path, .. } in routes() {
+        match documented.remove(&(method.to_string(), fill(&path, |_| "{}"))) {
+            Some((status, note)) if status != "not yet" || note.starts_with("refused") => {}
+            None if method != "GET" && is_policy(&path) => {}
+            row => wrong.push(format!(
+                "{method} {path} is declared, but its row is {row:?}"
+            )),
+        }
+    }
+    documented.retain(|_, (status, _)| status != "not yet");
+    wrong.extend(
+        documented
+            .keys()
+            .map(|key| format!("{key:?} is not declared")),
+    );
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+async fn start(
+    folder: &Path,
+    authorizer: Arc<dyn Authorizer>,
+    ownership: Arc<dyn Ownership>,
+) -> Broker {
+    let settings = BrokerSettings {
+        data_directory: folder.to_owned(),
+        bind_address: "127.0.0.1".to_owned(),
+        binary_port: 0,
+        web_port: 0,
+        ..BrokerSettings::default()
+    };
+    let broker = Broker::start(settings, async |broker, listener| {
+        crate::start_api(broker, listener, authorizer, ownership).await;
+    });
+    broker.await.unwrap()
+}
+
+/// Calls a route on a namespace that does not exist. Returns the path and the raw response.
+async fn call(broker: &Broker, route: &Route) -> (String, String) {
+    let path = fill(&route.path, |parameter| match parameter {
+        "{topic-domain}" => "persistent",
+        _ => "1",
+    });
+    let mut socket = TcpStream::connect(broker.web_address()).await.unwrap();
+    let request = format!("{} {path}?a=b HTTP/1.0\r\n\r\n", route.method);
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).await.unwrap();
+    (path, response)
+}
+
+struct DenyAll;
+
+impl Authorizer for DenyAll {
+    fn authorize(&self, permission: Permission, target: &Target) -> Result<(), String> {
+        let has_target = match permission {
+            Permission::Public | Permission::Authenticated | Permission::Superuser => true,
+            Permission::TenantAdmin => target.tenant().is_some(),
+            Permission::OnTopic(_) => target.topic().is_some(),
+            _ => target.namespace().is_some(),
+        };
+        Err(format!("{permission:?} {has_target}").replace('"', ""))
+    }
+}
+
+#[tokio::test]
+async fn every_route_is_authorized_with_its_permission_and_target() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(folder.path(), Arc::new(DenyAll), Arc::new(Standalone)).await;
+    for route in routes() {
+        let (path, response) = call(&broker, &route).await;
+        let reason = format!("{:?} true", route.permission).replace('"', "");
+        assert!(
+            response.starts_with("HTTP/1.0 403") && response.contains(&reason),
+            "{path}: {response}"
+        );
+    }
+    broker.stop().await;
+}
+
+struct OwnedElsewhere;
+
+impl Ownership for OwnedElsewhere {
+    fn owner_of<'a>(&'a self, _: ServiceUnit<'a>) -> OwnerLookup<'a> {
+        Box::pin(async { Ok(Owner::Remote("http://owner.invalid".to_owned())) })
+    }
+}
+
+#[tokio::test]
+async fn routes_that_need_the_owner_are_redirected_to_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(folder.path(), Arc::new(AllowAll), Arc::new(OwnedElsewhere)).await;
+    for route in routes() {
+        let (path, response) = call(&broker, &route).await;
+        let location = format!("location: http://owner.invalid{path}?a=b\r\n");
+        let is_redirected = response.starts_with("HTTP/1.0 307") && response.contains(&location);
+        let needs_owner = route.runs_on != RunsOn::AnyBroker;
+        assert_eq!(is_redirected, needs_owner, "{path}: {response}");
+        assert!(!response.starts_with("HTTP/1.0 500"), "{path}: {response}");
+    }
+    broker.stop().await;
+}
