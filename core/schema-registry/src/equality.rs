@@ -6,7 +6,7 @@
 //! compared byte by byte, as Pulsar compares their hashes.
 
 use crate::avro::is_primitive;
-use crate::schema_type::{STRING, is_avro};
+use crate::schema_type::{NONE, STRING, is_avro};
 use hulse_events::SchemaData;
 use serde_json::{Map, Value, json};
 
@@ -16,7 +16,9 @@ pub fn are_equal(one: &SchemaData, other: &SchemaData) -> bool {
     if one.kind != other.kind {
         return false;
     }
-    if one.data == other.data || is_plain_string(one) && is_plain_string(other) {
+    // Raw bytes are read the same way whatever the definition says.
+    if one.kind == NONE || one.data == other.data || is_plain_string(one) && is_plain_string(other)
+    {
         return true;
     }
     is_avro(one.kind)
@@ -27,7 +29,7 @@ pub fn are_equal(one: &SchemaData, other: &SchemaData) -> bool {
 }
 
 /// Expectation: a STRING schema has no definition, which Python clients send as JSON `null`.
-fn is_plain_string(schema: &SchemaData) -> bool {
+pub(crate) fn is_plain_string(schema: &SchemaData) -> bool {
     schema.kind == STRING && [&b""[..], b"null"].contains(&&schema.data[..])
 }
 

@@ -18,9 +18,11 @@ pub mod equality;
 pub mod formats;
 mod history;
 mod schema_type;
+mod validation;
 
 pub use registry::{Effect, Registry};
 pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};
+pub use validation::{ValidationError, validate};
 
 #[cfg(test)]
 mod avro_tests;
@@ -28,3 +30,5 @@ mod avro_tests;
 mod equality_tests;
 #[cfg(test)]
 mod registry_tests;
+#[cfg(test)]
+mod validation_tests;

@@ -5,7 +5,7 @@
 //! meanwhile are served from the same read, in arrival order.
 
 use crate::history::{PendingRequest, SchemaHistory};
-use hulse_events::{BrokerError, SchemaRequest, VersionedSchema};
+use hulse_events::{BrokerError, ErrorCode, SchemaRequest, VersionedSchema};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
@@ -195,8 +195,9 @@ impl Registry {
             effects,
         };
         if let SchemaRequest::Put { schema, .. } = &pending.request
-            && let Err(error) = crate::schema_type::check(schema)
+            && let Err(error) = crate::validate(schema)
         {
+            let error = BrokerError::new(ErrorCode::IncompatibleSchema, error.to_string());
             return ctx.respond(&pending, Err(error));
         }
         match self.histories.get_mut(&id) {

@@ -305,14 +305,14 @@ fn without_registration_an_equal_schema_must_exist() {
 #[test]
 fn invalid_schemas_are_rejected_without_storage_calls() {
     let mut fixture = Fixture::default();
-    for (kind, data) in [(4, "{"), (0, ""), (21, ""), (22, ""), (8, "x"), (-3, "")] {
+    for (kind, data) in [(4, "{"), (1, "x"), (21, ""), (22, ""), (8, "x"), (-3, "")] {
         fixture.put(1, schema_data(kind, data));
     }
     assert!(fixture.calls.is_empty());
     let responses = fixture.settle();
     assert_eq!(responses.len(), 6);
     assert!(responses[0].starts_with("1: Invalid schema definition data for AVRO schema"));
-    assert!(responses[1].starts_with("1: Unknown schema type : NONE"));
+    assert!(responses[3].starts_with("1: Unknown schema type"));
 }
 
 #[test]
@@ -482,4 +482,17 @@ fn a_version_is_stored_with_the_sha256_of_its_definition() {
         format!("{:x}", location.hash),
         "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad"
     );
+}
+
+/// Go's `BytesSchema`. It is stored with the same type as a tombstone.
+#[test]
+fn type_none_is_registered_and_served() {
+    let mut fixture = Fixture::default();
+    fixture.put(1, schema_data(0, ""));
+    assert_eq!(fixture.settle(), ["1: 0"]);
+    fixture.send(2, "t", SchemaRequest::Get { version: None });
+    fixture.put(3, schema_data(0, "x"));
+    fixture.put(4, schema_data(1, ""));
+    let other_type = "4: Incompatible schema: exists schema type NONE, new schema type STRING";
+    assert_eq!(fixture.settle(), ["2: 0", "3: 0", other_type]);
 }

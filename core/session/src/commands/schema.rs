@@ -19,8 +19,9 @@ use hulse_model::TopicName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     CommandGetOrCreateSchema, CommandGetOrCreateSchemaResponse, CommandGetSchema,
-    CommandGetSchemaResponse, KeyValue, Schema, schema,
+    CommandGetSchemaResponse, KeyValue, Schema,
 };
+use hulse_schema_registry::NONE;
 
 /// A request waiting for its schema version.
 #[derive(Debug)]
@@ -54,12 +55,11 @@ impl SchemaCheck {
     }
 }
 
-/// Converts a command's schema. The protocol's type `None` means no schema.
+/// Converts a command's schema.
 pub(crate) fn from_wire(schema: Option<Schema>) -> Option<SchemaData> {
     let schema = schema?;
-    let kind = schema.r#type.unwrap_or_default();
-    (kind != schema::Type::None as i32).then(|| SchemaData {
-        kind,
+    Some(SchemaData {
+        kind: schema.r#type.unwrap_or_default(),
         data: schema.schema_data.unwrap_or_default(),
         properties: pairs(schema.properties),
     })
@@ -100,6 +100,10 @@ pub(crate) fn on_prepared(
     let Some(check) = session.schema_checks.get(&op_id) else {
         return session.counters.events_dropped += 1;
     };
+    // The Java client sends this for raw bytes, and expects no version.
+    if matches!(check, SchemaCheck::Create(_, schema) if schema.kind == NONE) {
+        return respond_to_get_or_create(session, ctx, op_id, is_unused.map(|_| None));
+    }
     let schema_topic = schema_owner(check.topic());
     let updates_allowed = session.settings.schema_updates_allowed;
     let request = is_unused.map(|is_unused| match check.schema() {
@@ -307,14 +311,7 @@ pub(crate) fn handle_get_or_create(
         }
     };
     let request_id = command.request_id();
-    let Some(schema) = from_wire(command.schema.take()) else {
-        let response = CommandGetOrCreateSchemaResponse {
-            request_id: Some(request_id),
-            schema_version: Some(Bytes::new()),
-            ..Default::default()
-        };
-        return session.send(ctx, Cmd::GetOrCreateSchemaResponse(response));
-    };
+    let schema = from_wire(command.schema.take()).unwrap_or_default();
     let op_id = session.add_pending(PendingRequest::CreateSchema { request_id });
     begin_check(session, ctx, op_id, SchemaCheck::Create(topic, schema));
 }

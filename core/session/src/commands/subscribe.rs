@@ -19,7 +19,7 @@ use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     CommandSubscribe, KeySharedMeta, KeySharedMode, KeyValue, MessageIdData, command_subscribe,
 };
-use hulse_schema_registry::AUTO_CONSUME;
+use hulse_schema_registry::{AUTO_CONSUME, ValidationError, validate as validate_schema};
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandSubscribe) {
     let allowed = validate(session, &command).and_then(|topic| Ok((topic, filter_of(&command)?)));
@@ -49,6 +49,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     let mut add = Box::new(add_consumer(session, command, filter, op_id));
     match schema {
         Some(schema) if schema.kind == AUTO_CONSUME => add.uses_auto_consume = true,
+        // As in Pulsar, a consumer with an invalid definition counts as one without a schema.
+        Some(schema) if matches!(validate_schema(&schema), Err(ValidationError::Invalid(_))) => {}
         Some(schema) => {
             let check = SchemaCheck::Consumer(topic, add, schema);
             return schema::begin_check(session, ctx, op_id, check);
