@@ -146,7 +146,7 @@ impl ResourcesClient {
         let PreparedTopicList { request, pattern } = prepared;
         let request_id = request.request_id;
         let watcher_id = request.watcher_id;
-        let is_filtered = matches!(&pattern, Ok(Some(_)));
+
         if watcher_id.is_some() {
             self.watchers.settled().await;
         }
@@ -164,7 +164,17 @@ impl ResourcesClient {
             self.watchers
                 .update(|watchers| watchers.on_listed(session, watcher_id, request_id, names));
         }
-        let result = result.map(|(names, pattern)| filter(names, pattern.as_ref()));
+        let mut is_filtered = false;
+        let result = result.map(|(mut names, pattern)| {
+            if let Some(pattern) = pattern {
+                is_filtered = pattern.filter(&mut names);
+                // A watch response cannot say that it is unfiltered.
+                if !is_filtered && watcher_id.is_some() {
+                    names.clear();
+                }
+            }
+            names
+        });
         let Some(watcher_id) = watcher_id else {
             let event = SessionEvent::TopicsListed {
                 request_id,
@@ -218,9 +228,9 @@ impl ResourcesClient {
 
 /// Parses the request's topic pattern. `None` selects all topics.
 ///
-/// Expectation: Java clients send Java-only syntax, such as look-around or the output of
-/// `Pattern.quote`. A list request then gets all topics and the client filters them, as for a
-/// pattern that is too long. A watch request is rejected and the client keeps polling.
+/// If the pattern cannot be evaluated here, a list request gets all topics and the client filters
+/// them. A watch request is rejected and the client keeps polling, because it does not filter
+/// updates.
 fn parse_pattern(request: &TopicListRequest) -> Result<Option<TopicPattern>, BrokerError> {
     let Some(pattern) = &request.pattern else {
         return Ok(None);
@@ -233,17 +243,6 @@ fn parse_pattern(request: &TopicListRequest) -> Result<Option<TopicPattern>, Bro
             Err(BrokerError::new(ErrorCode::InvalidTopicName, text))
         }
     }
-}
-
-fn filter(names: Vec<String>, pattern: Option<&TopicPattern>) -> Vec<String> {
-    let Some(pattern) = pattern else {
-        return names;
-    };
-    let is_match = |name: &String| {
-        let topic = TopicName::parse(name);
-        topic.is_ok_and(|topic| pattern.matches(&topic))
-    };
-    names.into_iter().filter(is_match).collect()
 }
 
 #[cfg(test)]

@@ -655,11 +655,7 @@ fn patterns_ignore_domain_and_partition() {
     assert!(matches("public/default/(a|b)", "b-partition-0"));
     assert!(!matches("public/default/b|a", "public/other/a"));
     assert!(TopicPattern::parse("(").is_err());
-    assert!(TopicPattern::parse("(?=a)").is_err(), "no look-around");
-    // A pattern of fifty characters can compile to half a megabyte.
-    let huge = "(.{90}){3}";
-    assert!(TopicPattern::parse(huge).is_err(), "bounded memory");
-    // Unicode classes would exceed the size limit, and Java's are ASCII too.
+    // Java's predefined classes are ASCII.
     let long = r"public/default/\w+-[\w.]+-\d{8}-\w{8}-\W\D";
     assert!(matches(long, "a_1-b.c-20261224-abcdefgh-.."));
     assert!(!matches(r"public/default/\w", "\u{e9}"));
