@@ -1,28 +1,25 @@
 //! The `Disk` implementation for a file system directory.
+//!
+//! This file uses only calls that every Unix has. On Linux, `crate::linux` adds faster ones.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-use crate::buffer_pool::PooledBuffer;
-use crate::direct_io::{self, DirectWriter};
 use crate::file_removal;
-use bytes::Bytes;
-use hulse_io::disk::{read_bytes, write_zeros};
+use hulse_io::disk::write_zeros;
 use hulse_io::{Disk, DiskFile, OpenMode, Preallocation};
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use rustix::io::{Errno, pwritev};
 
 /// Bytes of zeros per write. Each write is followed by an equally long pause, so that zero-filling
 /// does not delay publish receipts.
-const ZERO_CHUNK_BYTES: usize = 256 * 1024;
+pub(crate) const ZERO_CHUNK_BYTES: usize = 256 * 1024;
 
-/// Maximum slices per vectored write (`IOV_MAX` on Linux is 1024).
+/// Maximum slices per vectored write (`IOV_MAX` is 1024 on Linux and macOS).
 const SLICES_MAX: usize = 1024;
 
 /// Files below one directory.
@@ -30,6 +27,9 @@ const SLICES_MAX: usize = 1024;
 pub struct OsDisk {
     root: PathBuf,
     bytes_max: Option<u64>,
+    /// Cleared by tests, to run the portable path on Linux.
+    #[cfg(target_os = "linux")]
+    pub(crate) uses_linux_calls: bool,
 }
 
 impl OsDisk {
@@ -52,6 +52,8 @@ impl OsDisk {
         Ok(OsDisk {
             root,
             bytes_max: None,
+            #[cfg(target_os = "linux")]
+            uses_linux_calls: true,
         })
     }
 
@@ -95,63 +97,27 @@ impl OsDisk {
         Ok(self.root.join(relative))
     }
 
-    /// Creates a zero-filled file, with direct I/O where supported. Copying the zeros into the page
-    /// cache would cost as much as the entries that later overwrite them.
-    fn create_zeroed(&self, path: &str, bytes: u64) -> io::Result<()> {
+    pub(crate) fn open_file(&self, path: &str, options: &OpenOptions) -> io::Result<OsFile> {
         let full_path = self.resolve(path)?;
-        let failed = |error| with_context("cannot write", &full_path, error);
-        let opened = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .custom_flags(direct_io::open_flag())
-            .open(&full_path);
-        let file = match opened {
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .open(&full_path),
-            opened => opened,
-        };
-        let file = file.map_err(|error| with_context("cannot open", &full_path, error))?;
-        self.check_quota(&file, &full_path, bytes)?;
-        // Allocate up front to fail fast. Zero-filling takes about a second, during which other
-        // writers could take the space, and a full disk would be partly filled on every retry.
-        try_fallocate(&file, &full_path, 0, bytes)?;
-        let mut buffer = PooledBuffer::acquire();
-        let zeros = &mut buffer.bytes()[..ZERO_CHUNK_BYTES];
-        zeros.fill(0);
-        let mut written = 0;
-        while written < bytes {
-            // Write whole blocks only; the excess is truncated below.
-            let started = Instant::now();
-            file.write_all_at(zeros, written).map_err(failed)?;
-            written += ZERO_CHUNK_BYTES as u64;
-            thread::sleep(started.elapsed());
-        }
-        if written > bytes {
-            file.set_len(bytes).map_err(failed)?;
-        }
-        file.sync_all()
-            .map_err(|error| with_context("cannot sync", &full_path, error))
+        let file = options
+            .open(&full_path)
+            .map_err(|error| with_context("cannot open", &full_path, error))?;
+        let disk = self.clone();
+        Ok(OsFile {
+            file,
+            full_path,
+            disk,
+        })
     }
-}
 
-/// Allocates blocks without writing them. Returns false if the file system does not support this.
-fn try_fallocate(file: &File, full_path: &Path, offset: u64, bytes: u64) -> io::Result<bool> {
-    loop {
-        match fallocate(file, FallocateFlags::empty(), offset, bytes) {
-            Ok(()) => return Ok(true),
-            Err(Errno::INTR) => {}
-            Err(Errno::NOTSUP | Errno::NOSYS | Errno::INVAL) => return Ok(false),
-            Err(error) => {
-                return Err(with_context(
-                    "cannot allocate space for",
-                    full_path,
-                    error.into(),
-                ));
-            }
+    fn create_zeroed(&self, path: &str, bytes: u64) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if self.uses_linux_calls {
+            return crate::linux::create_zeroed(self, path, bytes);
         }
+        let file = self.open_file(path, OpenOptions::new().write(true).create_new(true))?;
+        file.check_quota(bytes)?;
+        file.fill_with_zeros(&vec![0; ZERO_CHUNK_BYTES], bytes)
     }
 }
 
@@ -174,7 +140,6 @@ fn ensure_absent(full_path: &Path) -> io::Result<()> {
 
 impl Disk for OsDisk {
     fn open(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let full_path = self.resolve(path)?;
         let mut options = OpenOptions::new();
         options.read(true);
         match mode {
@@ -183,19 +148,12 @@ impl Disk for OsDisk {
             OpenMode::CreateNew => options.write(true).create_new(true),
             OpenMode::CreateOrOpen => options.write(true).create(true).truncate(false),
         };
-        let file = options
-            .open(&full_path)
-            .map_err(|error| with_context("cannot open", &full_path, error))?;
-        let direct = match mode {
-            OpenMode::ReadWriteOnce => DirectWriter::open(&file),
-            _ => None,
-        };
-        Ok(Arc::new(OsFile {
-            file,
-            direct,
-            full_path,
-            disk: self.clone(),
-        }))
+        let file = self.open_file(path, &options)?;
+        #[cfg(target_os = "linux")]
+        if self.uses_linux_calls {
+            return Ok(Arc::new(crate::linux::LinuxFile::new(file, mode)));
+        }
+        Ok(Arc::new(file))
     }
 
     fn preallocate(&self, path: &str, bytes: u64, blocks: Preallocation) -> io::Result<()> {
@@ -270,24 +228,51 @@ impl Disk for OsDisk {
 }
 
 /// An open file and its path, for messages.
-struct OsFile {
+pub(crate) struct OsFile {
     file: File,
-    direct: Option<DirectWriter>,
     full_path: PathBuf,
     /// Used for quota checks.
     disk: OsDisk,
 }
 
 impl OsFile {
-    fn check_quota(&self, length: u64) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    pub fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Adds the failed action and the path to an error.
+    pub fn error(&self, what: &str, error: io::Error) -> io::Error {
+        with_context(what, &self.full_path, error)
+    }
+
+    pub fn check_quota(&self, length: u64) -> io::Result<()> {
         self.disk.check_quota(&self.file, &self.full_path, length)
     }
 
-    fn write_buffered(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {
-        match slices {
+    /// Writes without checking the quota.
+    pub fn write_unchecked(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {
+        let written = match slices {
             [single] => self.file.write_all_at(single, offset),
             _ => write_all_vectored(&self.file, slices, offset),
+        };
+        written.map_err(|error| self.error("cannot write", error))
+    }
+
+    /// Writes `zeros` repeatedly until the file has `bytes` bytes, and syncs it.
+    pub fn fill_with_zeros(&self, zeros: &[u8], bytes: u64) -> io::Result<()> {
+        let mut written = 0;
+        while written < bytes {
+            // Direct I/O writes whole blocks only; the excess is truncated below.
+            let started = Instant::now();
+            self.write_unchecked(&[zeros], written)?;
+            written += zeros.len() as u64;
+            thread::sleep(started.elapsed());
         }
+        if written > bytes {
+            self.set_len(bytes)?;
+        }
+        self.sync_all()
     }
 }
 
@@ -308,60 +293,22 @@ impl DiskFile for OsFile {
         Ok(filled)
     }
 
-    fn read_bytes(&self, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        match direct_io::read(&self.file, offset, bytes) {
-            Some(buffer) => Ok(buffer),
-            None => read_bytes(self, offset, bytes),
-        }
-    }
-
-    fn read_ahead(&self, offset: u64, bytes: u64) {
-        // Reads of this size use direct I/O.
-        if bytes >= direct_io::DIRECT_BYTES_MIN as u64 {
-            return;
-        }
-        // Only a hint, so errors are ignored.
-        let _ = fadvise(&self.file, offset, NonZeroU64::new(bytes), Advice::WillNeed);
-    }
-
     fn write_at(&self, slices: &[&[u8]], offset: u64) -> io::Result<()> {
-        let failed = |error| with_context("cannot write", &self.full_path, error);
-        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
-        self.check_quota(offset + bytes as u64)?;
-        let Some(direct) = &self.direct else {
-            return self.write_buffered(slices, offset).map_err(failed);
-        };
-        let written = direct.write(slices, offset, &self.file);
-        if written.map_err(failed)? {
-            return Ok(());
-        }
-        let Some(before) = direct.take_block_prefix(offset) else {
-            return self.write_buffered(slices, offset).map_err(failed);
-        };
-        let all: Vec<&[u8]> = [&[&before[..]], slices].concat();
-        let offset = offset - before.len() as u64;
-        self.write_buffered(&all, offset).map_err(failed)
+        self.check_quota(end_of(slices, offset))?;
+        self.write_unchecked(slices, offset)
     }
 
-    /// Uses `fallocate` where supported, otherwise writes zeros.
     fn allocate(&self, offset: u64, bytes: u64) -> io::Result<()> {
         self.check_quota(offset + bytes)?;
-        match try_fallocate(&self.file, &self.full_path, offset, bytes)? {
-            true => Ok(()),
-            false => write_zeros(self, offset, bytes),
-        }
+        write_zeros(self, offset, bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file
-            .sync_data()
-            .map_err(|error| with_context("cannot sync", &self.full_path, error))
+        sync(&self.file, File::sync_data).map_err(|error| self.error("cannot sync", error))
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.file
-            .sync_all()
-            .map_err(|error| with_context("cannot sync", &self.full_path, error))
+        sync(&self.file, File::sync_all).map_err(|error| self.error("cannot sync", error))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -377,6 +324,25 @@ impl DiskFile for OsFile {
             .set_len(len)
             .map_err(|error| with_context("cannot change the length of", &self.full_path, error))
     }
+}
+
+/// Makes a file or directory durable with `fsync` or `fdatasync`.
+#[cfg(not(target_vendor = "apple"))]
+fn sync(file: &File, call: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    call(file)
+}
+
+/// On macOS, `fsync` leaves the data in the drive's cache. Only `F_FULLFSYNC` makes it durable.
+#[cfg(target_vendor = "apple")]
+fn sync(file: &File, _: fn(&File) -> io::Result<()>) -> io::Result<()> {
+    Ok(rustix::io::retry_on_intr(|| {
+        rustix::fs::fcntl_fullfsync(file)
+    })?)
+}
+
+/// The offset after a write.
+pub(crate) fn end_of(slices: &[&[u8]], offset: u64) -> u64 {
+    offset + slices.iter().map(|slice| slice.len() as u64).sum::<u64>()
 }
 
 fn write_all_vectored(file: &File, slices: &[&[u8]], mut offset: u64) -> io::Result<()> {
@@ -416,7 +382,7 @@ fn directory_size(directory: &Path) -> io::Result<u64> {
 }
 
 fn sync_directory(full_path: &Path) -> io::Result<()> {
-    let synced = File::open(full_path).and_then(|dir| dir.sync_all());
+    let synced = File::open(full_path).and_then(|dir| sync(&dir, File::sync_all));
     synced.map_err(|error| with_context("cannot sync directory", full_path, error))
 }
 

@@ -5,15 +5,55 @@ use hulse_io::{Clock, Disk, OpenMode, Preallocation, Rng};
 
 use crate::{OsClock, OsDisk, OsRng};
 
-fn disk() -> (tempfile::TempDir, OsDisk) {
+/// Runs each test on the default disk and, on Linux, also on the portable path of other systems.
+macro_rules! on_both_paths {
+    ($($test:ident),* $(,)?) => {$(
+        mod $test {
+            #[test]
+            fn native() {
+                let (_directory, disk) = super::new_disk();
+                super::$test(disk);
+            }
+
+            #[cfg(target_os = "linux")]
+            #[test]
+            fn portable() {
+                let (_directory, mut disk) = super::new_disk();
+                disk.uses_linux_calls = false;
+                super::$test(disk);
+            }
+        }
+    )*};
+}
+
+on_both_paths!(
+    vectored_write_is_contiguous,
+    create_rename_and_remove,
+    allocate_appends_zeros,
+    quota_is_enforced,
+    errors_name_the_path_and_keep_the_kind,
+    a_path_cannot_leave_the_directory,
+    groups_sharing_a_block_are_contiguous,
+    a_file_may_become_longer,
+    range_reads_return_the_file_contents,
+    preallocated_files_are_zeros_of_the_exact_length,
+);
+
+fn new_disk() -> (tempfile::TempDir, OsDisk) {
     let directory = tempfile::tempdir().unwrap();
     let disk = OsDisk::new(directory.path().join("data")).unwrap();
     (directory, disk)
 }
 
-#[test]
-fn vectored_write_is_contiguous() {
-    let (_directory, disk) = disk();
+/// Removes a file from the page cache, where the system allows it.
+fn evict(path: &std::path::Path) {
+    let file = std::fs::File::open(path).unwrap();
+    file.sync_all().unwrap();
+    #[cfg(target_os = "linux")]
+    rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+}
+
+fn vectored_write_is_contiguous(disk: OsDisk) {
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     let pieces: Vec<Vec<u8>> = (0..3000)
         .map(|n: u32| n.to_be_bytes()[..(n % 5).min(4) as usize].to_vec())
@@ -33,9 +73,7 @@ fn vectored_write_is_contiguous() {
     assert_eq!(file.len().unwrap(), 3);
 }
 
-#[test]
-fn create_rename_and_remove() {
-    let (_directory, disk) = disk();
+fn create_rename_and_remove(disk: OsDisk) {
     disk.create_dir("d/e").unwrap();
     drop(disk.open("d/b", OpenMode::CreateNew).unwrap());
     drop(disk.open("d/a", OpenMode::CreateOrOpen).unwrap());
@@ -49,9 +87,7 @@ fn create_rename_and_remove() {
     assert!(disk.free_bytes().unwrap().unwrap() > 0);
 }
 
-#[test]
-fn allocate_appends_zeros() {
-    let (_directory, disk) = disk();
+fn allocate_appends_zeros(disk: OsDisk) {
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[b"abc"], 0).unwrap();
     file.allocate(3, 3 << 20).unwrap();
@@ -61,13 +97,11 @@ fn allocate_appends_zeros() {
     assert_eq!(&read, b"abc\0\0");
 }
 
-#[test]
-fn quota_is_enforced() {
-    let (directory, disk) = disk();
+fn quota_is_enforced(disk: OsDisk) {
     let disk = disk.with_quota(10_000);
     let file = disk.open("a", OpenMode::CreateNew).unwrap();
     file.write_at(&[&[1; 4_000]], 0).unwrap();
-    std::fs::write(directory.path().join("data/others"), [0; 5_000]).unwrap();
+    std::fs::write(disk.root().join("others"), [0; 5_000]).unwrap();
     assert_eq!(disk.free_bytes().unwrap(), Some(1_000));
     let is_full = |done: io::Result<()>| done.unwrap_err().kind() == io::ErrorKind::StorageFull;
     assert!(is_full(file.write_at(&[&[1; 1_001]], 4_000)));
@@ -85,9 +119,7 @@ fn quota_is_enforced() {
     file.write_at(&[b"x"], 5_000).unwrap();
 }
 
-#[test]
-fn errors_name_the_path_and_keep_the_kind() {
-    let (_directory, disk) = disk();
+fn errors_name_the_path_and_keep_the_kind(disk: OsDisk) {
     let error = disk.open("no/such", OpenMode::Read).err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
     assert!(error.to_string().contains("data/no/such"), "{error}");
@@ -105,12 +137,127 @@ fn errors_name_the_path_and_keep_the_kind() {
     );
 }
 
-#[test]
-fn a_path_cannot_leave_the_directory() {
-    let (_directory, disk) = disk();
+fn a_path_cannot_leave_the_directory(disk: OsDisk) {
     for path in ["../a", "/etc/passwd", "a/../../b"] {
         let error = disk.open(path, OpenMode::CreateOrOpen).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::InvalidInput, "{path}");
+    }
+}
+
+/// Test data derived from the file offset.
+pub(crate) fn bytes(from: usize, count: usize) -> Vec<u8> {
+    let text = |at: usize| (at.wrapping_mul(2_654_435_761) >> 13) as u8;
+    (from..from + count).map(text).collect()
+}
+
+/// Mimics the log: a header, block-padded groups that overwrite the previous padding (some larger
+/// than a buffer), and a short footer.
+fn groups_sharing_a_block_are_contiguous(disk: OsDisk) {
+    const ALL: usize = 12 << 20;
+    disk.preallocate("log", ALL as u64, Preallocation::ZeroFill)
+        .unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
+    let mut expected = vec![0; ALL];
+    let mut end = 0;
+    let sizes = [
+        100,
+        4096,
+        1,
+        5 << 20,
+        4095,
+        70_000,
+        3 << 20,
+        2 << 20,
+        9,
+        4088,
+    ];
+    for size in sizes {
+        let group = bytes(end, size);
+        let padding = vec![0; (end + size).next_multiple_of(4096) - end - size];
+        let (one, other) = group.split_at(size / 3);
+        file.write_at(&[one, other, &[], &padding], end as u64)
+            .unwrap();
+        expected[end..end + size].copy_from_slice(&group);
+        end += size;
+        // This read pulls the adjacent pages into the page cache.
+        let mut read = vec![1; (ALL - end).min(8192)];
+        file.read_at(&mut read, end as u64).unwrap();
+        assert!(read.iter().all(|byte| *byte == 0), "after {end}");
+    }
+    let footer = bytes(7, 333);
+    file.write_at(&[&footer], (ALL - 333) as u64).unwrap();
+    expected[ALL - 333..].copy_from_slice(&footer);
+    // A write that ends inside a block or extends the file is buffered, and the next write must
+    // preserve it.
+    file.write_at(&[b"abc"], 5000).unwrap();
+    file.write_at(&[&bytes(0, 4096 - 911)], 4096 + 911).unwrap();
+    expected[5000..5003].copy_from_slice(b"abc");
+    expected[5007..8192].copy_from_slice(&bytes(0, 4096 - 911));
+    file.sync_data().unwrap();
+    let mut read = vec![0; ALL];
+    assert_eq!(file.read_at(&mut read, 0).unwrap(), ALL);
+    let wrong = read
+        .iter()
+        .zip(&expected)
+        .position(|(one, other)| one != other);
+    assert_eq!(wrong, None);
+}
+
+fn a_file_may_become_longer(disk: OsDisk) {
+    disk.preallocate("log", 8192, Preallocation::ZeroFill)
+        .unwrap();
+    let file = disk.open("log", OpenMode::ReadWriteOnce).unwrap();
+    file.write_at(&[&bytes(0, 1 << 20)], 4096).unwrap();
+    assert_eq!(file.len().unwrap(), 4096 + (1 << 20));
+}
+
+/// Cached and direct reads with arbitrary bounds, with many buffers held at once.
+fn range_reads_return_the_file_contents(disk: OsDisk) {
+    const ALL: usize = (3 << 20) + 5;
+    std::fs::write(disk.root().join("log"), bytes(0, ALL)).unwrap();
+    let file = disk.open("log", OpenMode::Read).unwrap();
+    file.sync_all().unwrap();
+    let ranges = [
+        (0, 300_000),
+        (4095, 1 << 20),
+        (5000, (1 << 20) - 904),
+        (5000, (2 << 20) - 904),
+        (1, 10),
+        (1 << 20, 2 << 20),
+    ];
+    let mut kept = Vec::new();
+    for is_evicted in [false, true, false, true] {
+        if is_evicted {
+            evict(&disk.root().join("log"));
+        }
+
+        for (offset, count) in ranges {
+            let buffer = file.read_bytes(offset as u64, count).unwrap();
+            assert!(buffer == bytes(offset, count), "{count} bytes at {offset}");
+            kept.push((offset, buffer));
+        }
+    }
+    for (offset, buffer) in kept {
+        assert!(
+            buffer == bytes(offset, buffer.len()),
+            "after the others, {offset}"
+        );
+    }
+    // A read is truncated at the end of the file.
+    let end = file.read_bytes((ALL - 500_000) as u64, 600_000).unwrap();
+    assert!(end == bytes(ALL - 500_000, 500_000));
+    assert!(file.read_bytes(ALL as u64, 300_000).unwrap().is_empty());
+}
+
+fn preallocated_files_are_zeros_of_the_exact_length(disk: OsDisk) {
+    for (name, blocks) in [
+        ("a", Preallocation::ZeroFill),
+        ("b", Preallocation::Fallocate),
+    ] {
+        disk.preallocate(name, 300_001, blocks).unwrap();
+        assert!(std::fs::read(disk.root().join(name)).unwrap() == vec![0; 300_001]);
+        let error = disk.preallocate(name, 1, blocks).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
     }
 }
 

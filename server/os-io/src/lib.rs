@@ -2,28 +2,31 @@
 //! lock and resource limits.
 //!
 //! File errors include the path. `unsafe` is confined to system calls in [`memory`], [`socket`] and
-//! `page_cache`. Start with [`disk`].
+//! `linux`. Start with [`disk`].
 
-mod buffer_pool;
 pub mod clock;
-mod direct_io;
 pub mod disk;
 mod file_removal;
 pub mod limits;
+#[cfg(target_os = "linux")]
+mod linux;
 pub mod lock;
 pub mod memory;
-mod page_cache;
 pub mod rng;
 pub mod socket;
 
-pub use buffer_pool::BUFFER_POOL_BYTES_MAX;
 pub use clock::OsClock;
 pub use disk::OsDisk;
 pub use lock::DirectoryLock;
 pub use rng::OsRng;
 
-#[cfg(test)]
-mod direct_io_tests;
+/// Maximum memory of the direct I/O buffers.
+#[cfg(target_os = "linux")]
+pub const BUFFER_POOL_BYTES_MAX: usize = linux::buffer_pool::BUFFER_POOL_BYTES_MAX;
+/// Only Linux uses direct I/O buffers.
+#[cfg(not(target_os = "linux"))]
+pub const BUFFER_POOL_BYTES_MAX: usize = 0;
+
 #[cfg(test)]
 mod disk_tests;
 #[cfg(test)]

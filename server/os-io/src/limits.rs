@@ -16,6 +16,10 @@ pub fn open_files() -> Option<u64> {
 /// `setrlimit` failed; the limit is unchanged.
 pub fn raise_open_files() -> io::Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
-    limit.current = limit.maximum;
+    // macOS reports no hard limit, but rejects a soft limit above `OPEN_MAX` in some versions.
+    const OPEN_MAX: u64 = 10_240;
+    limit.current = limit
+        .maximum
+        .or(limit.current.map(|current| current.max(OPEN_MAX)));
     Ok(setrlimit(Resource::Nofile, limit)?)
 }

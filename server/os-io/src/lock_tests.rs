@@ -30,6 +30,7 @@ fn a_directory_that_is_not_there_cannot_be_locked() {
 }
 
 /// Failing to write the pid is not an error.
+#[cfg(target_os = "linux")]
 #[test]
 fn locking_works_on_a_full_disk() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,6 +1,5 @@
 //! Memory limit detection and allocator tuning.
 
-use crate::buffer_pool;
 use std::fs;
 use std::path::Path;
 
@@ -9,7 +8,7 @@ use std::path::Path;
 mod tests;
 
 /// The memory limit in bytes: the lowest of the cgroup's limit (v1 or v2), its ancestors' limits
-/// and physical memory. `None` if unknown.
+/// and physical memory. `None` if unknown, as on systems without `/proc`.
 #[must_use]
 pub fn limit() -> Option<u64> {
     limit_under(Path::new("/"))
@@ -84,24 +83,12 @@ pub fn configure_malloc() {
 /// Returns free memory to the OS. glibc retains freed memory, which after a burst may be most of
 /// the resident set. Takes a few milliseconds, so call it when idle.
 pub fn release_free_memory() {
-    buffer_pool::release_unused();
+    #[cfg(target_os = "linux")]
+    crate::linux::buffer_pool::release_unused();
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     // SAFETY: `malloc_trim` takes a number, may be called from any thread at any time, and touches only free memory.
     #[allow(unsafe_code)]
     unsafe {
         libc::malloc_trim(0);
     }
-}
-
-/// Requests transparent huge pages for aligned memory. Falls back to normal pages if none are
-/// available.
-pub(crate) fn advise_huge_pages(pages: &mut [u8]) {
-    #[cfg(target_os = "linux")]
-    // SAFETY: the memory is exclusively borrowed, and this advice does not change its contents.
-    #[allow(unsafe_code)]
-    unsafe {
-        libc::madvise(pages.as_mut_ptr().cast(), pages.len(), libc::MADV_HUGEPAGE);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = pages;
 }

@@ -3,7 +3,6 @@
 use std::io;
 
 use hulse_io::Rng;
-use rustix::rand::{GetRandomFlags, getrandom};
 
 const POOL_BYTES: usize = 256;
 
@@ -29,14 +28,7 @@ impl OsRng {
     }
 
     fn refill(&mut self) -> io::Result<()> {
-        let mut filled = 0;
-        while filled < POOL_BYTES {
-            match getrandom(&mut self.pool[filled..], GetRandomFlags::empty()) {
-                Ok(count) => filled += count,
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
+        getrandom::fill(&mut self.pool)?;
         self.used = 0;
         Ok(())
     }
@@ -45,7 +37,7 @@ impl OsRng {
 impl Rng for OsRng {
     fn next_u64(&mut self) -> u64 {
         if self.used + 8 > POOL_BYTES {
-            // Invariant: on Linux, `getrandom` keeps working once it has succeeded.
+            // Invariant: `getrandom` keeps working once it has succeeded.
             assert!(
                 self.refill().is_ok(),
                 "the system's source of randomness stopped working"

@@ -4,7 +4,6 @@
 //! Buffers are reused because faulting in a new page, in the process or its virtual machine, takes
 //! longer than reading into it.
 
-use crate::memory::advise_huge_pages;
 use bytes::BytesMut;
 use std::mem;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +16,7 @@ pub(crate) const BUFFER_BYTES: usize = 1024 * 1024;
 const IN_USE_MAX: usize = 12;
 
 /// Maximum pool size: the readers' buffers, one for the log writer and one free buffer.
-pub const BUFFER_POOL_BYTES_MAX: usize = (IN_USE_MAX + 2) * BUFFER_BYTES;
+pub(crate) const BUFFER_POOL_BYTES_MAX: usize = (IN_USE_MAX + 2) * BUFFER_BYTES;
 
 static FREE: Mutex<Vec<BytesMut>> = Mutex::new(Vec::new());
 static IN_USE: AtomicUsize = AtomicUsize::new(0);
@@ -77,6 +76,16 @@ fn allocate_huge_page() -> BytesMut {
     page.truncate(page_bytes);
     advise_huge_pages(&mut page);
     page
+}
+
+/// Requests transparent huge pages for aligned memory. Falls back to normal pages if none are
+/// available.
+fn advise_huge_pages(pages: &mut [u8]) {
+    // SAFETY: the memory is exclusively borrowed, and this advice does not change its contents.
+    #[allow(unsafe_code)]
+    unsafe {
+        libc::madvise(pages.as_mut_ptr().cast(), pages.len(), libc::MADV_HUGEPAGE);
+    }
 }
 
 fn free() -> MutexGuard<'static, Vec<BytesMut>> {

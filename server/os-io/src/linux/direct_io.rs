@@ -6,8 +6,8 @@
 //!
 //! Direct I/O requires whole blocks and block-aligned memory.
 
-use crate::buffer_pool::{BUFFER_BYTES, PooledBuffer};
-use crate::page_cache::is_cached;
+use super::buffer_pool::{BUFFER_BYTES, PooledBuffer};
+use super::page_cache::is_cached;
 use bytes::Bytes;
 use rustix::fs::{OFlags, fstatfs};
 use std::fs::{File, OpenOptions};

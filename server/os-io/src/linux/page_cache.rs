@@ -7,7 +7,6 @@ use std::fs::File;
 
 /// Whether the whole range is in the page cache. Does not read. Returns false if unknown. Linux
 /// always reports true for a file that the process neither owns nor may write.
-#[cfg(target_os = "linux")]
 #[allow(unsafe_code)]
 pub(crate) fn is_cached(file: &File, offset: u64, bytes: usize) -> bool {
     use std::os::fd::AsRawFd;
@@ -31,9 +30,4 @@ pub(crate) fn is_cached(file: &File, offset: u64, bytes: usize) -> bool {
         outcome == 0
     };
     succeeded && pages.iter().all(|page| page & 1 == 1)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn is_cached(_: &File, _: u64, _: usize) -> bool {
-    false
 }
