@@ -36,6 +36,9 @@ pub struct Settings {
     pub cursor_part_bytes_max: usize,
     /// The backoff after repeated storage failures.
     pub retry_pause: Duration,
+    /// `autoSkipNonRecoverableData`: a read continues after listed entries that the ledger store does
+    /// not have. Otherwise it fails.
+    pub skip_missing_entries: bool,
 }
 
 impl Default for Settings {
@@ -53,6 +56,7 @@ impl Default for Settings {
             node_snapshot_bytes_max: 16 * 1024,
             cursor_part_bytes_max: 1024 * 1024,
             retry_pause: Duration::from_secs(1),
+            skip_missing_entries: false,
         }
     }
 }

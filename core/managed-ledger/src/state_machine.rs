@@ -170,6 +170,12 @@ impl ManagedLedger {
         matches!(self.phase, Phase::Open | Phase::Closing)
     }
 
+    /// The settings in effect.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
     /// Counters since the log was opened.
     #[must_use]
     pub fn counters(&self) -> Counters {

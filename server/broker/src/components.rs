@@ -74,6 +74,7 @@ pub fn new_shard(settings: &BrokerSettings, index: usize, instance: u64) -> Shar
                 // The log limits a record to a quarter of a segment.
                 cursor_part_bytes_max: (settings.ledgers.cursor_part_bytes_max)
                     .min(settings.segment_bytes as usize / 8),
+                skip_missing_entries: settings.topics.skip_unreadable_entries,
                 ..settings.ledgers.clone()
             },
             cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),

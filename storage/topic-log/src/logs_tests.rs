@@ -348,8 +348,39 @@ fn read_at_fetches_ranges_and_skips_damaged_entries() {
 }
 
 #[test]
-fn a_missing_ledger_is_reported_as_damaged() {
-    let mut fixture = Fixture::with_entries(uncached(), 3);
+fn missing_entries_fail_the_read() {
+    for error in [LedgerError::NoSuchLedger(5), LedgerError::NoSuchEntry(5, 0)] {
+        let mut fixture = Fixture::with_entries(uncached(), 3);
+        let (op_id, first, _) = requested_read(&fixture.read(0, 2));
+        let effects = fixture.ledger(LedgerReply::Read {
+            op_id,
+            ledger: 5,
+            first,
+            result: Err(error),
+        });
+        let [
+            Effect::Reply(
+                _,
+                LogReply::Read {
+                    result: Err(LogError::Damaged(text)),
+                    damaged,
+                    ..
+                },
+            ),
+        ] = &effects[..]
+        else {
+            panic!("{effects:?}");
+        };
+        assert!(text.contains("autoSkipNonRecoverableData"), "{text}");
+        assert_eq!(damaged, &[]);
+    }
+}
+
+#[test]
+fn with_auto_skip_a_missing_ledger_is_reported_as_damaged() {
+    let mut settings = uncached();
+    settings.managed_ledger.skip_missing_entries = true;
+    let mut fixture = Fixture::with_entries(settings, 3);
     let (op_id, first, _) = requested_read(&fixture.read(0, 2));
     let result = Err(LedgerError::NoSuchLedger(5));
     let effects = fixture.ledger(LedgerReply::Read {

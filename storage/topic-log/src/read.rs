@@ -179,7 +179,7 @@ impl Read {
         range.map(|range| (range, STEP_BYTES_MAX))
     }
 
-    /// Handles the store's reply. An error ends the read; a damaged entry does not.
+    /// Handles the store's reply. An error or a missing entry ends the read; a corrupt entry does not.
     pub(crate) fn handle_reply(
         &mut self,
         log: u32,
@@ -213,14 +213,24 @@ impl Read {
                 },
                 range.last,
             ),
-            Err(LedgerError::NoSuchLedger(_)) if ledgers.next_range(first, first).is_none() => {
+            Err(LedgerError::NoSuchEntry(..) | LedgerError::NoSuchLedger(_))
+                if ledgers.next_range(first, first).is_none() =>
+            {
                 self.skip_trimmed(range)
             }
             Err(error @ (LedgerError::NoSuchEntry(..) | LedgerError::NoSuchLedger(_))) => {
-                tracing::error!(
+                let text = format!(
                     "entries {first} to {} are missing from storage: {error}",
                     range.last
                 );
+                // The data may come back from a backup. If later entries were delivered, a cumulative
+                // acknowledgement would cover the missing ones.
+                if !ledgers.settings().skip_missing_entries {
+                    return self.fail(LogError::Damaged(format!(
+                        "{text}. Restore them, or set autoSkipNonRecoverableData=true to skip them"
+                    )));
+                }
+                tracing::error!("{text}");
                 self.skip_damaged(range, range.last);
             }
             Err(LedgerError::Timeout(text)) => return self.fail(LogError::Timeout(text)),

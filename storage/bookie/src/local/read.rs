@@ -6,7 +6,6 @@ use hulse_ledger_store::{Entry, LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, PendingOp, ledger_error};
-use crate::metadata;
 use crate::paths::ledger_path;
 
 impl LocalLedgerStore {
@@ -42,19 +41,7 @@ impl LocalLedgerStore {
     ) {
         let error = match result {
             Ok(None) => LedgerError::NoSuchLedger(ledger),
-            Ok(Some((value, _))) => match metadata::decode(&value) {
-                Ok(metadata)
-                    if metadata::sealed_end(&metadata).is_some_and(|(last, _)| first <= last) =>
-                {
-                    LedgerError::Corrupt(
-                        ledger,
-                        first,
-                        "all entries of the ledger are missing".into(),
-                    )
-                }
-                Ok(_) => LedgerError::NoSuchEntry(ledger, first),
-                Err(text) => LedgerError::Io(text),
-            },
+            Ok(Some(_)) => LedgerError::NoSuchEntry(ledger, first),
             Err(error) => ledger_error(error),
         };
         reply(caller, ledger, first, Err(error), effects);

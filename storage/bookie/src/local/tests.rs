@@ -217,7 +217,7 @@ fn failed_listing_aborts_gc() {
 }
 
 #[test]
-fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
+fn a_ledger_whose_entries_are_all_lost_still_exists() {
     let mut fixture = Fixture::new(MemoryStore::reliable(), 6);
     let ledger = create(&mut fixture);
     append(&mut fixture, ledger, 0);
@@ -234,7 +234,7 @@ fn a_ledger_whose_entries_are_all_lost_is_damaged_and_not_missing() {
     assert!(matches!(
         fixture.settle()[..],
         [LedgerReply::Read {
-            result: Err(LedgerError::Corrupt(..)),
+            result: Err(LedgerError::NoSuchEntry(_, 0)),
             ..
         }]
     ));
