@@ -189,7 +189,7 @@ final class PolicyCalls {
                 applied(s.topics::getSchemaValidationEnforced, s.topics::setSchemaValidationEnforced, x -> {}));
         one(s, "maxMessageSize", topic, List.of(1000, -5, 100_000_000),
                 level(t::getMaxMessageSize, t::setMaxMessageSize, t::removeMaxMessageSize));
-        one(s, "replication", topic, List.of(List.of("standalone"), List.of("nowhere")),
+        one(s, "replication", topic, List.of(List.of("standalone"), List.of("no-such-cluster")),
                 applied(s.topics::getReplicationClusters, s.topics::setReplicationClusters,
                         s.topics::removeReplicationClusters));
         s.get("replication applied", () -> s.topics.getReplicationClusters(topic, true));
@@ -219,9 +219,9 @@ final class PolicyCalls {
         one(s, "antiAffinity", ns, List.of("group", ""),
                 level(n::getNamespaceAntiAffinityGroup, n::setNamespaceAntiAffinityGroup,
                         n::deleteNamespaceAntiAffinityGroup));
-        one(s, "replication", ns, List.of(Set.of("standalone"), Set.of("nowhere"), Set.<String>of()),
+        one(s, "replication", ns, List.of(Set.of("standalone"), Set.of("no-such-cluster"), Set.<String>of()),
                 level(n::getNamespaceReplicationClusters, n::setNamespaceReplicationClusters, null));
-        one(s, "allowedClusters", ns, List.of(Set.of("standalone"), Set.of("nowhere")),
+        one(s, "allowedClusters", ns, List.of(Set.of("standalone"), Set.of("no-such-cluster")),
                 level(n::getNamespaceAllowedClusters, n::setNamespaceAllowedClusters, null));
         one(s, "encryptionRequired", ns, List.of(true),
                 level(n::getEncryptionRequiredStatus, n::setEncryptionRequiredStatus, null));

@@ -17,7 +17,7 @@ final class TenantCalls {
         String namespace = tenant + "/n";
         s.run("create", () -> tenants.createTenant(tenant, info("standalone")));
         s.run("create again", () -> tenants.createTenant(tenant, info("standalone")));
-        s.run("create with an unknown cluster", () -> tenants.createTenant(missing, info("nowhere")));
+        s.run("create with an unknown cluster", () -> tenants.createTenant(missing, info("no-such-cluster")));
         s.run("create with an invalid name", () -> tenants.createTenant(missing + " y", info("standalone")));
         s.get("get", () -> tenants.getTenantInfo(tenant));
         s.get("get missing", () -> tenants.getTenantInfo(missing));
@@ -28,7 +28,7 @@ final class TenantCalls {
         s.run("create namespace again", () -> namespaces.createNamespace(namespace));
         s.run("create namespace in a missing tenant", () -> namespaces.createNamespace(missing + "/n"));
         s.run("create namespace with an unknown cluster",
-                () -> namespaces.createNamespace(tenant + "/c", Set.of("nowhere")));
+                () -> namespaces.createNamespace(tenant + "/c", Set.of("no-such-cluster")));
         s.get("list namespaces", () -> namespaces.getNamespaces(tenant));
         s.get("list namespaces of a missing tenant", () -> namespaces.getNamespaces(missing));
         s.get("bundles", () -> namespaces.getBundles(namespace));
