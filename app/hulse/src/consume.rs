@@ -1,6 +1,5 @@
 //! `hulse consume`: prints one line per message and acknowledges it with a receipt.
 
-use crate::connection::{Connection, ConnectionError};
 use crate::message_format::{self, FormatError};
 use crate::printer::Printer;
 use crate::{ConsumeArguments, Position, SubscriptionKind, exit};
@@ -8,6 +7,7 @@ use hulse_client_core::{
     Ack, ClientError, ClientEvent, ClientRequest, InitialPosition, MessageId, Received, SubType,
     Subscribe,
 };
+use hulse_connection::{Connection, ConnectionError};
 use hulse_model::{ConsumerId, NameError, TopicName};
 use std::collections::VecDeque;
 use std::io;

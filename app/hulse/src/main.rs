@@ -8,9 +8,6 @@ mod exit;
 mod log;
 mod standalone;
 
-mod address;
-mod bench;
-mod connection;
 mod consume;
 mod http_client;
 mod lag;
@@ -20,8 +17,8 @@ mod produce;
 mod record;
 mod why;
 
-use clap::builder::PossibleValuesParser;
-use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum, value_parser};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -167,39 +164,6 @@ pub struct RecordArguments {
     file: Option<PathBuf>,
 }
 
-/// Arguments of `hulse bench`.
-#[derive(Args)]
-pub struct BenchArguments {
-    /// A directory on the disk to measure
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    dir: PathBuf,
-    /// Duration of each workload; storm-overload runs 20 times as long
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u64).range(..=bench::SECONDS_MAX))]
-    seconds: u64,
-    /// How many messages the `delayed` workload publishes
-    #[arg(long, value_name = "N", default_value_t = 10_000_000)]
-    messages: u64,
-    /// Run only this workload; may be repeated. Slow workloads run only when named
-    #[arg(long, value_name = "LOAD", value_parser = PossibleValuesParser::new(bench::names()))]
-    only: Vec<String>,
-    /// A setting for the broker; may be given more than once
-    #[arg(long = "set", value_name = "KEY=VALUE")]
-    sets: Vec<String>,
-    /// Measure a running broker, Hulse or any other that speaks the Pulsar protocol. It uses its
-    /// own data directory
-    #[arg(long, value_name = "URL", requires = "pid", conflicts_with = "sets")]
-    url: Option<String>,
-    /// The local process id of the broker at --url
-    #[arg(long, value_name = "PID", requires = "url")]
-    pid: Option<u32>,
-    /// Show the result as JSON
-    #[arg(long)]
-    json: bool,
-    /// Compare two --json result files instead of measuring
-    #[arg(long, num_args = 2, value_names = ["BEFORE", "AFTER"], exclusive = true)]
-    compare: Vec<PathBuf>,
-}
-
 /// The subscription type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum SubscriptionKind {
@@ -243,6 +207,10 @@ fn run() -> ExitCode {
         Some(Command::Why(arguments)) => why::run(&arguments),
         Some(Command::Lag(arguments)) => lag::run(&arguments),
         Some(Command::Record(arguments)) => record::run(&arguments),
-        Some(Command::Bench(arguments)) => bench::run(&arguments),
+        Some(Command::Bench(arguments)) => match hulse_bench::run(&arguments, log::flush) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
+            Err(error) => exit::with_error(exit::FAILED, &error),
+        },
     }
 }

@@ -2,9 +2,9 @@
 
 mod source;
 
-use crate::connection::{Connection, ConnectionError};
 use crate::{ProduceArguments, exit};
 use hulse_client_core::{ClientError, ClientEvent, ClientRequest, CreateProducer, OutMessage};
+use hulse_connection::{Connection, ConnectionError};
 use hulse_model::hash::java_string_hash;
 use hulse_model::{NameError, Position, ProducerId, TopicName};
 use source::InputMessage;

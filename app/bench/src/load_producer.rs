@@ -5,8 +5,8 @@ use super::BenchError;
 use super::clients::{ProducerConfig, Schedule};
 use super::report::Latencies;
 use super::ticker::Ticker;
-use crate::connection::{ConnectionError, connect, parse_service_url};
 use bytes::{Buf, Bytes, BytesMut};
+use hulse_connection::{ConnectionError, connect, parse_service_url};
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::frame::{

@@ -2,9 +2,9 @@
 
 use super::BenchError;
 use super::topic_setup::{await_events, open_clients};
-use crate::connection::Connection;
 use bytes::Bytes;
 use hulse_client_core::{ClientEvent, ClientRequest, OutMessage};
+use hulse_connection::Connection;
 
 const MESSAGE_BYTES: usize = 1024;
 

@@ -1,9 +1,9 @@
 //! Stress scenario: creates many topics in a burst, then deletes them.
 
 use super::{run_with_probe, sum};
-use crate::bench::BenchError;
-use crate::bench::broker::Broker;
-use crate::bench::report::Report;
+use crate::BenchError;
+use crate::broker::Broker;
+use crate::report::Report;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -19,7 +19,7 @@ const ITERATION_SECONDS_MAX: f64 = 0.001;
 pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), BenchError> {
     let web = &broker.web;
     report.heading("100 000 topics, created in a burst and then deleted");
-    let creating = crate::bench::topic_setup::create_topics(&broker.url, TOPICS);
+    let creating = crate::topic_setup::create_topics(&broker.url, TOPICS);
     run_with_probe(broker, "making topics", report, creating).await?;
     let before = IterationHistogram::fetch(web).await?;
     let deleting = async {

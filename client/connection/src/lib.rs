@@ -1,17 +1,18 @@
-//! The CLI's broker connection: drives the client state machine over TCP and reconnects on failure.
+//! The broker connection of the command-line tools: drives the client state machine over TCP and
+//! reconnects on failure.
 
-pub use crate::address::parse_service_url;
+mod address;
+
+pub use address::parse_service_url;
 use bytes::{BufMut, BytesMut};
 use hulse_client_core::{
     Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest, ClientSettings,
 };
-use hulse_io::Clock;
 use hulse_model::{Now, WallTime};
-use hulse_os_io::OsClock;
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
 use std::collections::VecDeque;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -71,7 +72,8 @@ pub enum ConnectionError {
 pub struct Connection {
     address: String,
     client: Client,
-    clock: OsClock,
+    /// The origin of the monotonic time that the client is given.
+    started: Instant,
     socket: Option<TcpStream>,
     inbound: BytesMut,
     outbound: BytesMut,
@@ -104,7 +106,7 @@ impl Connection {
                 backoff_max: BACKOFF_MAX,
                 ..ClientSettings::default()
             }),
-            clock: OsClock::new(),
+            started: Instant::now(),
             socket: Some(socket),
             inbound: BytesMut::new(),
             outbound: BytesMut::new(),
@@ -161,7 +163,7 @@ impl Connection {
     /// Waits for one I/O or timer event and passes it to the client.
     async fn step(&mut self) -> Result<(), ConnectionError> {
         let timer = self.wake_at.map(|deadline| {
-            let left = deadline.since(hulse_model::Instant(self.clock.monotonic_ns()));
+            let left = deadline.since(self.monotonic_now());
             Instant::now() + left.min(Duration::from_secs(3600))
         });
         let timer = async {
@@ -255,10 +257,14 @@ impl Connection {
         }
     }
 
+    fn monotonic_now(&self) -> hulse_model::Instant {
+        hulse_model::Instant(self.started.elapsed().as_nanos() as u64)
+    }
+
     fn handle_input(&mut self, input: ClientInput) {
         let now = Now {
-            instant: hulse_model::Instant(self.clock.monotonic_ns()),
-            wall: WallTime(self.clock.wall_ms()),
+            instant: self.monotonic_now(),
+            wall: WallTime(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64),
         };
         self.client.handle(now, input, &mut self.effects);
         for effect in std::mem::take(&mut self.effects) {

@@ -1,6 +1,6 @@
 //! Parsing of `pulsar://` service URLs.
 
-use crate::connection::ConnectionError;
+use crate::ConnectionError;
 
 /// Pulsar's default binary protocol port.
 const DEFAULT_PORT: u16 = 6650;

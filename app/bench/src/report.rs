@@ -2,7 +2,6 @@
 
 use super::BenchError;
 use super::usage::total_steal_time;
-use crate::exit;
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
@@ -145,7 +144,7 @@ impl Report {
 
 fn show(line: &str) {
     // A closed stdout does not fail the run.
-    let _ = exit::print(&line);
+    let _ = crate::print(line);
 }
 
 /// Formats with about three significant digits.
