@@ -1,11 +1,11 @@
 //! Formatting, lints, documentation and repository consistency checks.
 
 use crate::report::Report;
-use crate::run::{run_cargo, run_checked};
-use crate::workspace::Workspace;
-use anyhow::{Result, bail};
-use std::process::Command;
-use std::time::Duration;
+use crate::run::run_cargo;
+use crate::workspace::{Workspace, metadata};
+use anyhow::{Context, Result, bail};
+use serde_json::Value;
+use std::path::Path;
 
 /// All checks.
 pub fn all(workspace: &Workspace, report: &mut Report) {
@@ -46,40 +46,27 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
 
 /// The layers, bottom to top. A crate may depend on its own layer and those below.
 const LAYERS: [&str; 10] = [
-    "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "tools", "app",
+    "base", "wire", "core", "storage", "client", "cluster", "server", "sim", "app", "xtask",
 ];
 
 /// Checks that no crate depends on a higher layer. Dev-dependencies are exempt, because tests use
 /// simulated I/O.
 fn check_layers(workspace: &Workspace) -> Result<()> {
-    let mut command = Command::new(crate::workspace::cargo());
-    command.args([
-        "tree",
-        "--workspace",
-        "--edges",
-        "normal,build",
-        "--prefix",
-        "depth",
-        "--format",
-        " {p}",
-    ]);
-    command.args(["--depth", "1"]).current_dir(&workspace.root);
-    let tree = run_checked(&mut command, Duration::from_secs(60))?;
-    let root = workspace.root.to_string_lossy().into_owned();
-    let layer_of = |line: &str| {
-        let path = line.split(&format!("({root}/")).nth(1)?;
-        let folder = path.split('/').next()?;
-        LAYERS.iter().position(|layer| *layer == folder)
+    let layer_of = |path: &Value| {
+        let path = Path::new(path.as_str()?)
+            .strip_prefix(&workspace.root)
+            .ok()?;
+        LAYERS.iter().position(|layer| path.starts_with(layer))
     };
-    let mut dependent = None;
+    let metadata = metadata(&workspace.root)?;
     let mut violations = Vec::new();
-    for line in tree.lines() {
-        if line.starts_with('0') {
-            dependent = layer_of(line).map(|layer| (layer, line.to_owned()));
-        } else if let (Some((user, name)), Some(used)) = (&dependent, layer_of(line))
-            && used > *user
-        {
-            violations.push(format!("{name} uses {line}"));
+    for package in metadata["packages"].as_array().into_iter().flatten() {
+        let layer = layer_of(&package["manifest_path"])
+            .with_context(|| format!("{} is in no layer's folder", package["name"]))?;
+        for used in package["dependencies"].as_array().into_iter().flatten() {
+            if used["kind"] != "dev" && layer_of(&used["path"]) > Some(layer) {
+                violations.push(format!("{} uses {}", package["name"], used["name"]));
+            }
         }
     }
     if !violations.is_empty() {

@@ -8,7 +8,7 @@ mod table;
 
 use crate::report::Report;
 use crate::run::run_cargo;
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::{Workspace, cargo, metadata};
 use anyhow::{Context, Result, bail};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read};
@@ -124,6 +124,8 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
     if !output.status.success() {
         bail!("the tests cannot be built");
     }
+    let metadata = metadata(copy)?;
+    let members = metadata["packages"].as_array().context("no packages")?;
     let mut tests: BTreeMap<String, Vec<TestProgram>> = BTreeMap::new();
     for line in String::from_utf8_lossy(&output.stdout).lines() {
         let Ok(message) = serde_json::from_str::<serde_json::Value>(line) else {
@@ -133,10 +135,8 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
         if message["profile"]["test"] != true {
             continue;
         }
-        let package = message["package_id"].as_str().unwrap_or_default();
-        let package = package
-            .rsplit(['/', '#', '@'])
-            .find(|part| !part.starts_with("0."));
+        let package = members.iter().find(|it| it["id"] == message["package_id"]);
+        let package = package.and_then(|package| package["name"].as_str());
         let manifest = message["manifest_path"].as_str().map(Path::new);
         if let (Some(package), Some(program)) = (package, message["executable"].as_str()) {
             let folder = manifest.and_then(Path::parent).unwrap_or(copy);

@@ -9,8 +9,7 @@ use crate::report::Report;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::fmt::Write as _;
-use std::io::{Read, Write as _};
-use std::net::TcpStream;
+use std::time::Duration;
 
 /// The file, title, number of name columns and introduction of each table.
 const TABLES: [(&str, &str, usize, &str); 3] = [
@@ -207,19 +206,18 @@ fn working(table: &str) -> impl Iterator<Item = Vec<&str>> {
 
 /// Sends a GET request and returns the status and body.
 pub fn get(http: &str, path: &str) -> Result<(u16, String)> {
-    let address = http.trim_start_matches("http://");
-    let mut socket =
-        TcpStream::connect(address).with_context(|| format!("{address} cannot be reached"))?;
-    socket.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut response = String::new();
-    socket.read_to_string(&mut response)?;
-    let status = response
-        .split_whitespace()
-        .nth(1)
-        .and_then(|code| code.parse().ok());
-    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let request = ureq::get(format!("{http}{path}"))
+        .config()
+        .proxy(None)
+        .http_status_as_error(false)
+        .timeout_global(Some(Duration::from_secs(60)))
+        .build();
+    let mut response = request
+        .call()
+        .with_context(|| format!("GET {http}{path} failed"))?;
+    let body = response.body_mut().with_config().read_to_vec()?;
     Ok((
-        status.with_context(|| format!("invalid HTTP response for {path}"))?,
-        body.to_owned(),
+        response.status().as_u16(),
+        String::from_utf8_lossy(&body).into_owned(),
     ))
 }

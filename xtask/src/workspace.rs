@@ -1,6 +1,8 @@
 //! Paths of the repository, build artifacts and cached client libraries.
 
+use crate::run::{LONG_TIMEOUT, run_checked};
 use anyhow::{Context, Result};
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -20,16 +22,9 @@ impl Workspace {
             .parent()
             .context("xtask has no parent directory")?
             .to_path_buf();
-        let output = Command::new(cargo())
-            .args(["metadata", "--no-deps", "--format-version", "1"])
-            .current_dir(&root)
-            .output()
-            .context("cargo metadata could not be run")?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let target = text
-            .split("\"target_directory\":\"")
-            .nth(1)
-            .and_then(|rest| rest.split('"').next())
+        let metadata = metadata(&root)?;
+        let target = metadata["target_directory"]
+            .as_str()
             .context("cargo metadata names no target directory")?;
         Ok(Workspace {
             root,
@@ -58,6 +53,14 @@ impl Workspace {
             .with_context(|| format!("{} cannot be created", path.display()))?;
         Ok(path)
     }
+}
+
+/// The output of `cargo metadata` for the workspace members.
+pub fn metadata(root: &Path) -> Result<Value> {
+    let mut command = Command::new(cargo());
+    command.args(["metadata", "--no-deps", "--format-version", "1"]);
+    let output = run_checked(command.current_dir(root), LONG_TIMEOUT)?;
+    serde_json::from_str(&output).context("cargo metadata printed invalid JSON")
 }
 
 /// The cargo executable that started xtask.

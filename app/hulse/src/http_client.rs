@@ -1,16 +1,17 @@
-//! A minimal HTTP client for the broker's `/hulse/` topic endpoints.
+//! Requests to the broker's `/hulse/` topic endpoints.
 
 use crate::exit;
 use hulse_model::name::url_encode;
 use hulse_model::{NameError, TopicName};
 use serde_json::Value;
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::ExitCode;
 use std::time::Duration;
 use thiserror::Error;
 
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum size of a response body.
+const RESPONSE_BYTES_MAX: u64 = 256 * 1024 * 1024;
 
 /// A failed request.
 #[derive(Debug, Error)]
@@ -72,7 +73,7 @@ pub fn query_topic(
     }
 }
 
-/// Sends a GET request. Uses HTTP/1.0 so that the response is not chunked and ends at EOF.
+/// Sends a GET request and returns the status and body.
 fn get(url: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
     let address = url
         .strip_prefix("http://")
@@ -80,24 +81,20 @@ fn get(url: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
     let Some(address) = address.filter(|rest| !rest.is_empty() && !rest.contains('/')) else {
         return Err(HttpError::Url(url.to_owned()));
     };
-    let io_error = |error| HttpError::Io(url.to_owned(), error);
-    let to = match address.rsplit_once(':') {
-        Some((_, port)) if port.parse::<u16>().is_ok() => address.to_owned(),
-        _ => format!("{address}:80"),
+    let failed = |error| match error {
+        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HttpError::Url(url.to_owned()),
+        ureq::Error::Protocol(_) => HttpError::Rejected(format!("{url} does not speak HTTP")),
+        other => HttpError::Io(url.to_owned(), other.into_io()),
     };
-    let mut stream = TcpStream::connect(to).map_err(io_error)?;
-    stream
-        .set_read_timeout(Some(READ_TIMEOUT))
-        .map_err(io_error)?;
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).map_err(io_error)?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).map_err(io_error)?;
-    let end = response.windows(4).position(|four| four == b"\r\n\r\n");
-    let head = String::from_utf8_lossy(response.get(..end.unwrap_or(0)).unwrap_or_default());
-    let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-    match (status, end) {
-        (Some(status), Some(end)) => Ok((status, response.split_off(end + 4))),
-        _ => Err(HttpError::Rejected(format!("{url} does not speak HTTP"))),
-    }
+    let request = ureq::get(format!("http://{address}{path}"))
+        .config()
+        // The binary protocol ignores `http_proxy`, so requests to the same broker do too.
+        .proxy(None)
+        .http_status_as_error(false)
+        .timeout_global(Some(REQUEST_TIMEOUT))
+        .build();
+    let mut response = request.call().map_err(failed)?;
+    let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
+    let body = body.read_to_vec().map_err(failed)?;
+    Ok((response.status().as_u16(), body))
 }

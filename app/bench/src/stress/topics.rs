@@ -4,8 +4,6 @@ use super::{run_with_probe, sum};
 use crate::BenchError;
 use crate::broker::Broker;
 use crate::report::Report;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 const TOPICS: u64 = 100_000;
@@ -21,16 +19,17 @@ pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), B
     report.heading("100 000 topics, created in a burst and then deleted");
     let creating = crate::topic_setup::create_topics(&broker.url, TOPICS);
     run_with_probe(broker, "making topics", report, creating).await?;
-    let before = IterationHistogram::fetch(web).await?;
+    let before = IterationHistogram::fetch(web)?;
     let deleting = async {
         let mut all = JoinSet::new();
         for first in 0..DELETERS {
-            all.spawn(delete(web.clone(), first));
+            let web = web.clone();
+            all.spawn_blocking(move || delete(&web, first));
         }
         sum(all).await.map(drop)
     };
     run_with_probe(broker, "deleting topics", report, deleting).await?;
-    let after = IterationHistogram::fetch(web).await?;
+    let after = IterationHistogram::fetch(web)?;
     report.add(
         "deleting topics: turns of a desk",
         after.count - before.count,
@@ -49,12 +48,16 @@ pub(super) async fn topics(broker: &Broker, report: &mut Report) -> Result<(), B
 }
 
 /// Deletes every `DELETERS`-th topic, starting at `first`.
-async fn delete(web: String, first: u64) -> Result<u64, BenchError> {
-    let mut client = HttpClient::open(&web).await?;
+fn delete(web: &str, first: u64) -> Result<u64, BenchError> {
+    let client = http_client();
     let mut count = 0;
     for number in (first..TOPICS).step_by(DELETERS as usize) {
-        let path = format!("/admin/v2/persistent/public/default/topic-{number}?force=true");
-        client.request("DELETE", &path).await?;
+        let url =
+            format!("http://{web}/admin/v2/persistent/public/default/topic-{number}?force=true");
+        client
+            .delete(url)
+            .call()
+            .map_err(|error| rejected(&error))?;
         count += 1;
     }
     Ok(count)
@@ -68,11 +71,13 @@ struct IterationHistogram {
 }
 
 impl IterationHistogram {
-    async fn fetch(web: &str) -> Result<IterationHistogram, BenchError> {
-        let text = HttpClient::open(web)
-            .await?
-            .request("GET", "/metrics")
-            .await?;
+    fn fetch(web: &str) -> Result<IterationHistogram, BenchError> {
+        let text = http_client()
+            .get(format!("http://{web}/metrics"))
+            .call()
+            // The metrics of 100,000 topics exceed the default body limit.
+            .and_then(|response| response.into_body().into_with_config().read_to_string())
+            .map_err(|error| rejected(&error))?;
         let lines = text.lines().filter_map(|line| {
             let (name, value) = line.rsplit_once(' ')?;
             let name = name.strip_prefix("hulse_desk_turn_seconds_")?;
@@ -98,49 +103,9 @@ impl IterationHistogram {
     }
 }
 
-/// A connection to the broker's HTTP port.
-struct HttpClient {
-    socket: TcpStream,
-}
-
-impl HttpClient {
-    async fn open(web: &str) -> Result<HttpClient, BenchError> {
-        let socket = TcpStream::connect(web)
-            .await
-            .map_err(|error| rejected(&error))?;
-        Ok(HttpClient { socket })
-    }
-
-    /// Sends a request and returns the body of a 2xx response.
-    async fn request(&mut self, method: &str, path: &str) -> Result<String, BenchError> {
-        let request =
-            format!("{method} {path} HTTP/1.1\r\nHost: bench\r\nContent-Length: 0\r\n\r\n");
-        let written = self.socket.write_all(request.as_bytes()).await;
-        written.map_err(|error| rejected(&error))?;
-        let mut response = Vec::new();
-        loop {
-            let count = self.socket.read_buf(&mut response).await;
-            if count.map_err(|error| rejected(&error))? == 0 {
-                return Err(rejected(&"the broker closed the connection"));
-            }
-            let text = String::from_utf8_lossy(&response);
-            let Some((head, body)) = text.split_once("\r\n\r\n") else {
-                continue;
-            };
-            let length = head.lines().find_map(|line| {
-                let (name, value) = line.split_once(':')?;
-                let is_match = name.eq_ignore_ascii_case("content-length");
-                is_match.then(|| value.trim().parse::<usize>().ok())?
-            });
-            if body.len() < length.unwrap_or(0) {
-                continue;
-            }
-            let is_success = head.starts_with("HTTP/1.1 2");
-            return is_success
-                .then(|| body.to_owned())
-                .ok_or_else(|| rejected(&text));
-        }
-    }
+/// An HTTP client that keeps its connection open and fails on a status other than 2xx.
+fn http_client() -> ureq::Agent {
+    ureq::Agent::config_builder().proxy(None).build().into()
 }
 
 fn rejected(reason: &dyn std::fmt::Display) -> BenchError {
