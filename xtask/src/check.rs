@@ -1,11 +1,13 @@
 //! Formatting, lints, documentation and repository consistency checks.
 
 use crate::report::Report;
-use crate::run::run_cargo;
-use crate::workspace::{Workspace, metadata};
+use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_cargo, run_checked};
+use crate::workspace::{Workspace, cargo, metadata};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 use std::path::Path;
+use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 /// All checks.
 pub fn all(workspace: &Workspace, report: &mut Report) {
@@ -34,6 +36,10 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         ];
         run_cargo(workspace, &arguments, &[("RUSTDOCFLAGS", "-D warnings")])
     });
+    lint_shell_scripts(workspace, report);
+    report.step("cargo package --no-verify", || {
+        package(workspace, &["--no-verify"])
+    });
     report.step("layers", || check_layers(workspace));
     report.step("every mutant pattern matches", || {
         crate::mutants::check_patterns(workspace)
@@ -42,6 +48,40 @@ pub fn all(workspace: &Workspace, report: &mut Report) {
         "docs/status.md and docs/configuration.md are up to date",
         || crate::status::check_up_to_date(workspace),
     );
+}
+
+/// Runs `cargo package --workspace` with additional options.
+pub fn package(workspace: &Workspace, options: &[&str]) -> Result<()> {
+    run_cargo(workspace, &["fetch", "--locked", "--quiet"], &[])?;
+    // Cargo caches the unpacked crates by target directory and version. A new directory keeps it
+    // from building the sources of an earlier run.
+    let scratch = workspace.scratch("package")?;
+    let target = scratch.join(UNIX_EPOCH.elapsed()?.as_secs().to_string());
+    let mut command = Command::new(cargo());
+    command.args([
+        "package",
+        "--workspace",
+        "--locked",
+        "--offline",
+        "--allow-dirty",
+    ]);
+    command.args(options).arg("--target-dir").arg(target);
+    run_checked(command.current_dir(&workspace.root), BUILD_TIMEOUT)?;
+    Ok(std::fs::remove_dir_all(scratch)?)
+}
+
+/// The shell scripts that shellcheck lints, as shell patterns.
+const SHELL_SCRIPTS: &str = ".ci/run";
+
+fn lint_shell_scripts(workspace: &Workspace, report: &mut Report) {
+    if !is_installed("shellcheck") {
+        return report.skip("shellcheck", "shellcheck is not on the PATH");
+    }
+    report.step("shellcheck", || {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("shellcheck {SHELL_SCRIPTS}")]);
+        run_checked(command.current_dir(&workspace.root), LONG_TIMEOUT).map(drop)
+    });
 }
 
 /// The layers, bottom to top. A crate may depend on its own layer and those below.

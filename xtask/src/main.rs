@@ -1,5 +1,4 @@
-//! Development tasks: `cargo xtask check`, `test`, `guests`, `record`, `oracle`, `beside`, `kills`,
-//! `cuts`, `sim`, `mutants`, `strace`, `readme`, `status`.
+//! Development tasks; `cargo xtask --help` lists them.
 //!
 //! `cargo xtask test` runs all tests, reports what it skipped and why, and ends with a line `N
 //! passed, N failed, N skipped`. With `CI=true` a skip is a failure.
@@ -11,7 +10,7 @@ mod client_setup;
 mod clients;
 mod configuration;
 mod mutants;
-mod prefetch;
+mod prepare;
 mod pulsar;
 mod pulsar_admin_clients;
 mod pulsar_bench;
@@ -30,6 +29,7 @@ use anyhow::Result;
 use clap::{Parser, Subcommand};
 use report::Report;
 use std::process::ExitCode;
+use std::time::Instant;
 use workspace::Workspace;
 
 /// Checks, tests and simulations of this repository.
@@ -42,11 +42,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Formatting, lints, documentation.
+    /// Checks formatting, lints, documentation, layers and crate packaging.
     Check,
     /// Runs the checks, Rust tests, power cuts, simulator, client tests, kill tests and README
     /// examples.
-    Test,
+    Test {
+        /// Runs the full counts (200 kills, 2,000 seeds, 20,000 power cuts), builds the packaged
+        /// crates and runs the mutation tests.
+        #[arg(long)]
+        long: bool,
+    },
     /// Runs the compatibility tests with real Pulsar clients.
     Guests {
         /// Only these: python-new, python-3.5.0, java, go, rust, node.
@@ -59,7 +64,7 @@ enum Task {
     /// Records protocol transcripts of client scenarios into `conversations/recorded`.
     Record {
         /// The client, named as for `guests --only`.
-        guest: String,
+        client: String,
         /// The scenarios to record.
         #[arg(required = true)]
         scenarios: Vec<String>,
@@ -121,34 +126,37 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    match run(Arguments::parse()) {
-        Ok(report) => report.finish(),
-        Err(error) => {
-            eprintln!("xtask: {error:#}");
-            ExitCode::FAILURE
-        }
+    let arguments = Arguments::parse();
+    let started = Instant::now();
+    let mut report = Report::default();
+    if let Err(error) = run(arguments, &mut report) {
+        report.fail("xtask", &format!("{error:#}"));
     }
+    report.record_time("total", started);
+    report.finish()
 }
 
-fn run(arguments: Arguments) -> Result<Report> {
+fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
     let workspace = Workspace::find()?;
-    let mut report = Report::default();
     match arguments.task {
-        Task::Check => check::all(&workspace, &mut report),
-        Task::Test => tests::all(&workspace, &mut report)?,
-        Task::Guests { only, write } => client_compat::run(&workspace, &only, write, &mut report)?,
+        Task::Check => check::all(&workspace, report),
+        Task::Test { long } => {
+            let tier = if long { tests::LONG } else { tests::SHORT };
+            tests::all(&workspace, &tier, report)?;
+        }
+        Task::Guests { only, write } => client_compat::run(&workspace, &only, write, report)?,
         Task::Record {
-            guest,
+            client,
             scenarios,
             hulse,
-        } => recordings::record(&workspace, hulse, &guest, &scenarios)?,
-        Task::Oracle(options) => pulsar_compare::run(&workspace, options, &mut report)?,
-        Task::Beside(options) => pulsar_bench::measure(&workspace, &options, &mut report)?,
-        Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, &mut report)?,
-        Task::Cuts { count } => simulator::power_cuts(&workspace, count, &mut report)?,
+        } => recordings::record(&workspace, hulse, &client, &scenarios)?,
+        Task::Oracle(options) => pulsar_compare::run(&workspace, options, report)?,
+        Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
+        Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
+        Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
             seed: Some(seed), ..
-        } => simulator::seed(&workspace, seed, &mut report)?,
+        } => simulator::seed(&workspace, seed, report)?,
         Task::Sim {
             seeds,
             from,
@@ -162,12 +170,12 @@ fn run(arguments: Arguments) -> Result<Report> {
                 threads,
                 state,
             };
-            simulator::run_seeds(&workspace, &range, &mut report)?;
+            simulator::run_seeds(&workspace, &range, report)?;
         }
-        Task::Mutants { names, write } => mutants::run(&workspace, &names, write, &mut report)?,
-        Task::Strace => strace::receipts_after_syncs(&workspace, &mut report)?,
-        Task::Readme => readme::tour(&workspace, &mut report)?,
-        Task::Status => status::write(&workspace, &mut report)?,
+        Task::Mutants { names, write } => mutants::run(&workspace, &names, write, report)?,
+        Task::Strace => strace::receipts_after_syncs(&workspace, report)?,
+        Task::Readme => readme::tour(&workspace, report)?,
+        Task::Status => status::write(&workspace, report)?,
     }
-    Ok(report)
+    Ok(())
 }

@@ -18,16 +18,18 @@ impl Report {
         println!("\n== {name}");
         let started = Instant::now();
         let result = work();
-        self.times.push((name.to_owned(), started.elapsed()));
+        self.record_time(name, started);
         match result {
             Ok(()) => self.pass(name),
             Err(error) => self.fail(name, &format!("{error:#}")),
         }
     }
 
-    /// Records the duration of work that is not a step.
+    /// Prints the duration of a stage and keeps it for the summary.
     pub fn record_time(&mut self, name: &str, started: Instant) {
-        self.times.push((name.to_owned(), started.elapsed()));
+        let time = started.elapsed();
+        println!("({name}: {:.1} s)", time.as_secs_f64());
+        self.times.push((name.to_owned(), time));
     }
 
     /// Records a success.

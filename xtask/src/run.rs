@@ -12,6 +12,9 @@ use std::time::{Duration, Instant};
 /// Timeout of downloads and builds.
 pub const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Timeout of a build of the whole workspace from scratch.
+pub const BUILD_TIMEOUT: Duration = Duration::from_secs(3600);
+
 /// Runs cargo with its output shown; anything but success is an error.
 pub fn run_cargo(
     workspace: &Workspace,

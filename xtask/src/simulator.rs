@@ -6,21 +6,18 @@ use crate::workspace::Workspace;
 use anyhow::{Result, bail};
 use std::process::Command;
 
+/// The cargo arguments that build the release binaries.
+pub const BUILD: [&str; 5] = [
+    "build",
+    "--locked",
+    "--release",
+    "--package=hulse",
+    "--package=hulse-simulator",
+];
+
 /// Builds the simulator and the broker.
 pub fn build(workspace: &Workspace) -> Result<()> {
-    run_cargo(
-        workspace,
-        &[
-            "build",
-            "--locked",
-            "--release",
-            "--package",
-            "hulse",
-            "--package",
-            "hulse-simulator",
-        ],
-        &[],
-    )
+    run_cargo(workspace, &BUILD, &[])
 }
 
 /// Cuts the power `count` times, and shows that each sync is needed.

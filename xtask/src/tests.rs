@@ -1,33 +1,67 @@
-//! `cargo xtask test`: all test stages, cheapest first.
+//! `cargo xtask test`: all test stages, cheapest first, in a short and a long tier.
 
 use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
-use crate::{check, client_compat, prefetch, pulsar_compare, readme, simulator, strace};
+use crate::{check, client_compat, mutants, prepare, pulsar_compare, readme, simulator, strace};
 use anyhow::Result;
+use std::time::Instant;
 
-/// Power cuts in a run on CI.
-const CUTS: u64 = 20_000;
-/// Simulator seeds in a run on CI.
-const SEEDS: u64 = 2000;
-/// Kills under load in a run on CI.
-const KILLS: u32 = 200;
+/// The repetitions of a test run.
+pub struct Tier {
+    /// Simulated power cuts.
+    cuts: u64,
+    /// Simulator seeds.
+    seeds: u64,
+    /// Kills under load.
+    kills: u32,
+    /// Whether to run the stages that compile the workspace once more.
+    rebuilds: bool,
+}
 
-/// Runs all stages.
-pub fn all(workspace: &Workspace, report: &mut Report) -> Result<()> {
-    prefetch::while_fetching(workspace, || check::all(workspace, report));
-    report.step("cargo test", || {
-        run_cargo(
-            workspace,
-            &["test", "--locked", "--workspace", "--no-fail-fast"],
-            &[],
-        )
+/// The tier that CI runs.
+pub const SHORT: Tier = Tier {
+    cuts: 4000,
+    seeds: 300,
+    kills: 30,
+    rebuilds: false,
+};
+
+/// The tier to run before a release.
+pub const LONG: Tier = Tier {
+    cuts: 20_000,
+    seeds: 2000,
+    kills: 200,
+    rebuilds: true,
+};
+
+/// Runs all stages of a tier.
+pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()> {
+    prepare::install_system_tools();
+    let finished = prepare::in_background(workspace, || {
+        check::all(workspace, report);
+        let test = ["test", "--locked", "--workspace", "--no-fail-fast"];
+        report.step("cargo test: build", || {
+            run_cargo(workspace, &[&test[..], &["--no-run"]].concat(), &[])
+        });
+        report.step("cargo test", || run_cargo(workspace, &test, &[]));
+        Instant::now()
     });
-    simulator::power_cuts(workspace, CUTS, report)?;
-    simulator::run_seeds(workspace, &simulator::SeedRange::first(SEEDS), report)?;
+    report.record_time("waiting for downloads and the release build", finished);
+    simulator::power_cuts(workspace, tier.cuts, report)?;
+    simulator::run_seeds(workspace, &simulator::SeedRange::first(tier.seeds), report)?;
     strace::receipts_after_syncs(workspace, report)?;
     client_compat::run(workspace, &[], false, report)?;
     pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
-    client_compat::kills(workspace, KILLS, 1, report)?;
-    readme::tour(workspace, report)
+    client_compat::kills(workspace, tier.kills, 1, report)?;
+    readme::tour(workspace, report)?;
+    if tier.rebuilds {
+        report.step("every packaged crate builds", || {
+            check::package(workspace, &[])
+        });
+        let started = Instant::now();
+        mutants::run(workspace, &[], false, report)?;
+        report.record_time("mutants", started);
+    }
+    Ok(())
 }

@@ -1,0 +1,49 @@
+//! Fetches and builds what later test stages need while the first stages run.
+
+use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
+use crate::workspace::{Workspace, cargo};
+use crate::{client_compat, pulsar, simulator};
+use std::process::Command;
+
+/// Small programs that the stages run. Each is in the Debian package of the same name.
+const SYSTEM_TOOLS: [&str; 4] = ["bc", "curl", "shellcheck", "strace"];
+
+/// Installs the missing system tools with apt-get. That requires root, as in a CI container; without
+/// it, the stages that need a missing tool are reported as skipped.
+pub fn install_system_tools() {
+    let missing: Vec<&str> = SYSTEM_TOOLS
+        .into_iter()
+        .filter(|tool| !is_installed(tool))
+        .collect();
+    if missing.is_empty() || !is_installed("apt-get") {
+        return;
+    }
+    println!("installing {} with apt-get", missing.join(", "));
+    let apt = |arguments: &[&str]| {
+        let mut command = Command::new("apt-get");
+        run_checked(command.arg("-qq").args(arguments), BUILD_TIMEOUT)
+    };
+    let install = [&["install", "--yes"], &missing[..]].concat();
+    if let Err(error) = apt(&["update"]).and_then(|_| apt(&install)) {
+        println!("{error:#}");
+    }
+}
+
+/// Runs `work` while fetching the client libraries and Apache Pulsar and building the release
+/// binaries. Failures are ignored; the stage that needs the result retries and reports the error.
+pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            client_compat::prepare_all(workspace, &[]);
+            // Not in parallel: two Maven processes would write to the same local repository.
+            pulsar::fetch(workspace).ok();
+        });
+        scope.spawn(|| {
+            // The lowest priority uses the time in which `work` waits, without slowing it down.
+            let mut build = Command::new("nice");
+            build.args(["-n", "19", &cargo()]).args(simulator::BUILD);
+            run_checked(build.current_dir(&workspace.root), BUILD_TIMEOUT).ok();
+        });
+        work()
+    })
+}
