@@ -20,7 +20,8 @@ pub struct BenchArguments {
     /// How many messages the `delayed` workload publishes
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     pub(crate) messages: u64,
-    /// Run only this workload; may be repeated. Slow workloads run only when named
+    /// Run only this workload; may be repeated. Slow workloads run only when named. `through`
+    /// is end-to-end latency, `crowd` is many topics and consumers, `storm*` are stress tests
     #[arg(long, value_name = "LOAD", value_parser = PossibleValuesParser::new(workloads::names()))]
     pub(crate) only: Vec<String>,
     /// A setting for the broker; may be given more than once

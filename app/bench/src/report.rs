@@ -82,7 +82,11 @@ impl Report {
     /// compared.
     pub fn add(&mut self, name: &str, value: f64, unit: &str) {
         if self.prints_live {
-            show(&format!("  {name:<44} {:>12} {unit}", format_value(value)));
+            show(&format!(
+                "  {:<44} {:>12} {unit}",
+                label(name),
+                format_value(value)
+            ));
         }
         let measurement = json!({"value": value, "unit": unit});
         self.measurements.insert(name.to_owned(), measurement);
@@ -93,8 +97,10 @@ impl Report {
         self.add(name, value, unit);
         if value > max {
             let value = format_value(value);
-            self.violations
-                .push(format!("{name} {value} {unit}, at most {max} {unit}"));
+            self.violations.push(format!(
+                "{} {value} {unit}, at most {max} {unit}",
+                label(name)
+            ));
         }
     }
 
@@ -142,6 +148,41 @@ impl Report {
     }
 }
 
+/// Phrases of released JSON keys, and the standard terms that are printed in their place.
+const LABELS: [(&str, &str); 16] = [
+    ("turns of a desk", "shard iterations"),
+    ("somebody else's receipts", "latency of another producer"),
+    ("nobody reads", "no readers"),
+    (
+        "worst turn beside the best",
+        "worst round relative to the best",
+    ),
+    (
+        "the same past the system's cache",
+        "the same with direct I/O",
+    ),
+    ("a million holes beside it", "a million ack holes"),
+    ("beside", "relative to"),
+    ("processor of the broker", "broker CPU"),
+    ("processor", "CPU"),
+    ("at rest", "when idle"),
+    ("with rests", "with pauses"),
+    ("calm again after", "recovery time"),
+    ("host stole", "CPU steal time"),
+    ("making topics", "creating topics"),
+    (
+        "made, published to and left",
+        "created, published to and closed",
+    ),
+    ("messages that come again", "redelivered messages"),
+];
+
+/// The printed name of a measurement.
+fn label(key: &str) -> String {
+    let replace = |text: String, (phrase, term): &(&str, &str)| text.replace(phrase, term);
+    LABELS.iter().fold(key.to_owned(), replace)
+}
+
 fn show(line: &str) {
     // A closed stdout does not fail the run.
     let _ = crate::print(line);
@@ -170,7 +211,7 @@ mod tests {
         report.add_with_limit("storm: calm again after", 1.0, "s", 5.0);
         let text = report.check_limits().unwrap_err().to_string();
         assert!(
-            text.ends_with(": flood: calm again after 5.50 s, at most 5 s"),
+            text.ends_with(": flood: recovery time 5.50 s, at most 5 s"),
             "{text}"
         );
         assert_eq!(report.get("flood: calm again after"), 5.5);

@@ -22,7 +22,7 @@ use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// A message broker that speaks Apache Pulsar's protocol, in one program.
+/// A Pulsar-compatible message broker in one program.
 #[derive(Parser)]
 #[command(name = "hulse", version, about, max_term_width = 100)]
 struct CommandLine {

@@ -113,7 +113,7 @@ impl Validator {
     fn warn_about_replication(&mut self, key: &Key, value: &Value) {
         if key.name == "managedLedgerDefaultWriteQuorum" && value.text != "1" {
             self.replication = Some(format!(
-                "{}={} ({}) asks for copies on several bookies: this program keeps one copy, synced to this disk",
+                "{}={} ({}) asks for copies on several bookies: Hulse keeps one copy, synced to this disk",
                 key.name, value.text, value.origin
             ));
         }

@@ -226,7 +226,7 @@ fn shipped_files_load_with_warnings() {
             shipped_file_warnings(name),
             [format!(
                 "managedLedgerDefaultWriteQuorum=2 (conf:{line}) asks for copies on several bookies: \
-                 this program keeps one copy, synced to this disk"
+                 Hulse keeps one copy, synced to this disk"
             )],
             "{name}"
         );

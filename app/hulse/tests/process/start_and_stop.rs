@@ -169,7 +169,10 @@ fn invalid_data_directory_is_reported() {
     let connection = folder.path().join("link");
     std::os::unix::fs::symlink(folder.path().join("nowhere"), &connection).unwrap();
     let output = rejected(&connection);
-    assert!(output.contains("which is no directory; choose"), "{output}");
+    assert!(
+        output.contains("which is not a directory; choose"),
+        "{output}"
+    );
     let file = folder.path().join("file");
     std::fs::write(&file, "").unwrap();
     let output = rejected(&file);
