@@ -13,7 +13,7 @@ use std::process::ExitCode;
 pub fn run(arguments: &ConfigArguments) -> ExitCode {
     let config = match load_config(&arguments.configuration) {
         Ok(config) => config,
-        Err(errors) => return exit::with_error(exit::USAGE, &errors),
+        Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
     let selection = match (arguments.all, arguments.changed) {
         (true, _) => KeySelection::All,
@@ -49,7 +49,7 @@ pub fn run(arguments: &ConfigArguments) -> ExitCode {
             }
             ExitCode::SUCCESS
         }
-        Err(errors) => exit::with_error(exit::USAGE, &errors),
+        Err(errors) => exit::with_errors(exit::USAGE, &errors.0),
     }
 }
 

@@ -1,53 +1,87 @@
-//! Logging to stderr through a queue and a writer thread, so that a blocked stderr does not block
-//! other threads.
+//! Logging to stderr as text or JSON. Each event is one line, with control characters escaped.
 
+mod queue;
+
+use crate::escape::{escape, is_unsafe};
+use clap::{Args, ValueEnum};
+use queue::Queue;
+use serde_json::json;
 use std::io::{self, IsTerminal, Write};
-use std::mem::take;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
+use tracing::Level;
 use tracing_subscriber::EnvFilter;
-
-/// Queue capacity in bytes. Further lines are dropped and counted.
-const WAITING_BYTES_MAX: usize = 1024 * 1024;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::{Writer, debug_fn};
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 /// How long a flush waits for a blocked stderr.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-const DEFAULT_FILTER: &str = "info";
+const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 static STDERR: Queue = Queue::new();
 
-/// Starts logging. `RUST_LOG` sets the level.
-pub fn start() {
-    let directives = std::env::var(EnvFilter::DEFAULT_ENV).unwrap_or_default();
-    // Many scripts unset a variable by making it empty.
-    let filter = match directives.trim() {
-        "" => EnvFilter::new(DEFAULT_FILTER),
-        directives => {
-            EnvFilter::try_new(directives).unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER))
-        }
-    };
-    let writing = std::thread::Builder::new()
-        .name("hulse-log".to_owned())
-        .stack_size(64 * 1024)
-        .spawn(|| {
-            loop {
-                STDERR.write_waiting(&mut io::stderr());
-            }
-        });
-    STDERR.lock().has_writer = writing.is_ok();
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| QueueWriter)
-        .with_ansi(io::stderr().is_terminal())
-        // Lines are lost on a full disk or a closed pipe. Reporting that on stderr would panic.
-        .log_internal_errors(false)
-        .init();
+static FORMAT: OnceLock<Format> = OnceLock::new();
+
+/// The logging options of all commands.
+#[derive(Args)]
+#[command(next_help_heading = "Logging")]
+pub struct LogArguments {
+    /// The least severe level to log [default: $RUST_LOG, $PULSAR_LOG_LEVEL or info]
+    #[arg(long, global = true, value_name = "LEVEL", ignore_case = true, value_parser = LEVELS)]
+    log_level: Option<String>,
+    /// The format of the log on stderr
+    #[arg(long, global = true, value_name = "FORMAT", ignore_case = true, value_enum, default_value_t = Format::Text)]
+    log_format: Format,
 }
 
-/// Prints a line to stderr, after any queued log lines.
-pub fn print_line(line: &dyn std::fmt::Display) {
-    STDERR.push(format!("{line}\n").as_bytes());
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Format {
+    Text,
+    Json,
+}
+
+/// Starts logging.
+pub fn start(arguments: &LogArguments) {
+    STDERR.start_writer();
+    let subscriber = tracing_subscriber::fmt()
+        .with_env_filter(filter(arguments))
+        .with_writer(|| QueueWriter)
+        // Lines are lost on a full disk or a closed pipe. Reporting that on stderr would panic.
+        .log_internal_errors(false);
+    let fields = debug_fn(|out, field, value| {
+        let value = escape(&format!("{value:?}"));
+        match field.name() {
+            "message" => out.write_str(&value),
+            name => write!(out, "{name}={value}"),
+        }
+    });
+    match FORMAT.get_or_init(|| arguments.log_format) {
+        Format::Text => subscriber
+            .with_ansi(io::stderr().is_terminal())
+            .fmt_fields(fields.delimited(" "))
+            .init(),
+        Format::Json => subscriber.json().flatten_event(true).init(),
+    }
+}
+
+fn filter(arguments: &LogArguments) -> EnvFilter {
+    // Many scripts unset a variable by making it empty.
+    let variable =
+        |name| Some(std::env::var(name).ok()?.trim().to_owned()).filter(|it| !it.is_empty());
+    // `EnvFilter` would take Log4j's other level names for module names, and log nothing.
+    let is_level = |level: &String| LEVELS.contains(&level.to_lowercase().as_str());
+    (arguments.log_level.clone())
+        .or_else(|| variable(EnvFilter::DEFAULT_ENV))
+        .or_else(|| variable("PULSAR_LOG_LEVEL").filter(is_level))
+        .and_then(|directives| EnvFilter::try_new(directives).ok())
+        .unwrap_or_else(|| EnvFilter::new("info"))
+}
+
+/// Prints a line to stderr at any log level, after the queued log lines.
+pub fn print_line(level: Level, text: &str) {
+    STDERR.push(format_line(level, text).as_bytes());
 }
 
 /// Waits until the queue is written, for at most `FLUSH_TIMEOUT`.
@@ -55,119 +89,47 @@ pub fn flush() {
     STDERR.flush(FLUSH_TIMEOUT);
 }
 
+fn is_json() -> bool {
+    FORMAT.get() == Some(&Format::Json)
+}
+
+/// Formats a line that does not come from `tracing`.
+fn format_line(level: Level, text: &str) -> String {
+    if !is_json() {
+        return escape(text) + "\n";
+    }
+    let mut timestamp = String::new();
+    // Writing to a `String` cannot fail.
+    let _ = SystemTime.format_time(&mut Writer::new(&mut timestamp));
+    let line = json!({"timestamp": timestamp, "level": level.as_str(), "message": text, "target": "hulse"});
+    escape_json(&format!("{line}\n"))
+}
+
+/// Escapes the unsafe characters that JSON allows in strings.
+fn escape_json(line: &str) -> String {
+    let mut escaped = String::with_capacity(line.len());
+    for character in line.chars() {
+        match character != '\n' && is_unsafe(character) {
+            true => escaped.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => escaped.push(character),
+        }
+    }
+    escaped
+}
+
 /// Queues log output. Each write is one whole line.
 struct QueueWriter;
 
 impl Write for QueueWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        STDERR.push(line);
+        match is_json() {
+            true => STDERR.push(escape_json(&String::from_utf8_lossy(line)).as_bytes()),
+            false => STDERR.push(line),
+        }
         Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
-    }
-}
-
-struct Queue {
-    state: Mutex<State>,
-    changed: Condvar,
-}
-
-struct State {
-    /// Whole lines.
-    waiting: Vec<u8>,
-    /// Lines dropped because the queue was full. All are newer than the queued lines.
-    dropped: u64,
-    is_writing: bool,
-    /// Without a writer thread, lines are written synchronously.
-    has_writer: bool,
-}
-
-impl Queue {
-    const fn new() -> Queue {
-        Queue {
-            state: Mutex::new(State {
-                waiting: Vec::new(),
-                dropped: 0,
-                is_writing: false,
-                has_writer: false,
-            }),
-            changed: Condvar::new(),
-        }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn push(&self, line: &[u8]) {
-        let mut state = self.lock();
-        if !state.has_writer {
-            // stderr may be closed.
-            let _ = io::stderr().write_all(line);
-        } else if state.dropped > 0 || state.waiting.len() + line.len() > WAITING_BYTES_MAX {
-            state.dropped += 1;
-        } else {
-            state.waiting.extend_from_slice(line);
-        }
-        drop(state);
-        self.changed.notify_all();
-    }
-
-    /// Waits for lines and writes them.
-    fn write_waiting(&self, out: &mut dyn Write) {
-        let is_idle = |state: &mut State| state.waiting.is_empty() && state.dropped == 0;
-        let state = self.changed.wait_while(self.lock(), is_idle);
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
-        let (mut lines, dropped) = (take(&mut state.waiting), take(&mut state.dropped));
-        state.is_writing = true;
-        drop(state);
-        if dropped > 0 {
-            let missing =
-                format!("hulse: {dropped} log lines were dropped because stderr was blocked\n");
-            lines.extend(missing.bytes());
-        }
-        // Write line by line, because other processes may share stderr.
-        for line in lines.split_inclusive(|byte| *byte == b'\n') {
-            let _ = out.write_all(line);
-        }
-        self.lock().is_writing = false;
-        self.changed.notify_all();
-    }
-
-    fn flush(&self, timeout: Duration) {
-        let is_busy = |state: &mut State| {
-            state.has_writer && (state.is_writing || !state.waiting.is_empty() || state.dropped > 0)
-        };
-        let _ = self
-            .changed
-            .wait_timeout_while(self.lock(), timeout, is_busy);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Queue, WAITING_BYTES_MAX};
-
-    #[test]
-    fn dropped_lines_are_reported_in_order() {
-        let queue = Queue::new();
-        queue.lock().has_writer = true;
-        let long = vec![b'x'; WAITING_BYTES_MAX - 5];
-        for line in [b"first\n", &long[..], b"late\n", b"\n"] {
-            queue.push(line);
-        }
-        let mut out = Vec::new();
-        queue.write_waiting(&mut out);
-        queue.push(b"again\n");
-        queue.write_waiting(&mut out);
-        let text = String::from_utf8(out).unwrap();
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!((lines.len(), lines[0], lines[2]), (3, "first", "again"));
-        assert!(
-            lines[1].starts_with("hulse: 3 log lines were dropped"),
-            "{text}"
-        );
     }
 }

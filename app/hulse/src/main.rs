@@ -4,6 +4,7 @@
 
 mod config;
 mod config_command;
+mod escape;
 mod exit;
 mod log;
 mod standalone;
@@ -18,6 +19,7 @@ mod record;
 mod why;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
 use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -28,6 +30,8 @@ use std::process::ExitCode;
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,
+    #[command(flatten)]
+    log: log::LogArguments,
 }
 
 #[derive(Subcommand)]
@@ -48,6 +52,12 @@ enum Command {
     Record(RecordArguments),
     /// Benchmark a broker against the raw disk and network, or compare two results
     Bench(BenchArguments),
+    /// Print a shell completion script
+    #[command(alias = "completion")]
+    Completions {
+        /// The shell
+        shell: Shell,
+    },
 }
 
 /// Arguments of `hulse standalone`.
@@ -187,14 +197,15 @@ pub enum Position {
 const DEFAULT_URL: &str = "pulsar://localhost:6650";
 
 fn main() -> ExitCode {
-    log::start();
-    let code = run();
+    let command_line = CommandLine::parse();
+    log::start(&command_line.log);
+    let code = run(command_line.command);
     log::flush();
     code
 }
 
-fn run() -> ExitCode {
-    match CommandLine::parse().command {
+fn run(command: Option<Command>) -> ExitCode {
+    match command {
         None => {
             // Ignore a closed stdout.
             let _ = CommandLine::command().print_help();
@@ -207,10 +218,18 @@ fn run() -> ExitCode {
         Some(Command::Why(arguments)) => why::run(&arguments),
         Some(Command::Lag(arguments)) => lag::run(&arguments),
         Some(Command::Record(arguments)) => record::run(&arguments),
+        Some(Command::Completions { shell }) => print_completions(shell),
         Some(Command::Bench(arguments)) => match hulse_bench::run(&arguments, log::flush) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
             Err(error) => exit::with_error(exit::FAILED, &error),
         },
     }
+}
+
+fn print_completions(shell: Shell) -> ExitCode {
+    // Generating straight to stdout would panic on a closed pipe.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut CommandLine::command(), "hulse", &mut script);
+    exit::print_text(String::from_utf8_lossy(&script).trim_end())
 }

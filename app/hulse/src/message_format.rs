@@ -1,5 +1,6 @@
 //! Formats received messages as lines of text.
 
+use crate::escape::escape;
 use bytes::Bytes;
 use hulse_client_core::Received;
 use hulse_compression::{DecompressError, decompress};
@@ -37,7 +38,8 @@ pub struct Line {
     pub text: Vec<u8>,
 }
 
-/// Formats one line per message. With `long`, the id, key and properties precede the payload.
+/// Formats one line per message. With `long`, the id, key and properties precede the payload,
+/// with control characters escaped. The payload is never changed.
 pub fn lines(message: &Received, long: bool) -> Result<Vec<Line>, FormatError> {
     let metadata = &message.metadata;
     if !metadata.encryption_keys.is_empty() {
@@ -118,6 +120,7 @@ fn line(
         for pair in properties {
             line.push_str(&format!(" {}={}", pair.key(), pair.value()));
         }
+        line = escape(&line);
         line.push('\t');
     }
     let mut text = line.into_bytes();

@@ -7,6 +7,7 @@ use std::io::{BufWriter, Write, stdout};
 use std::process::ExitCode;
 use thiserror::Error;
 use tokio::signal::unix::{SignalKind, signal};
+use tracing::Level;
 
 /// A failure to create the output file.
 #[derive(Debug, Error)]
@@ -50,15 +51,19 @@ async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
     // Install the handlers first, because a script may send a signal as soon as it reads the line
     // below.
     let stop = shutdown_signal()?;
-    log::print_line(&format!(
-        "Recording traffic between clients of {} and {}; press Ctrl-C to stop.",
-        recorder.url(),
-        arguments.to
-    ));
+    log::print_line(
+        Level::INFO,
+        &format!(
+            "Recording traffic between clients of {} and {}; press Ctrl-C to stop.",
+            recorder.url(),
+            arguments.to
+        ),
+    );
     let RecordSummary { lines, connections } = recorder.run(transcript, stop).await?;
-    log::print_line(&format!(
-        "Recorded {lines} lines of {connections} connections."
-    ));
+    log::print_line(
+        Level::INFO,
+        &format!("Recorded {lines} lines of {connections} connections."),
+    );
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,6 +1,7 @@
 //! `hulse standalone`: runs broker, storage and metadata in one process until it is signalled.
 
 use crate::config::{ValidConfig, check, values};
+use crate::escape::escape;
 use crate::{ConfigurationArguments, config_command, exit, log};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use std::io::Write;
@@ -32,7 +33,7 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     });
     let ValidConfig { settings, warnings } = match checked {
         Ok(checked) => checked,
-        Err(error) => return exit::with_error(exit::USAGE, &error),
+        Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
     for warning in warnings {
         tracing::warn!("{warning}");
@@ -93,7 +94,7 @@ async fn serve(settings: BrokerSettings, started: Instant) -> ExitCode {
             return exit::with_error(exit::FAILED, &format!("cannot listen for signals: {error}"));
         }
     };
-    let data = settings.data_directory.display().to_string();
+    let data = escape(&settings.data_directory.to_string_lossy());
     let host = settings.advertised_address.clone();
     // Startup blocks without yielding, so run it in its own task to keep handling signals.
     let starting = tokio::spawn(Broker::start(settings, hulse_admin::start));

@@ -2,6 +2,7 @@
 
 use super::kind::Kind;
 use super::table;
+use crate::escape::escape;
 
 /// Replaces a secret.
 const MASK: &str = "********";
@@ -23,14 +24,7 @@ pub fn redact(key: &str, text: &str) -> String {
 
 /// Truncates and escapes untrusted text to fit on one line.
 pub fn printable(text: &str) -> String {
-    let mut printable = String::new();
-    for character in text.chars().take(DISPLAY_CHARS_MAX) {
-        if character.is_control() {
-            printable.extend(character.escape_debug());
-        } else {
-            printable.push(character);
-        }
-    }
+    let mut printable = escape(&text.chars().take(DISPLAY_CHARS_MAX).collect::<String>());
     if text.chars().nth(DISPLAY_CHARS_MAX).is_some() {
         printable.push_str(&format!("... ({} bytes)", text.len()));
     }

@@ -154,3 +154,23 @@ fn lines_that_cannot_be_read_are_a_failure() {
     let expected = "0 messages were stored, then stdin could not be read";
     assert!(output.contains(expected), "{output}");
 }
+
+#[test]
+fn bash_completes_commands_and_options() {
+    let script = text(run(&mut hulse(&["completions", "bash"])));
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("hulse.bash");
+    std::fs::write(&file, script).unwrap();
+    let complete = r#"source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
+        _hulse hulse "${COMP_WORDS[COMP_CWORD]}" "${COMP_WORDS[COMP_CWORD-1]}"; echo "${COMPREPLY[*]}""#;
+    for (words, expected) in [
+        ("hulse stand", "standalone\n"),
+        ("hulse config --ch", "--changed\n"),
+    ] {
+        let mut bash = std::process::Command::new("bash");
+        bash.args(["-c", complete])
+            .arg(&file)
+            .args(words.split(' '));
+        assert_eq!(text(run(&mut bash)), expected);
+    }
+}

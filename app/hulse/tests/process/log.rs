@@ -78,3 +78,44 @@ fn text_between<'a>(line: &'a str, before: &str, after: &str) -> &'a str {
     let rest = line.split_once(before).unwrap().1;
     rest.split_once(after).unwrap().0
 }
+
+/// The stderr of `hulse config` with a setting that causes a warning.
+fn warning_with(arguments: &[&str], environment: &[(&str, &str)]) -> String {
+    let mut command = hulse(&["config", "--set", "webSocketServiceEnabled=true"]);
+    let output = run(command.args(arguments).envs(environment.iter().copied()));
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn log_level_option_overrides_the_environment() {
+    assert_eq!(warning_with(&["--log-level", "ERROR"], &[]), "");
+    assert_eq!(warning_with(&[], &[("PULSAR_LOG_LEVEL", "error")]), "");
+    assert_ne!(warning_with(&[], &[("PULSAR_LOG_LEVEL", "all")]), "");
+    assert_ne!(
+        warning_with(&["--log-level", "warn"], &[("RUST_LOG", "off")]),
+        ""
+    );
+    let (code, output) = failure(run(&mut hulse(&["config", "--log-level", "loud"])));
+    assert_eq!(code, Some(2));
+    assert!(output.contains("warn, info, debug"), "{output}");
+}
+
+#[test]
+fn json_format_covers_log_events_and_fatal_errors() {
+    let warning = warning_with(&["--log-format", "json"], &[]);
+    let mut command = hulse(&["--log-format", "json", "standalone", "-c", "no-such.conf"]);
+    let (_, error) = failure(run(&mut command));
+    for (line, level, part) in [
+        (warning, "WARN", "webSocket"),
+        (error, "ERROR", "no-such.conf"),
+    ] {
+        let event: serde_json::Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(event["level"], level);
+        assert!(event["message"].as_str().unwrap().contains(part), "{line}");
+        assert!(
+            event["timestamp"].as_str().unwrap().ends_with('Z'),
+            "{line}"
+        );
+    }
+}

@@ -7,6 +7,7 @@ mod command_line;
 mod configuration;
 mod consume;
 mod disk;
+mod escaping;
 mod filters;
 mod formats;
 mod http_endpoints;

@@ -27,7 +27,9 @@ pub fn hulse(arguments: &[&str]) -> Command {
     command
         .args(arguments)
         .stdin(Stdio::null())
-        .env_remove("RUST_LOG");
+        .env_remove("RUST_LOG")
+        .env_remove("PULSAR_LOG_LEVEL")
+        .env_remove("PULSAR_STANDALONE_CONF");
     command
 }
 
