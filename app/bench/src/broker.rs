@@ -49,6 +49,8 @@ impl Broker {
         let program = std::env::current_exe().map_err(|error| start_error(&error))?;
         let mut command = Command::new(program);
         command.arg("standalone").arg("--data-dir").arg(data);
+        // The benchmark measures the defaults, whatever file the environment names.
+        command.env_remove("PULSAR_STANDALONE_CONF");
         let local = [
             "brokerServicePort=0",
             "webServicePort=0",

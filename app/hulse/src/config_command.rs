@@ -7,6 +7,7 @@ use crate::{ConfigArguments, ConfigurationArguments, exit};
 use hulse_broker::Budget;
 use serde_json::json;
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// Prints the keys. Exits with 2 if `hulse standalone` would reject the configuration.
@@ -114,8 +115,9 @@ fn format_open_files() -> String {
 /// Reads all layers in increasing precedence: file, environment, `--set`, `--data-dir`.
 pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, ConfigErrors> {
     let mut config = RawConfig::default();
-    if let Some(path) = &arguments.config {
-        config.read_file(path)?;
+    let named = std::env::var_os("PULSAR_STANDALONE_CONF").filter(|path| !path.is_empty());
+    if let Some(path) = arguments.config.clone().or(named.map(PathBuf::from)) {
+        config.read_file(&path)?;
     }
     config.read_environment(std::env::vars_os())?;
     for set in &arguments.sets {

@@ -66,7 +66,8 @@ pub struct ConfigurationArguments {
     /// The data directory [default: data]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// A configuration file with Pulsar's keys, such as its standalone.conf
+    /// A configuration file with Pulsar's keys, such as its standalone.conf [default:
+    /// $PULSAR_STANDALONE_CONF]
     #[arg(short, long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Override a setting from the file or the environment (`PULSAR_PREFIX_KEY`); may be repeated

@@ -2,15 +2,23 @@
 
 use hulse_broker::{AdvertisedListener, BindAddress, BrokerSettings};
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 
-/// Validates a host name or IP address and strips IPv6 brackets.
+/// Validates a host name or IP address and strips IPv6 brackets. A port or scheme is invalid.
 pub fn host(text: &str) -> Option<String> {
-    let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | ':' | '_' | '%');
+    let is_name = |name: &str| {
+        let is_valid = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
+        !name.is_empty() && name.chars().all(is_valid)
+    };
     let bare = text
         .strip_prefix('[')
         .and_then(|t| t.strip_suffix(']'))
         .unwrap_or(text);
-    (!bare.is_empty() && bare.chars().all(is_valid)).then(|| bare.to_owned())
+    let is_ipv6 = match bare.split_once('%') {
+        Some((address, zone)) => address.parse::<Ipv6Addr>().is_ok() && is_name(zone),
+        None => bare.parse::<Ipv6Addr>().is_ok(),
+    };
+    (is_ipv6 || is_name(text)).then(|| bare.to_owned())
 }
 
 /// A parsed `NAME:SCHEME://HOST:PORT`.

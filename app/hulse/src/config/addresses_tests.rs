@@ -57,3 +57,31 @@ fn only_plain_ports_are_bound() {
         assert_eq!(parse_bind_addresses(text), None, "{text}");
     }
 }
+
+#[test]
+fn a_host_has_no_port_or_scheme() {
+    for text in [
+        "localhost",
+        "my_host-1.example",
+        "10.0.0.1",
+        "::",
+        "fe80::1%eth0",
+    ] {
+        assert_eq!(host(text).as_deref(), Some(text));
+    }
+    assert_eq!(host("[::1]").as_deref(), Some("::1"));
+    for text in [
+        "localhost:6650",
+        "10.0.0.1:6650",
+        "[::1]:6650",
+        ":6650",
+        "pulsar://a",
+        "[a]",
+        "a%b",
+        "::1%",
+        "",
+    ] {
+        assert_eq!(host(text), None, "{text}");
+    }
+    assert_eq!(parse_advertised("a:pulsar://[host:1]:2"), None);
+}

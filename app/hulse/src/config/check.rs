@@ -32,7 +32,10 @@ pub struct ValidConfig {
 
 /// Converts the raw configuration to settings, or returns all errors in it.
 pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
-    let mut validator = Validator::default();
+    let mut validator = Validator {
+        repeated: config.repeated().cloned().collect(),
+        ..Validator::default()
+    };
     for (name, value) in config.iter() {
         match table::find(name) {
             Some(key) => validator.known(key, value),
@@ -66,6 +69,7 @@ struct Validator {
     not_applicable: Vec<String>,
     unknown: Vec<String>,
     unprefixed: Vec<String>,
+    repeated: Vec<String>,
 }
 
 impl Validator {
@@ -113,7 +117,7 @@ impl Validator {
     fn warn_about_replication(&mut self, key: &Key, value: &Value) {
         if key.name == "managedLedgerDefaultWriteQuorum" && value.text != "1" {
             self.replication = Some(format!(
-                "{}={} ({}) asks for copies on several bookies: Hulse keeps one copy, synced to this disk",
+                "{}={} ({}) requests copies on several bookies: Hulse keeps one copy, synced to this disk",
                 key.name, value.text, value.origin
             ));
         }
@@ -178,6 +182,7 @@ impl Validator {
                 "Pulsar settings that do not apply to Hulse",
                 &self.not_applicable,
             ),
+            ("repeated keys, the last value is used", &self.repeated),
             ("unknown settings, ignored", &self.unknown),
             (
                 "environment variables ignored because they lack the prefix PULSAR_PREFIX_",

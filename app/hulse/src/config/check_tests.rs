@@ -225,7 +225,7 @@ fn shipped_files_load_with_warnings() {
         assert_eq!(
             shipped_file_warnings(name),
             [format!(
-                "managedLedgerDefaultWriteQuorum=2 (conf:{line}) asks for copies on several bookies: \
+                "managedLedgerDefaultWriteQuorum=2 (conf:{line}) requests copies on several bookies: \
                  Hulse keeps one copy, synced to this disk"
             )],
             "{name}"

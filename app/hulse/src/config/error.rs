@@ -57,22 +57,6 @@ pub enum ConfigError {
         /// Maximum value length in bytes.
         value_max: usize,
     },
-    /// A file sets a key twice with different values.
-    #[error(
-        "{key}={value} ({origin}) contradicts line {first_line}, which says {key}={first}: remove one of the two"
-    )]
-    DuplicateKey {
-        /// The key.
-        key: String,
-        /// The later value.
-        value: String,
-        /// Where the later value was set.
-        origin: Origin,
-        /// The earlier value.
-        first: String,
-        /// The line of the earlier value in the same file.
-        first_line: usize,
-    },
     /// A `--set` without a key or without `=`.
     #[error("--set '{0}': expected key=value, as in --set brokerServicePort=6650")]
     BadSet(String),

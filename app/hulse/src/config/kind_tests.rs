@@ -46,7 +46,10 @@ fn each_kind_of_bad_value_says_what_is_allowed() {
             "a port number from 0 (any free port) to 65535",
         ),
         ("clusterName=a/b", "letters, digits and - = : . _"),
-        ("bindAddress=a b", "a host name or an IP address"),
+        (
+            "bindAddress=a b",
+            "a host name or an IP address, without a scheme or port",
+        ),
         ("hulse.shards=65", "whole numbers from 1 to 64"),
         // Other keys: a value that Pulsar would reject is rejected here too.
         ("backlogQuotaDefaultLimitGB=ten", "a number"),

@@ -1,7 +1,7 @@
 //! Raw configuration values and their origins.
 
 use super::error::ConfigError;
-use super::secrets::{printable, redact};
+use super::secrets::printable;
 use super::{properties, table};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -48,6 +48,8 @@ pub struct RawConfig {
     values: BTreeMap<String, Value>,
     /// Environment variables that are named like a key but lack the prefix.
     unprefixed: BTreeMap<String, Value>,
+    /// A notice for each key that a file sets to different values.
+    repeated: BTreeMap<String, String>,
 }
 
 impl RawConfig {
@@ -65,7 +67,6 @@ impl RawConfig {
             },
         )?;
         let is_utf8 = matches!(text, std::borrow::Cow::Borrowed(_));
-        let mut seen = BTreeMap::new();
         for property in all {
             let origin = Origin::File(path.to_owned(), property.line);
             let has_invalid_bytes = |text: &str| text.contains(char::REPLACEMENT_CHARACTER);
@@ -76,21 +77,13 @@ impl RawConfig {
                     origin,
                 });
             }
-            let first = seen.insert(
-                property.key.clone(),
-                (property.line, property.value.clone()),
-            );
-            match first {
-                Some((first_line, first)) if first != property.value => {
-                    return Err(ConfigError::DuplicateKey {
-                        value: redact(&property.key, &property.value),
-                        first: redact(&property.key, &first),
-                        key: printable(&property.key),
-                        origin,
-                        first_line,
-                    });
-                }
-                _ => self.put(property.key, property.value, origin)?,
+            let key = property.key.clone();
+            let earlier = self.values.remove(&key);
+            self.put(property.key, property.value, origin)?;
+            if let Some(earlier) = earlier.filter(|it| it.text != self.values[&key].text) {
+                let last = &self.values[&key].origin;
+                let notice = format!("{} ({last} overrides {})", printable(&key), earlier.origin);
+                self.repeated.insert(key, notice);
             }
         }
         Ok(())
@@ -167,6 +160,11 @@ impl RawConfig {
         self.unprefixed
             .iter()
             .map(|(key, value)| (key.as_str(), value))
+    }
+
+    /// The keys that a file sets to different values, each with the two origins.
+    pub fn repeated(&self) -> impl Iterator<Item = &String> {
+        self.repeated.values()
     }
 
     /// The value of a key, if set.

@@ -90,15 +90,24 @@ fn variables_without_the_prefix_are_named_but_not_read() {
 }
 
 #[test]
-fn conflicting_duplicate_key_is_rejected() {
+fn last_value_of_a_repeated_key_wins_with_a_notice() {
+    let (path, config, _folder) = read(b"clusterName=a\n\nclusterName = b\n");
+    let checked = check(&config.unwrap()).unwrap();
+    assert_eq!(checked.settings.cluster, "b");
     assert_eq!(
-        read_error(b"clusterName=a\n\nclusterName = b\n"),
-        "clusterName=b (conf:3) contradicts line 1, which says clusterName=a: remove one of the two"
+        checked
+            .warnings
+            .join("\n")
+            .replace(path.to_str().unwrap(), "conf"),
+        "repeated keys, the last value is used: clusterName (conf:3 overrides conf:1)"
     );
-    let text = read_error(b"tokenSecretKey=xyzzy1\ntokenSecretKey=xyzzy2\n");
-    assert!(!text.contains("xyzzy"), "{text}");
-    // Repeating the same value is allowed.
-    assert!(read(b"clusterName=a\nclusterName: a\n").1.is_ok());
+    let warnings = |bytes| check(&read(bytes).1.unwrap()).unwrap().warnings;
+    let text = warnings(b"tokenSecretKey=xyzzy1\ntokenSecretKey=xyzzy2\n").join("\n");
+    assert!(
+        text.contains("repeated") && !text.contains("xyzzy"),
+        "{text}"
+    );
+    assert!(warnings(b"clusterName=a\nclusterName: a\n").is_empty());
 }
 
 #[test]

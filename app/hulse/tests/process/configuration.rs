@@ -159,3 +159,40 @@ fn shipped_files_start_and_warn_once() {
         assert!(line.starts_with("hulse is ready: "), "{name}: {line}");
     }
 }
+
+#[test]
+fn pulsar_standalone_conf_names_the_file_unless_the_option_does() {
+    let folder = tempfile::tempdir().unwrap();
+    let [variable, option] = ["variable", "option"].map(|name| {
+        let file = folder.path().join(name);
+        std::fs::write(&file, format!("clusterName={name}")).unwrap();
+        file
+    });
+    let mut command = hulse(&["config"]);
+    let mut cluster = |file: &Path, arguments: &[&str]| {
+        let output = text(run(command
+            .env("PULSAR_STANDALONE_CONF", file)
+            .args(arguments)));
+        line(&output, "clusterName")[1].to_owned()
+    };
+    assert_eq!(cluster(&variable, &[]), "variable");
+    assert_eq!(cluster(Path::new(""), &[]), "standalone");
+    assert_eq!(
+        cluster(&variable, &["-c", option.to_str().unwrap()]),
+        "option"
+    );
+    let mut command = hulse(&["config"]);
+    let (_, output) = failure(run(command.env("PULSAR_STANDALONE_CONF", "none.conf")));
+    assert!(output.contains("none.conf"), "{output}");
+}
+
+#[test]
+fn advertised_address_with_a_port_is_rejected() {
+    let (code, output) = failure(run(&mut hulse(&[
+        "config",
+        "--set",
+        "advertisedAddress=localhost:6650",
+    ])));
+    assert_eq!(code, Some(2));
+    assert!(output.contains("localhost:6650 (--set) is not allowed: expected a host name or an IP address, without a scheme or port"), "{output}");
+}
