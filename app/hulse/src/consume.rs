@@ -415,6 +415,7 @@ fn kind(kind: SubscriptionKind) -> SubType {
         SubscriptionKind::Exclusive => SubType::Exclusive,
         SubscriptionKind::Shared => SubType::Shared,
         SubscriptionKind::Failover => SubType::Failover,
+        SubscriptionKind::KeyShared => SubType::KeyShared,
     }
 }
 

@@ -99,8 +99,14 @@ pub struct ProduceArguments {
     /// A message; may be given more than once
     #[arg(short, long = "message", value_name = "TEXT")]
     messages: Vec<String>,
-    /// How many times to send the -m messages
-    #[arg(short = 'n', long = "times", value_name = "N", default_value_t = 1)]
+    /// How many times to send the -m messages, or each line of stdin
+    #[arg(
+        short = 'n',
+        long = "times",
+        alias = "num-produce",
+        value_name = "N",
+        default_value_t = 1
+    )]
     times: u64,
     /// The partition key of all messages
     #[arg(short, long, value_name = "KEY")]
@@ -116,16 +122,21 @@ pub struct ConsumeArguments {
     /// The topic: a short name, or persistent://tenant/namespace/topic
     topic: String,
     /// The subscription name; created if it does not exist
-    #[arg(short, long, value_name = "NAME")]
+    #[arg(short, long, alias = "subscription-name", value_name = "NAME")]
     subscription: String,
     /// The subscription type
-    #[arg(short = 't', long = "type", value_enum, default_value_t = SubscriptionKind::Exclusive)]
+    #[arg(short = 't', long = "type", alias = "subscription-type", value_enum, ignore_case = true, default_value_t = SubscriptionKind::Exclusive)]
     kind: SubscriptionKind,
     /// Stop after N messages [default: never]
-    #[arg(short = 'n', long = "messages", value_name = "N")]
+    #[arg(
+        short = 'n',
+        long = "messages",
+        alias = "num-messages",
+        value_name = "N"
+    )]
     messages: Option<u64>,
     /// The initial position of a new subscription
-    #[arg(short, long, value_enum, default_value_t = Position::Latest)]
+    #[arg(short, long, alias = "subscription-position", value_enum, ignore_case = true, default_value_t = Position::Latest)]
     position: Position,
     /// Print the message id, key and properties before each message
     #[arg(short, long)]
@@ -184,6 +195,9 @@ pub enum SubscriptionKind {
     Shared,
     /// One consumer is active; another takes over when it disconnects
     Failover,
+    /// Messages with the same key go to the same consumer
+    #[value(name = "key_shared", aliases = ["key-shared", "keyshared"])]
+    KeyShared,
 }
 
 /// The initial position of a new subscription.

@@ -39,7 +39,13 @@ pub fn messages(arguments: &ProduceArguments, size_max: u32) -> Receiver<io::Res
         if given.is_empty() {
             let mut input = stdin().lock();
             let lines = (1..).map_while(|number| line(&mut input, number, size_max).transpose());
-            input_sender.send_all(lines);
+            // Repeating the whole input would require keeping it in memory.
+            input_sender.send_all(lines.flat_map(|line| {
+                let (line, error) =
+                    line.map_or_else(|error| (None, Some(error)), |line| (Some(line), None));
+                let copies = (0..times).map_while(move |_| line.clone().map(Ok));
+                copies.chain(error.map(Err))
+            }));
         } else {
             input_sender.send_all((0..times).flat_map(|_| given.iter().cloned().map(Ok)));
         }

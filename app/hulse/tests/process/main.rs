@@ -22,6 +22,7 @@ mod migration;
 mod peer;
 mod policies;
 mod produce;
+mod pulsar_flags;
 mod recording;
 mod round_trips;
 mod start_and_stop;

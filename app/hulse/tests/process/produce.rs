@@ -1,6 +1,6 @@
-//! Error reporting of `hulse produce`.
+//! Input and error reporting of `hulse produce`.
 
-use crate::support::{Broker, failure, hulse, wait_for_exit};
+use crate::support::{Broker, failure, hulse, text, wait_for_exit};
 use std::io::Write;
 use std::process::{Child, Stdio};
 
@@ -54,4 +54,20 @@ fn oversized_line_is_rejected_before_its_end() {
         output.contains("line 2 is longer than 5242880 bytes"),
         "{output}"
     );
+}
+
+#[test]
+fn each_line_of_stdin_is_sent_n_times() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &[]);
+    let mut command = hulse(&["produce", "t", "-n", "2", "--url", &broker.url]);
+    let mut producer = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    producer.stdin.take().unwrap().write_all(b"a\nb\n").unwrap();
+    let output = text(wait_for_exit(producer));
+    assert!(output.starts_with("4 messages stored"), "{output}");
+    assert_eq!(broker.consume("t", 4, &["-s", "s"]), ["a", "a", "b", "b"]);
 }
