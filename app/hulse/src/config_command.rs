@@ -1,8 +1,6 @@
 //! `hulse config`: shows the effective configuration without starting a broker.
 
-use crate::config::{
-    ConfigError, ConfigErrors, KeySelection, Origin, RawConfig, Row, as_json, as_text, check, rows,
-};
+use crate::config::{ConfigErrors, KeySelection, RawConfig, Row, as_json, as_text, check, rows};
 use crate::{ConfigArguments, ConfigurationArguments, exit};
 use hulse_broker::Budget;
 use serde_json::json;
@@ -112,7 +110,7 @@ fn format_open_files() -> String {
     )
 }
 
-/// Reads all layers in increasing precedence: file, environment, `--set`, `--data-dir`.
+/// Reads all layers in increasing precedence: file, environment, `--set`, other options.
 pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, ConfigErrors> {
     let mut config = RawConfig::default();
     let named = std::env::var_os("PULSAR_STANDALONE_CONF").filter(|path| !path.is_empty());
@@ -123,16 +121,9 @@ pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, Conf
     for set in &arguments.sets {
         config.read_set(set)?;
     }
+    arguments.pulsar.apply(&mut config)?;
     if let Some(directory) = &arguments.data_dir {
-        let (key, origin) = (
-            "hulse.dataDirectory".to_owned(),
-            Origin::Option("--data-dir"),
-        );
-        // A lossy conversion would name a different directory.
-        let Some(text) = directory.to_str() else {
-            return Err(ConfigError::NotUtf8 { key, origin }.into());
-        };
-        config.put(key, text.to_owned(), origin)?;
+        config.put_data_directory(directory, "--data-dir")?;
     }
     Ok(config)
 }

@@ -7,7 +7,9 @@ mod config_command;
 mod escape;
 mod exit;
 mod log;
+mod pulsar_flags;
 mod standalone;
+mod wipe;
 
 mod consume;
 mod http_client;
@@ -37,7 +39,7 @@ struct CommandLine {
 #[derive(Subcommand)]
 enum Command {
     /// Run broker, storage and metadata in this process
-    Standalone(ConfigurationArguments),
+    Standalone(StandaloneArguments),
     /// Show each setting with its value, origin, default and support status
     Config(ConfigArguments),
     /// Send messages to a topic: those given with -m, or the lines of stdin
@@ -62,6 +64,16 @@ enum Command {
 
 /// Arguments of `hulse standalone`.
 #[derive(Args)]
+pub struct StandaloneArguments {
+    /// Delete all topics, subscriptions and policies in the data directory before starting
+    #[arg(long)]
+    wipe_data: bool,
+    #[command(flatten)]
+    configuration: ConfigurationArguments,
+}
+
+/// The arguments that determine the configuration.
+#[derive(Args)]
 pub struct ConfigurationArguments {
     /// The data directory [default: data]
     #[arg(long, value_name = "DIR")]
@@ -73,13 +85,13 @@ pub struct ConfigurationArguments {
     /// Override a setting from the file or the environment (`PULSAR_PREFIX_KEY`); may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE")]
     sets: Vec<String>,
+    #[command(flatten)]
+    pulsar: pulsar_flags::PulsarFlags,
 }
 
 /// Arguments of `hulse config`.
 #[derive(Args)]
 pub struct ConfigArguments {
-    #[command(flatten)]
-    configuration: ConfigurationArguments,
     /// Show every Pulsar key, not only those that are supported or set
     #[arg(long, conflicts_with = "changed")]
     all: bool,
@@ -89,6 +101,8 @@ pub struct ConfigArguments {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    configuration: ConfigurationArguments,
 }
 
 /// Arguments of `hulse produce`.
@@ -212,7 +226,9 @@ pub enum Position {
 const DEFAULT_URL: &str = "pulsar://localhost:6650";
 
 fn main() -> ExitCode {
-    let command_line = CommandLine::parse();
+    let arguments = std::env::args_os().collect();
+    let arguments = pulsar_flags::with_long_forms(&CommandLine::command(), arguments);
+    let command_line = CommandLine::parse_from(arguments);
     log::start(&command_line.log);
     let code = run(command_line.command);
     log::flush();

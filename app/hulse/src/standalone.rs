@@ -2,7 +2,7 @@
 
 use crate::config::{ValidConfig, check, values};
 use crate::escape::escape;
-use crate::{ConfigurationArguments, config_command, exit, log};
+use crate::{StandaloneArguments, config_command, exit, log, wipe};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use std::io::Write;
 use std::process::ExitCode;
@@ -24,9 +24,9 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_secs(1);
 const SIGXFSZ: i32 = 25;
 
 /// Runs until a signal or a fatal error.
-pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
+pub fn run(arguments: &StandaloneArguments) -> ExitCode {
     let started = Instant::now();
-    let checked = config_command::load_config(arguments).and_then(|config| {
+    let checked = config_command::load_config(&arguments.configuration).and_then(|config| {
         let mut checked = check(&config)?;
         checked.settings.configuration = values(&config);
         Ok(checked)
@@ -37,6 +37,12 @@ pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
     };
     for warning in warnings {
         tracing::warn!("{warning}");
+    }
+    if arguments.wipe_data
+        && let Err(error) = wipe::wipe(&settings.data_directory)
+    {
+        let directory = settings.data_directory.display();
+        return exit::with_error(exit::FAILED, &format!("cannot wipe {directory}: {error}"));
     }
     if let Err(error) = hulse_os_io::limits::raise_open_files() {
         tracing::warn!("cannot raise the open file limit: {error}");
@@ -161,9 +167,11 @@ fn announce(line: &str) {
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
 }
 
-/// The signals that trigger a graceful shutdown.
+/// The signals that trigger a graceful shutdown, and those that are ignored.
 struct Signals {
     _file_size: Signal,
+    /// Sent by a closing terminal and by log rotation. Neither should stop the broker.
+    _hangup: Signal,
     terminate: Signal,
     interrupt: Signal,
 }
@@ -172,6 +180,7 @@ impl Signals {
     fn listen() -> std::io::Result<Signals> {
         Ok(Signals {
             _file_size: signal(SignalKind::from_raw(SIGXFSZ))?,
+            _hangup: signal(SignalKind::hangup())?,
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
         })

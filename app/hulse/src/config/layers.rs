@@ -136,6 +136,20 @@ impl RawConfig {
         }
     }
 
+    /// Sets the data directory from a command-line option.
+    pub fn put_data_directory(
+        &mut self,
+        directory: &Path,
+        option: &'static str,
+    ) -> Result<(), ConfigError> {
+        let (key, origin) = ("hulse.dataDirectory".to_owned(), Origin::Option(option));
+        // A lossy conversion would name a different directory.
+        match directory.to_str() {
+            Some(text) => self.put(key, text.to_owned(), origin),
+            None => Err(ConfigError::NotUtf8 { key, origin }),
+        }
+    }
+
     /// Adds one value.
     pub fn put(&mut self, key: String, text: String, origin: Origin) -> Result<(), ConfigError> {
         if key.len() > KEY_BYTES_MAX || text.len() > VALUE_BYTES_MAX {
