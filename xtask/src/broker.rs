@@ -1,9 +1,11 @@
 //! Runs a broker process for a test.
 
+use crate::run::drain;
 use anyhow::{Context, Result, bail};
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::thread::JoinHandle;
 
 /// A running `hulse standalone` on free ports; killed when dropped.
 pub struct Broker {
@@ -14,6 +16,8 @@ pub struct Broker {
     pub url: String,
     /// `http://127.0.0.1:PORT`
     pub http: String,
+    /// Collects stdout after the ready line.
+    output: Option<JoinHandle<String>>,
 }
 
 impl Broker {
@@ -68,10 +72,7 @@ impl Broker {
         let mut out = BufReader::new(child.stdout.take().context("no standard output")?);
         let mut line = String::new();
         out.read_line(&mut line)?;
-        std::thread::spawn(move || {
-            let mut rest = Vec::new();
-            out.read_to_end(&mut rest).ok();
-        });
+        let output = Some(drain(Some(out)));
         let url = |scheme: &str| {
             line.split_whitespace()
                 .find(|word| word.starts_with(scheme))
@@ -83,6 +84,7 @@ impl Broker {
                 child,
                 url: pulsar,
                 http,
+                output,
             }),
             _ => {
                 child.kill().ok();
@@ -97,7 +99,12 @@ impl Broker {
     }
 
     /// Sends SIGTERM and waits for a clean exit.
-    pub fn stop(mut self) -> Result<()> {
+    pub fn stop(self) -> Result<()> {
+        self.stop_with_output().map(drop)
+    }
+
+    /// Like [`Broker::stop`], and returns what the broker printed after its ready line.
+    pub fn stop_with_output(mut self) -> Result<String> {
         Command::new("kill")
             .arg(self.pid().to_string())
             .status()
@@ -106,7 +113,8 @@ impl Broker {
         if !status.success() {
             bail!("the broker ended with {status} after SIGTERM");
         }
-        Ok(())
+        let output = self.output.take().and_then(|output| output.join().ok());
+        Ok(output.unwrap_or_default())
     }
 }
 

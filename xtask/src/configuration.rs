@@ -122,6 +122,20 @@ pub fn page(workspace: &Workspace) -> Result<String> {
     Ok(page)
 }
 
+/// The `standalone.conf` of the container image. It mentions every key, because
+/// `apply-config-from-env.py` applies a variable without a prefix only to such a key.
+pub fn template(workspace: &Workspace) -> Result<String> {
+    let mut template =
+        "# All keys with their defaults. `hulse config --all` shows which are supported.\n"
+            .to_owned();
+    for row in rows(&text(workspace)?)? {
+        let is_computed = row.default.starts_with('(');
+        let default = if is_computed { "" } else { row.default };
+        writeln!(template, "#{}={default}", row.name)?;
+    }
+    Ok(template)
+}
+
 /// The summary row for `docs/status.md`.
 pub fn summary(workspace: &Workspace) -> Result<String> {
     let text = text(workspace)?;

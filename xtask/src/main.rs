@@ -9,6 +9,7 @@ mod client_compat;
 mod client_setup;
 mod clients;
 mod configuration;
+mod dist;
 mod mutants;
 mod prepare;
 mod pulsar;
@@ -47,8 +48,8 @@ enum Task {
     /// Runs the checks, Rust tests, power cuts, simulator, client tests, kill tests and README
     /// examples.
     Test {
-        /// Runs the full counts (200 kills, 2,000 seeds, 20,000 power cuts), builds the packaged
-        /// crates and runs the mutation tests.
+        /// Runs the full counts (200 kills, 2,000 seeds, 20,000 power cuts), tests `cargo package`
+        /// and `cargo install`, and runs the mutation tests.
         #[arg(long)]
         long: bool,
     },
@@ -121,6 +122,15 @@ enum Task {
     Strace,
     /// Runs every block of the README's tour.
     Readme,
+    /// Writes a tarball, a Debian package and a container image to `target/packages`.
+    Dist {
+        /// Package this binary instead of building one.
+        #[arg(long, value_name = "BINARY")]
+        hulse: Option<std::path::PathBuf>,
+        /// Also run a broker from each package.
+        #[arg(long)]
+        test: bool,
+    },
     /// Generates docs/status.md and docs/configuration.md from their tables.
     Status,
 }
@@ -175,6 +185,12 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Mutants { names, write } => mutants::run(&workspace, &names, write, report)?,
         Task::Strace => strace::receipts_after_syncs(&workspace, report)?,
         Task::Readme => readme::tour(&workspace, report)?,
+        Task::Dist { hulse, test } => {
+            let packages = dist::build(&workspace, hulse)?;
+            if test {
+                dist::verify::all(&packages, report);
+            }
+        }
         Task::Status => status::write(&workspace, report)?,
     }
     Ok(())

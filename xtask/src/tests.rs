@@ -3,7 +3,9 @@
 use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
-use crate::{check, client_compat, mutants, prepare, pulsar_compare, readme, simulator, strace};
+use crate::{
+    check, client_compat, dist, mutants, prepare, pulsar_compare, readme, simulator, strace,
+};
 use anyhow::Result;
 use std::time::Instant;
 
@@ -55,7 +57,20 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
     pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
     client_compat::kills(workspace, tier.kills, 1, report)?;
     readme::tour(workspace, report)?;
+    let started = Instant::now();
+    let packages = dist::build(
+        workspace,
+        (!tier.rebuilds).then(|| workspace.release("hulse")),
+    );
+    report.record_time("dist", started);
+    match packages {
+        Ok(packages) => dist::verify::all(&packages, report),
+        Err(error) => report.fail("dist", &format!("{error:#}")),
+    }
     if tier.rebuilds {
+        report.step("cargo install --git", || {
+            dist::verify::cargo_install(workspace)
+        });
         report.step("every packaged crate builds", || {
             check::package(workspace, &[])
         });

@@ -1,0 +1,55 @@
+#!/bin/bash
+# Writes environment variables into configuration files. Installed as bin/apply-config-from-env.py,
+# the name that command lines for Apache Pulsar's image use.
+#
+# PULSAR_PREFIX_key sets any key. A variable without the prefix sets a key that the file mentions,
+# even in a comment. Values are not printed, because they may be secrets.
+set -euo pipefail
+
+prefix=PULSAR_PREFIX_
+if [[ ${1:-} == --prefix ]]; then
+  prefix=${2:?--prefix needs a value}
+  shift 2
+fi
+if (($# == 0)); then
+  echo "usage: $0 [--prefix PREFIX] FILE..." >&2
+  exit 1
+fi
+
+# env also lists names that are not shell variables, such as PULSAR_PREFIX_hulse.shards.
+declare -A environment
+while IFS= read -r -d '' variable; do
+  value=${variable#*=}
+  environment[${variable%%=*}]=${value//$'\n'/\\n}
+done < <(env -0)
+
+# Applies the environment to one file.
+apply() {
+  local file=$1 index name key lines is_changed=''
+  local -A line_of=()
+  mapfile -t lines <"$file"
+  for index in "${!lines[@]}"; do
+    # An active line takes precedence over a comment, and a later line over an earlier one.
+    if [[ ${lines[index]} =~ ^[[:space:]]*([[:alnum:]_.-]+)[[:space:]]*= ]]; then
+      line_of[${BASH_REMATCH[1]}]=$index
+    elif [[ ${lines[index]} =~ ^#[[:space:]]*([[:alnum:]_.-]+)= ]]; then
+      : "${line_of[${BASH_REMATCH[1]}]:=$index}"
+    fi
+  done
+  for name in "${!environment[@]}"; do
+    key=${name#"$prefix"}
+    [[ -n $key ]] || continue
+    if [[ $key == "$name" ]]; then
+      [[ -n ${line_of[$key]+set} && -z ${environment[$prefix$key]+set} ]] || continue
+    fi
+    lines[${line_of[$key]:-${#lines[@]}}]=$key=${environment[$name]}
+    is_changed=yes
+    echo "[$file] Applying config $key" >&2
+  done
+  # A file that needs no change may be mounted read-only.
+  [[ -z $is_changed ]] || printf '%s\n' "${lines[@]}" >"$file"
+}
+
+for file in "$@"; do
+  apply "$file"
+done

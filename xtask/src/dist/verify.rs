@@ -1,0 +1,242 @@
+//! Runs a broker from each package, unpacked by the system's tools outside the checkout.
+
+use super::image::blob_path;
+use super::{Packages, deb};
+use crate::broker::Broker;
+use crate::report::Report;
+use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_captured, run_checked};
+use crate::status::get;
+use crate::workspace::{Workspace, cargo};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Free ports on the loopback interface, set as in a compose file.
+const ON_FREE_PORTS: [(&str, &str); 3] = [
+    ("PULSAR_PREFIX_bindAddress", "127.0.0.1"),
+    ("PULSAR_PREFIX_brokerServicePort", "0"),
+    ("PULSAR_PREFIX_webServicePort", "0"),
+];
+
+/// The command of the Testcontainers modules for Java and Go.
+const TESTCONTAINERS: &str = "/pulsar/bin/apply-config-from-env.py /pulsar/conf/standalone.conf \
+                              && bin/pulsar standalone --no-functions-worker -nss";
+
+/// Makes `unshare` isolate a process as a container runtime does, except for the network.
+const NAMESPACES: [&str; 6] = [
+    "--map-user=10000",
+    "--map-group=0",
+    "--pid",
+    "--fork",
+    "--kill-child",
+    "--mount-proc",
+];
+
+/// Tests all packages.
+pub fn all(packages: &Packages, report: &mut Report) {
+    report.step("the tarball runs", || tarball(&packages.tarball));
+    match is_installed("dpkg-deb") {
+        true => report.step("the Debian package runs", || debian(&packages.deb)),
+        false => report.skip("the Debian package runs", "dpkg-deb is not on the PATH"),
+    }
+    match run_checked(
+        Command::new("unshare").args(NAMESPACES).arg("true"),
+        TIMEOUT,
+    ) {
+        Ok(_) => report.step("the image runs", || image(&packages.image)),
+        Err(error) => report.skip("the image runs", &format!("no user namespaces: {error:#}")),
+    }
+}
+
+/// Installs the last commit with `cargo install --git` and runs it.
+pub fn cargo_install(workspace: &Workspace) -> Result<()> {
+    let root = tempfile::tempdir()?;
+    let mut install = Command::new(cargo());
+    install.args(["install", "--locked", "hulse", "--git"]);
+    install
+        .arg(format!("file://{}", workspace.root.display()))
+        .arg("--root")
+        .arg(root.path());
+    run_checked(install.current_dir(root.path()), BUILD_TIMEOUT)?;
+    serves_messages(&root.path().join("bin/hulse"), &["standalone"], root.path())
+}
+
+fn tarball(package: &Path) -> Result<()> {
+    let root = tempfile::tempdir()?;
+    untar(package, root.path())?;
+    let name = package.file_name().unwrap_or_default().to_string_lossy();
+    let hulse = root.path().join(name.replace(".tar.gz", "/hulse"));
+    serves_messages(&hulse, &["standalone"], root.path())
+}
+
+/// Runs the unit's command line with its absolute paths moved to the unpacked files.
+fn debian(package: &Path) -> Result<()> {
+    let root = tempfile::tempdir()?;
+    let dpkg =
+        |arguments: [&Path; 3]| run_checked(Command::new("dpkg-deb").args(arguments), TIMEOUT);
+    let name = dpkg(["--field".as_ref(), package, "Package".as_ref()])?;
+    ensure!(name == "hulse\n", "the package is named {name}");
+    dpkg(["--extract".as_ref(), package, root.path()])?;
+    let unit = std::fs::read_to_string(root.path().join(deb::UNIT))?;
+    let start = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("ExecStart=/"));
+    let words = start.context("the unit has no ExecStart")?.split(' ');
+    let words: Vec<&str> = words.map(|word| word.trim_start_matches('/')).collect();
+    serves_messages(&root.path().join(words[0]), &words[1..], root.path())
+}
+
+/// Publishes, restarts the broker and consumes.
+fn serves_messages(hulse: &Path, arguments: &[&str], directory: &Path) -> Result<()> {
+    let mut start = Command::new(hulse);
+    start
+        .args(arguments)
+        .envs(ON_FREE_PORTS)
+        .current_dir(directory);
+    let broker = Broker::start_command(&mut start)?;
+    produce(Command::new(hulse), &broker)?;
+    broker.stop()?;
+    let broker = Broker::start_command(&mut start)?;
+    consume(Command::new(hulse), &broker)?;
+    broker.stop()
+}
+
+fn produce(mut hulse: Command, broker: &Broker) -> Result<()> {
+    hulse.args([
+        "produce",
+        "t",
+        "-m",
+        "one",
+        "-m",
+        "two",
+        "--url",
+        &broker.url,
+    ]);
+    run_checked(&mut hulse, TIMEOUT).map(drop)
+}
+
+fn consume(mut hulse: Command, broker: &Broker) -> Result<()> {
+    hulse.args([
+        "consume",
+        "t",
+        "-s",
+        "s",
+        "-p",
+        "Earliest",
+        "-n",
+        "2",
+        "--url",
+        &broker.url,
+    ]);
+    let output = run_checked(&mut hulse, TIMEOUT)?;
+    ensure!(output == "one\ntwo\n", "consumed {output:?}");
+    Ok(())
+}
+
+/// Starts the image with the Testcontainers command, then again with its default command.
+fn image(package: &Path) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let root = directory.path().join("root");
+    let config = unpack_image(package, directory.path(), &root)?;
+    let strings = |field: &str| {
+        config[field]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+    };
+    let container = |command: &[&str]| {
+        let mut unshare = Command::new("unshare");
+        unshare.args(NAMESPACES).arg("--root").arg(&root);
+        unshare
+            .arg("--wd")
+            .args(config["WorkingDir"].as_str())
+            .args(command);
+        unshare
+            .env_clear()
+            .envs(strings("Env").filter_map(|it| it.split_once('=')))
+            .envs(ON_FREE_PORTS);
+        unshare
+    };
+    let log = directory.path().join("log");
+    let start = |command: &mut Command| {
+        Broker::start_under(command, &log)
+            .with_context(|| std::fs::read_to_string(&log).unwrap_or_default())
+    };
+
+    let mut command = container(&["/bin/bash", "-c", TESTCONTAINERS]);
+    let broker = start(command.envs([
+        ("clusterName", "from-env"),
+        ("advertisedAddress", "127.0.0.1"),
+    ]))?;
+    let clusters = get(&broker.http, "/admin/v2/clusters")?.1;
+    ensure!(clusters == r#"["from-env"]"#, "the clusters are {clusters}");
+    produce(container(&["hulse"]), &broker)?;
+    let admin = |words: [&str; 2]| {
+        container(
+            &[
+                &["bin/pulsar-admin", "--admin-url", &broker.http],
+                &words[..],
+            ]
+            .concat(),
+        )
+    };
+    for (words, expected) in [
+        (["brokers", "healthcheck"], "ok\n"),
+        (["clusters", "list"], "from-env\n"),
+    ] {
+        let output = run_checked(&mut admin(words), TIMEOUT)?;
+        ensure!(
+            output == expected,
+            "pulsar-admin {words:?} printed {output:?}"
+        );
+    }
+    let mut health_check = admin(["brokers", "healthcheck"]);
+    let output = broker.stop_with_output()?;
+    ensure!(
+        output.contains("messaging service is ready"),
+        "the broker printed {output:?}"
+    );
+    ensure!(
+        !run_captured(&mut health_check, TIMEOUT)?.success,
+        "a stopped broker is healthy"
+    );
+
+    let broker = start(&mut container(&strings("Cmd").collect::<Vec<_>>()))?;
+    consume(container(&["sh", "-c", "hulse \"$@\"", "sh"]), &broker)?;
+    broker.stop()
+}
+
+/// Unpacks the layers into `root` and returns the container configuration.
+fn unpack_image(package: &Path, layout: &Path, root: &Path) -> Result<Value> {
+    untar(package, layout)?;
+    let read = |path: &str| -> Result<Value> {
+        Ok(serde_json::from_slice(&std::fs::read(layout.join(path))?)?)
+    };
+    let manifest = read(&blob_path(&read("index.json")?["manifests"][0]))?;
+    // A container runtime provides these.
+    for name in ["proc", "dev"] {
+        std::fs::create_dir_all(root.join(name))?;
+    }
+    std::os::unix::fs::symlink("/proc/self/fd", root.join("dev/fd"))?;
+    for layer in manifest["layers"]
+        .as_array()
+        .context("the image has no layers")?
+    {
+        untar(&layout.join(blob_path(layer)), root)?;
+    }
+    Ok(read(&blob_path(&manifest["config"]))?["config"].take())
+}
+
+fn untar(archive: &Path, into: &Path) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(into);
+    run_checked(&mut tar, LONG_TIMEOUT).map(drop)
+}
