@@ -128,7 +128,7 @@ fn consume_survives_a_broker_restart() {
 fn a_consumer_finds_partitions_that_are_added() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "admin/v2/persistent/public/default/wide/partitions";
+    let path = "/admin/v2/persistent/public/default/wide/partitions";
     let call = |broker: &Broker, method, count| {
         let response = hulse_admin_compare::http::call(&broker.web, method, path, count).unwrap();
         assert_eq!(response.status, 204);
@@ -157,7 +157,7 @@ fn a_consumer_finds_partitions_that_are_added() {
 fn a_topic_with_partitions_is_written_and_read_as_one() {
     let folder = tempfile::tempdir().unwrap();
     let broker = Broker::start(folder.path(), &[]);
-    let path = "admin/v2/persistent/public/default/wide/partitions";
+    let path = "/admin/v2/persistent/public/default/wide/partitions";
     let created = hulse_admin_compare::http::call(&broker.web, "PUT", path, "3").unwrap();
     assert_eq!(created.status, 204);
     broker.produce("wide", &["0", "1", "2", "3", "4", "5"]);
