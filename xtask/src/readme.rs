@@ -1,9 +1,8 @@
 //! Runs every block of the README's tour, as a reader would.
 //!
-//! A block in the section "Five minutes" whose fence says `sh` or `python` is run. A `sh` block that
-//! starts a server (its text begins with `cargo run`) is replaced by the release binary that this run
-//! built, and stays in the background; all others must end with 0. A block followed by a fence
-//! `text` must print those lines, in that order (`…` stands for anything).
+//! Each `sh` or `python` block in the section "Five minutes" is run and must exit with status 0. The
+//! block that starts the broker with `cargo run` runs the release binary in the background instead.
+//! A `text` block lists lines that the preceding block must print in order (`…` matches any text).
 
 use crate::broker::Broker;
 use crate::client_setup;
