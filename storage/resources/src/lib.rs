@@ -36,7 +36,7 @@ mod topics;
 
 pub use operation::{ResourceOp, Step};
 pub use policies::{exceeds_retention, is_default};
-pub use topics::{is_system_topic, partitions_max};
+pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;
 

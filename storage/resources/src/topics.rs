@@ -5,7 +5,7 @@ use crate::namespaces;
 use crate::paths;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
-use hulse_model::name::url_decode;
+use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Value, json};
 
@@ -21,6 +21,9 @@ const SYSTEM_SUFFIXES: [&str; 5] = [
 /// Hard limit on a topic's partitions, regardless of `maxNumPartitionsPerPartitionedTopic`: all
 /// their names must fit in one response.
 pub const PARTITIONS_MAX: u32 = 100_000;
+
+/// Pulsar's reason for refusing to create a topic over another.
+pub const TOPIC_EXISTS: &str = "This topic already exists";
 
 pub(crate) fn list(
     view: &mut View,
@@ -71,28 +74,28 @@ pub(crate) fn list_partitioned(
 
 pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
     namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
+    if let Some((parent, index)) = parent_of(topic).zip(topic.partition()) {
+        let (name, parent_name) = (topic.local(), parent.local());
+        let refusal = match partitioned(view, &parent)? {
+            Some(found) if index < found.partitions => None,
+            Some(_) => Some(format!(
+                "a number smaller than number of partition of partitioned topic {parent_name}"
+            )),
+            None => Some(format!(
+                "numeric value if there isn't a partitioned topic {parent_name} created."
+            )),
+        };
+        if let Some(refusal) = refusal {
+            let text =
+                format!("Can't create topic {name} with \"-partition-\" followed by {refusal}");
+            return reject(ResourceErrorKind::Precondition, text);
+        }
+    }
+    check_absent(view, topic)?;
     if topic.domain() == Domain::NonPersistent {
         // A non-persistent topic exists only while in use, so nothing is stored.
         return respond(Value::Null);
     }
-    if let Some(parent) = parent_of(topic) {
-        match partitioned(view, &parent)? {
-            Some(found)
-                if topic
-                    .partition()
-                    .is_some_and(|index| index < found.partitions) => {}
-            _ => {
-                let text = format!(
-                    "Can't create topic {} with \"-partition-\" followed by a number smaller than number of \
-                     partition of partitioned topic {}",
-                    topic.local(),
-                    parent.local()
-                );
-                return reject(ResourceErrorKind::Precondition, text);
-            }
-        }
-    }
-    check_absent(view, topic)?;
     change(vec![Write {
         only_if: vec![
             view.unchanged(paths::policies(topic.namespace()))?,
@@ -102,7 +105,31 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     }])
 }
 
+/// Refuses a topic whose partitions are left from a deleted topic: messages published to partitions
+/// beyond the new count would never be consumed.
 pub(crate) fn create_partitioned(
+    view: &mut View,
+    topic: &TopicName,
+    partitions: u32,
+    limit: u32,
+    properties: &Value,
+) -> Result<Outcome, Halt> {
+    let created = write_partitioned(view, topic, partitions, limit, properties)?;
+    if topic.domain() == Domain::Persistent {
+        let prefix = format!("{}-partition-", url_encode(topic.local()));
+        let is_partition = |leaf: &String| {
+            let index = leaf.strip_prefix(&prefix);
+            index.is_some_and(|index| index.parse::<u32>().is_ok_and(|n| n.to_string() == index))
+        };
+        let logs = view.children(&paths::logs_of(topic.namespace()))?;
+        if logs.iter().any(is_partition) {
+            return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS);
+        }
+    }
+    Ok(created)
+}
+
+fn write_partitioned(
     view: &mut View,
     topic: &TopicName,
     partitions: u32,
@@ -154,7 +181,7 @@ pub(crate) fn auto_create_partitioned(
         limit => limit,
     };
     let count = partitions.min(limit);
-    let created = create_partitioned(view, topic, count, limit, &Value::Null)?;
+    let created = write_partitioned(view, topic, count, limit, &Value::Null)?;
     Ok(Outcome {
         response: json!(count),
         ..created
@@ -323,7 +350,7 @@ fn partitioned(view: &mut View, topic: &TopicName) -> Result<Option<Partitioned>
 
 fn check_absent(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
     match exists(view, topic)?.response {
-        Value::Bool(true) => reject(ResourceErrorKind::Conflict, "This topic already exists"),
+        Value::Bool(true) => reject(ResourceErrorKind::Conflict, TOPIC_EXISTS),
         _ => Ok(()),
     }
 }

@@ -1,6 +1,7 @@
 //! End-to-end tests of the `hulse` binary.
 
 mod admin;
+mod admin_requests;
 mod admin_with_clients;
 mod bench;
 mod command_line;

@@ -3,7 +3,8 @@
 use super::prelude::*;
 use crate::facade::PartitionedTopicMetadata;
 use crate::http::json;
-use hulse_model::Domain;
+use hulse_model::{Domain, TopicName};
+use hulse_resources::TOPIC_EXISTS;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -75,6 +76,14 @@ async fn create(
     JsonBody(body): JsonBody<Value>,
 ) -> ApiResult<Empty> {
     let body = PartitionsBody::parse(body)?;
+    // The metadata store does not know the non-persistent topics that are in use.
+    if topic.domain() == Domain::NonPersistent {
+        let in_use = broker.non_persistent_topics(topic.namespace()).await?;
+        let mut in_use = in_use.iter().filter_map(|name| TopicName::parse(name).ok());
+        if in_use.any(|other| other.base() == topic.as_str()) {
+            return Err(ApiError::new(409, TOPIC_EXISTS));
+        }
+    }
     let request = ResourceRequest::CreatePartitioned {
         topic,
         partitions: body.count(),
@@ -99,6 +108,14 @@ async fn delete(
     Topic(topic): Topic,
     Query(query): Query<ForceQuery>,
 ) -> ApiResult<Empty> {
+    if topic.domain() == Domain::NonPersistent
+        && api.broker.partition_count(&topic, false).await == Ok(0)
+    {
+        let text = format!(
+            "{topic} is a non-partitioned topic. Instead of calling delete-partitioned-topic please call delete."
+        );
+        return Err(ApiError::new(409, text));
+    }
     let force = query.force.is_true();
     api.workflows.delete_topic(&topic, true, force).await?;
     Ok(Empty::NoContent)

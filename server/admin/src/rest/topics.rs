@@ -4,6 +4,7 @@ use super::prelude::*;
 use super::topic_properties::{change_properties, to_changes};
 use hulse_events::AdminOp;
 use hulse_model::Domain;
+use hulse_resources::TOPIC_EXISTS;
 use hulse_topic::{is_broker_property, validate_topic_properties};
 
 #[rustfmt::skip]
@@ -53,6 +54,11 @@ async fn create(
     broker.update_metadata(request).await?;
     if topic.domain() == Domain::NonPersistent {
         // A non-persistent topic exists only in its shard's memory.
+        match broker.partition_count(&topic, false).await {
+            Ok(_) => return Err(ApiError::new(409, TOPIC_EXISTS)),
+            Err(error) if error.is_missing_topic() => {}
+            Err(error) => return Err(error),
+        }
         broker.execute(&topic, AdminOp::CreateNonPersistent).await?;
         return Ok(Empty::NoContent);
     }

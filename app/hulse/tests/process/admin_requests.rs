@@ -1,0 +1,75 @@
+//! How the admin API treats unusual, incomplete and hostile requests. Cases in which Hulse answers
+//! exactly like Pulsar are rows of `tests/data/admin-of-pulsar-4.0.8.tsv`.
+
+use crate::peer::Peer;
+use crate::support::Broker;
+use hulse_admin_compare::http::call;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const NAMESPACE: &str = "namespaces/public/default";
+const TOPIC: &str = "persistent/public/default/t";
+
+fn start(sets: &[&str]) -> (TempDir, Broker) {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), sets);
+    (folder, broker)
+}
+
+/// Sends an admin request, checks its status and returns the body.
+#[track_caller]
+fn expect(broker: &Broker, status: u16, method: &str, path: &str, body: &str) -> String {
+    let response = call(&broker.web, method, &format!("/admin/v2/{path}"), body).unwrap();
+    assert_eq!(
+        response.status, status,
+        "{method} {path}: {}",
+        response.body
+    );
+    response.body
+}
+
+#[track_caller]
+fn get_json(broker: &Broker, path: &str) -> Value {
+    serde_json::from_str(&expect(broker, 200, "GET", path, "")).unwrap()
+}
+
+fn producer(broker: &Broker, topic: &str) -> Peer {
+    let mut peer = Peer::connected(broker);
+    peer.send_text(&format!(
+        "PRODUCER topic=\"{topic}\" producer_id=1 request_id=1"
+    ));
+    let response = peer.receive_text();
+    assert!(response.starts_with("PRODUCER_SUCCESS"), "{response}");
+    peer
+}
+
+/// A producer recreates the partitions of a force-deleted topic. With fewer partitions on top of
+/// them, consumers would never read the others.
+#[test]
+fn partitioned_topic_is_not_created_over_leftover_partitions() {
+    let (_folder, broker) = start(&[]);
+    let partitions = format!("{TOPIC}/partitions");
+    expect(&broker, 204, "PUT", &partitions, "4");
+    expect(
+        &broker,
+        204,
+        "DELETE",
+        &format!("{partitions}?force=true"),
+        "",
+    );
+    let _producer = producer(&broker, "t-partition-3");
+    for count in ["2", "4"] {
+        let body = expect(&broker, 409, "PUT", &partitions, count);
+        assert!(body.contains("This topic already exists"), "{body}");
+    }
+    expect(&broker, 204, "PUT", &format!("{TOPIC}2/partitions"), "2");
+    for domain in ["persistent", "non-persistent"] {
+        let plain = format!("{domain}/public/default/plain");
+        expect(&broker, 204, "PUT", &plain, "");
+        expect(&broker, 409, "PUT", &format!("{plain}/partitions"), "2");
+    }
+    assert_eq!(
+        get_json(&broker, "persistent/public/default/partitioned"),
+        json!(["persistent://public/default/t2"])
+    );
+}
