@@ -73,3 +73,30 @@ fn partitioned_topic_is_not_created_over_leftover_partitions() {
         json!(["persistent://public/default/t2"])
     );
 }
+
+/// Pulsar answers 500 for the subscription, and stores the schema under the topic `a b`.
+#[test]
+fn names_that_pulsar_decodes_too_often_stay_usable() {
+    let (_folder, broker) = start(&[]);
+    expect(
+        &broker,
+        204,
+        "PUT",
+        &format!("{TOPIC}/subscription/100%25"),
+        "",
+    );
+    assert_eq!(
+        get_json(&broker, &format!("{TOPIC}/subscriptions")),
+        json!(["100%"])
+    );
+    let schema = |topic: &str| format!("schemas/public/default/{topic}/schema");
+    expect(
+        &broker,
+        200,
+        "POST",
+        &schema("a%2Bb"),
+        r#"{"type":"STRING"}"#,
+    );
+    expect(&broker, 200, "GET", &schema("a%2Bb"), "");
+    expect(&broker, 404, "GET", &schema("a+b"), "");
+}

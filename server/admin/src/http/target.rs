@@ -21,6 +21,7 @@ impl Target {
     /// Reads the parameters of a `path` that matches the route's `template`.
     pub(super) fn parse(template: &str, path: &str) -> ApiResult<Target> {
         let mut target = Target::default();
+        let mut previous = "";
         for (pattern, segment) in template.split('/').zip(path.split('/')) {
             match pattern {
                 "persistent" | "non-persistent" | "{topic-domain}" => {
@@ -28,11 +29,12 @@ impl Target {
                 }
                 _ if pattern.starts_with('{') => {
                     let name = pattern.trim_matches(['{', '}']);
-                    let value = decode(name, segment)?;
+                    let value = decode(previous, name, segment)?;
                     target.parameters.push((name.to_owned(), value));
                 }
                 _ => {}
             }
+            previous = pattern;
         }
         let (tenant, namespace) = (target.parameter("tenant"), target.parameter("namespace"));
         if let Some(local) = target.find("topic") {
@@ -109,13 +111,22 @@ fn parse_domain(segment: &str) -> ApiResult<Domain> {
     }
 }
 
-/// Decodes a segment by the rule for its parameter.
-fn decode(parameter: &str, segment: &str) -> ApiResult<String> {
-    let (decoded, status, expected) = match parameter {
-        "topic" => (url_decode(segment), 412, "a URL-encoded topic name"),
-        "subName" | "subscription" => (url_decode(segment), 412, "a URL-encoded subscription name"),
-        "key" | "value" | "role" => (url_decode(&segment.replace('+', "%2B")), 400, "URL-encoded"),
-        _ => return Ok(segment.to_owned()),
+/// Decodes a segment as Pulsar does, which differs by route. `previous` is the part of the template
+/// before the parameter.
+fn decode(previous: &str, parameter: &str, segment: &str) -> ApiResult<String> {
+    let percent_decoded = || url_decode(&segment.replace('+', "%2B"));
+    let (decoded, status) = match (previous, parameter) {
+        // Clients encode this name twice: `team/app` arrives as `team%252Fapp`. A name such as
+        // `100%` that cannot be decoded again was encoded only once.
+        ("subscription", "subName") => {
+            let twice = |once: String| url_decode(&once).unwrap_or(once);
+            (percent_decoded().map(twice), 412)
+        }
+        // Form encoding, in which `+` is a space.
+        (_, "topic" | "subName") => (url_decode(segment), 412),
+        (_, "key" | "value" | "role" | "subscription") => (percent_decoded(), 400),
+        // The rules for names and numbers reject what is not decoded.
+        _ => return Ok(percent_decoded().unwrap_or_else(|| segment.to_owned())),
     };
-    decoded.ok_or_else(|| ApiError::new(status, format!("'{segment}' is not {expected}")))
+    decoded.ok_or_else(|| ApiError::new(status, format!("'{segment}' is not URL-encoded")))
 }
