@@ -100,3 +100,75 @@ fn names_that_pulsar_decodes_too_often_stay_usable() {
     expect(&broker, 200, "GET", &schema("a%2Bb"), "");
     expect(&broker, 404, "GET", &schema("a+b"), "");
 }
+
+/// Pulsar takes 0 for the omitted field, which discards the backlog or the retained messages.
+#[test]
+fn omitted_field_that_would_delete_data_is_refused_by_name() {
+    let (_folder, broker) = start(&[]);
+    broker.produce("t", &["kept"]);
+    let forever = r#"{"retentionSizeInMB":-1,"retentionTimeInMinutes":-1}"#;
+    expect(
+        &broker,
+        204,
+        "POST",
+        &format!("{NAMESPACE}/retention"),
+        forever,
+    );
+    let refused = |method: &str, path: &str, body: &str, field: &str| {
+        let reason = expect(&broker, 400, method, path, body);
+        assert!(reason.contains(field), "{path} {body}: {reason}");
+    };
+    let by_age = r#"{"limitTime":3600,"policy":"consumer_backlog_eviction"}"#;
+    let before = get_json(&broker, NAMESPACE);
+    for owner in [NAMESPACE, TOPIC] {
+        for (policy, body, field) in [
+            ("backlogQuota", by_age, "limitSize"),
+            (
+                "backlogQuota",
+                r#"{"limitSize":null,"policy":"consumer_backlog_eviction"}"#,
+                "limitSize",
+            ),
+            ("retention", "{}", "retentionSizeInMB"),
+            (
+                "retention",
+                r#"{"retentionTime":10,"retentionSizeInMB":0}"#,
+                "retentionTimeInMinutes",
+            ),
+            (
+                "inactiveTopicPolicies",
+                r#"{"deleteWhileInactive":true}"#,
+                "maxInactiveDurationSeconds",
+            ),
+        ] {
+            refused("POST", &format!("{owner}/{policy}"), body, field);
+        }
+    }
+    refused(
+        "POST",
+        &format!("{NAMESPACE}/retention"),
+        "",
+        "retentionSizeInMB",
+    );
+    refused(
+        "POST",
+        &format!("{NAMESPACE}/deduplication"),
+        "",
+        "cannot be empty",
+    );
+    refused("POST", &format!("{TOPIC}/messageTTL"), "3600", "messageTTL");
+    let policies = format!(r#"{{"backlog_quota_map":{{"destination_storage":{by_age}}}}}"#);
+    refused("PUT", "namespaces/public/new", &policies, "limitSize");
+    assert_eq!(get_json(&broker, NAMESPACE), before);
+    assert_eq!(
+        get_json(&broker, &format!("{TOPIC}/backlogQuotaMap")),
+        json!({})
+    );
+    expect(
+        &broker,
+        204,
+        "POST",
+        &format!("{TOPIC}/backlogQuota?backlogQuotaType=message_age"),
+        by_age,
+    );
+    assert_eq!(broker.consume("t", 1, &["-s", "s"]), ["kept"]);
+}

@@ -32,7 +32,7 @@ const QUOTA_POLICIES: [&str; 3] = [
 ];
 
 /// Validates a backlog quota and sets both `limitSize` and the legacy `limit`, as Pulsar does.
-pub fn normalize_quota(namespace: &NamespaceName, value: Value) -> ApiResult<Value> {
+pub fn normalize_quota(namespace: &NamespaceName, kind: &str, value: Value) -> ApiResult<Value> {
     let Value::Object(mut fields) = value else {
         return Err(ApiError::new(400, "a backlog quota must be a JSON object"));
     };
@@ -44,7 +44,13 @@ pub fn normalize_quota(namespace: &NamespaceName, value: Value) -> ApiResult<Val
         );
         return Err(ApiError::new(400, text));
     }
-    let size = fields.get("limitSize").or_else(|| fields.get("limit"));
+    let given = |name: &str| fields.get(name).filter(|value| !value.is_null());
+    let size = given("limitSize").or_else(|| given("limit"));
+    if size.is_none() && kind == QUOTA_TYPES[0] && policy == Some("consumer_backlog_eviction") {
+        let text = "limitSize is required: without it, a quota of type destination_storage would \
+                    evict the whole backlog. To limit the age, use ?backlogQuotaType=message_age";
+        return Err(ApiError::new(400, text));
+    }
     let size = limit(size, "bytes")?;
     let time = limit(fields.get("limitTime"), "seconds")?;
     fields.insert("limit".to_owned(), json!(size));

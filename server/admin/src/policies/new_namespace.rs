@@ -49,9 +49,9 @@ fn normalize_field(
     let policy = Policy::by_field(known);
     match (field, policy, value) {
         ("autoTopicCreationOverride", _, value) => auto_topic_creation::normalize(value, max),
-        ("backlog_quota_map", _, Value::Object(quotas)) => {
-            try_map_fields(quotas, |_, value| normalize_quota(namespace, value))
-        }
+        ("backlog_quota_map", _, Value::Object(quotas)) => try_map_fields(quotas, |kind, value| {
+            normalize_quota(namespace, kind, value)
+        }),
         ("properties", _, value) => {
             let properties: BTreeMap<String, Option<String>> = json::convert(value, field)?;
             Ok(properties.into_iter().collect())

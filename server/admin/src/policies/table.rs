@@ -90,6 +90,11 @@ impl Policy {
         check_range(self.field, coerce(&self.template, value)?)
     }
 
+    /// Whether the policy is a single number or switch.
+    pub fn is_scalar(&self) -> bool {
+        self.template.is_number() || self.template.is_boolean()
+    }
+
     /// The error message if the value is a negative count.
     pub fn negative_error(&self, value: &Value, on_topic: bool) -> Option<String> {
         let is_count = self.template.as_i64() == Some(0);
@@ -168,6 +173,15 @@ fn check_range(name: &str, value: Value) -> Result<Value, String> {
     }
 }
 
+/// Whether a field must be given. `earlier` holds the fields that sort before it.
+fn is_required(name: &str, earlier: &Map<String, Value>) -> bool {
+    match name {
+        "retentionTimeInMinutes" | "retentionSizeInMB" => true,
+        "maxInactiveDurationSeconds" => earlier.get("deleteWhileInactive") == Some(&true.into()),
+        _ => false,
+    }
+}
+
 /// Coerces each field and fills in defaults. Missing string fields stay absent.
 fn coerce_fields(
     template: &Map<String, Value>,
@@ -178,6 +192,11 @@ fn coerce_fields(
         let value = given.remove(name).filter(|value| !value.is_null());
         let value = match value {
             Some(value) => check_range(name, coerce(template, value)?)?,
+            None if is_required(name, &all) => {
+                return Err(format!(
+                    "{name} is required: its default of 0 would delete data"
+                ));
+            }
             None if template.is_string() => continue,
             None => template.clone(),
         };

@@ -18,9 +18,20 @@ pub async fn validate_namespace_policy(
 ) -> ApiResult<Value> {
     let is_ttl = policy.namespace_path == "messageTTL";
     if value.is_null() {
-        // An empty body does not remove the TTL.
-        let refusal = ApiError::new(400, "the request body must be a number of seconds");
-        return if is_ttl { Err(refusal) } else { Ok(value) };
+        // An empty body removes most policies that are objects, as in Pulsar.
+        return match policy.namespace_path {
+            "retention" => Err(ApiError::new(
+                400,
+                "retentionTimeInMinutes and retentionSizeInMB are required; use DELETE to remove the retention policy",
+            )),
+            // The Java client removes this policy by sending no value.
+            "deduplicationSnapshotInterval" => Ok(value),
+            "persistence" | "offloadPolicies" | "replication" => {
+                check(policy.field, &value).and(Ok(value))
+            }
+            _ if policy.is_scalar() => check(policy.field, &value).and(Ok(value)),
+            _ => Ok(value),
+        };
     }
     let value = policy
         .coerce(value)
@@ -84,8 +95,8 @@ async fn validate_topic_quota(
     scope: &str,
     value: Value,
 ) -> ApiResult<Value> {
-    check_quota_type(entry.key.as_deref().unwrap_or_default())?;
-    let quota = normalize_quota(topic.namespace(), value)?;
+    let kind = check_quota_type(entry.key.as_deref().unwrap_or_default())?;
+    let quota = normalize_quota(topic.namespace(), kind, value)?;
     let own = broker.topic_policies(topic).await?;
     let own = own[scope].get("retention_policies").cloned();
     let retention = match own {

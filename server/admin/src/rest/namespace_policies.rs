@@ -79,7 +79,7 @@ async fn set_backlog_quota(
     JsonBody(quota): JsonBody<Value>,
 ) -> ApiResult<Warned<Empty>> {
     let kind = check_quota_type(quota_type(&query.backlog_quota_type))?;
-    let quota = normalize_quota(&namespace, quota)?;
+    let quota = normalize_quota(&namespace, kind, quota)?;
     set_entries(&broker, namespace, &[QUOTAS], kind, quota).await
 }
 

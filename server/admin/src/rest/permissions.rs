@@ -54,6 +54,7 @@ async fn grant(
     target: Target,
     JsonBody(actions): JsonBody<Option<Vec<String>>>,
 ) -> ApiResult<Warned<Empty>> {
+    let actions = actions.ok_or_else(|| ApiError::new(400, "Actions should not be null"))?;
     let warning = warn_unenforced(&namespace, &["auth_policies"]);
     let request = set_request(namespace, &target, actions.into());
     Ok(Warned(broker.update_metadata(request).await?, warning))

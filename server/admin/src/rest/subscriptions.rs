@@ -151,11 +151,11 @@ async fn set_replicated(
     broker: BrokerFacade,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
-    JsonBody(is_replicated): JsonBody<Option<bool>>,
+    JsonBody(is_replicated): JsonBody<bool>,
 ) -> ApiResult<Warned<Empty>> {
     let op = AdminOp::SetReplicated {
         subscription: name.clone(),
-        is_replicated: is_replicated.unwrap_or_default(),
+        is_replicated,
     };
     let done = execute_on_partitions(&broker, &topic, &name, op).await?;
     Ok(Warned(done, Some(NOT_REPLICATED.to_owned())))

@@ -101,6 +101,13 @@ async fn set(
     }
     let mut value = match policy.field {
         _ if method == DELETE => Value::Null,
+        // Ignoring the body would remove the topic's TTL and apply the namespace's.
+        "message_ttl_in_seconds"
+            if query.message_ttl.is_none() && !json::parse(&body)?.is_null() =>
+        {
+            let text = "messageTTL is required as a query parameter: ?messageTTL=SECONDS";
+            return Err(ApiError::new(400, text));
+        }
         // These have no body.
         "dispatcherPauseOnAckStatePersistentEnabled" => json!(true),
         "message_ttl_in_seconds" => json!(query.message_ttl),
