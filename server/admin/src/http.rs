@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub(crate) mod extract;
 pub(crate) mod json;
 pub(crate) mod limiter;
+mod origin;
 pub(crate) mod response;
 pub(crate) mod route;
 pub(crate) mod router;

@@ -5,6 +5,8 @@ use crate::peer::Peer;
 use crate::support::Broker;
 use hulse_admin_compare::http::call;
 use serde_json::{Value, json};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use tempfile::TempDir;
 
 const NAMESPACE: &str = "namespaces/public/default";
@@ -31,6 +33,20 @@ fn expect(broker: &Broker, status: u16, method: &str, path: &str, body: &str) ->
 #[track_caller]
 fn get_json(broker: &Broker, path: &str) -> Value {
     serde_json::from_str(&expect(broker, 200, "GET", path, "")).unwrap()
+}
+
+/// Sends a request with extra header lines and returns the response as it was on the wire.
+fn raw(broker: &Broker, method: &str, path: &str, headers: &str, body: &str) -> String {
+    let mut socket = TcpStream::connect(&broker.web).unwrap();
+    let (host, length) = (&broker.web, body.len());
+    let request = format!(
+        "{method} /admin/v2/{path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{headers}\
+         Content-Length: {length}\r\n\r\n{body}"
+    );
+    socket.write_all(request.as_bytes()).unwrap();
+    let mut response = String::new();
+    socket.read_to_string(&mut response).unwrap();
+    response
 }
 
 fn producer(broker: &Broker, topic: &str) -> Peer {
@@ -171,4 +187,35 @@ fn omitted_field_that_would_delete_data_is_refused_by_name() {
         by_age,
     );
     assert_eq!(broker.consume("t", 1, &["-s", "s"]), ["kept"]);
+}
+
+#[test]
+fn web_page_from_another_origin_cannot_change_state() {
+    let (_folder, broker) = start(&[]);
+    let ttl = format!("{NAMESPACE}/messageTTL");
+    expect(&broker, 204, "POST", &ttl, "7");
+    for origin in ["http://example.com", "null", "http://127.0.0.1:1"] {
+        let headers = format!("Origin: {origin}\r\nContent-Type: text/plain\r\n");
+        for (method, path) in [("POST", &*ttl), ("DELETE", &ttl), ("PUT", TOPIC)] {
+            let response = raw(&broker, method, path, &headers, "1");
+            assert!(
+                response.starts_with("HTTP/1.1 403") && response.contains(origin),
+                "{response}"
+            );
+        }
+        assert!(raw(&broker, "GET", &ttl, &headers, "").ends_with("\r\n7"));
+    }
+    for headers in [
+        // What `curl -d` sends.
+        "Content-Type: application/x-www-form-urlencoded\r\n",
+        &format!("Origin: http://{}\r\n", broker.web),
+        "Origin: https://console.example.com\r\nX-Forwarded-Host: console.example.com\r\n",
+        "Origin: https://console.example.com\r\nSec-Fetch-Site: same-origin\r\n",
+    ] {
+        let response = raw(&broker, "POST", &ttl, headers, "1");
+        assert!(
+            response.starts_with("HTTP/1.1 204"),
+            "{headers}: {response}"
+        );
+    }
 }

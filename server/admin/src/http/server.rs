@@ -3,6 +3,7 @@
 
 use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
 use super::error::{ApiError, ApiResult};
+use super::origin;
 use axum::Router;
 use axum::body::{HttpBody, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
@@ -73,6 +74,7 @@ async fn run_request(
         let text = format!("cannot read the request body (limit {BODY_BYTES_MAX} bytes): {error}");
         ApiError::new(413, text)
     })?;
+    origin::check(&head.method, &head.headers)?;
     head.uri = trim_slashes(head.uri);
     let guard = active_requests.begin();
     let handler = tokio::spawn(async move {
