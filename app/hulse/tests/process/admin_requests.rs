@@ -219,3 +219,31 @@ fn web_page_from_another_origin_cannot_change_state() {
         );
     }
 }
+
+#[test]
+fn json_with_too_many_values_is_refused_and_no_body_is_echoed() {
+    let (_folder, broker) = start(&[]);
+    let objects = |count: usize| format!("[{}]", vec![r#"{"":0}"#; count].join(","));
+    let retention = format!("{NAMESPACE}/retention");
+    let reason = expect(&broker, 400, "POST", &retention, &objects(140_000));
+    assert!(reason.contains("too many JSON values"), "{reason}");
+    for body in [objects(5_000), format!("\"{}\"", "x".repeat(1_000_000))] {
+        for (method, path) in [
+            ("POST", &*retention),
+            ("PUT", &format!("{NAMESPACE}/properties")),
+            ("PUT", &format!("{TOPIC}/partitions")),
+            ("PUT", "tenants/new"),
+        ] {
+            let reason = expect(&broker, 400, method, path, &body);
+            assert!(reason.len() < 2_000, "{path}: {} bytes", reason.len());
+        }
+    }
+    let properties: Value = (0..20_000).map(|n| (format!("key{n}"), "value")).collect();
+    expect(
+        &broker,
+        204,
+        "PUT",
+        &format!("{NAMESPACE}/properties"),
+        &properties.to_string(),
+    );
+}

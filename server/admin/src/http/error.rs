@@ -9,6 +9,9 @@ use hulse_resources::{ResourceError, ResourceErrorKind};
 use serde::Serialize;
 use std::fmt;
 
+/// Reasons quote the request. Of a longer reason, only the start and the end are kept.
+const REASON_BYTES_MAX: usize = 1000;
+
 pub type ApiResult<T> = Result<T, ApiError>;
 
 /// An error response. Serializes to Pulsar's `ErrorData`.
@@ -26,7 +29,7 @@ impl ApiError {
     pub fn new(status: u16, reason: impl Into<String>) -> ApiError {
         ApiError {
             status,
-            reason: reason.into(),
+            reason: shorten(reason.into()),
             code: None,
         }
     }
@@ -67,6 +70,16 @@ impl ApiError {
     pub fn is_missing_topic(&self) -> bool {
         self.has_code(ErrorCode::TopicNotFound)
     }
+}
+
+/// Cuts the middle out of a long text.
+pub fn shorten(text: String) -> String {
+    if text.len() <= REASON_BYTES_MAX {
+        return text;
+    }
+    let start = text.floor_char_boundary(REASON_BYTES_MAX / 2);
+    let end = text.ceil_char_boundary(text.len() - REASON_BYTES_MAX / 2);
+    format!("{}...{}", &text[..start], &text[end..])
 }
 
 impl From<BrokerError> for ApiError {

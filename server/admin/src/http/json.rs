@@ -6,6 +6,25 @@ use serde::de::value::{MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde_json::{Error, Value};
 
+/// An upper bound on the memory that [`parse`] needs for a body. It can be a hundred times the
+/// body's size, because every object allocates a B-tree node.
+pub fn parsed_bytes(body: &[u8]) -> usize {
+    let (mut total, mut in_string, mut is_escaped) = (0, false, false);
+    for byte in body {
+        total += match (in_string, byte) {
+            // A string with escapes is also held in the parser's growing buffer.
+            (true, _) => 3,
+            (false, b'{') => 640,
+            (false, b'[') => 128,
+            (false, b',' | b':') => 96,
+            (false, _) => 0,
+        };
+        in_string ^= *byte == b'"' && !is_escaped;
+        is_escaped = in_string && *byte == b'\\' && !is_escaped;
+    }
+    total
+}
+
 /// Parses a JSON body. An empty body is null.
 pub fn parse(body: &[u8]) -> ApiResult<Value> {
     if body.iter().all(u8::is_ascii_whitespace) {
@@ -78,5 +97,32 @@ impl IntoDeserializer<'_, Error> for Coercing {
 
     fn into_deserializer(self) -> Coercing {
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{parse, parsed_bytes};
+
+    #[test]
+    fn memory_estimate_is_an_upper_bound() {
+        let list = |item: &str| format!("[{}]", vec![item; 4097].join(","));
+        let fields: Vec<String> = (0..4097).map(|n| format!(r#""{n:05}":"v""#)).collect();
+        for body in [
+            list(r#"{"":0}"#),
+            list("0"),
+            list("[[[0]]]"),
+            list(r#""\\",{"\"":{"a":[1]}}"#),
+            format!("{{{}}}", fields.join(",")),
+            format!(r#""{}""#, r"text\n".repeat(4097)),
+        ] {
+            let used = allocation_counter::measure(|| drop(parse(body.as_bytes()).unwrap()));
+            let estimate = parsed_bytes(body.as_bytes()) as u64;
+            assert!(
+                used.bytes_max <= estimate,
+                "{}: {used:?} > {estimate}",
+                &body[..20]
+            );
+        }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
 use super::error::{ApiError, ApiResult};
-use super::origin;
+use super::{json, origin};
 use axum::Router;
 use axum::body::{HttpBody, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
@@ -23,11 +23,24 @@ const BODY_BYTES_MAX: usize = 1024 * 1024;
 const SMALL_BODY_BYTES: u32 = 64 * 1024;
 
 /// Total memory for larger bodies. Further requests wait.
-const LARGE_BODIES_BYTES_MAX: u32 = 16 * 1024 * 1024;
+const LARGE_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
+
+/// Total memory for bodies once they are parsed as JSON. Further requests wait.
+const PARSED_BODIES_BYTES_MAX: u32 = 8 * 1024 * 1024;
+
+/// Limit for one parsed body. Below the total, so that it does not wait for every other request.
+const PARSED_BODY_BYTES_MAX: usize = 6 * 1024 * 1024;
 
 /// Upper bound on the memory of all request bodies.
-pub const BODIES_BYTES_MAX: u64 =
-    LARGE_BODIES_BYTES_MAX as u64 + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
+pub const BODIES_BYTES_MAX: u64 = (LARGE_BODIES_BYTES_MAX + PARSED_BODIES_BYTES_MAX) as u64
+    + HTTP_CONNECTIONS_MAX as u64 * SMALL_BODY_BYTES as u64;
+
+/// The unused memory for request bodies, in bytes.
+#[derive(Clone)]
+struct BodyMemory {
+    large: Arc<Semaphore>,
+    parsed: Arc<Semaphore>,
+}
 
 /// Serves HTTP until the broker stops.
 pub async fn serve(
@@ -35,10 +48,13 @@ pub async fn serve(
     listener: TcpListener,
     mut stage: watch::Receiver<BrokerStage>,
 ) {
-    let large_bodies = Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize));
+    let memory = BodyMemory {
+        large: Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize)),
+        parsed: Arc::new(Semaphore::new(PARSED_BODIES_BYTES_MAX as usize)),
+    };
     let service = Router::new()
         .fallback_service(router)
-        .layer(from_fn_with_state(large_bodies, run_request))
+        .layer(from_fn_with_state(memory, run_request))
         .into_make_service_with_connect_info::<ActiveRequests>();
     let served = axum::serve(HttpListener::new(listener), service)
         .with_graceful_shutdown(async move {
@@ -55,7 +71,7 @@ pub async fn serve(
 /// Runs the handler in its own task, so that a client disconnect cannot cancel an operation such as
 /// a deletion halfway.
 async fn run_request(
-    State(large_bodies): State<Arc<Semaphore>>,
+    State(memory): State<BodyMemory>,
     ConnectInfo(active_requests): ConnectInfo<ActiveRequests>,
     request: Request,
     next: Next,
@@ -66,7 +82,7 @@ async fn run_request(
         _ => {
             // Waiting for a permit must not count towards the idle timeout.
             let _guard = active_requests.begin();
-            let permit = large_bodies.acquire_many_owned(BODY_BYTES_MAX as u32);
+            let permit = memory.large.acquire_many_owned(BODY_BYTES_MAX as u32);
             permit.await.ok()
         }
     };
@@ -77,8 +93,20 @@ async fn run_request(
     origin::check(&head.method, &head.headers)?;
     head.uri = trim_slashes(head.uri);
     let guard = active_requests.begin();
+    let parsed_bytes = json::parsed_bytes(&body);
+    if parsed_bytes > PARSED_BODY_BYTES_MAX {
+        let text = format!(
+            "the request body has too many JSON values: parsing it would take {parsed_bytes} bytes \
+             (limit {PARSED_BODY_BYTES_MAX})"
+        );
+        return Err(ApiError::new(400, text));
+    }
+    let parsed_permit = match parsed_bytes {
+        0 => None,
+        bytes => memory.parsed.acquire_many_owned(bytes as u32).await.ok(),
+    };
     let handler = tokio::spawn(async move {
-        let _held = (guard, permit);
+        let _held = (guard, permit, parsed_permit);
         next.run(Request::from_parts(head, body.into())).await
     });
     let failed = |error| ApiError::new(500, format!("the request handler failed: {error}"));
