@@ -133,10 +133,12 @@ impl ResourceOp {
 }
 
 fn failed(error: &MetadataError) -> Step {
-    Step::Done(Err(ResourceError::new(
-        ResourceErrorKind::Storage,
-        error.to_string(),
-    )))
+    let kind = match error {
+        // Paths are built from the names in the request.
+        MetadataError::BadPath(..) => ResourceErrorKind::Precondition,
+        _ => ResourceErrorKind::Storage,
+    };
+    Step::Done(Err(ResourceError::new(kind, error.to_string())))
 }
 
 fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt> {

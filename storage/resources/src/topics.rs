@@ -141,6 +141,7 @@ fn write_partitioned(
         return reject(ResourceErrorKind::Precondition, text);
     }
     check_partition_count(partitions, limit)?;
+    check_partition_names(topic, partitions)?;
     namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
     check_absent(view, topic)?;
     let mut record = json!({"partitions": partitions, "deleted": false});
@@ -225,6 +226,7 @@ pub(crate) fn prepare_partitions(
         );
         return reject(ResourceErrorKind::Unprocessable, text);
     }
+    check_partition_names(topic, partitions)?;
     // This also recreates partitions that were deleted individually.
     let mut writes = vec![intents::record_partitions(view, topic, partitions)?];
     writes.extend(logs(topic, 0..partitions));
@@ -375,6 +377,14 @@ fn check_partition_count(partitions: u32, limit: u32) -> Result<(), Halt> {
         return reject(ResourceErrorKind::NotAcceptable, text);
     }
     Ok(())
+}
+
+/// Fails if the last partition's name would be too long.
+fn check_partition_names(topic: &TopicName, partitions: u32) -> Result<(), Halt> {
+    match topic.partition_name(partitions.saturating_sub(1)) {
+        Ok(_) => Ok(()),
+        Err(error) => reject(ResourceErrorKind::Precondition, error.to_string()),
+    }
 }
 
 /// The writes that create partitions as empty logs. Existing ones are left unchanged.

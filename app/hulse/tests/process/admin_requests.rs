@@ -247,3 +247,34 @@ fn json_with_too_many_values_is_refused_and_no_body_is_echoed() {
         &properties.to_string(),
     );
 }
+
+#[test]
+fn names_that_are_too_long_are_refused_with_the_limit() {
+    let (_folder, broker) = start(&[]);
+    let long = "x".repeat(9_000);
+    // The name fits, but not with `-partition-1`.
+    let almost = "x".repeat(8_128 - "persistent://public/default/".len());
+    let tenant = r#"{"allowedClusters":["standalone"]}"#;
+    let of_long_cluster = json!({"allowedClusters": [long]}).to_string();
+    for (method, path, body) in [
+        ("PUT", format!("namespaces/public/{long}"), ""),
+        ("GET", format!("namespaces/public/{long}/retention"), ""),
+        ("GET", format!("persistent/public/{long}"), ""),
+        ("PUT", format!("tenants/{long}"), tenant),
+        ("PUT", "tenants/new".to_owned(), &of_long_cluster),
+        ("PUT", format!("clusters/{long}"), "{}"),
+        ("PUT", format!("persistent/public/default/{long}"), ""),
+        (
+            "PUT",
+            format!("persistent/public/default/{almost}/partitions"),
+            "2",
+        ),
+        ("PUT", format!("{TOPIC}/subscription/{long}"), ""),
+    ] {
+        let reason = expect(&broker, 412, method, &path, body);
+        assert!(reason.contains("long") && reason.len() < 2_000, "{reason}");
+    }
+    let longest = format!("namespaces/public/{}", &long[..8_128 - "public".len()]);
+    expect(&broker, 204, "PUT", &longest, "");
+    expect(&broker, 204, "DELETE", &longest, "");
+}

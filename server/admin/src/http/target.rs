@@ -3,7 +3,7 @@
 //! axum's `Path` is not used: it cannot tell `+` from `%2B`, and in a topic name `+` is a space.
 
 use super::error::{ApiError, ApiResult};
-use hulse_model::name::url_decode;
+use hulse_model::name::{ENCODED_NAME_BYTES_MAX, url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName};
 use std::str::FromStr;
 
@@ -36,12 +36,18 @@ impl Target {
             }
             previous = pattern;
         }
+        let names = ["cluster", "tenant", "namespace"].map(|name| target.parameter(name).len());
+        check_length("Name", names.iter().sum())?;
         let (tenant, namespace) = (target.parameter("tenant"), target.parameter("namespace"));
         if let Some(local) = target.find("topic") {
             // Schema paths have no domain.
             let domain = target.domain.unwrap_or(Domain::Persistent);
             let topic = TopicName::from_parts(domain, tenant, namespace, local);
             let topic = topic.map_err(|error| ApiError::new(412, error.to_string()))?;
+            if let Some(name) = target.subscription() {
+                let bytes = topic.persistence_name().len() + 1 + url_encode(name).len();
+                check_length("Subscription name, URL-encoded and with its topic,", bytes)?;
+            }
             target.namespace = Some(topic.namespace().clone());
             target.topic = Some(topic);
         } else if target.find("namespace").is_some() {
@@ -98,6 +104,17 @@ impl Target {
         let found = self.parameters.iter().find(|(found, _)| found == name);
         found.map(|(_, value)| value.as_str())
     }
+}
+
+/// Names must fit in a metadata path.
+fn check_length(subject: &str, bytes: usize) -> ApiResult<()> {
+    if bytes > ENCODED_NAME_BYTES_MAX {
+        let text = format!(
+            "{subject} of {bytes} bytes is too long: at most {ENCODED_NAME_BYTES_MAX} are allowed"
+        );
+        return Err(ApiError::new(412, text));
+    }
+    Ok(())
 }
 
 fn parse_domain(segment: &str) -> ApiResult<Domain> {
