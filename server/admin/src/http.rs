@@ -4,6 +4,7 @@
 mod connections;
 pub(crate) mod error;
 pub(crate) mod extract;
+pub(crate) mod header_case;
 pub(crate) mod json;
 pub(crate) mod limiter;
 mod origin;

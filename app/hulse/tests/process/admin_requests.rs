@@ -4,6 +4,8 @@
 use crate::peer::Peer;
 use crate::support::Broker;
 use hulse_admin_compare::http::call;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::proto::{CommandSend, KeyValue, MessageMetadata};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -277,4 +279,46 @@ fn names_that_are_too_long_are_refused_with_the_limit() {
     let longest = format!("namespaces/public/{}", &long[..8_128 - "public".len()]);
     expect(&broker, 204, "PUT", &longest, "");
     expect(&broker, 204, "DELETE", &longest, "");
+}
+
+/// The Java admin client compares the names that start with `X-Pulsar-PROPERTY` case-sensitively.
+#[test]
+fn message_headers_have_pulsars_exact_spelling() {
+    let (_folder, broker) = start(&[]);
+    let mut peer = producer(&broker, "t");
+    let metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        properties: vec![KeyValue {
+            key: Some("color".to_owned()),
+            value: Some("red".to_owned()),
+        }],
+        ..MessageMetadata::default()
+    };
+    let send = CommandSend {
+        producer_id: Some(1),
+        sequence_id: Some(0),
+        ..CommandSend::default()
+    };
+    peer.publish(send, &encode_entry(&metadata, b"x"));
+    assert!(peer.receive_text().starts_with("SEND_RECEIPT"));
+    let ledger = &get_json(&broker, &format!("{TOPIC}/lastMessageId"))["ledgerId"];
+    for path in [
+        "subscription/s/position/1",
+        "examinemessage",
+        &format!("ledger/{ledger}/entry/0"),
+    ] {
+        let response = raw(&broker, "GET", &format!("{TOPIC}/{path}"), "", "");
+        for line in [
+            r#"X-Pulsar-PROPERTY: {"color":"red"}"#,
+            &format!("X-Pulsar-Message-ID: {ledger}:0"),
+            "X-Pulsar-publish-time: 1970-01-01T00:00:00.001Z",
+        ] {
+            assert!(
+                response.lines().any(|found| found == line),
+                "{line}: {response}"
+            );
+        }
+    }
 }

@@ -5,6 +5,7 @@ mod entry;
 pub(super) use entry::batch_size;
 
 use super::prelude::*;
+use crate::http::header_case;
 use hulse_events::{AdminOp, AdminResult, EntrySelector};
 use hulse_model::{Position, TopicName};
 
@@ -144,5 +145,7 @@ async fn read(api: &Api, topic: &TopicName, at: EntrySelector) -> ApiResult<Opti
     };
     let rendered = tokio::task::spawn_blocking(move || entry::render(&entry, permit)).await;
     let failed = |error| ApiError::new(500, format!("cannot render the entry: {error}"));
-    rendered.map_err(failed)?.map(Some)
+    let (mut response, names) = rendered.map_err(failed)??;
+    *response.extensions_mut() = header_case::extensions(names).await;
+    Ok(Some(response))
 }

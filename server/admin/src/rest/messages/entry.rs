@@ -6,6 +6,7 @@ use crate::http::limiter::RequestPermit;
 use crate::http::response::header_value;
 use crate::stats::format_timestamp;
 use axum::body::Bytes;
+use axum::http::HeaderName;
 use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hulse_compression::decompress;
@@ -31,15 +32,19 @@ impl AsRef<[u8]> for GuardedBytes {
     }
 }
 
-/// Decompresses the payload unless it is encrypted.
-pub(super) fn render(entry: &StoredEntry, permit: RequestPermit) -> ApiResult<Response> {
+/// Returns the response and the exact spelling of its header names. Decompresses the payload unless
+/// it is encrypted.
+pub(super) fn render(
+    entry: &StoredEntry,
+    permit: RequestPermit,
+) -> ApiResult<(Response, Vec<&'static str>)> {
     let read = EntryHeaders::parse(&entry.body).map_err(|error| error.to_string());
     let read = read.and_then(|headers| {
         let metadata = lenient::message_metadata(headers.metadata);
         let metadata = metadata.map_err(|error| format!("corrupt message metadata: {error}"))?;
-        Ok((headers.payload, metadata))
+        Ok((headers.payload, headers.metadata.len(), metadata))
     });
-    let (payload, metadata) = read.map_err(|error| {
+    let (payload, metadata_bytes, metadata) = read.map_err(|error| {
         let text = format!("the entry at {} cannot be read: {error}", entry.position);
         ApiError::new(500, text)
     })?;
@@ -52,13 +57,16 @@ pub(super) fn render(entry: &StoredEntry, permit: RequestPermit) -> ApiResult<Re
         _permit: permit,
     };
     let mut response = Bytes::from_owner(guarded).into_response();
-    for (name, value) in headers_of(entry, payload.len(), &metadata) {
+    let mut names = Vec::new();
+    for (name, value) in headers_of(entry, entry.body.len() - metadata_bytes, &metadata) {
         // Skip producer-supplied values that are not valid in a header.
-        if let Some(value) = header_value(&value) {
-            response.headers_mut().append(name, value);
+        if let (Ok(key), Some(value)) = (HeaderName::try_from(name), header_value(&value)) {
+            response.headers_mut().append(key, value);
+            names.push(name);
         }
     }
-    Ok(response)
+    names.dedup();
+    Ok((response, names))
 }
 
 fn uncompressed_payload(
@@ -90,97 +98,97 @@ pub fn batch_size(entry: &StoredEntry) -> Option<u32> {
     u32::try_from(metadata.num_messages_in_batch?).ok()
 }
 
-fn headers_of(entry: &StoredEntry, payload_bytes: usize, metadata: &MessageMetadata) -> Headers {
+fn headers_of(entry: &StoredEntry, batch_bytes: usize, metadata: &MessageMetadata) -> Headers {
     let pairs = metadata.properties.iter();
     let properties: Map<String, Value> = pairs
         .map(|pair| (pair.key().to_owned(), Value::from(pair.value())))
         .collect();
     let time = |millis: u64| format_timestamp(WallTime(millis));
     let mut headers: Headers = vec![
-        ("x-pulsar-message-id", entry.position.to_string()),
+        ("X-Pulsar-Message-ID", entry.position.to_string()),
         (
-            "x-pulsar-property",
+            "X-Pulsar-PROPERTY",
             to_ascii_json(&Value::Object(properties)),
         ),
-        ("x-pulsar-publish-time", time(metadata.publish_time())),
+        ("X-Pulsar-publish-time", time(metadata.publish_time())),
         (
-            "x-pulsar-is-encrypted",
+            "X-Pulsar-Is-Encrypted",
             (!metadata.encryption_keys.is_empty()).to_string(),
         ),
         (
-            "x-pulsar-producer-name",
+            "X-Pulsar-producer-name",
             metadata.producer_name().to_owned(),
         ),
-        ("x-pulsar-sequence-id", metadata.sequence_id().to_string()),
-        ("x-pulsar-txn-uncommitted", "false".to_owned()),
+        ("X-Pulsar-sequence-id", metadata.sequence_id().to_string()),
+        ("X-Pulsar-txn-uncommitted", "false".to_owned()),
     ];
     let mut add_header = |name, value: Option<String>| {
         headers.extend(value.map(|value| (name, value)));
     };
     let number = |value: Option<i32>| value.map(|value| value.to_string());
-    add_header("x-pulsar-event-time", metadata.event_time.map(time));
+    add_header("X-Pulsar-event-time", metadata.event_time.map(time));
     let deliver_at = metadata.deliver_at_time;
     let deliver_at = deliver_at.and_then(|millis| u64::try_from(millis).ok());
-    add_header("x-pulsar-deliver-at-time", deliver_at.map(time));
+    add_header("X-Pulsar-deliver-at-time", deliver_at.map(time));
     let batch = metadata.num_messages_in_batch;
-    add_header("x-pulsar-num-batch-message", number(batch));
+    add_header("X-Pulsar-num-batch-message", number(batch));
     add_header(
-        "x-pulsar-batch-size",
-        batch.map(|_| payload_bytes.to_string()),
+        "X-Pulsar-batch-size",
+        batch.map(|_| batch_bytes.to_string()),
     );
     let null_value = metadata.null_value;
-    add_header("x-pulsar-null-value", null_value.map(|is| is.to_string()));
+    add_header("X-Pulsar-null-value", null_value.map(|is| is.to_string()));
     let chunks = metadata.num_chunks_from_msg;
-    add_header("x-pulsar-property-total-chunks", number(chunks));
-    add_header("x-pulsar-property-chunk-id", number(metadata.chunk_id));
-    add_header("x-pulsar-num-chunks-from-msg", number(chunks));
+    add_header("X-Pulsar-PROPERTY-TOTAL-CHUNKS", number(chunks));
+    add_header("X-Pulsar-PROPERTY-CHUNK-ID", number(metadata.chunk_id));
+    add_header("X-Pulsar-num-chunks-from-msg", number(chunks));
     let total = metadata.total_chunk_msg_size;
-    add_header("x-pulsar-total-chunk-msg-size", number(total));
-    add_header("x-pulsar-chunk-id", number(metadata.chunk_id));
-    add_header("x-pulsar-replicated-from", metadata.replicated_from.clone());
+    add_header("X-Pulsar-total-chunk-msg-size", number(total));
+    add_header("X-Pulsar-chunk-id", number(metadata.chunk_id));
+    add_header("X-Pulsar-replicated-from", metadata.replicated_from.clone());
     for cluster in &metadata.replicate_to {
-        add_header("x-pulsar-replicated-to", Some(cluster.clone()));
+        add_header("X-Pulsar-replicated-to", Some(cluster.clone()));
     }
-    add_header("x-pulsar-partition-key", metadata.partition_key.clone());
+    add_header("X-Pulsar-partition-key", metadata.partition_key.clone());
     let codec = metadata.compression;
     let codec = codec.and_then(|codec| CompressionType::try_from(codec).ok());
     let codec = codec.map(|codec| codec.as_str_name().to_owned());
-    add_header("x-pulsar-compression", codec);
+    add_header("X-Pulsar-compression", codec);
     let size = metadata.uncompressed_size;
     add_header(
-        "x-pulsar-uncompressed-size",
+        "X-Pulsar-uncompressed-size",
         size.map(|size| size.to_string()),
     );
-    add_header("x-pulsar-encryption-algo", metadata.encryption_algo.clone());
+    add_header("X-Pulsar-encryption-algo", metadata.encryption_algo.clone());
     for key in &metadata.encryption_keys {
         let bytes = key.encode_to_vec();
         add_header(
-            "x-pulsar-base64-encryption-keys",
+            "X-Pulsar-Base64-encryption-keys",
             Some(BASE64_STANDARD.encode(bytes)),
         );
     }
     let to_base64 = |bytes: Option<&[u8]>| bytes.map(|bytes| BASE64_STANDARD.encode(bytes));
     let parameter = metadata.encryption_param.as_deref();
-    add_header("x-pulsar-base64-encryption-param", to_base64(parameter));
+    add_header("X-Pulsar-Base64-encryption-param", to_base64(parameter));
     let version = metadata.schema_version.as_deref();
-    add_header("x-pulsar-base64-schema-version", to_base64(version));
+    add_header("X-Pulsar-Base64-schema-version", to_base64(version));
     let ordering = metadata.ordering_key.as_deref();
-    add_header("x-pulsar-base64-ordering-key", to_base64(ordering));
+    add_header("X-Pulsar-Base64-ordering-key", to_base64(ordering));
     let encoded = metadata.partition_key_b64_encoded;
     add_header(
-        "x-pulsar-partition-key-b64-encoded",
+        "X-Pulsar-partition-key-b64-encoded",
         encoded.map(|is| is.to_string()),
     );
-    add_header("x-pulsar-marker-type", number(metadata.marker_type));
+    add_header("X-Pulsar-marker-type", number(metadata.marker_type));
     let highest = metadata.highest_sequence_id;
     add_header(
-        "x-pulsar-highest-sequence-id",
+        "X-Pulsar-highest-sequence-id",
         highest.map(|id| id.to_string()),
     );
-    add_header("x-pulsar-uuid", metadata.uuid.clone());
+    add_header("X-Pulsar-uuid", metadata.uuid.clone());
     let null_key = metadata.null_partition_key;
     add_header(
-        "x-pulsar-null-partition-key",
+        "X-Pulsar-null-partition-key",
         null_key.map(|is| is.to_string()),
     );
     headers
@@ -232,7 +240,7 @@ mod tests {
         };
         let permits = std::sync::Arc::new(tokio::sync::Semaphore::new(1));
         let permit = permits.try_acquire_owned().unwrap();
-        let response = render(&entry, permit).unwrap();
+        let (response, _) = render(&entry, permit).unwrap();
         let header = |name| response.headers().get(name).unwrap().as_bytes();
         assert_eq!(header("x-pulsar-producer-name"), b"zo\xeb");
         assert_eq!(header("x-pulsar-partition-key"), b"?");
