@@ -322,3 +322,28 @@ fn message_headers_have_pulsars_exact_spelling() {
         }
     }
 }
+
+/// Pulsar refuses these too, except `""`, which it takes for 0 or false.
+#[test]
+fn values_without_a_clear_meaning_are_not_coerced() {
+    let (_folder, broker) = start(&[]);
+    for body in [r#""3.0""#, r#""three""#, "true", "[3]", r#""""#] {
+        expect(&broker, 400, "PUT", &format!("{TOPIC}/partitions"), body);
+        expect(
+            &broker,
+            400,
+            "POST",
+            &format!("{NAMESPACE}/messageTTL"),
+            body,
+        );
+    }
+    for body in [r#""yes""#, r#""tRue""#, r#""1""#, "1.0", r#""""#] {
+        expect(
+            &broker,
+            400,
+            "POST",
+            &format!("{NAMESPACE}/deduplication"),
+            body,
+        );
+    }
+}

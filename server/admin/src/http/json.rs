@@ -40,6 +40,30 @@ pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T>
         .map_err(|error| ApiError::new(400, format!("invalid {subject}: {error}")))
 }
 
+/// Reads an integer from a string or by truncating a fraction. Other values are unchanged.
+///
+/// Unlike Jackson, does not take `""` for 0, which for most limits means "delete everything".
+pub fn coerce_integer(value: Value) -> Value {
+    let coerced = match &value {
+        Value::String(text) => text.trim().parse::<i64>().ok(),
+        Value::Number(number) if number.is_f64() => {
+            let fits = |exact: &f64| exact.abs() < i64::MAX as f64;
+            number.as_f64().filter(fits).map(|exact| exact as i64)
+        }
+        _ => None,
+    };
+    coerced.map_or(value, Value::from)
+}
+
+/// Reads a boolean from a string or an integer. Other values are unchanged.
+pub fn coerce_bool(value: Value) -> Value {
+    match value.as_str().map(str::trim) {
+        Some("true" | "True" | "TRUE") => true.into(),
+        Some("false" | "False" | "FALSE") => false.into(),
+        _ => value.as_i64().map_or(value, |number| (number != 0).into()),
+    }
+}
+
 struct Coercing(Value);
 
 impl<'de> Deserializer<'de> for Coercing {
@@ -66,6 +90,15 @@ impl<'de> Deserializer<'de> for Coercing {
         }
     }
 
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        coerce_bool(self.0).deserialize_bool(visitor)
+    }
+
+    /// Request types use `i64` for all integers.
+    fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        coerce_integer(self.0).deserialize_i64(visitor)
+    }
+
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
             Value::Number(_) | Value::Bool(_) => visitor.visit_string(self.0.to_string()),
@@ -87,7 +120,7 @@ impl<'de> Deserializer<'de> for Coercing {
     }
 
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit
+        i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit
         unit_struct newtype_struct seq tuple tuple_struct map enum identifier ignored_any
     }
 }

@@ -1,6 +1,7 @@
 //! Backlog quotas: their types and their stored format.
 
 use crate::http::error::{ApiError, ApiResult};
+use crate::http::json::coerce_integer;
 use hulse_model::NamespaceName;
 use serde_json::{Value, json};
 
@@ -63,9 +64,7 @@ pub fn normalize_quota(namespace: &NamespaceName, kind: &str, value: Value) -> A
 fn limit(value: Option<&Value>, unit: &str) -> ApiResult<i64> {
     match value {
         None | Some(Value::Null) => Ok(0),
-        // Expectation: the Go client's tests send the number as a string.
-        Some(Value::String(text)) if text.parse::<i64>().is_ok() => Ok(text.parse().unwrap_or(0)),
-        Some(limit) => limit.as_i64().ok_or_else(|| {
+        Some(limit) => coerce_integer(limit.clone()).as_i64().ok_or_else(|| {
             let text = format!("a backlog quota limit must be a number of {unit}, found {limit}");
             ApiError::new(400, text)
         }),

@@ -13,6 +13,7 @@
 //! | `broker` | default, as JSON of configuration keys; if empty, `?applied=true` is ignored |
 
 use crate::authorization::Permission;
+use crate::http::json::{coerce_bool, coerce_integer};
 use serde_json::{Map, Number, Value};
 use std::sync::LazyLock;
 
@@ -118,19 +119,29 @@ pub fn coerce(template: &Value, value: Value) -> Result<Value, String> {
     };
     match (template, value) {
         (Value::Null, value) => Ok(value),
-        (Value::Bool(_), Value::Bool(value)) => Ok(Value::Bool(value)),
-        (Value::Number(template), Value::Number(value)) => Ok(number(template, value)),
-        // Expectation: scripts send numbers and booleans as strings, which Pulsar accepts.
-        (Value::Number(_) | Value::Bool(_), Value::String(text)) => {
-            match serde_json::from_str(&text) {
-                Ok(value @ (Value::Number(_) | Value::Bool(_))) => coerce(template, value),
-                _ => mismatch(&Value::String(text)),
+        (Value::Bool(_), value) => match coerce_bool(value) {
+            value @ Value::Bool(_) => Ok(value),
+            other => mismatch(&other),
+        },
+        (Value::Number(template), value) if template.is_f64() => {
+            let parsed = || value.as_str()?.trim().parse().ok();
+            match value.as_f64().or_else(parsed).and_then(Number::from_f64) {
+                Some(number) => Ok(number.into()),
+                None => mismatch(&value),
             }
         }
-        (Value::String(known), Value::String(text)) => {
-            match known.is_empty() || known.split('|').any(|known| known == text) {
-                true => Ok(Value::String(text)),
-                false => mismatch(&Value::String(text)),
+        (Value::Number(_), value) => match coerce_integer(value) {
+            Value::Number(number) if !number.is_f64() => Ok(number.into()),
+            other => mismatch(&other),
+        },
+        (Value::String(known), value @ Value::String(_)) if known.is_empty() => Ok(value),
+        // An enum constant, by name or by ordinal.
+        (Value::String(known), value) if !known.is_empty() => {
+            let name = value.as_str().map(str::trim);
+            let mut known = known.split('|').zip(0_u64..);
+            match known.find(|(known, ordinal)| name == Some(*known) || value == *ordinal) {
+                Some((known, _)) => Ok(known.into()),
+                None => mismatch(&value),
             }
         }
         (Value::Array(template), Value::Array(values)) => {
@@ -203,15 +214,6 @@ fn coerce_fields(
         all.insert(name.clone(), value);
     }
     Ok(all)
-}
-
-/// Converts to a float or an integer according to the template, as Pulsar does.
-fn number(template: &Number, value: Number) -> Value {
-    match value.as_f64() {
-        Some(exact) if template.is_f64() => Value::from(exact),
-        Some(exact) if value.is_f64() => Value::from(exact as i64),
-        _ => Value::Number(value),
-    }
 }
 
 #[cfg(test)]

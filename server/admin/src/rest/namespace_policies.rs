@@ -15,9 +15,16 @@ pub fn declare(routes: &mut Routes) {
     for policy in Policy::of_namespaces() {
         let path = format!("/{}", policy.namespace_path);
         let (read, write) = policy.permissions(false);
+        let remove = move |broker, namespace| remove(policy, broker, namespace);
+        if policy.field == ANTI_AFFINITY {
+            routes
+                .route(GET, &path, read, AnyBroker, get_anti_affinity_group)
+                .route(POST, &path, write, AnyBroker, set_anti_affinity_group)
+                .route(DELETE, &path, write, AnyBroker, remove);
+            continue;
+        }
         routes.route(GET, &path, read, AnyBroker, move |broker, namespace| get(policy, broker, namespace));
         let set = move |broker, namespace, body| set(policy, broker, namespace, body);
-        let remove = move |broker, namespace| remove(policy, broker, namespace);
         if policy.field == QUOTAS {
             routes
                 .route(POST, "/backlogQuota", write, AnyBroker, set_backlog_quota)
@@ -35,6 +42,8 @@ pub fn declare(routes: &mut Routes) {
         }
     }
 }
+
+const ANTI_AFFINITY: &str = "antiAffinityGroup";
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -72,6 +81,27 @@ async fn remove(
     store(&broker, namespace, policy, Value::Null).await
 }
 
+/// The group name is plain text, not JSON.
+async fn get_anti_affinity_group(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<String> {
+    let group: Option<String> = broker.namespace_policy(&namespace, ANTI_AFFINITY).await?;
+    Ok(group.unwrap_or_default())
+}
+
+async fn set_anti_affinity_group(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    group: String,
+) -> ApiResult<Warned<Empty>> {
+    // The Go client sends the name in quotes, which Pulsar keeps.
+    if group.trim().trim_matches('"').trim().is_empty() {
+        return Err(ApiError::new(412, "antiAffinityGroup can't be empty"));
+    }
+    set_field(&broker, namespace, ANTI_AFFINITY, group.into()).await
+}
+
 async fn set_backlog_quota(
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
@@ -106,6 +136,15 @@ async fn store(
         let cluster = &broker.settings().cluster;
         return set_entries(broker, namespace, &fields, cluster, value).await;
     }
+    set_field(broker, namespace, field, value).await
+}
+
+async fn set_field(
+    broker: &BrokerFacade,
+    namespace: NamespaceName,
+    field: &'static str,
+    value: Value,
+) -> ApiResult<Warned<Empty>> {
     let warning = warn_if_unenforced(broker.settings(), &namespace, &[field], &value);
     let request = ResourceRequest::SetPolicy {
         namespace,
