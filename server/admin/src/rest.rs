@@ -13,6 +13,7 @@ mod namespace_policies;
 mod namespace_properties;
 mod namespace_subscriptions;
 mod namespaces;
+mod not_implemented;
 mod partitions;
 mod permissions;
 mod schemas;
@@ -44,6 +45,7 @@ pub fn routes() -> Vec<Route> {
         namespace_properties::declare,
         namespace_subscriptions::declare,
         namespaces::declare,
+        not_implemented::declare,
         partitions::declare,
         permissions::declare,
         schemas::declare,

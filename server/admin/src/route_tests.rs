@@ -4,7 +4,6 @@ use crate::Target;
 use crate::authorization::{AllowAll, Authorizer, Permission};
 use crate::http::route::Route;
 use crate::ownership::{Owner, OwnerLookup, Ownership, RunsOn, ServiceUnit, Standalone};
-use crate::policies::Policy;
 use crate::rest::routes;
 use hulse_broker::{Broker, BrokerSettings};
 use std::collections::BTreeMap;
@@ -43,17 +42,9 @@ fn documented() -> BTreeMap<(String, String), (String, String)> {
 fn status_table_lists_exactly_the_declared_routes() {
     let mut documented = documented();
     let mut wrong = Vec::new();
-    // Policies accept every method that writes, whichever Pulsar uses.
-    let is_policy = |path: &str| {
-        let last = path.rsplit('/').next().unwrap();
-        Policy::of_namespaces().any(|policy| policy.namespace_path == last)
-            || Policy::of_topics().any(|policy| policy.topic_path == last)
-            || ["backlogQuota", "properties"].contains(&last)
-    };
     for Route { method, path, .. } in routes() {
         match documented.remove(&(method.to_string(), fill(&path, |_| "{}"))) {
             Some((status, note)) if status != "not yet" || note.starts_with("refused") => {}
-            None if method != "GET" && is_policy(&path) => {}
             row => wrong.push(format!(
                 "{method} {path} is declared, but its row is {row:?}"
             )),
@@ -92,12 +83,17 @@ async fn call(broker: &Broker, route: &Route) -> (String, String) {
         "{topic-domain}" => "persistent",
         _ => "1",
     });
+    let response = send(broker, route.method.as_str(), &path).await;
+    (path, response)
+}
+
+async fn send(broker: &Broker, method: &str, path: &str) -> String {
     let mut socket = TcpStream::connect(broker.web_address()).await.unwrap();
-    let request = format!("{} {path}?a=b HTTP/1.0\r\n\r\n", route.method);
+    let request = format!("{method} {path}?a=b HTTP/1.0\r\n\r\n");
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
     socket.read_to_string(&mut response).await.unwrap();
-    (path, response)
+    response
 }
 
 struct DenyAll;
@@ -148,6 +144,19 @@ async fn routes_that_need_the_owner_are_redirected_to_it() {
         let needs_owner = route.runs_on != RunsOn::AnyBroker;
         assert_eq!(is_redirected, needs_owner, "{path}: {response}");
         assert!(!response.starts_with("HTTP/1.0 500"), "{path}: {response}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn missing_routes_are_not_reported_as_a_wrong_method() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = start(folder.path(), Arc::new(AllowAll), Arc::new(Standalone)).await;
+    for ((method, path), (status, _)) in documented() {
+        if status == "not yet" {
+            let response = send(&broker, &method, &fill(&path, |_| "1")).await;
+            assert!(!response.contains("Method Not Allowed: "), "{response}");
+        }
     }
     broker.stop().await;
 }

@@ -178,7 +178,7 @@ fn invalid_bodies_and_paths_are_rejected() {
         ),
         413
     );
-    assert_eq!(status("PATCH", "/admin/v2/tenants/public", ""), 501);
+    assert_eq!(status("PATCH", "/admin/v2/tenants/public", ""), 405);
     // A topic's partitions survive a stop and take messages.
     broker.produce("p-partition-4", &["one"]);
     broker.signal("TERM");

@@ -347,3 +347,41 @@ fn values_without_a_clear_meaning_are_not_coerced() {
         );
     }
 }
+
+/// Pulsar 4.0.8 allows the same methods, and OPTIONS.
+#[test]
+fn wrong_method_gets_405_with_the_allowed_ones() {
+    let (_folder, broker) = start(&[]);
+    for (method, path, allowed) in [
+        ("DELETE", "tenants", "GET"),
+        ("PATCH", "tenants/public", "DELETE, GET, POST, PUT"),
+        ("GET", TOPIC, "DELETE, PUT"),
+        ("GET", &format!("{TOPIC}/unload"), "PUT"),
+        ("GET", &format!("{NAMESPACE}/backlogQuota"), "DELETE, POST"),
+        (
+            "PUT",
+            &format!("{NAMESPACE}/retention"),
+            "DELETE, GET, POST",
+        ),
+        (
+            "POST",
+            &format!("{NAMESPACE}/properties"),
+            "DELETE, GET, PUT",
+        ),
+    ] {
+        let response = raw(&broker, method, path, "", "");
+        assert!(
+            response.starts_with("HTTP/1.1 405")
+                && response.contains(&format!("\nallow: {allowed}\r")),
+            "{response}"
+        );
+    }
+    expect(&broker, 501, "POST", "clusters/standalone/peers", "[]");
+    expect(
+        &broker,
+        204,
+        "PUT",
+        "persistent/public/default/partitioned",
+        "",
+    );
+}

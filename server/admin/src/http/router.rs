@@ -8,17 +8,21 @@ use crate::Api;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
 use axum::Router;
 use axum::extract::Request;
+use axum::http::header::ALLOW;
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{MethodRouter, any};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Uses one router per method, so that a fixed segment in another method's path does not hide a
 /// name: `PUT …/partitioned` creates the topic `partitioned`.
 pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
-    let routes: Vec<Arc<Route>> = routes.into_iter().map(Arc::new).collect();
+    let routes: Arc<[Arc<Route>]> = routes.into_iter().map(Arc::new).collect();
+    let all = Arc::clone(&routes);
+    let unmatched = move |method, uri| unmatched(all, method, uri);
     let router_of = |method: Method| -> Router {
-        let mut router = Router::new().fallback(not_served);
+        let mut router = Router::new().fallback(unmatched.clone());
         for route in routes.iter().filter(|route| route.method == method) {
             let (shared, api) = (Arc::clone(route), api.clone());
             let handler = move |request: Request| dispatch(shared, api, request);
@@ -31,7 +35,7 @@ pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
         .put_service(router_of(Method::PUT))
         .post_service(router_of(Method::POST))
         .delete_service(router_of(Method::DELETE))
-        .fallback(not_served)
+        .fallback(unmatched)
 }
 
 async fn dispatch(route: Arc<Route>, api: Api, mut request: Request) -> ApiResult<Response> {
@@ -61,7 +65,29 @@ async fn owner(api: &Api, runs_on: RunsOn, target: &Target) -> ApiResult<Owner> 
     owner.map_err(|reason| ApiError::new(503, reason))
 }
 
-async fn not_served(method: Method, uri: Uri) -> ApiError {
+/// Answers 405 if the path is served with other methods.
+async fn unmatched(routes: Arc<[Arc<Route>]>, method: Method, uri: Uri) -> Response {
+    let path = uri.path();
+    let same_path = routes.iter().filter(|route| matches(&route.path, path));
+    let allowed: BTreeSet<&str> = same_path.map(|route| route.method.as_str()).collect();
+    if allowed.is_empty() {
+        return not_served(method, uri).await.into_response();
+    }
+    let allowed = Vec::from_iter(allowed).join(", ");
+    let reason = format!("Method Not Allowed: {path} takes {allowed}, not {method}");
+    ([(ALLOW, allowed)], ApiError::new(405, reason)).into_response()
+}
+
+fn matches(template: &str, path: &str) -> bool {
+    let (patterns, segments) = (template.split('/'), path.split('/'));
+    let fits = |(pattern, segment): (&str, &str)| {
+        pattern == segment || pattern.starts_with('{') && !segment.is_empty()
+    };
+    patterns.clone().count() == segments.clone().count() && patterns.zip(segments).all(fits)
+}
+
+/// The answer for a route that is not implemented.
+pub async fn not_served(method: Method, uri: Uri) -> ApiError {
     let path = uri.path();
     match method {
         Method::GET | Method::HEAD => {

@@ -6,6 +6,7 @@
 //! | `field` | field in the stored policies; a `.*` suffix means keyed by cluster |
 //! | `namespace`, `topic` | last path segment at that level; empty if there is no endpoint |
 //! | `permission` | Pulsar's `PolicyName`; empty if only tenant admins have access |
+//! | `namespace writes`, `topic writes` | the methods that set or remove the policy at that level |
 //! | `template` | JSON of the expected shape, with defaults; a string lists allowed values |
 //! | `empty` | an empty POST to a topic `removes` the policy, `keeps` it, or is `refused` |
 //! | `unset` | response for a topic without the policy: a body, `204`, or empty |
@@ -14,6 +15,7 @@
 
 use crate::authorization::Permission;
 use crate::http::json::{coerce_bool, coerce_integer};
+use axum::http::Method;
 use serde_json::{Map, Number, Value};
 use std::sync::LazyLock;
 
@@ -35,6 +37,8 @@ pub struct Policy {
     negative_error: &'static str,
     pub broker: Value,
     permission: &'static str,
+    pub namespace_writes: Vec<Method>,
+    pub topic_writes: Vec<Method>,
 }
 
 impl Policy {
@@ -72,12 +76,19 @@ impl Policy {
         let field = next();
         // A test checks that every cell parses.
         let json = |text: &str| serde_json::from_str(text).unwrap_or_default();
+        let methods = |text: &str| {
+            text.split(' ')
+                .filter_map(|name| name.parse().ok())
+                .collect()
+        };
         Policy {
             field: field.trim_end_matches(".*"),
             is_by_cluster: field.ends_with(".*"),
             namespace_path: next(),
             topic_path: next(),
             permission: next(),
+            namespace_writes: methods(next()),
+            topic_writes: methods(next()),
             template: json(next()),
             empty: next(),
             unset: next(),
@@ -244,6 +255,8 @@ mod tests {
                 namespace,
                 topic,
                 _permission,
+                _namespace_writes,
+                _topic_writes,
                 template,
                 empty,
                 unset,

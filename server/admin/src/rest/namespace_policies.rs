@@ -31,11 +31,11 @@ pub fn declare(routes: &mut Routes) {
                 .route(DELETE, "/backlogQuota", write, AnyBroker, remove_backlog_quota);
             continue;
         }
-        routes
-            .route(POST, &path, write, AnyBroker, set)
-            .route(DELETE, &path, write, AnyBroker, remove);
-        if !policy.is_by_cluster {
-            routes.route(PUT, &path, write, AnyBroker, set);
+        for method in &policy.namespace_writes {
+            match *method {
+                DELETE => routes.route(DELETE, &path, write, AnyBroker, remove),
+                _ => routes.route(method.clone(), &path, write, AnyBroker, set),
+            };
         }
         if policy.field == "offload_policies" {
             routes.route(DELETE, "/removeOffloadPolicies", write, AnyBroker, remove);

@@ -10,7 +10,6 @@ pub fn declare(routes: &mut Routes) {
     routes.under(NAMESPACE)
         .route(GET, "/properties", TenantAdmin, AnyBroker, get_all)
         .route(PUT, "/properties", TenantAdmin, AnyBroker, update)
-        .route(POST, "/properties", TenantAdmin, AnyBroker, update)
         .route(DELETE, "/properties", TenantAdmin, AnyBroker, clear)
         .route(GET, "/property/{key}", TenantAdmin, AnyBroker, get)
         .route(PUT, "/property/{key}/{value}", TenantAdmin, AnyBroker, set)

@@ -30,8 +30,8 @@ pub fn declare(routes: &mut Routes) {
         };
         for (read_path, write_path) in paths {
             routes.route(GET, read_path, read, TopicOwner, get);
-            for method in [POST, PUT, DELETE] {
-                routes.route(method, write_path, write, TopicOwner, set);
+            for method in &policy.topic_writes {
+                routes.route(method.clone(), write_path, write, TopicOwner, set);
             }
         }
     }

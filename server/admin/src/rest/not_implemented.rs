@@ -1,0 +1,15 @@
+//! Pulsar's routes that are not implemented but share a path with one that is. Undeclared, they
+//! would be reported as a wrong method.
+
+use super::prelude::*;
+use crate::http::router::not_served;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2")
+        .route(POST, "/brokers/shutdown", Superuser, AnyBroker, not_served)
+        .route(POST, "/clusters/{cluster}/peers", Superuser, AnyBroker, not_served)
+        .route(POST, "/namespaces/grantPermissionsOnTopics", Superuser, AnyBroker, not_served)
+        .route(POST, "/namespaces/revokePermissionsOnTopics", Superuser, AnyBroker, not_served)
+        .route(GET, "/non-persistent/{tenant}/{namespace}/{bundle}", OnNamespace(NamespaceOp::GetBundle), BundleOwner, not_served);
+}
