@@ -385,3 +385,40 @@ fn wrong_method_gets_405_with_the_allowed_ones() {
         "",
     );
 }
+
+#[test]
+fn applied_policies_are_inherited() {
+    let (_folder, broker) = start(&["isSchemaValidationEnforced=true"]);
+    expect(&broker, 204, "PUT", TOPIC, "");
+    let offload = |owner: &str| format!("{owner}/offloadPolicies");
+    let applied = || get_json(&broker, &format!("{}?applied=true", offload(TOPIC)));
+    let mut policies =
+        json!({"managedLedgerOffloadDriver": "aws-s3", "managedLedgerOffloadBucket": "a"});
+    expect(
+        &broker,
+        204,
+        "POST",
+        &offload(NAMESPACE),
+        &policies.to_string(),
+    );
+    assert_eq!(applied(), policies);
+    assert_eq!(expect(&broker, 200, "GET", &offload(TOPIC), ""), "");
+    expect(
+        &broker,
+        204,
+        "PUT",
+        &format!("{NAMESPACE}/offloadThreshold"),
+        "100",
+    );
+    let own = r#"{"managedLedgerOffloadBucket":"b","managedLedgerOffloadDriver":null}"#;
+    expect(&broker, 204, "POST", &offload(TOPIC), own);
+    policies["managedLedgerOffloadBucket"] = json!("b");
+    policies["managedLedgerOffloadThresholdInBytes"] = json!(100);
+    assert_eq!(applied(), policies);
+    let validation = format!("{NAMESPACE}/schemaValidationEnforced");
+    assert_eq!(get_json(&broker, &validation), false);
+    assert_eq!(
+        get_json(&broker, &format!("{validation}?applied=true")),
+        true
+    );
+}

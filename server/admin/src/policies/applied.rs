@@ -36,6 +36,41 @@ impl PolicyEntry {
     }
 }
 
+/// Merges offload policies field by field: the topic's over the namespace's over the namespace's
+/// separate thresholds.
+pub async fn applied_offload_policies(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+    own: Option<Value>,
+) -> ApiResult<Option<Value>> {
+    let inherited = broker.namespace_policies(topic.namespace()).await?;
+    let mut merged = Map::new();
+    for (separate, field) in [
+        ("offload_threshold", "managedLedgerOffloadThresholdInBytes"),
+        (
+            "offload_threshold_in_seconds",
+            "managedLedgerOffloadThresholdInSeconds",
+        ),
+        (
+            "offload_deletion_lag_ms",
+            "managedLedgerOffloadDeletionLagInMillis",
+        ),
+    ] {
+        if inherited[separate].as_i64().is_some_and(|value| value >= 0) {
+            merged.insert(field.to_owned(), inherited[separate].clone());
+        }
+    }
+    for level in [
+        inherited["offload_policies"].clone(),
+        own.unwrap_or_default(),
+    ] {
+        if let Value::Object(fields) = level {
+            merged.extend(fields.into_iter().filter(|(_, value)| !value.is_null()));
+        }
+    }
+    Ok((!merged.is_empty()).then_some(Value::Object(merged)))
+}
+
 /// Resolves the effective value. `stored` holds the topic's own policies by scope.
 pub async fn applied_policy(
     broker: &BrokerFacade,

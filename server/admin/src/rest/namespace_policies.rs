@@ -23,7 +23,7 @@ pub fn declare(routes: &mut Routes) {
                 .route(DELETE, &path, write, AnyBroker, remove);
             continue;
         }
-        routes.route(GET, &path, read, AnyBroker, move |broker, namespace| get(policy, broker, namespace));
+        routes.route(GET, &path, read, AnyBroker, move |broker, namespace, query| get(policy, broker, namespace, query));
         let set = move |broker, namespace, body| set(policy, broker, namespace, body);
         if policy.field == QUOTAS {
             routes
@@ -45,6 +45,12 @@ pub fn declare(routes: &mut Routes) {
 
 const ANTI_AFFINITY: &str = "antiAffinityGroup";
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct GetQuery {
+    applied: Flag,
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct QuotaQuery {
@@ -55,10 +61,19 @@ async fn get(
     policy: &Policy,
     broker: BrokerFacade,
     Namespace(namespace): Namespace,
+    Query(query): Query<GetQuery>,
 ) -> ApiResult<JsonOrEmpty<Value>> {
     let mut value: Value = broker.namespace_policy(&namespace, policy.field).await?;
     if policy.is_by_cluster {
         value = value[&broker.settings().cluster].clone();
+    }
+    match policy.namespace_path {
+        "schemaValidationEnforced" if query.applied.is_true() && value == false => {
+            value = broker.settings().schema_validation_enforced.into();
+        }
+        // The Java client reads this one as a primitive.
+        "maxTopicsPerNamespace" if value.is_null() => value = 0.into(),
+        _ => {}
     }
     Ok(JsonOrEmpty(Some(value).filter(|value| !value.is_null())))
 }

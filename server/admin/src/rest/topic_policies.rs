@@ -4,7 +4,9 @@
 
 use super::prelude::*;
 use crate::http::json;
-use crate::policies::applied::{PolicyEntry, SUBSCRIPTION_RATES, applied_policy};
+use crate::policies::applied::{
+    PolicyEntry, SUBSCRIPTION_RATES, applied_offload_policies, applied_policy,
+};
 use crate::policies::backlog_quota::{QUOTAS, quota_type};
 use crate::policies::validation::{check, validate_topic_policy};
 use crate::policies::{Policy, warn_if_unenforced};
@@ -72,13 +74,16 @@ async fn get(
     require_policies_allowed(&broker, &topic).await?;
     let entry = addressed_entry(&broker, policy, &target);
     let stored = broker.topic_policies(&topic).await?;
-    if let Some(own) = entry.read(&stored[query.scope()]) {
-        return Ok(Json(own).into_response());
-    }
-    if !query.applied.is_true() || policy.broker.is_null() && policy.field != QUOTAS {
-        return Ok(unset(policy.unset, !stored.is_null()));
-    }
-    let applied = applied_policy(&broker, &topic, &entry, &stored).await?;
+    let applied = match (entry.read(&stored[query.scope()]), query.applied.is_true()) {
+        (own, true) if policy.field == "offload_policies" => {
+            applied_offload_policies(&broker, &topic, own).await?
+        }
+        (Some(own), _) => return Ok(Json(own).into_response()),
+        (None, true) if !policy.broker.is_null() || policy.field == QUOTAS => {
+            applied_policy(&broker, &topic, &entry, &stored).await?
+        }
+        (None, _) => return Ok(unset(policy.unset, !stored.is_null())),
+    };
     let warning = (applied.is_some() && !is_enforced(policy.field))
         .then(|| format!("not enforced in this version: {}", policy.field));
     Ok(Warned(JsonOrEmpty(applied), warning).into_response())
