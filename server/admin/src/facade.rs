@@ -37,6 +37,13 @@ impl BrokerFacade {
         &self.0.context.settings
     }
 
+    /// The value of a configuration key, or "" if it has none.
+    pub fn configuration(&self, key: &str) -> &str {
+        let mut all = self.settings().configuration.iter();
+        all.find(|(name, _)| name == key)
+            .map_or("", |(_, value)| value)
+    }
+
     pub fn now(&self) -> Now {
         self.0.context.now()
     }

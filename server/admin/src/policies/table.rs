@@ -114,7 +114,16 @@ impl Policy {
             return None;
         }
         Some(match (on_topic, self.negative_error) {
-            (false, _) => format!("{} must be 0 or more", self.namespace_path),
+            (false, _) => match self.namespace_path {
+                "messageTTL" => "Invalid value for message TTL, message TTL must >= 0".to_owned(),
+                "subscriptionExpirationTime" => {
+                    "Invalid value for subscription expiration time".to_owned()
+                }
+                "deduplicationSnapshotInterval" => {
+                    "interval must be greater than or equal to 0".to_owned()
+                }
+                path => format!("{path} must be 0 or more"),
+            },
             (true, "") => format!("{} must be 0 or more", self.topic_path),
             (true, text) => text.to_owned(),
         })

@@ -6,17 +6,17 @@ use super::{Policy, auto_topic_creation};
 use crate::facade::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
 use hulse_entry_filter::Filter;
-use hulse_model::TopicName;
+use hulse_model::{NamespaceName, TopicName};
 use hulse_resources::{ResourceRequest, exceeds_retention};
 use serde_json::{Value, json};
 
 /// Validates a namespace policy and returns it in the stored format. Null removes the policy.
 pub async fn validate_namespace_policy(
     broker: &BrokerFacade,
+    namespace: &NamespaceName,
     policy: &Policy,
     value: Value,
 ) -> ApiResult<Value> {
-    let is_ttl = policy.namespace_path == "messageTTL";
     if value.is_null() {
         // An empty body removes most policies that are objects, as in Pulsar.
         return match policy.namespace_path {
@@ -37,11 +37,14 @@ pub async fn validate_namespace_policy(
         .coerce(value)
         .map_err(|reason| ApiError::new(400, reason))?;
     if let Some(text) = policy.negative_error(&value, false) {
-        let of_ttl = "Invalid value for message TTL, message TTL must >= 0";
-        return Err(ApiError::new(412, if is_ttl { of_ttl } else { &text }));
+        return Err(ApiError::new(412, text));
     }
+    check_quorum_limits(broker, &value)?;
     check(policy.field, &value)?;
     match policy.namespace_path {
+        "allowedClusters" => check_tenant_allows(broker, namespace, &value)
+            .await
+            .and(Ok(value)),
         "autoTopicCreation" => {
             auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
         }
@@ -68,6 +71,7 @@ pub async fn validate_topic_policy(
     if let Some(text) = policy.negative_error(&value, true) {
         return Err(ApiError::new(412, text));
     }
+    check_quorum_limits(broker, &value)?;
     check(entry.field, &value)?;
     match entry.field {
         "max_message_size" => {
@@ -160,6 +164,51 @@ async fn check_clusters_exist(broker: &BrokerFacade, names: &Value) -> ApiResult
     }
 }
 
+async fn check_tenant_allows(
+    broker: &BrokerFacade,
+    namespace: &NamespaceName,
+    names: &Value,
+) -> ApiResult<()> {
+    let tenant = namespace.tenant();
+    let request = ResourceRequest::Tenant {
+        tenant: tenant.to_owned(),
+    };
+    let info: Value = broker.metadata(request).await?;
+    let mut names = names
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str);
+    match names.find(|name| !contains(&info["allowedClusters"], name)) {
+        Some(name) => {
+            let text = format!(
+                "Cluster [{name}] is not in the list of allowed clusters list for tenant [{tenant}]"
+            );
+            Err(ApiError::new(403, text))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Checks the sizes in a persistence policy against the broker's limits.
+fn check_quorum_limits(broker: &BrokerFacade, policy: &Value) -> ApiResult<()> {
+    for (name, key) in [
+        ("Ensemble", "managedLedgerMaxEnsembleSize"),
+        ("WriteQuorum", "managedLedgerMaxWriteQuorum"),
+        ("AckQuorum", "managedLedgerMaxAckQuorum"),
+    ] {
+        let size = policy[format!("bookkeeper{name}")].as_i64();
+        let max = broker.configuration(key).parse::<i64>().ok();
+        if let Some((size, max)) = size.zip(max)
+            && !(1..=max).contains(&size)
+        {
+            let text = format!("Bookkeeper-{name} must be <= {max} and > 0.");
+            return Err(ApiError::new(400, text));
+        }
+    }
+    Ok(())
+}
+
 async fn check_shadows(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
     for name in names.as_array().into_iter().flatten() {
         let name = name.as_str().unwrap_or_default();
@@ -201,8 +250,8 @@ pub fn check(field: &str, value: &Value) -> ApiResult<()> {
                 number("retentionTimeInMinutes"),
                 number("retentionSizeInMB"),
             ) {
-                (..=-2, _) => (400, "Invalid retention policy: time limit must be >= -1"),
                 (_, ..=-2) => (400, "Invalid retention policy: size limit must be >= -1"),
+                (..=-2, _) => (400, "Invalid retention policy: time limit must be >= -1"),
                 (0, 0) => return Ok(()),
                 (0, _) | (_, 0) => (
                     400,

@@ -127,10 +127,9 @@ async fn find_by_time(
     }
 }
 
-async fn last_message_id(
-    broker: BrokerFacade,
-    PersistentTopic(topic): PersistentTopic,
-) -> ApiResult<Json<MessageId>> {
+async fn last_message_id(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<MessageId>> {
+    let reason = "GetLastMessageId on a non-persistent topic is not allowed";
+    require_persistent(&topic, 405, reason)?;
     let last = broker.last_message(&topic).await?;
     let id = MessageId::new(last.position, topic.partition(), last.batch_index);
     Ok(Json(id))

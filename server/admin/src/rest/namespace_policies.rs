@@ -84,7 +84,7 @@ async fn set(
     Namespace(namespace): Namespace,
     JsonBody(value): JsonBody<Value>,
 ) -> ApiResult<Warned<Empty>> {
-    let value = validate_namespace_policy(&broker, policy, value).await?;
+    let value = validate_namespace_policy(&broker, &namespace, policy, value).await?;
     store(&broker, namespace, policy, value).await
 }
 

@@ -35,7 +35,7 @@ async fn list(
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Json<Grants>> {
-    let topic = target.topic().map(TopicName::to_string);
+    let topic = existing_topic(&broker, &target).await?;
     let request = ResourceRequest::Permissions { namespace, topic };
     broker.metadata(request).await.map(Json)
 }
@@ -56,7 +56,7 @@ async fn grant(
 ) -> ApiResult<Warned<Empty>> {
     let actions = actions.ok_or_else(|| ApiError::new(400, "Actions should not be null"))?;
     let warning = warn_unenforced(&namespace, &["auth_policies"]);
-    let request = set_request(namespace, &target, actions.into());
+    let request = set_request(&broker, namespace, &target, actions.into()).await?;
     Ok(Warned(broker.update_metadata(request).await?, warning))
 }
 
@@ -65,15 +65,28 @@ async fn revoke(
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Empty> {
-    let request = set_request(namespace, &target, Value::Null);
+    let request = set_request(&broker, namespace, &target, Value::Null).await?;
     broker.update_metadata(request).await
 }
 
-fn set_request(namespace: NamespaceName, target: &Target, actions: Value) -> ResourceRequest {
-    ResourceRequest::SetPermission {
+async fn set_request(
+    broker: &BrokerFacade,
+    namespace: NamespaceName,
+    target: &Target,
+    actions: Value,
+) -> ApiResult<ResourceRequest> {
+    Ok(ResourceRequest::SetPermission {
         namespace,
-        topic: target.topic().map(TopicName::to_string),
+        topic: existing_topic(broker, target).await?,
         role: target.parameter("role").to_owned(),
         actions,
+    })
+}
+
+/// The name of the topic in the path, if there is one. Fails if that topic does not exist.
+async fn existing_topic(broker: &BrokerFacade, target: &Target) -> ApiResult<Option<String>> {
+    if let Some(topic) = target.topic() {
+        broker.partition_count(topic, false).await?;
     }
+    Ok(target.topic().map(TopicName::to_string))
 }

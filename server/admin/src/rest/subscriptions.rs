@@ -68,13 +68,23 @@ async fn create(
         properties: validate_properties(body.properties)?,
         is_replicated,
     };
-    let mut partitions = vec![topic.clone()];
-    if let count @ 1.. = broker.partition_count(&topic, true).await? {
-        partitions = topic.partitions(count).collect();
-    }
+    let partitions = match broker.partition_count(&topic, true).await {
+        Ok(0) => vec![topic.clone()],
+        Ok(count) => topic.partitions(count).collect(),
+        Err(error) if error.is_missing_topic() => {
+            let reason = "Topic does not exist and cannot be auto-created";
+            return Err(ApiError::new(412, reason));
+        }
+        Err(error) => return Err(error),
+    };
     let mut is_created = false;
     for partition in &partitions {
-        is_created |= broker.execute(partition, op.clone()).await? == AdminResult::Done;
+        is_created |= match broker.execute(partition, op.clone()).await {
+            Err(error) if error.reason().starts_with("Exceed the maximum number") => {
+                return Err(error.with_status(409));
+            }
+            result => result? == AdminResult::Done,
+        };
     }
     if !is_created {
         return Err(ApiError::new(409, "Subscription already exists for topic"));
