@@ -422,3 +422,34 @@ fn applied_policies_are_inherited() {
         true
     );
 }
+
+/// As in Pulsar, the call fails but the other partitions comply.
+#[test]
+fn partition_without_the_subscription_does_not_stop_the_others() {
+    let (_folder, broker) = start(&[]);
+    expect(&broker, 204, "PUT", &format!("{TOPIC}/partitions"), "3");
+    for index in [0, 2] {
+        expect(
+            &broker,
+            204,
+            "PUT",
+            &format!("{TOPIC}-partition-{index}/subscription/s"),
+            "",
+        );
+        broker.produce(&format!("t-partition-{index}"), &["one"]);
+    }
+    for (action, backlog) in [("skip_all", 0), ("resetcursor/0", 2)] {
+        expect(
+            &broker,
+            404,
+            "POST",
+            &format!("{TOPIC}/subscription/s/{action}"),
+            "",
+        );
+        let stats = get_json(&broker, &format!("{TOPIC}/partitioned-stats"));
+        assert_eq!(
+            stats["subscriptions"]["s"]["msgBacklog"], backlog,
+            "{action}"
+        );
+    }
+}

@@ -80,6 +80,30 @@ impl BrokerFacade {
         Err(error)
     }
 
+    /// Runs an operation on the topic or on each of its partitions. A failure does not stop the
+    /// other partitions; the first is returned. Deleted partitions are skipped, but one must exist.
+    pub async fn execute_on_partitions(
+        &self,
+        topic: &TopicName,
+        op: AdminOp,
+    ) -> ApiResult<Vec<(TopicName, AdminResult)>> {
+        let partitions = self.partitions(topic).await?;
+        let (mut results, mut first_error) = (Vec::new(), None);
+        for partition in &partitions.names {
+            match partitions.unless_deleted(self.execute(partition, op.clone()).await) {
+                Ok(result) => results.extend(result.map(|result| (partition.clone(), result))),
+                Err(error) => {
+                    first_error = first_error.or(Some(error.for_parent_of(partition, topic)))
+                }
+            }
+        }
+        match first_error {
+            Some(error) => Err(error),
+            None if results.is_empty() => Err(ApiError::topic_not_found(topic)),
+            None => Ok(results),
+        }
+    }
+
     /// Reads an entry, if it exists.
     pub async fn read(
         &self,

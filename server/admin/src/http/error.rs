@@ -55,6 +55,16 @@ impl ApiError {
         ApiError { status, ..self }
     }
 
+    /// Pulsar names the partitioned topic if one of its partitions lacks a subscription.
+    pub fn for_parent_of(mut self, partition: &TopicName, parent: &TopicName) -> ApiError {
+        if self.has_code(ErrorCode::SubscriptionNotFound)
+            && let Some(start) = self.reason.strip_suffix(partition.as_str())
+        {
+            self.reason = format!("{start}{parent}");
+        }
+        self
+    }
+
     pub fn reason(&self) -> &str {
         &self.reason
     }

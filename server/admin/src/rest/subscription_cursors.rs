@@ -2,7 +2,6 @@
 
 use super::messages::batch_size;
 use super::prelude::*;
-use super::subscriptions::execute_on_partitions;
 use crate::http::json;
 use axum::extract::{FromRequest, Request};
 use hulse_events::{AdminOp, AdminResult, EntrySelector, Expiry, SeekTarget};
@@ -107,10 +106,11 @@ async fn skip_all(
     Subscription(name): Subscription,
 ) -> ApiResult<Empty> {
     let op = AdminOp::Skip {
-        subscription: name.clone(),
+        subscription: name,
         entries: None,
     };
-    execute_on_partitions(&broker, &topic, &name, op).await
+    broker.execute_on_partitions(&topic, op).await?;
+    Ok(Empty::NoContent)
 }
 
 /// A failure on one partition does not stop the others.
@@ -125,6 +125,7 @@ async fn expire_by_age(
     let mut result = Ok(None);
     for partition in &partitions.names {
         let expired = expire(&broker, partition, &name, seconds).await;
+        let expired = expired.map_err(|error| error.for_parent_of(partition, &topic));
         result = result.and(partitions.unless_deleted(expired));
     }
     result.and(Ok(Empty::NoContent))
@@ -214,11 +215,12 @@ async fn reset_to_time(
 ) -> ApiResult<Empty> {
     let time: i64 = target.number("timestamp")?;
     let op = AdminOp::Seek {
-        subscription: name.clone(),
+        subscription: name,
         // Clamp negative timestamps to the epoch.
         target: SeekTarget::Time(u64::try_from(time).unwrap_or(0)),
     };
-    execute_on_partitions(&broker, &topic, &name, op).await
+    broker.execute_on_partitions(&topic, op).await?;
+    Ok(Empty::NoContent)
 }
 
 async fn reset_to_position(

@@ -77,16 +77,18 @@ async fn create(
         }
         Err(error) => return Err(error),
     };
-    let mut is_created = false;
+    // A failure on one partition does not stop the others.
+    let mut results = Vec::new();
     for partition in &partitions {
-        is_created |= match broker.execute(partition, op.clone()).await {
+        results.push(match broker.execute(partition, op.clone()).await {
             Err(error) if error.reason().starts_with("Exceed the maximum number") => {
-                return Err(error.with_status(409));
+                Err(error.with_status(409))
             }
-            result => result? == AdminResult::Done,
-        };
+            result => result,
+        });
     }
-    if !is_created {
+    let results: Vec<AdminResult> = results.into_iter().collect::<ApiResult<_>>()?;
+    if !results.contains(&AdminResult::Done) {
         return Err(ApiError::new(409, "Subscription already exists for topic"));
     }
     let warning = is_replicated.then(|| NOT_REPLICATED.to_owned());
@@ -130,7 +132,7 @@ async fn properties(
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
 ) -> ApiResult<Json<Properties>> {
-    let all = by_partition(&broker, &topic, &name).await?.into_iter();
+    let all = by_partition(&broker, &topic, name).await?;
     Ok(Json(all.flat_map(|found| found.properties).collect()))
 }
 
@@ -141,10 +143,11 @@ async fn set_properties(
     JsonBody(properties): JsonBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
     let op = AdminOp::SetProperties {
-        subscription: name.clone(),
+        subscription: name,
         properties: validate_properties(properties)?,
     };
-    execute_on_partitions(&broker, &topic, &name, op).await
+    broker.execute_on_partitions(&topic, op).await?;
+    Ok(Empty::NoContent)
 }
 
 async fn replicated(
@@ -152,7 +155,7 @@ async fn replicated(
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
 ) -> ApiResult<Json<BTreeMap<TopicName, bool>>> {
-    let all = by_partition(&broker, &topic, &name).await?.into_iter();
+    let all = by_partition(&broker, &topic, name).await?;
     let all = all.map(|found| (found.partition, found.is_replicated));
     Ok(Json(all.collect()))
 }
@@ -164,59 +167,32 @@ async fn set_replicated(
     JsonBody(is_replicated): JsonBody<bool>,
 ) -> ApiResult<Warned<Empty>> {
     let op = AdminOp::SetReplicated {
-        subscription: name.clone(),
+        subscription: name,
         is_replicated,
     };
-    let done = execute_on_partitions(&broker, &topic, &name, op).await?;
-    Ok(Warned(done, Some(NOT_REPLICATED.to_owned())))
+    broker.execute_on_partitions(&topic, op).await?;
+    Ok(Warned(Empty::NoContent, Some(NOT_REPLICATED.to_owned())))
 }
 
-/// Runs an operation on a subscription of the topic or of all its partitions.
-pub(super) async fn execute_on_partitions(
-    broker: &BrokerFacade,
-    topic: &TopicName,
-    name: &str,
-    op: AdminOp,
-) -> ApiResult<Empty> {
-    if broker.partition_count(topic, false).await? == 0 {
-        broker.execute(topic, op).await?;
-        return Ok(Empty::NoContent);
-    }
-    // Check that every partition has the subscription first, to avoid a predictable partial
-    // failure.
-    for found in by_partition(broker, topic, name).await? {
-        broker.execute(&found.partition, op.clone()).await?;
-    }
-    Ok(Empty::NoContent)
-}
-
-/// Reads a subscription from each partition. Deleted partitions are skipped, but at least one must
-/// exist.
+/// Reads a subscription from the topic or from each of its partitions.
 async fn by_partition(
     broker: &BrokerFacade,
     topic: &TopicName,
-    name: &str,
-) -> ApiResult<Vec<PartitionSubscription>> {
-    let (mut existing, mut missing) = (Vec::new(), None);
-    for partition in broker.partitions(topic).await?.names {
-        let subscription = name.to_owned();
-        let op = AdminOp::Properties { subscription };
-        match broker.execute(&partition, op).await {
-            Ok(AdminResult::Properties {
-                properties,
-                is_replicated,
-            }) => existing.push(PartitionSubscription {
-                partition,
-                properties,
-                is_replicated,
-            }),
-            Ok(_) => {}
-            Err(error) if error.is_missing_topic() => missing = Some(error),
-            Err(error) => return Err(error),
-        }
-    }
-    let missing = missing.filter(|_| existing.is_empty());
-    missing.map_or(Ok(existing), Err)
+    subscription: String,
+) -> ApiResult<impl Iterator<Item = PartitionSubscription>> {
+    let op = AdminOp::Properties { subscription };
+    let results = broker.execute_on_partitions(topic, op).await?.into_iter();
+    Ok(results.filter_map(|(partition, result)| match result {
+        AdminResult::Properties {
+            properties,
+            is_replicated,
+        } => Some(PartitionSubscription {
+            partition,
+            properties,
+            is_replicated,
+        }),
+        _ => None,
+    }))
 }
 
 /// Validates the filter expression, if there is one.

@@ -27,10 +27,9 @@ struct LongRunningProcessStatus {
 }
 
 async fn unload(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
-    let partitions = broker.partitions(&topic).await?;
-    for partition in &partitions.names {
-        partitions.unless_deleted(broker.execute(partition, AdminOp::Unload).await)?;
-    }
+    broker
+        .execute_on_partitions(&topic, AdminOp::Unload)
+        .await?;
     Ok(Empty::NoContent)
 }
 
@@ -81,18 +80,14 @@ async fn terminate_one(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<Me
 /// Immediately deletes consumed ledgers that retention does not keep.
 async fn trim(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
     require_persistent(&topic, 405, "Trim on a non-persistent topic is not allowed")?;
-    let partitions = match broker.partitions(&topic).await {
-        // Here Pulsar reports a missing namespace as a missing topic.
-        Err(error) if error.is_not_found() => return Err(ApiError::topic_not_found(&topic)),
-        partitions => partitions?,
+    let op = AdminOp::Trim {
+        ignore_retention: false,
     };
-    for partition in &partitions.names {
-        let op = AdminOp::Trim {
-            ignore_retention: false,
-        };
-        partitions.unless_deleted(broker.execute(partition, op).await)?;
+    match broker.execute_on_partitions(&topic, op).await {
+        // Here Pulsar reports a missing namespace as a missing topic.
+        Err(error) if error.is_not_found() => Err(ApiError::topic_not_found(&topic)),
+        result => result.and(Ok(Empty::Ok)),
     }
-    Ok(Empty::Ok)
 }
 
 /// Clears every subscription's backlog and deletes all ledgers before the current one.
