@@ -1,5 +1,5 @@
-//! The HTTP layer under the REST resources. A request passes `connections`, `server` (body limits)
-//! and `router` (target, authorization, ownership) before it reaches its handler.
+//! The HTTP layer under the REST resources. A request passes `connections`, `request_log`, `server`
+//! (body limits) and `router` (target, authorization, ownership) before its handler.
 
 mod connections;
 pub(crate) mod error;
@@ -8,6 +8,7 @@ pub(crate) mod header_case;
 pub(crate) mod json;
 pub(crate) mod limiter;
 mod origin;
+mod request_log;
 pub(crate) mod response;
 pub(crate) mod route;
 pub(crate) mod router;

@@ -97,6 +97,11 @@ async fn start_api(
     // After the timeout, recovery continues in the background.
     drop(timeout(RECOVERY_TIMEOUT, recovery).await);
     let router = http::router::build(rest::routes(), &api);
-    tokio::spawn(http::server::serve(router, listener, stage));
+    tokio::spawn(http::server::serve(
+        router,
+        api.broker.clone(),
+        listener,
+        stage,
+    ));
     api
 }

@@ -9,7 +9,7 @@
 //!
 //! `shard_inbox` explains why the queues cannot deadlock or grow without bound.
 
-mod log_limiter;
+pub(crate) mod log_limiter;
 pub mod shard_inbox;
 pub mod shard_thread;
 

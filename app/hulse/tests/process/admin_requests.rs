@@ -2,13 +2,14 @@
 //! exactly like Pulsar are rows of `tests/data/admin-of-pulsar-4.0.8.tsv`.
 
 use crate::peer::Peer;
-use crate::support::Broker;
+use crate::support::{Broker, standalone};
 use hulse_admin_compare::http::call;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::proto::{CommandSend, KeyValue, MessageMetadata};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::process::Stdio;
 use tempfile::TempDir;
 
 const NAMESPACE: &str = "namespaces/public/default";
@@ -452,4 +453,50 @@ fn partition_without_the_subscription_does_not_stop_the_others() {
             "{action}"
         );
     }
+}
+
+#[test]
+fn changes_and_refusals_are_logged_escaped_and_rate_limited() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut broker = Broker::spawn(standalone(folder.path(), &[]).stderr(Stdio::piped()));
+    let mut stderr = broker.stderr();
+    let log = std::thread::spawn(move || std::io::read_to_string(&mut stderr).unwrap());
+    expect(
+        &broker,
+        404,
+        "DELETE",
+        "persistent/public/default/a%1B%0Ab",
+        "",
+    );
+    expect(
+        &broker,
+        412,
+        "POST",
+        "brokers/configuration/nope/secret",
+        "",
+    );
+    expect(&broker, 404, "GET", "tenants/absent", "");
+    let started = std::time::Instant::now();
+    for _ in 0..200 {
+        expect(&broker, 412, "PUT", "tenants/flood", "");
+    }
+    let allowed = 20 * (started.elapsed().as_secs() as usize + 2);
+    expect(
+        &broker,
+        204,
+        "POST",
+        &format!("{NAMESPACE}/messageTTL"),
+        "60",
+    );
+    broker.signal("TERM");
+    let log = log.join().unwrap();
+    for text in [
+        "admin change: POST /admin/v2/namespaces/public/default/messageTTL from 127.0.0.1:",
+        r"with 404: Topic persistent://public/default/a\u{1b}\nb not found",
+        "refused POST /admin/v2/brokers/configuration/nope from",
+    ] {
+        assert!(log.contains(text), "{text}: {log}");
+    }
+    assert!(!log.contains("secret") && !log.contains("absent"), "{log}");
+    assert!(log.matches("tenants/flood").count() <= allowed, "{log}");
 }

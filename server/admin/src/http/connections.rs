@@ -49,6 +49,7 @@ pub struct ActiveRequests(Arc<ConnectionState>);
 
 #[derive(Debug)]
 struct ConnectionState {
+    peer: SocketAddr,
     count: AtomicUsize,
     _permit: OwnedSemaphorePermit,
 }
@@ -57,6 +58,11 @@ struct ConnectionState {
 pub struct RequestGuard(ActiveRequests);
 
 impl ActiveRequests {
+    /// The client's address.
+    pub fn peer(&self) -> SocketAddr {
+        self.0.peer
+    }
+
     /// Marks a request as in progress.
     pub fn begin(&self) -> RequestGuard {
         self.0.count.fetch_add(1, Ordering::Relaxed);
@@ -98,7 +104,7 @@ impl Listener for HttpListener {
             };
             // axum's `accept` retries on errors and backs off when file descriptors run out.
             let (socket, address) = Listener::accept(&mut self.listener).await;
-            return (HttpConnection::new(socket, permit), address);
+            return (HttpConnection::new(socket, address, permit), address);
         }
     }
 
@@ -108,10 +114,11 @@ impl Listener for HttpListener {
 }
 
 impl<Io> HttpConnection<Io> {
-    fn new(socket: Io, permit: OwnedSemaphorePermit) -> HttpConnection<Io> {
+    fn new(socket: Io, peer: SocketAddr, permit: OwnedSemaphorePermit) -> HttpConnection<Io> {
         HttpConnection {
             socket,
             active_requests: ActiveRequests(Arc::new(ConnectionState {
+                peer,
                 count: AtomicUsize::new(0),
                 _permit: permit,
             })),
@@ -212,12 +219,15 @@ mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
+    const PEER: SocketAddr =
+        SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
+
     #[tokio::test(start_paused = true)]
     async fn only_idle_connections_time_out() {
         let permits = Arc::new(Semaphore::new(1));
         let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
         let (ours, mut theirs) = duplex(64);
-        let mut connection = HttpConnection::new(ours, permit);
+        let mut connection = HttpConnection::new(ours, PEER, permit);
         for _ in 0..3 {
             tokio::time::advance(IDLE_TIMEOUT - Duration::from_secs(1)).await;
             theirs.write_all(b"x").await.unwrap();
@@ -236,7 +246,7 @@ mod tests {
         let permits = Arc::new(Semaphore::new(1));
         let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
         let (ours, mut theirs) = duplex(64);
-        let mut connection = HttpConnection::new(ours, permit);
+        let mut connection = HttpConnection::new(ours, PEER, permit);
         let mut bytes = 0;
         let closed = loop {
             tokio::time::advance(IDLE_TIMEOUT - Duration::from_secs(1)).await;
@@ -254,7 +264,7 @@ mod tests {
         let permits = Arc::new(Semaphore::new(1));
         let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
         let (ours, _theirs) = duplex(64);
-        let mut connection = HttpConnection::new(ours, permit);
+        let mut connection = HttpConnection::new(ours, PEER, permit);
         let guard = connection.active_requests.begin();
         let waited = tokio::time::timeout(3 * IDLE_TIMEOUT, connection.read_u8()).await;
         assert!(waited.is_err(), "the connection must stay open");

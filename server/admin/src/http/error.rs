@@ -1,8 +1,8 @@
 //! The error of a request, and the status that Pulsar uses for each broker and metadata error.
 
-use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::TopicName;
 use hulse_resources::{ResourceError, ResourceErrorKind};
@@ -136,6 +136,7 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status);
         let status = status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        (status, Json(self)).into_response()
+        // The extension is for the request log.
+        (status, Extension(self.clone()), Json(self)).into_response()
     }
 }

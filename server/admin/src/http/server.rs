@@ -1,9 +1,10 @@
-//! Serves the router: reads each request body within the memory budget, then runs the request to
-//! completion.
+//! Serves the router: reads each request body within the memory budget before its handler runs.
 
 use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
 use super::error::{ApiError, ApiResult};
+use super::request_log::{RequestLog, log_request};
 use super::{json, origin};
+use crate::facade::BrokerFacade;
 use axum::Router;
 use axum::body::{HttpBody, to_bytes};
 use axum::extract::{ConnectInfo, Request, State};
@@ -45,6 +46,7 @@ struct BodyMemory {
 /// Serves HTTP until the broker stops.
 pub async fn serve(
     router: MethodRouter,
+    broker: BrokerFacade,
     listener: TcpListener,
     mut stage: watch::Receiver<BrokerStage>,
 ) {
@@ -54,7 +56,8 @@ pub async fn serve(
     };
     let service = Router::new()
         .fallback_service(router)
-        .layer(from_fn_with_state(memory, run_request))
+        .layer(from_fn_with_state(memory, read_body))
+        .layer(from_fn_with_state(RequestLog::new(broker), log_request))
         .into_make_service_with_connect_info::<ActiveRequests>();
     let served = axum::serve(HttpListener::new(listener), service)
         .with_graceful_shutdown(async move {
@@ -68,9 +71,7 @@ pub async fn serve(
     }
 }
 
-/// Runs the handler in its own task, so that a client disconnect cannot cancel an operation such as
-/// a deletion halfway.
-async fn run_request(
+async fn read_body(
     State(memory): State<BodyMemory>,
     ConnectInfo(active_requests): ConnectInfo<ActiveRequests>,
     request: Request,
@@ -105,12 +106,8 @@ async fn run_request(
         0 => None,
         bytes => memory.parsed.acquire_many_owned(bytes as u32).await.ok(),
     };
-    let handler = tokio::spawn(async move {
-        let _held = (guard, permit, parsed_permit);
-        next.run(Request::from_parts(head, body.into())).await
-    });
-    let failed = |error| ApiError::new(500, format!("the request handler failed: {error}"));
-    handler.await.map_err(failed)
+    let _held = (guard, permit, parsed_permit);
+    Ok(next.run(Request::from_parts(head, body.into())).await)
 }
 
 /// Expectation: Prometheus scrapes `/metrics/`, and tools append paths to URLs that end in `/`.

@@ -1,0 +1,82 @@
+//! Logs admin changes and refused requests, one line each, with control characters escaped.
+
+use super::connections::ActiveRequests;
+use super::error::{ApiError, shorten};
+use crate::facade::BrokerFacade;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::{StatusCode, Uri};
+use axum::middleware::Next;
+use axum::response::Response;
+use hulse_broker::handle::LogLimiter;
+use std::iter::once;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Changes and refusals are limited separately, so that a flood of refusals hides no change.
+pub struct RequestLog {
+    broker: BrokerFacade,
+    changes: Mutex<LogLimiter>,
+    refusals: Mutex<LogLimiter>,
+}
+
+impl RequestLog {
+    pub fn new(broker: BrokerFacade) -> Arc<RequestLog> {
+        Arc::new(RequestLog {
+            broker,
+            changes: Mutex::default(),
+            refusals: Mutex::default(),
+        })
+    }
+
+    fn write(&self, limiter: &Mutex<LogLimiter>, line: String, emit: fn(&str)) {
+        let escape = |character: char| match character.is_control() {
+            true => character.escape_default().to_string(),
+            false => character.to_string(),
+        };
+        let line = shorten(line).chars().map(escape).collect();
+        let mut limiter = limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.log(self.broker.now().instant, once(line), emit);
+    }
+}
+
+/// Runs the request in its own task, so that a client disconnect can neither cancel an operation such
+/// as a deletion halfway nor keep it out of the log.
+pub async fn log_request(
+    State(log): State<Arc<RequestLog>>,
+    ConnectInfo(connection): ConnectInfo<ActiveRequests>,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    let task = tokio::spawn(async move {
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let response = next.run(request).await;
+        let (status, peer) = (response.status(), connection.peer());
+        let call = || format!("{method} {} from {peer}", loggable(&uri));
+        match response.extensions().get::<ApiError>() {
+            // Tools routinely ask whether something exists.
+            Some(_) if method.is_safe() && status == StatusCode::NOT_FOUND => {}
+            Some(reason) => {
+                let line = format!("refused {} with {}: {reason}", call(), status.as_u16());
+                log.write(&log.refusals, line, |line| tracing::warn!("{line}"));
+            }
+            None if !method.is_safe() && status.is_success() => {
+                let line = format!("admin change: {}", call());
+                log.write(&log.changes, line, |line| tracing::info!("{line}"));
+            }
+            None => {}
+        }
+        response
+    });
+    let failed = |error| ApiError::new(500, format!("the request handler failed: {error}"));
+    task.await.map_err(failed)
+}
+
+/// Leaves out configuration values, which may be secrets.
+fn loggable(uri: &Uri) -> String {
+    match uri.path().split_once("/brokers/configuration/") {
+        Some((start, rest)) => {
+            let key = rest.split('/').next().unwrap_or_default();
+            format!("{start}/brokers/configuration/{key}")
+        }
+        None => uri.to_string(),
+    }
+}
