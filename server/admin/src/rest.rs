@@ -17,9 +17,11 @@ mod not_implemented;
 mod partitions;
 mod permissions;
 mod schemas;
+mod status;
 mod subscription_cursors;
 mod subscriptions;
 mod tenants;
+mod topic_internal_info;
 mod topic_maintenance;
 mod topic_policies;
 mod topic_properties;
@@ -49,9 +51,11 @@ pub fn routes() -> Vec<Route> {
         partitions::declare,
         permissions::declare,
         schemas::declare,
+        status::declare,
         subscription_cursors::declare,
         subscriptions::declare,
         tenants::declare,
+        topic_internal_info::declare,
         topic_maintenance::declare,
         topic_policies::declare,
         topic_properties::declare,

@@ -103,6 +103,8 @@ pub struct BrokerSettings {
     pub segment_bytes: u64,
     /// Whether deliveries carry their permit cost, as in PIP-491 (`hulse.messagePermits`).
     pub message_permits: bool,
+    /// `/status.html` answers 200 while this file exists (`statusFilePath`).
+    pub status_file: PathBuf,
     /// All configuration keys and values with secrets hidden, for the admin API.
     pub configuration: Vec<(String, String)>,
     /// How long shutdown may take before the process exits anyway (`brokerShutdownTimeoutMs`).
@@ -206,6 +208,7 @@ impl Default for BrokerSettings {
             compaction_bytes_per_second: 64 * MIB,
             segment_bytes: 64 * MIB,
             message_permits: true,
+            status_file: PathBuf::new(),
             configuration: Vec::new(),
             shutdown_timeout: Duration::from_secs(60),
         }

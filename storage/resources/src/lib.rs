@@ -204,6 +204,8 @@ pub enum ResourceRequest {
         partitions: u32,
         limit: u32,
     },
+    /// Creates the partitions that a partitioned topic lacks.
+    CreateMissedPartitions { topic: TopicName },
     /// Sets the partition count of a partitioned topic.
     UpdatePartitions { topic: TopicName, partitions: u32 },
 }

@@ -248,6 +248,9 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             partitions,
             limit,
         } => topics::prepare_partitions(view, topic, *partitions, *limit),
+        ResourceRequest::CreateMissedPartitions { topic } => {
+            topics::create_missed_partitions(view, topic)
+        }
         ResourceRequest::UpdatePartitions { topic, partitions } => {
             topics::update_partitions(view, topic, *partitions)
         }

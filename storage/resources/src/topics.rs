@@ -233,6 +233,21 @@ pub(crate) fn prepare_partitions(
     change(writes)
 }
 
+pub(crate) fn create_missed_partitions(
+    view: &mut View,
+    topic: &TopicName,
+) -> Result<Outcome, Halt> {
+    match partitioned(view, topic)? {
+        Some(found) if !is_marked(&found.record) => {
+            change(logs(topic, 0..found.partitions).collect())
+        }
+        _ => reject(
+            ResourceErrorKind::NotFound,
+            format!("Topic {topic} does not exist"),
+        ),
+    }
+}
+
 pub(crate) fn update_partitions(
     view: &mut View,
     topic: &TopicName,

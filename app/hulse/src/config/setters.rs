@@ -174,6 +174,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("isSchemaValidationEnforced", |s, v| {
         set(&mut s.schema_validation_enforced, boolean(v))
     }),
+    ("statusFilePath", |s, v| {
+        set(&mut s.status_file, text(v).map(PathBuf::from))
+    }),
     ("topicLevelPoliciesEnabled", |s, v| {
         set(&mut s.topic_policies_enabled, boolean(v))
     }),

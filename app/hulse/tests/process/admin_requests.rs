@@ -500,3 +500,49 @@ fn changes_and_refusals_are_logged_escaped_and_rate_limited() {
     assert!(!log.contains("secret") && !log.contains("absent"), "{log}");
     assert!(log.matches("tenants/flood").count() <= allowed, "{log}");
 }
+
+#[test]
+fn status_page_follows_its_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let (_folder, broker) = start(&[&format!("statusFilePath={}", file.path().display())]);
+    assert_eq!(broker.get("/status.html"), (200, "OK".to_owned()));
+    file.close().unwrap();
+    assert_eq!(broker.get("/status.html").0, 404);
+    assert_eq!(broker.get("/admin/clusters").1, r#"["standalone"]"#);
+}
+
+/// The field names are those of Pulsar 4.0.8.
+#[test]
+fn internal_info_lists_ledgers_and_cursors() {
+    let (_folder, broker) = start(&[]);
+    expect(&broker, 404, "GET", &format!("{TOPIC}/internal-info"), "");
+    expect(&broker, 204, "PUT", &format!("{TOPIC}/partitions"), "1");
+    let (partition, subscription) = (
+        format!("{TOPIC}-partition-0"),
+        format!("{TOPIC}/subscription/a%252Fb"),
+    );
+    expect(&broker, 204, "PUT", &subscription, "");
+    broker.produce("t-partition-0", &["one"]);
+    expect(
+        &broker,
+        204,
+        "POST",
+        &format!("{subscription}/skip_all"),
+        "",
+    );
+    let ledger = &get_json(&broker, &format!("{partition}/lastMessageId"))["ledgerId"];
+    let info = get_json(&broker, &format!("{partition}/internal-info"));
+    assert_eq!(
+        info["ledgers"],
+        json!([{"ledgerId": ledger, "isOffloaded": false}])
+    );
+    assert_eq!(
+        info["cursors"]["a%2Fb"]["markDelete"],
+        json!({"ledgerId": ledger, "entryId": 0})
+    );
+    let all = get_json(&broker, &format!("{TOPIC}/internal-info"));
+    assert_eq!(
+        all["partitions"]["persistent://public/default/t-partition-0"],
+        info
+    );
+}

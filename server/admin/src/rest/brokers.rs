@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/brokers")
+        .route(GET, "/health", Superuser, AnyBroker, health)
+        .route(GET, "/ready", Authenticated, AnyBroker, async || "ok");
     routes.under("/admin/v2/brokers")
         .route(GET, "", Superuser, AnyBroker, list)
         .route(GET, "/{cluster}", Superuser, AnyBroker, list)

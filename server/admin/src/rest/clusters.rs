@@ -6,6 +6,8 @@ use serde_json::{Map, Value, json};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/clusters")
+        .route(GET, "", Authenticated, AnyBroker, list);
     routes.under("/admin/v2/clusters")
         .route(GET, "", Authenticated, AnyBroker, list)
         .route(GET, "/{cluster}", Superuser, AnyBroker, get)

@@ -15,6 +15,7 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/partitions", OnTopic(TopicOp::Lookup), AnyBroker, get)
         .route(PUT, "/partitions", OnNamespace(NamespaceOp::CreateTopic), AnyBroker, create)
         .route(POST, "/partitions", WritePolicy("PARTITION"), AnyBroker, expand)
+        .route(POST, "/createMissedPartitions", OnNamespace(NamespaceOp::CreateTopic), AnyBroker, create_missed)
         .route(DELETE, "/partitions", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
 }
 
@@ -100,6 +101,11 @@ async fn expand(
 ) -> ApiResult<Empty> {
     let count = PartitionsBody::parse(body)?.count();
     api.workflows.expand_partitions(&topic, count).await?;
+    Ok(Empty::NoContent)
+}
+
+async fn create_missed(api: Api, Topic(topic): Topic) -> ApiResult<Empty> {
+    api.workflows.create_missed_partitions(topic).await?;
     Ok(Empty::NoContent)
 }
 

@@ -15,6 +15,14 @@ impl Workflows {
         self.expand_partitions_locked(topic, partitions, max).await
     }
 
+    /// Recreates partitions that were deleted individually. The lock keeps a concurrent deletion of
+    /// the topic from leaving them behind.
+    pub async fn create_missed_partitions(&self, topic: TopicName) -> ApiResult<()> {
+        let _guard = self.locks.try_acquire(&topic)?;
+        let request = ResourceRequest::CreateMissedPartitions { topic };
+        self.broker.update_metadata(request).await.map(drop)
+    }
+
     /// Creates the partitions, then their subscriptions, and only then publishes the new count. An
     /// intent record lets a retry or the next start resume after an interruption.
     pub(super) async fn expand_partitions_locked(

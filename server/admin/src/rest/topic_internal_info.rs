@@ -1,0 +1,109 @@
+//! The stored metadata of a topic's ledgers and cursors. Creation and modification times are not
+//! tracked and are omitted.
+
+use super::prelude::*;
+use hulse_model::TopicName;
+use hulse_model::name::url_encode;
+use hulse_shard::DetailedTopicStats;
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under(TOPIC)
+        .route(GET, "/internal-info", OnTopic(TopicOp::GetStats), TopicOwner, internal_info);
+}
+
+#[derive(Serialize)]
+struct PartitionedManagedLedgerInfo {
+    version: i64,
+    partitions: BTreeMap<TopicName, ManagedLedgerInfo>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ManagedLedgerInfo {
+    version: i64,
+    ledgers: Vec<LedgerInfo>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    terminated_position: Option<PositionInfo>,
+    /// By URL-encoded subscription name.
+    cursors: BTreeMap<String, CursorInfo>,
+}
+
+/// An open ledger has no stored size.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LedgerInfo {
+    ledger_id: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entries: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<u64>,
+    is_offloaded: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CursorInfo {
+    cursors_ledger_id: i64,
+    mark_delete: PositionInfo,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct PositionInfo {
+    ledger_id: i64,
+    entry_id: i64,
+}
+
+async fn internal_info(
+    broker: BrokerFacade,
+    PersistentTopic(topic): PersistentTopic,
+) -> ApiResult<Response> {
+    let partitions = broker.partitions(&topic).await?;
+    if !partitions.is_partitioned {
+        return Ok(Json(describe(&*broker.stats(&topic).await?)).into_response());
+    }
+    let mut all = PartitionedManagedLedgerInfo {
+        version: 0,
+        partitions: BTreeMap::new(),
+    };
+    for partition in &partitions.names {
+        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
+            all.partitions
+                .insert(partition.clone(), describe(&snapshot));
+        }
+    }
+    Ok(Json(all).into_response())
+}
+
+fn describe(DetailedTopicStats { stats, log, .. }: &DetailedTopicStats) -> ManagedLedgerInfo {
+    let position = |position: hulse_model::Position| PositionInfo {
+        ledger_id: position.ledger,
+        entry_id: position.entry,
+    };
+    let ledgers = log.ledgers.iter().map(|ledger| LedgerInfo {
+        ledger_id: ledger.ledger,
+        entries: (!ledger.is_open).then_some(ledger.entries),
+        size: (!ledger.is_open).then_some(ledger.bytes),
+        is_offloaded: false,
+    });
+    let durable = stats.subscriptions.iter().filter(|one| one.is_durable);
+    let cursors = durable.map(|one| {
+        let ledger = log
+            .cursor_ledgers
+            .iter()
+            .find(|(name, _)| *name == one.name);
+        let info = CursorInfo {
+            cursors_ledger_id: ledger.map_or(-1, |(_, ledger)| *ledger),
+            mark_delete: position(one.persisted_mark_delete),
+        };
+        (url_encode(&one.name), info)
+    });
+    ManagedLedgerInfo {
+        version: log.version,
+        ledgers: ledgers.collect(),
+        terminated_position: log.terminated.map(position),
+        cursors: cursors.collect(),
+    }
+}
