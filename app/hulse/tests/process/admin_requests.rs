@@ -546,3 +546,15 @@ fn internal_info_lists_ledgers_and_cursors() {
         info
     );
 }
+
+/// As in Pulsar 4.0.8, except for the ledger's id.
+#[test]
+fn empty_topic_reports_one_empty_open_ledger() {
+    let (_folder, broker) = start(&[]);
+    expect(&broker, 204, "PUT", TOPIC, "");
+    let stats = get_json(&broker, &format!("{TOPIC}/internalStats"));
+    assert_eq!(stats["state"], "LedgerOpened");
+    let ledger = json!({"ledgerId": -1, "entries": 0, "size": 0, "offloaded": false, "underReplicated": false});
+    assert_eq!(stats["ledgers"], json!([ledger]));
+    assert_eq!(stats["lastConfirmedEntry"], "-1:-1");
+}

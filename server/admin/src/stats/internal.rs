@@ -71,6 +71,7 @@ impl InternalStatsJson {
         let state = match (log.terminated, open) {
             (Some(_), _) => "Terminated",
             (None, Some(_)) => "LedgerOpened",
+            (None, None) if log.ledgers.is_empty() => "LedgerOpened",
             (None, None) => "ClosedLedger",
         };
         let ledgers = log.ledgers.iter().map(|ledger| {
@@ -82,6 +83,11 @@ impl InternalStatsJson {
                 }
             }
         });
+        // The first message creates a ledger, but tools expect one. It has no id yet.
+        let pending = log
+            .ledgers
+            .is_empty()
+            .then(|| LedgerInfoJson::new(-1, 0, 0));
         let detailed = stats.subscriptions.iter().zip(&details.subscriptions);
         let cursors: BTreeMap<String, CursorStatsJson> = detailed
             .map(|(one, details)| (encoded(&one.name), cursor_json(one, details, stats, log)))
@@ -97,7 +103,7 @@ impl InternalStatsJson {
             pending_add_entries_count: details.pending_appends,
             last_confirmed_entry: last_confirmed.to_string(),
             state,
-            ledgers: ledgers.collect(),
+            ledgers: ledgers.chain(pending).collect(),
             cursors,
             schema_ledgers: Vec::new(),
             compacted_ledger: LedgerInfoJson::new(-1, -1, -1),
