@@ -197,7 +197,12 @@ fn web_page_from_another_origin_cannot_change_state() {
     let (_folder, broker) = start(&[]);
     let ttl = format!("{NAMESPACE}/messageTTL");
     expect(&broker, 204, "POST", &ttl, "7");
-    for origin in ["http://example.com", "null", "http://127.0.0.1:1"] {
+    for origin in [
+        "http://example.com",
+        "null",
+        "file://",
+        "http://127.0.0.1:1",
+    ] {
         let headers = format!("Origin: {origin}\r\nContent-Type: text/plain\r\n");
         for (method, path) in [("POST", &*ttl), ("DELETE", &ttl), ("PUT", TOPIC)] {
             let response = raw(&broker, method, path, &headers, "1");
@@ -324,11 +329,11 @@ fn message_headers_have_pulsars_exact_spelling() {
     }
 }
 
-/// Pulsar refuses these too, except `""`, which it takes for 0 or false.
+/// Pulsar refuses these too, except `""` and `0.5`, which it takes for 0 or false.
 #[test]
 fn values_without_a_clear_meaning_are_not_coerced() {
     let (_folder, broker) = start(&[]);
-    for body in [r#""3.0""#, r#""three""#, "true", "[3]", r#""""#] {
+    for body in [r#""3.0""#, r#""three""#, "true", "[3]", r#""""#, "0.5"] {
         expect(&broker, 400, "PUT", &format!("{TOPIC}/partitions"), body);
         expect(
             &broker,
@@ -337,6 +342,18 @@ fn values_without_a_clear_meaning_are_not_coerced() {
             &format!("{NAMESPACE}/messageTTL"),
             body,
         );
+    }
+    for (policy, body) in [
+        (
+            "backlogQuota",
+            r#"{"limitSize":0.5,"policy":"consumer_backlog_eviction"}"#,
+        ),
+        (
+            "retention",
+            r#"{"retentionTimeInMinutes":0.5,"retentionSizeInMB":0.5}"#,
+        ),
+    ] {
+        expect(&broker, 400, "POST", &format!("{NAMESPACE}/{policy}"), body);
     }
     for body in [r#""yes""#, r#""tRue""#, r#""1""#, "1.0", r#""""#] {
         expect(
@@ -557,4 +574,14 @@ fn empty_topic_reports_one_empty_open_ledger() {
     let ledger = json!({"ledgerId": -1, "entries": 0, "size": 0, "offloaded": false, "underReplicated": false});
     assert_eq!(stats["ledgers"], json!([ledger]));
     assert_eq!(stats["lastConfirmedEntry"], "-1:-1");
+}
+
+/// The Go client sends null for maps that it has not filled.
+#[test]
+fn null_subscription_permissions_read_as_none() {
+    let (_folder, broker) = start(&[]);
+    let policies = r#"{"auth_policies":{"subscription_auth_roles":null}}"#;
+    expect(&broker, 204, "PUT", "namespaces/public/n", policies);
+    let roles = get_json(&broker, "namespaces/public/n/permissions/subscription");
+    assert_eq!(roles, json!({}));
 }

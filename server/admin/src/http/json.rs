@@ -42,12 +42,12 @@ pub fn convert<T: DeserializeOwned>(value: Value, subject: &str) -> ApiResult<T>
 
 /// Reads an integer from a string or by truncating a fraction. Other values are unchanged.
 ///
-/// Unlike Jackson, does not take `""` for 0, which for most limits means "delete everything".
+/// Unlike Jackson, does not take `""` or `0.5` for 0, which as a limit deletes everything.
 pub fn coerce_integer(value: Value) -> Value {
     let coerced = match &value {
         Value::String(text) => text.trim().parse::<i64>().ok(),
         Value::Number(number) if number.is_f64() => {
-            let fits = |exact: &f64| exact.abs() < i64::MAX as f64;
+            let fits = |exact: &f64| *exact == 0.0 || (1.0..i64::MAX as f64).contains(&exact.abs());
             number.as_f64().filter(fits).map(|exact| exact as i64)
         }
         _ => None,

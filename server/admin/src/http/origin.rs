@@ -18,6 +18,7 @@ pub fn check(method: &Method, headers: &HeaderMap) -> ApiResult<()> {
     let is_same_origin = text("sec-fetch-site") == Some("same-origin");
     let mut hosts = proxy_hosts.map(str::trim).chain(text(HOST.as_str()));
     let origin_host = origin.split_once("://").map(|(_, host)| host);
+    let origin_host = origin_host.filter(|host| !host.is_empty());
     if is_same_origin
         || origin_host.is_some_and(|ours| hosts.any(|host| host.eq_ignore_ascii_case(ours)))
     {

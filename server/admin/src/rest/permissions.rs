@@ -26,8 +26,7 @@ type Grants = BTreeMap<String, Vec<String>>;
 
 #[derive(Deserialize)]
 struct AuthPolicies {
-    #[serde(default)]
-    subscription_auth_roles: Grants,
+    subscription_auth_roles: Option<Grants>,
 }
 
 async fn list(
@@ -45,7 +44,7 @@ async fn list_by_subscription(
     Namespace(namespace): Namespace,
 ) -> ApiResult<Json<Grants>> {
     let policies: AuthPolicies = broker.namespace_policy(&namespace, "auth_policies").await?;
-    Ok(Json(policies.subscription_auth_roles))
+    Ok(Json(policies.subscription_auth_roles.unwrap_or_default()))
 }
 
 async fn grant(

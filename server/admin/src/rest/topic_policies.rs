@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     let mut routes = routes.under(TOPIC);
-    routes.route(DELETE, "/policies", WritePolicy("MAX_PRODUCERS"), AnyBroker, remove_all);
+    routes.route(DELETE, "/policies", WritePolicy("ALL"), AnyBroker, remove_all);
     for policy in Policy::of_topics() {
         let (read, write) = policy.permissions(true);
         let get = move |broker, topic, target, query| get(policy, broker, topic, target, query);
