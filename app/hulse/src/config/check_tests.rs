@@ -90,12 +90,12 @@ fn unsupported_key_warns_once_unless_default() {
     assert_eq!(
         warnings(&[
             "webSocketServiceEnabled=true",
-            "statusFilePath=/status",
+            "forceDeleteTenantAllowed=true",
             "numIOThreads=16",
             "bookkeeper_throttle=5"
         ]),
         [
-            "Pulsar settings not supported in this version: statusFilePath (--set), \
+            "Pulsar settings not supported in this version: forceDeleteTenantAllowed (--set), \
              webSocketServiceEnabled (--set)",
             "Pulsar settings that do not apply to Hulse: bookkeeper_throttle (--set), numIOThreads (--set)"
         ]
@@ -203,10 +203,10 @@ fn shipped_file_warnings(name: &str) -> Vec<String> {
 #[test]
 fn shipped_files_load_with_warnings() {
     for (name, lines) in [
-        ("4.0-standalone", [300, 52, 265]),
-        ("4.2-standalone", [306, 52, 271]),
+        ("4.0-standalone", [300, 265]),
+        ("4.2-standalone", [306, 271]),
     ] {
-        let [sync, status, socket] = lines;
+        let [sync, socket] = lines;
         assert_eq!(
             shipped_file_warnings(name),
             [
@@ -214,8 +214,8 @@ fn shipped_files_load_with_warnings() {
                     "journalSyncData=false (conf:{sync}) is ignored because it would weaken durability"
                 ),
                 format!(
-                    "Pulsar settings not supported in this version: statusFilePath \
-                     (conf:{status}), webSocketServiceEnabled (conf:{socket})"
+                    "Pulsar settings not supported in this version: webSocketServiceEnabled \
+                     (conf:{socket})"
                 ),
             ],
             "{name}"
