@@ -5,12 +5,16 @@ use crate::broker::Broker;
 use crate::client_setup::{CLIENTS, TestClient, java, prepare};
 use crate::clients::{self, ScenarioResults};
 use crate::report::Report;
-use crate::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked};
+use crate::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked, untar};
 use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Result, anyhow, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
+
+/// A data directory written by the released version. The shared broker starts on a copy, so the
+/// client tests also test the upgrade.
+const RELEASED_DATA: &str = "app/hulse/tests/fixtures/ed56a8e.tar.gz";
 
 /// Runs the clients concurrently against one broker, then the scenarios that need their own broker.
 /// If all clients ran, checks docs/clients.md against the results, or rewrites it if `write` is
@@ -39,6 +43,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     }
     report.record_time("clients: fetch and build", started);
     let data = workspace.scratch("guests-data")?;
+    untar(&workspace.root.join(RELEASED_DATA), &data)?;
     let broker = Broker::start(&workspace.release("hulse"), &data)?;
     println!(
         "\n== client tests against {} and {}",

@@ -92,6 +92,16 @@ pub fn run_checked(command: &mut Command, limit: Duration) -> Result<String> {
     Ok(outcome.output)
 }
 
+/// Unpacks an archive with the system's `tar`.
+pub fn untar(archive: &Path, into: &Path) -> Result<()> {
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(into);
+    run_checked(&mut tar, LONG_TIMEOUT).map(drop)
+}
+
 /// Whether a program can be executed.
 pub fn is_installed(program: impl AsRef<OsStr>) -> bool {
     Command::new(program)

@@ -4,7 +4,7 @@ use super::image::blob_path;
 use super::{Packages, deb};
 use crate::broker::Broker;
 use crate::report::Report;
-use crate::run::{BUILD_TIMEOUT, LONG_TIMEOUT, is_installed, run_captured, run_checked};
+use crate::run::{BUILD_TIMEOUT, is_installed, run_captured, run_checked, untar};
 use crate::status::get;
 use crate::workspace::{Workspace, cargo};
 use anyhow::{Context, Result, ensure};
@@ -230,13 +230,4 @@ fn unpack_image(package: &Path, layout: &Path, root: &Path) -> Result<Value> {
         untar(&layout.join(blob_path(layer)), root)?;
     }
     Ok(read(&blob_path(&manifest["config"]))?["config"].take())
-}
-
-fn untar(archive: &Path, into: &Path) -> Result<()> {
-    let mut tar = Command::new("tar");
-    tar.args(["--no-same-owner", "-xf"])
-        .arg(archive)
-        .arg("-C")
-        .arg(into);
-    run_checked(&mut tar, LONG_TIMEOUT).map(drop)
 }

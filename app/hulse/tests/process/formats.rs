@@ -1,8 +1,12 @@
 //! Upgrade tests: opens a data directory of each released format.
 
-use crate::support::Broker;
+use crate::peer::Peer;
+use crate::support::{Broker, run, text};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::Path;
+use std::process::Command;
 
 /// The original size of the last segment. The fixture omits its trailing zeros.
 const SEGMENT_BYTES: u64 = 32 * 1024 * 1024;
@@ -39,5 +43,78 @@ fn format_1_directory_recovers_all_confirmed_data() {
     assert_eq!(
         broker.consume("batched", 4, &["-s", "odd", "-t", "shared"]),
         every_other
+    );
+}
+
+/// `fixtures/README.md` lists what the released broker stored in this directory.
+#[test]
+fn released_directory_opens_with_all_its_state() {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/ed56a8e.tar.gz");
+    text(run(Command::new("tar")
+        .args(["--no-same-owner", "-xf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(folder.path())));
+    let broker = Broker::start(folder.path(), &[]);
+
+    for (path, pointer, expected) in [
+        ("tenants/old", "/adminRoles", json!(["ops"])),
+        (
+            "namespaces/old/ns/retention",
+            "/retentionSizeInMB",
+            json!(-1),
+        ),
+        ("namespaces/old/ns/maxProducersPerTopic", "", json!(7)),
+        ("namespaces/old/ns/deduplication", "", json!(true)),
+        ("persistent/old/ns/holes/maxConsumers", "", json!(3)),
+        (
+            "persistent/old/ns/parts/partitions",
+            "/partitions",
+            json!(2),
+        ),
+        ("schemas/old/ns/typed/schema", "/type", json!("STRING")),
+    ] {
+        let body: Value =
+            serde_json::from_str(&broker.get(&format!("/admin/v2/{path}")).1).unwrap();
+        assert_eq!(body.pointer(pointer), Some(&expected), "{path}: {body}");
+    }
+
+    for (topic, expected) in [
+        ("holes", &["h10", "h2", "h5", "h6", "h7", "h9"][..]),
+        ("batch", &["b1", "b3"]),
+        ("parts", &["p0", "p1"]),
+        ("typed", &["text"]),
+        // The first message of this topic is delayed until the year 2100.
+        ("delayed", &["due"]),
+        ("dedup", &["d40", "d41"]),
+        ("ended", &["last"]),
+    ] {
+        let mut lines = broker.consume(
+            &format!("old/ns/{topic}"),
+            expected.len(),
+            &["-s", "s", "-t", "shared"],
+        );
+        lines.sort();
+        assert_eq!(lines, expected, "{topic}");
+    }
+    let retained = broker.consume("old/ns/holes", 1, &["-s", "new", "--long"]);
+    assert!(retained[0].ends_with(" key=k0 n=0\th0"), "{retained:?}");
+
+    let mut peer = Peer::connected(&broker);
+    let mut producer = |topic: &str, id: u32| {
+        peer.send_text(&format!(
+            r#"PRODUCER topic="persistent://old/ns/{topic}" producer_id={id} request_id={id} producer_name="writer""#
+        ));
+        peer.receive().unwrap()
+    };
+    let Cmd::ProducerSuccess(success) = producer("dedup", 1) else {
+        panic!("the producer was rejected");
+    };
+    assert_eq!(success.last_sequence_id(), 41);
+    let rejected = producer("ended", 2);
+    assert!(
+        matches!(&rejected, Cmd::Error(error) if error.message().contains("terminated")),
+        "{rejected:?}"
     );
 }
