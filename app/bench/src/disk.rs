@@ -57,10 +57,21 @@ pub fn drop_page_cache(directory: &Path) -> Result<(), BenchError> {
         };
         // Dirty pages cannot be evicted.
         file.sync_all().map_err(failed)?;
-        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)
-            .map_err(|error| failed(error.into()))?;
+        drop_cached_pages(&file).map_err(failed)?;
     }
     Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn drop_cached_pages(file: &std::fs::File) -> std::io::Result<()> {
+    let advice = rustix::fs::Advice::DontNeed;
+    Ok(rustix::fs::fadvise(file, 0, None, advice)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn drop_cached_pages(_: &std::fs::File) -> std::io::Result<()> {
+    let text = "evicting a file from the page cache needs Linux";
+    Err(std::io::Error::new(std::io::ErrorKind::Unsupported, text))
 }
 
 impl DiskProbe {
