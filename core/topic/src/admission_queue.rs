@@ -1,9 +1,8 @@
 //! Producers, consumers and admin operations waiting for admission: for the log to open, a conflict
 //! to resolve or a subscription to be created.
 
-use crate::Topic;
 use crate::context::{ClientKey, Context, broker_error};
-use crate::why::opening::explain_open_error;
+use crate::stats::why::opening::explain_open_error;
 use hulse_events::{AddConsumer, AddProducer, AdminOp, ErrorCode, SessionEvent};
 use hulse_model::{Instant, RequestId, SessionId};
 use std::collections::BTreeMap;
@@ -64,6 +63,19 @@ impl WaitsFor {
 }
 
 impl PendingAdmission {
+    /// A request that has just arrived.
+    pub fn new(session: SessionId, request: AdmissionRequest) -> PendingAdmission {
+        PendingAdmission {
+            session,
+            request,
+            waits_for: WaitsFor::Log,
+        }
+    }
+
+    pub fn is_producer(&self) -> bool {
+        matches!(self.request, AdmissionRequest::Producer(_))
+    }
+
     fn producer_key(&self) -> Option<ClientKey> {
         match &self.request {
             AdmissionRequest::Producer(add) => Some((self.session, add.producer_id)),
@@ -225,6 +237,31 @@ impl AdmissionQueue {
         Some(self.list.remove(first))
     }
 
+    /// Whether any producer is waiting for admission.
+    pub fn has_waiting_producers(&self) -> bool {
+        self.list.iter().any(PendingAdmission::is_producer)
+    }
+
+    /// Removes the request of this producer.
+    pub fn take_producer(&mut self, client_key: ClientKey) -> Vec<PendingAdmission> {
+        self.take(|pending| pending.producer_key() == Some(client_key))
+    }
+
+    /// Removes the requests that waited for this liveness probe. A stale token matches none.
+    pub fn take_probed(&mut self, session: SessionId, token: u64) -> Vec<PendingAdmission> {
+        if self.probes.get(&session) != Some(&token) {
+            return Vec::new();
+        }
+        self.probes.remove(&session);
+        self.take(|pending| pending.waits_for == WaitsFor::Probe(session))
+    }
+
+    /// Drops the queued requests and the probe of a closed session.
+    pub fn remove_session(&mut self, session: SessionId) {
+        self.probes.remove(&session);
+        self.list.retain(|pending| pending.session != session);
+    }
+
     /// Removes the matching requests, in arrival order.
     pub fn take(&mut self, matches: impl Fn(&PendingAdmission) -> bool) -> Vec<PendingAdmission> {
         if !self.list.iter().any(&matches) {
@@ -238,210 +275,82 @@ impl AdmissionQueue {
     }
 }
 
-impl Topic {
-    /// Opens the topic ahead of the schema check for a producer or consumer.
-    pub(crate) fn prepare(
-        &mut self,
-        session: SessionId,
-        request_id: RequestId,
-        may_create: bool,
-        ctx: &mut Context<'_>,
-    ) {
-        if let Some(error) = self
-            .domain_disabled_error()
-            .or_else(|| self.deletion_error())
-        {
-            let is_blank = Err(error);
-            let event = SessionEvent::Prepared {
-                request_id,
-                is_unused: is_blank,
-            };
-            return ctx.send_event(session, event);
-        }
-        if self.ensure_ready(ctx) {
-            return self.send_prepared(session, request_id, ctx);
-        }
-        let request = AdmissionRequest::Open {
-            request_id,
-            may_create,
-        };
-        self.enqueue_admission(session, request, WaitsFor::Log, ctx);
-        self.open_if_needed(ctx);
+/// Queues a request. Rejects it and returns false if the queue is full.
+pub(crate) fn enqueue_admission(
+    session: SessionId,
+    request: AdmissionRequest,
+    waits_for: WaitsFor,
+    ctx: &mut Context<'_>,
+) -> bool {
+    let pending = PendingAdmission {
+        session,
+        request,
+        waits_for,
+    };
+    if ctx.admissions.len() >= ctx.config.settings.pending_admissions_max {
+        let text = format!(
+            "{}: {} producers and consumers are already waiting for admission; try again later",
+            ctx.config.name,
+            ctx.admissions.len()
+        );
+        pending.reject(ErrorCode::ServiceNotReady, &text, ctx);
+        return false;
     }
+    ctx.admissions.list.push(pending);
+    true
+}
 
-    fn send_prepared(&self, session: SessionId, request_id: RequestId, ctx: &mut Context<'_>) {
-        let constrains_schema = |consumer: &crate::consumer::Consumer| !consumer.accepts_any_schema;
-        let has_consumers = self
-            .subscriptions
-            .values()
-            .any(|subscription| subscription.consumers.iter().any(constrains_schema));
-        let is_blank = self.producers.is_empty() && !has_consumers && self.entry_ranges.is_empty();
-        let is_blank = Ok(is_blank);
+/// Queues a request until the conflicting session `owner` is known to be alive or gone.
+pub(crate) fn wait_for_probe(
+    session: SessionId,
+    request: AdmissionRequest,
+    owner: SessionId,
+    ctx: &mut Context<'_>,
+) {
+    enqueue_admission(session, request, WaitsFor::Probe(owner), ctx);
+    let probed = ctx.admissions.probes.contains_key(&owner);
+    let waited_for = ctx
+        .admissions
+        .list
+        .iter()
+        .any(|pending| pending.waits_for == WaitsFor::Probe(owner));
+    if !probed && waited_for {
+        let token = ctx.next_op_id();
+        ctx.admissions.probes.insert(owner, token);
         ctx.send_event(
-            session,
-            SessionEvent::Prepared {
-                request_id,
-                is_unused: is_blank,
+            owner,
+            SessionEvent::CheckLiveness {
+                topic: ctx.config.name.clone(),
+                token,
             },
         );
     }
+}
 
-    /// Queues a request. Rejects it and returns false if the queue is full.
-    pub(crate) fn enqueue_admission(
-        &mut self,
-        session: SessionId,
-        request: AdmissionRequest,
-        waits_for: WaitsFor,
-        ctx: &mut Context<'_>,
-    ) -> bool {
-        let pending = PendingAdmission {
-            session,
-            request,
-            waits_for,
-        };
-        if self.admission_queue.len() >= self.settings.pending_admissions_max {
-            let text = format!(
-                "{}: {} producers and consumers are already waiting for admission; try again later",
-                self.name,
-                self.admission_queue.len()
-            );
-            pending.reject(ErrorCode::ServiceNotReady, &text, ctx);
-            return false;
-        }
-        self.admission_queue.list.push(pending);
-        true
-    }
-
-    /// Queues a request until the conflicting session `owner` is known to be alive or gone.
-    pub(crate) fn wait_for_probe(
-        &mut self,
-        session: SessionId,
-        request: AdmissionRequest,
-        owner: SessionId,
-        ctx: &mut Context<'_>,
-    ) {
-        self.enqueue_admission(session, request, WaitsFor::Probe(owner), ctx);
-        let probed = self.admission_queue.probes.contains_key(&owner);
-        let waited_for = self
-            .admission_queue
-            .list
-            .iter()
-            .any(|pending| pending.waits_for == WaitsFor::Probe(owner));
-        if !probed && waited_for {
-            let token = ctx.next_op_id();
-            self.admission_queue.probes.insert(owner, token);
-            ctx.send_event(
-                owner,
-                SessionEvent::CheckLiveness {
-                    topic: self.name.clone(),
-                    token,
-                },
-            );
-        }
-    }
-
-    /// The probed session is alive, so requests that still conflict with it are rejected.
-    pub(crate) fn on_probe_reply(&mut self, session: SessionId, token: u64, ctx: &mut Context<'_>) {
-        if self.admission_queue.probes.get(&session) != Some(&token) {
-            return;
-        }
-        self.admission_queue.probes.remove(&session);
-        let waiting = self
-            .admission_queue
-            .take(|pending| pending.waits_for == WaitsFor::Probe(session));
-        for pending in waiting {
-            self.admit(pending, Some(session), ctx);
-        }
-    }
-
-    /// Drops the queued requests and the probe of a closed session.
-    pub(crate) fn drop_admissions_of(&mut self, session: SessionId) {
-        self.admission_queue.probes.remove(&session);
-        drop(
-            self.admission_queue
-                .take(|pending| pending.session == session),
+/// Handles CLOSE_CONSUMER for a consumer that is still pending.
+pub(crate) fn cancel_consumer(client_key: ClientKey, ctx: &mut Context<'_>) {
+    for pending in ctx
+        .admissions
+        .take(|pending| pending.consumer_key() == Some(client_key))
+    {
+        pending.reject(
+            ErrorCode::ServiceNotReady,
+            "The consumer was closed before it was created",
+            ctx,
         );
     }
+}
 
-    /// Re-evaluates the matching requests.
-    pub(crate) fn retry_admissions(
-        &mut self,
-        matches: impl Fn(&PendingAdmission) -> bool,
-        ctx: &mut Context<'_>,
-    ) {
-        for pending in self.admission_queue.take(matches) {
-            self.admit(pending, None, ctx);
-        }
+/// Rejects all queued requests.
+pub(crate) fn reject_admissions(code: ErrorCode, message: &str, ctx: &mut Context<'_>) {
+    for pending in ctx.admissions.take(|_| true) {
+        pending.reject(code, message, ctx);
     }
+    ctx.admissions.probes.clear();
+}
 
-    /// `live_session` has just passed a liveness probe, so a conflict with it is final.
-    fn admit(
-        &mut self,
-        pending: PendingAdmission,
-        live_session: Option<SessionId>,
-        ctx: &mut Context<'_>,
-    ) {
-        if !self.ensure_ready(ctx) {
-            // An earlier request started an unload, which would silently drop a client admitted
-            // now.
-            self.enqueue_admission(pending.session, pending.request, WaitsFor::Log, ctx);
-            return self.open_if_needed(ctx);
-        }
-        match pending.request {
-            AdmissionRequest::Producer(add) => {
-                self.admit_producer(pending.session, add, live_session, ctx)
-            }
-            AdmissionRequest::Consumer(add) => {
-                self.admit_consumer(pending.session, add, live_session, ctx)
-            }
-            AdmissionRequest::Open { request_id, .. } => {
-                self.send_prepared(pending.session, request_id, ctx)
-            }
-            AdmissionRequest::Admin { request_id, op, .. } => {
-                self.handle_admin_op(pending.session, request_id, op, ctx);
-            }
-        }
-    }
-
-    /// Handles CLOSE_PRODUCER for a producer that is still pending.
-    pub(crate) fn cancel_producer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
-        let waiting = self
-            .admission_queue
-            .take(|pending| pending.producer_key() == Some(client_key));
-        let candidate = self.drop_candidate(|other| other == client_key, ctx);
-        for pending in waiting.into_iter().chain(candidate) {
-            pending.reject(
-                ErrorCode::ServiceNotReady,
-                "The producer was closed before it was created",
-                ctx,
-            );
-        }
-    }
-
-    /// Handles CLOSE_CONSUMER for a consumer that is still pending.
-    pub(crate) fn cancel_consumer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
-        for pending in self
-            .admission_queue
-            .take(|pending| pending.consumer_key() == Some(client_key))
-        {
-            pending.reject(
-                ErrorCode::ServiceNotReady,
-                "The consumer was closed before it was created",
-                ctx,
-            );
-        }
-    }
-
-    pub(crate) fn reject_pending_admissions(
-        &mut self,
-        code: ErrorCode,
-        message: &str,
-        ctx: &mut Context<'_>,
-    ) {
-        for pending in self.admission_queue.take(|_| true) {
-            pending.reject(code, message, ctx);
-        }
-        self.admission_queue.probes.clear();
-        self.reject_candidate(code, message, ctx);
-    }
+/// Rejects a pending producer for which CLOSE_PRODUCER has arrived.
+pub(crate) fn reject_closed_producer(pending: PendingAdmission, ctx: &mut Context<'_>) {
+    let text = "The producer was closed before it was created";
+    pending.reject(ErrorCode::ServiceNotReady, text, ctx);
 }

@@ -1,34 +1,75 @@
 //! The context for handling one input: the current time, the effect list and pending operations.
 
-use crate::TopicEffect;
-use crate::admin::AdminTimeSearch;
-use crate::age_search::AgeSearch;
+use crate::admission_queue::AdmissionQueue;
+use crate::backlog::age_search::AgeSearch;
+use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
-use crate::recount::Recount;
+use crate::stats::unloaded::TopicTotals;
+use crate::subscription::admin::AdminTimeSearch;
+use crate::subscription::recount::Recount;
+use crate::subscription::subscribe_limits::SubscribeRateLimiter;
+use crate::{TopicEffect, TopicSettings};
 use hulse_collections::SmallMap;
-use hulse_events::{BrokerError, ErrorCode, LogRequest, SessionEvent, ToSession};
-use hulse_model::{Instant, Now, Position, RequestId, SessionId};
+use hulse_events::{
+    AdminResult, BrokerError, ErrorCode, LogError, LogRequest, SessionEvent, ToSession,
+};
+use hulse_model::{ConsumerId, Instant, Now, Position, RequestId, SessionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Identifies a producer or consumer by its session and its id within that session.
 pub(crate) type ClientKey = (SessionId, u64);
 
-/// Mutable state shared by a topic and its subscriptions: operation ids, pending operations and
-/// dispatch limits.
+/// The operations that wait for a reply. All are abandoned when the log is closed.
 #[derive(Debug, Default)]
-pub(crate) struct SharedState {
-    last_op_id: u64,
-    /// The subscription that issued each read in flight.
+pub(crate) struct InFlight {
+    /// The subscription that issued each read.
     pub reads: SmallMap<u64, Arc<str>>,
-    /// The subscription that issued each dead-letter request in flight.
+    /// The subscription that issued each dead-letter request.
     pub dead_letters: BTreeMap<u64, Arc<str>>,
     /// How long closing the log waits for dead-letter responses.
     pub dead_letters_until: Option<Instant>,
-    /// Other log operations in flight.
+    /// Other log operations.
     pub pending_ops: BTreeMap<u64, PendingOp>,
-    /// The topic's dispatch rate limiter.
+}
+
+impl InFlight {
+    /// Fails the admin operations among them.
+    pub fn fail_all(self, reason: &str, ctx: &mut Context<'_>) {
+        for op in self.pending_ops.into_values() {
+            let callers = match op {
+                PendingOp::AdminTimeSearch(search) => vec![search.caller],
+                PendingOp::Recount(recount) => recount.callers,
+                PendingOp::AdminRead(caller)
+                | PendingOp::Trim(caller)
+                | PendingOp::Properties(caller, _) => vec![caller],
+                PendingOp::SeekSearch(_)
+                | PendingOp::LastMessageId
+                | PendingOp::BacklogAge(_)
+                | PendingOp::AgeSearch(..)
+                | PendingOp::DeduplicationReplay => continue,
+            };
+            for caller in callers {
+                caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
+            }
+        }
+    }
+}
+
+/// Operation ids, counters and rate limiters. They outlive an unload, so that reloading a topic
+/// neither reuses an id nor resets a limit.
+#[derive(Debug, Default)]
+pub(crate) struct SharedState {
+    last_op_id: u64,
+    /// Replies up to this id belong to a log that was closed or lost.
+    pub last_stale_op_id: u64,
+    pub totals: TopicTotals,
+    /// Number of backlog evictions by size and by age.
+    pub evictions: (u64, u64),
+    pub publish_limiter: RateLimiter,
+    pub subscribe_limiter: SubscribeRateLimiter,
+    /// The dispatch rate limiter of all subscriptions together.
     pub dispatch_limiter: RateLimiter,
     /// The subscription that last used the topic's dispatch rate. The others go first next time.
     pub last_dispatched: Option<Arc<str>>,
@@ -66,7 +107,31 @@ pub(crate) struct Caller {
     pub request_id: RequestId,
 }
 
+/// The consumer id that admin operations use on code paths shared with consumers. It cannot
+/// collide, because admin sessions have no consumers.
+pub(crate) const NO_CONSUMER: ConsumerId = u64::MAX;
+
 impl Caller {
+    pub fn admin(session: SessionId, request_id: RequestId) -> Caller {
+        Caller::consumer(session, NO_CONSUMER, request_id)
+    }
+
+    pub fn consumer(session: SessionId, consumer_id: ConsumerId, request_id: RequestId) -> Caller {
+        Caller {
+            client_key: (session, consumer_id),
+            request_id,
+        }
+    }
+
+    /// Sends the result of an admin operation.
+    pub fn respond(self, result: Result<AdminResult, BrokerError>, ctx: &mut Context<'_>) {
+        let request_id = self.request_id;
+        ctx.send_event(
+            self.client_key.0,
+            SessionEvent::AdminDone { request_id, result },
+        );
+    }
+
     /// Responds with an error.
     pub fn reject(self, code: ErrorCode, text: impl Into<String>, ctx: &mut Context<'_>) {
         let event = SessionEvent::RequestRejected {
@@ -84,17 +149,13 @@ impl Caller {
 
 impl SharedState {
     /// Operation ids start after `base`.
-    pub fn new(base: u64, dispatch_limiter: RateLimiter) -> SharedState {
+    pub fn new(base: u64, settings: &TopicSettings) -> SharedState {
         SharedState {
             last_op_id: base,
-            reads: SmallMap::default(),
-            dead_letters: BTreeMap::new(),
-            dead_letters_until: None,
-            pending_ops: BTreeMap::new(),
-            dispatch_limiter,
-            last_dispatched: None,
-            should_index_delayed: false,
-            delivered_until: 0,
+            last_stale_op_id: base,
+            publish_limiter: RateLimiter::new(settings.publish_rate),
+            dispatch_limiter: RateLimiter::new(settings.dispatch_rate),
+            ..SharedState::default()
         }
     }
 }
@@ -103,7 +164,10 @@ impl SharedState {
 pub(crate) struct Context<'a> {
     pub now: Now,
     pub effects: &'a mut Vec<TopicEffect>,
-    pub shared: SharedState,
+    pub config: &'a TopicConfig,
+    pub shared: &'a mut SharedState,
+    pub in_flight: &'a mut InFlight,
+    pub admissions: &'a mut AdmissionQueue,
 }
 
 impl Context<'_> {
@@ -131,4 +195,8 @@ impl Context<'_> {
 /// Shorthand for `BrokerError::new`.
 pub(crate) fn broker_error(code: ErrorCode, message: impl Into<String>) -> BrokerError {
     BrokerError::new(code, message)
+}
+
+pub(crate) fn persistence_error(error: &LogError) -> BrokerError {
+    broker_error(ErrorCode::PersistenceError, error.to_string())
 }

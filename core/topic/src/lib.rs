@@ -1,86 +1,59 @@
-//! The state machine of one topic: producers, publish ordering, subscriptions, consumers, permits
-//! and redelivery.
+//! The state machine of one topic. It performs no I/O and reads no clock: [`Topic`] consumes
+//! [`TopicInput`] (session commands, log replies, timeouts) and emits [`TopicEffect`].
 //!
-//! The crate performs no I/O, reads no clock and does not know where entries are stored. A topic
-//! consumes [`TopicInput`] (session commands, topic log replies, timeouts) and emits
-//! [`TopicEffect`] (session events, topic log requests, the notice that it is unloaded).
+//! Three layers decide where an input goes:
 //!
-//! Start at [`Topic`], `inputs` and `phase`, then read `producers`, `consumers`, `subscription`,
-//! `dispatch`, `acks` and `cursor_persistence`.
-
-mod inputs;
-mod topic;
+//! | Folder | Job |
+//! | --- | --- |
+//! | `topic/` | the public API; routes each input |
+//! | `lifecycle/` | loading, unloading, deletion, lookups, termination, migration |
+//! | `loaded/` | owns the components while the log is open and orders the steps that span several |
+//!
+//! The components keep their fields private, borrow the siblings that they need, report back
+//! through return values, and never refer to the layers above:
+//!
+//! | Folder | Job |
+//! | --- | --- |
+//! | `publish/` | producers, access modes and fencing, deduplication, publish rate limit |
+//! | `subscription/` | consumer admission, cursor persistence, seek, delayed message index |
+//! | `dispatch/` | one subscription's dispatcher: the four types, permits, acks, redelivery |
+//! | `backlog/` | backlog quota, message TTL, trimming, dead-letter retention |
+//! | `ledgers/` | which entries exist, with their sizes, message counts and times |
+//! | `stats/` | read-only views: statistics, lag, `why` |
+//!
+//! Every handler receives a `Context`: the time, the effect list, the settings and the few things
+//! that outlive an unload, such as the `admission_queue`.
 
 mod admission_queue;
-mod age_search;
-mod consumer_list;
-mod deduplication;
-mod delayed_index;
-mod deletion;
-mod expiry;
-mod lag;
-mod last_message_id;
-mod lookup;
-mod migration;
-mod phase;
-mod recount;
-mod trimming;
-mod unloaded_stats;
-
-mod backlog_quota;
-mod ledger_sizes;
-mod message_counts;
-mod prefetch;
-mod producers;
-mod rate_limiter;
-
-mod acks;
-mod admin;
-mod consumer;
-mod consumers;
-mod creation;
-mod cursor_persistence;
-mod dead_letter_retention;
-mod disk_space;
-mod dispatch;
-mod maintenance;
-mod messages_per_entry;
-mod non_durable;
-mod non_persistent;
-mod properties;
-mod redelivery;
-mod seek;
-mod subscribe_limits;
-mod subscription;
-mod termination;
-mod time_search;
-mod unsubscribe;
-
-mod consumer_stats;
-mod details;
-mod invariants;
-mod leak_check;
-mod stats;
-mod why;
-
+mod backlog;
+mod config;
 mod context;
+mod dispatch;
+mod ledgers;
+mod lifecycle;
+mod loaded;
+mod properties;
+mod publish;
+mod rate_limiter;
 mod settings;
-mod timers;
+mod stats;
+mod subscription;
+mod topic;
 
-pub use details::{SubscriptionDetails, TopicDetails};
 pub use dispatch::filtering::FilterTotals;
-pub use lag::Lag;
-pub use prefetch::PrefetchScope;
 pub use properties::{is_broker_property, validate_topic_properties};
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,
 };
-pub use stats::{
+pub use stats::details::{SubscriptionDetails, TopicDetails};
+pub use stats::lag::Lag;
+pub use stats::snapshot::{
     BacklogStats, ConsumerStats, DrainingHash, KeySharedStats, ProducerStats, SubscriptionStats,
     TopicStats,
 };
+pub use stats::unloaded::UnloadedStats;
+pub use topic::prefetch::PrefetchScope;
 pub use topic::{Topic, TopicEffect, TopicInput};
-pub use unloaded_stats::UnloadedStats;
 
 #[cfg(test)]
 mod tests;

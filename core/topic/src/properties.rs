@@ -1,11 +1,11 @@
 //! User-defined topic properties. They are stored in the log's metadata next to internal ones such
 //! as the epoch.
 
-use crate::Topic;
+use crate::backlog::dead_letter_retention::DEAD_LETTERS_PROPERTY;
 use crate::context::{Caller, Context, PendingOp};
-use crate::dead_letter_retention::DEAD_LETTERS_PROPERTY;
-use crate::producers::exclusive::EPOCH_PROPERTY;
+use crate::publish::fencing::EPOCH_PROPERTY;
 use hulse_events::{AdminResult, ErrorCode, LogError, LogRequest};
+use std::collections::BTreeMap;
 
 /// Maximum total size. The properties are rewritten whenever the ledger list changes.
 const BYTES_MAX: usize = 256 * 1024;
@@ -53,12 +53,38 @@ fn change_size((key, value): &(String, Option<String>)) -> usize {
     value.as_ref().map_or(0, |value| key.len() + value.len())
 }
 
-impl Topic {
+/// The properties of a topic, without the epoch.
+#[derive(Debug, Default)]
+pub(crate) struct TopicProperties {
+    by_key: BTreeMap<String, String>,
+}
+
+impl TopicProperties {
+    /// Takes the properties reported by the opened log.
+    pub(crate) fn restore(stored: Vec<(String, String)>) -> TopicProperties {
+        let given = stored.into_iter();
+        TopicProperties {
+            by_key: given.filter(|(key, _)| key != EPOCH_PROPERTY).collect(),
+        }
+    }
+
+    /// The value of a property.
+    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+        self.by_key.get(key).map(String::as_str)
+    }
+
+    /// Sets a broker property without waiting for it to be persisted.
+    pub(crate) fn set_broker_property(&mut self, key: &str, value: String, ctx: &mut Context<'_>) {
+        self.by_key.insert(key.to_owned(), value.clone());
+        let op_id = ctx.next_op_id();
+        let changes = vec![(key.to_owned(), Some(value))];
+        ctx.send_log_request(LogRequest::SetProperties { op_id, changes });
+    }
+
     /// Responds with all properties, including the epoch.
-    pub(crate) fn get_properties(&self, caller: Caller, ctx: &mut Context<'_>) {
-        let epoch = self.producers.exclusive.epoch;
+    pub(crate) fn get_properties(&self, caller: Caller, epoch: Option<u64>, ctx: &mut Context<'_>) {
         let epoch = epoch.map(|epoch| (EPOCH_PROPERTY.to_owned(), epoch.to_string()));
-        let given = self.properties.clone().into_iter();
+        let given = self.by_key.clone().into_iter();
         let result = AdminResult::Properties {
             properties: given.chain(epoch).collect(),
             is_replicated: false,
@@ -73,7 +99,7 @@ impl Topic {
         changes: PropertyChanges,
         ctx: &mut Context<'_>,
     ) {
-        let kept = self.properties.iter();
+        let kept = self.by_key.iter();
         let kept = kept.filter(|(key, _)| !changes.iter().any(|(changed, _)| changed == *key));
         let bytes = kept.map(|(key, value)| key.len() + value.len());
         let bytes = bytes.chain(changes.iter().map(change_size)).sum();
@@ -82,7 +108,7 @@ impl Topic {
         }
         let op_id = ctx.next_op_id();
         let op = PendingOp::Properties(caller, changes.clone());
-        ctx.shared.pending_ops.insert(op_id, op);
+        ctx.in_flight.pending_ops.insert(op_id, op);
         ctx.send_log_request(LogRequest::SetProperties { op_id, changes });
     }
 
@@ -95,13 +121,16 @@ impl Topic {
         ctx: &mut Context<'_>,
     ) {
         if let Err(error) = result {
-            let text = format!("Failed to store the properties of {}: {error}", self.name);
+            let text = format!(
+                "Failed to store the properties of {}: {error}",
+                ctx.config.name
+            );
             return caller.reject(ErrorCode::PersistenceError, text, ctx);
         }
         for (key, value) in changes {
             match value {
-                Some(value) => self.properties.insert(key, value),
-                None => self.properties.remove(&key),
+                Some(value) => self.by_key.insert(key, value),
+                None => self.by_key.remove(&key),
             };
         }
         caller.respond(Ok(AdminResult::Done), ctx);

@@ -39,7 +39,8 @@ pub struct TopicSettings {
     pub subscription_types: Vec<SubscriptionType>,
     /// `maxPublishRatePerTopicInMessages`, `maxPublishRatePerTopicInBytes`.
     pub publish_rate: Rate,
-    /// `dispatchThrottlingRatePerTopicInMsg`, `dispatchThrottlingRatePerTopicInByte`: all subscriptions together.
+    /// `dispatchThrottlingRatePerTopicInMsg`, `dispatchThrottlingRatePerTopicInByte`: all
+    /// subscriptions together.
     pub dispatch_rate: Rate,
     /// `dispatchThrottlingRatePerSubscriptionInMsg`, `dispatchThrottlingRatePerSubscriptionInByte`.
     pub subscription_dispatch_rate: Rate,
@@ -59,7 +60,8 @@ pub struct TopicSettings {
     pub entry_filter_locked: bool,
     /// `subscribeThrottlingRatePerConsumer`, `subscribeRatePeriodPerConsumerInSecond`.
     pub subscribe_rate: Rate,
-    /// `delayedDeliveryEnabled`, `delayedDeliveryTickTimeMillis`, `delayedDeliveryMaxDelayInMillis`.
+    /// `delayedDeliveryEnabled`, `delayedDeliveryTickTimeMillis`,
+    /// `delayedDeliveryMaxDelayInMillis`.
     pub delayed_delivery: DelayedDelivery,
     /// `isDelayedDeliveryDeliverAtTimeStrict`: never deliver early, not even by less than a tick.
     pub delayed_delivery_strict: bool,
@@ -98,7 +100,8 @@ pub struct TopicSettings {
     pub round_robin_entries_max: u32,
     /// Settings for Key_Shared subscriptions.
     pub key_shared: KeySharedSettings,
-    /// `activeConsumerFailoverDelayTimeMillis`: how long a new active Failover consumer waits for acks of the old one.
+    /// `activeConsumerFailoverDelayTimeMillis`: how long a new active Failover consumer waits for
+    /// acks of the old one.
     pub failover_delay: Duration,
     /// How long an ack without a receipt may stay unpersisted. Much shorter than Pulsar's one
     /// minute.
@@ -365,8 +368,8 @@ pub struct ProducerNameGenerator {
 }
 
 impl ProducerNameGenerator {
-    /// `prefix`: `<cluster>-<instance>`, where the instance is unique to this start of the process. Shard `first` of
-    /// `step` shards counts `first`, `first + step`, ...
+    /// `prefix`: `<cluster>-<instance>`, where the instance is unique to this start of the process.
+    /// Shard `first` of `step` shards counts `first`, `first + step`, ...
     #[must_use]
     pub fn new(prefix: impl Into<String>, first: u64, step: u64) -> ProducerNameGenerator {
         // Invariant: the counter advances, or all producers would get the same name.

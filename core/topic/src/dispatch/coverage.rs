@@ -1,28 +1,13 @@
 //! Reports which dispatch paths are in use, so that tests can verify their coverage. Like `why`, it
 //! is derived from dispatch state and adds nothing to the hot path.
 
-use crate::Topic;
-use crate::subscription::{Subscription, TopicView};
-use std::collections::BTreeSet;
+use super::{Dispatcher, TopicView};
 
 /// The name of a path, and whether it is in use.
 pub(in crate::dispatch) type PathStatus = (&'static str, bool);
 
-impl Topic {
-    /// The dispatch paths that any subscription is currently using.
-    #[must_use]
-    pub fn active_paths(&self) -> BTreeSet<&'static str> {
-        let view = self.view();
-        let all = self.subscriptions.values();
-        let paths = all.flat_map(|subscription| subscription.active_paths(&view));
-        paths
-            .filter_map(|(path, is_active)| is_active.then_some(path))
-            .collect()
-    }
-}
-
-impl Subscription {
-    fn active_paths(&self, view: &TopicView<'_>) -> Vec<PathStatus> {
+impl Dispatcher {
+    pub(crate) fn active_paths(&self, view: &TopicView<'_>) -> Vec<PathStatus> {
         let reading = self.reader.in_flight.as_ref();
         let mut active_paths = vec![
             ("stale read", reading.is_some_and(|reading| reading.stale)),

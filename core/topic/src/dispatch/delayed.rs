@@ -9,18 +9,16 @@
 
 use super::index_cursor::IndexCursor;
 use super::permits::PermitCost;
-use crate::context::{Context, broker_error};
-use crate::delayed_index::entry::DelayedEntry;
-use crate::delayed_index::{DelayedIndex, DueTime, NextDelayed};
-use crate::subscription::{Subscription, TopicView};
-use crate::{Topic, TopicSettings};
+use super::{Dispatcher, TopicView};
+use crate::TopicSettings;
+use crate::context::Context;
+use crate::subscription::delayed_index::entry::DelayedEntry;
+use crate::subscription::delayed_index::{DelayedIndex, DueTime, NextDelayed};
 use bytes::Bytes;
 use hulse_cursor::Cursor;
 use hulse_events::log::BucketId;
-use hulse_events::{BrokerError, DelayedDelivery, ErrorCode, LogError, LogRequest, StoredEntry};
+use hulse_events::{LogError, LogRequest, StoredEntry};
 use hulse_model::{Instant, Now, Position, WallTime};
-use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
@@ -253,32 +251,7 @@ impl TopicSettings {
     }
 }
 
-impl Topic {
-    /// The error for an entry that exceeds the maximum delay, measured by the producer's clock as
-    /// in Pulsar.
-    pub(crate) fn max_delay_error(&self, entry: &[u8]) -> Option<BrokerError> {
-        let DelayedDelivery {
-            is_active,
-            delay_max,
-            ..
-        } = self.settings.delayed_delivery;
-        if !is_active || delay_max.is_zero() {
-            return None;
-        }
-        let headers = EntryHeaders::parse(entry).ok()?;
-        let metadata = peek(headers.metadata).ok()?;
-        let due_ms = u64::try_from(metadata.deliver_at_time_ms?).ok()?;
-        let delay = due_ms.saturating_sub(metadata.publish_time_ms);
-        let text = format!(
-            "Exceeds max allowed delivery delay of {} milliseconds",
-            delay_max.as_millis()
-        );
-        (Duration::from_millis(delay) > delay_max)
-            .then(|| broker_error(ErrorCode::NotAllowedError, text))
-    }
-}
-
-impl Subscription {
+impl Dispatcher {
     /// Returns the record to track if the entry is not due yet.
     pub(crate) fn as_delayed(
         &self,
@@ -337,7 +310,7 @@ impl Subscription {
             && !index_cursor.is_reading()
         {
             let op_id = ctx.next_op_id();
-            ctx.shared.reads.insert(op_id, self.name.clone());
+            ctx.in_flight.reads.insert(op_id, self.name.clone());
             index_cursor.begin_read(op_id, bucket, block);
             ctx.send_log_request(LogRequest::ReadBlock {
                 op_id,

@@ -4,10 +4,8 @@
 //! subscription's (stored in its properties) and that of the connected consumers. A message that
 //! cannot be evaluated is delivered and counted.
 
-use super::Source;
-use crate::Topic;
+use super::{Dispatcher, Source, TopicView};
 use crate::context::Context;
-use crate::subscription::{Subscription, TopicView};
 use bytes::Bytes;
 use hulse_cursor::Cursor;
 use hulse_entry_filter::{Filter, FilterResult, PROPERTY, evaluate};
@@ -75,7 +73,7 @@ pub(super) enum FilterOutcome {
     Deferred,
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Whether any filter applies.
     fn is_filtered(&self, view: &TopicView<'_>) -> bool {
         let own = self.filtering.as_deref();
@@ -279,26 +277,7 @@ impl Subscription {
         let all = filtering.flat_map(|filtering| &filtering.rejected);
         all.filter(move |record| record.position == position)
     }
-}
 
-impl Topic {
-    /// Like [`Subscription::load_filter`], but reports errors to the operator.
-    pub(crate) fn load_subscription_filter(
-        &self,
-        subscription: &mut Subscription,
-        ctx: &mut Context<'_>,
-    ) {
-        if let Err(error) = subscription.load_filter() {
-            ctx.report(format!(
-                "{}: subscription '{}' receives all messages because its property {PROPERTY} is \
-                 not a valid filter: {error}",
-                self.name, subscription.name
-            ));
-        }
-    }
-}
-
-impl Subscription {
     /// An existing subscription keeps its filter. A consumer that requests a different one gets an
     /// error rather than unexpected messages.
     pub(crate) fn subscription_filter_conflict(&self, add: &AddConsumer) -> Option<String> {

@@ -1,8 +1,10 @@
 //! A subscription's progress through the delayed message index, in delivery time order rather than
 //! log order.
 
-use crate::delayed_index::entry::DelayedEntry;
-use crate::delayed_index::{BlockCache, DelayedIndex, DueTime, NextDelayed, encoding};
+use crate::subscription::delayed_index::entry::DelayedEntry;
+use crate::subscription::delayed_index::{
+    BlockCache, DelayedIndex, DueTime, NextDelayed, encoding,
+};
 use bytes::Bytes;
 use hulse_cursor::{Cursor, PositionSet, Run};
 use hulse_events::LogError;

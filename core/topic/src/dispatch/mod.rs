@@ -2,32 +2,106 @@
 //! log.
 //!
 //! Every event that can unblock a delivery (FLOW, a completed socket write, a stored entry, an ack,
-//! a disconnect) ends in [`Subscription::dispatch`], so no deliverable entry waits while a consumer
+//! a disconnect) ends in [`Dispatcher::dispatch`], so no deliverable entry waits while a consumer
 //! is available.
 
+mod acks;
 pub(crate) mod chunks;
+pub(crate) mod consumer;
+pub(crate) mod consumer_list;
+mod consumers;
 mod coverage;
 pub(crate) mod delayed;
 pub(crate) mod filtering;
 pub(crate) mod index_cursor;
+mod invariants;
 pub(crate) mod key_shared;
+mod lag;
+pub(crate) mod messages_per_entry;
+pub(crate) mod non_persistent;
 pub(crate) mod permits;
 pub(crate) mod reader;
+mod redelivery;
 pub(crate) mod replay;
 pub(crate) mod retries;
 pub(crate) mod shared;
 pub(crate) mod single_active;
+mod state;
+pub(crate) mod stats;
 pub(crate) mod unacked;
+mod why;
 
-use crate::consumer::{Consumer, PendingAck};
+use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
-use crate::subscription::{Subscription, TopicView};
-use filtering::FilterOutcome;
+use crate::rate_limiter::RateLimiter;
+use crate::subscription::delayed_index::DelayedIndex;
+use chunks::ChunkOwners;
+use chunks::messages::ChunkedMessages;
+use consumer::{Consumer, PendingAck};
+use consumer_list::ConsumerList;
+use delayed::DelayedTracker;
+use filtering::{FilterOutcome, Filtering};
+use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::{Delivery, SessionEvent, StoredEntry, SubscriptionType};
-use hulse_model::{Now, Position};
+use hulse_model::{Instant, Now, Position, TopicName};
+use key_shared::KeyShared;
 use permits::{Disposition, PermitCost, compute_cost};
+use reader::Reader;
+use replay::ReplayQueue;
+use retries::Retries;
+use shared::RoundRobin;
+use single_active::ActiveConsumer;
+use stats::SubscriptionTotals;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The read-only topic state available to a subscription.
+pub(crate) struct TopicView<'a> {
+    pub topic: &'a TopicName,
+    pub settings: &'a TopicSettings,
+    pub entry_ranges: &'a EntryRanges,
+    pub delayed_index: Option<&'a DelayedIndex>,
+    /// No entry after this one may be read (open transactions will move it).
+    pub max_read_position: Position,
+    /// No more entries will be published.
+    pub is_terminated: bool,
+}
+
+/// Delivers the entries of one subscription to its consumers and applies their acks to its cursor.
+#[derive(Debug)]
+pub(crate) struct Dispatcher {
+    /// The subscription name.
+    name: Arc<str>,
+    cursor: Cursor,
+    /// The subscription type; `None` until the first consumer connects after loading.
+    kind: Option<SubscriptionType>,
+    /// Sorted by priority level; Failover also by name.
+    consumers: ConsumerList,
+    reader: Reader,
+    replay: ReplayQueue,
+    /// Backoff and dead-letter state. Usually there is no policy.
+    retries: Option<Box<Retries>>,
+    round_robin: RoundRobin,
+    chunks: ChunkOwners,
+    chunked_messages: ChunkedMessages,
+    delayed: DelayedTracker,
+    /// Entry filter state, if any filter applies.
+    filtering: Option<Box<Filtering>>,
+    active: ActiveConsumer,
+    /// Set while Key_Shared consumers are connected.
+    key_shared: Option<Box<KeyShared>>,
+    /// Delivered, unacknowledged messages (Shared and Key_Shared).
+    unacked: u64,
+    /// While set, only replays are delivered.
+    unacked_limit_reached: bool,
+    /// The unacked limit that applies while the broker-wide limit is exceeded.
+    unacked_share: Option<u64>,
+    totals: SubscriptionTotals,
+    /// The subscription's dispatch rate limiter.
+    throttle: RateLimiter,
+    /// When dispatch resumes after reaching a rate limit.
+    throttled_until: Option<Instant>,
+}
 
 /// Collects the deliveries of one dispatch pass into one event per consumer.
 #[derive(Default)]
@@ -66,12 +140,9 @@ enum Source {
     New,
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Delivers and reads as far as permits, credit and limits allow.
     pub fn dispatch(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        if !self.is_ready() || self.is_halted() {
-            return;
-        }
         self.unpark_chunks();
         let mut outbox = Outbox::default();
         while self.step(view, ctx, &mut outbox) {}

@@ -1,9 +1,9 @@
 //! Reads a subscription's entries from the log, with at most one read in flight and one batch
 //! buffered.
 
+use super::{Dispatcher, TopicView};
 use crate::TopicSettings;
 use crate::context::Context;
-use crate::subscription::{Subscription, TopicView};
 use hulse_collections::SmallQueue;
 use hulse_events::{LogError, LogRequest, StoredEntry};
 use hulse_model::{Instant, Position};
@@ -89,7 +89,7 @@ impl Reader {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Reads new entries, if there are any and no read is in flight.
     pub(crate) fn read_new(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
@@ -163,7 +163,7 @@ impl Subscription {
 
     fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
         let op_id = ctx.next_op_id();
-        ctx.shared.reads.insert(op_id, self.name.clone());
+        ctx.in_flight.reads.insert(op_id, self.name.clone());
         self.reader.in_flight = Some(PendingRead {
             op_id,
             read_type,

@@ -1,7 +1,7 @@
 //! The replay queue and redelivery counts. Key_Shared subscriptions use the queue only for entries
 //! whose hash is unknown.
 
-use crate::subscription::Subscription;
+use super::Dispatcher;
 use hulse_collections::SmallQueue;
 use hulse_events::StoredEntry;
 use hulse_model::{Instant, Position};
@@ -124,7 +124,7 @@ fn remove_up_to(entries: &mut BTreeMap<Position, u32>, mark_delete: Position) {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Redelivers the given pending acks of a Shared or Key_Shared consumer, or all of them if
     /// `positions` is empty.
     pub(crate) fn redeliver_pending(

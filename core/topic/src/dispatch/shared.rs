@@ -1,9 +1,9 @@
 //! Consumer selection for Shared subscriptions: by priority level, then round-robin in batches of
 //! entries.
 
+use super::Dispatcher;
 use crate::TopicSettings;
 use crate::context::ClientKey;
-use crate::subscription::Subscription;
 
 /// The current consumer, and how many entries of its batch it has received.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ impl RoundRobin {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Index of the consumer that gets an entry of this size. Consumers are stably sorted by
     /// priority level.
     ///

@@ -1,9 +1,9 @@
 //! Selects the active consumer of an Exclusive or Failover subscription and applies the failover
 //! delay.
 
-use crate::consumer::Consumer;
+use super::consumer::Consumer;
+use super::{Dispatcher, TopicView};
 use crate::context::{ClientKey, Context};
-use crate::subscription::{Subscription, TopicView};
 use hulse_events::{SessionEvent, SubscriptionType};
 use hulse_model::hash::murmur3_32;
 use hulse_model::{Instant, TopicName};
@@ -28,7 +28,7 @@ pub(crate) struct ActiveConsumer {
 /// Pulsar always waits this long.
 const NOTIFY_DELAY_MAX: Duration = Duration::from_secs(1);
 
-impl Subscription {
+impl Dispatcher {
     /// The active consumer, unless the failover delay is still running.
     pub(crate) fn active_consumer(&self) -> Option<&Consumer> {
         match self.active.starts_at {

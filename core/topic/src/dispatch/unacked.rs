@@ -1,11 +1,10 @@
 //! Limits on unacknowledged messages per consumer, per subscription and per broker.
 
-use crate::consumer::Consumer;
-use crate::subscription::Subscription;
-use crate::{Topic, TopicEffect, TopicSettings};
-use hulse_model::Now;
+use super::Dispatcher;
+use super::consumer::Consumer;
+use crate::TopicSettings;
 
-impl Subscription {
+impl Dispatcher {
     /// After a delivery, blocks the consumer or subscription if it has reached its limit.
     pub(crate) fn maybe_block(&mut self, at: usize, settings: &TopicSettings) {
         let Some(consumer) = self.consumers.get_mut(at) else {
@@ -62,30 +61,5 @@ impl Subscription {
         let free = self.consumers.iter_mut().filter(is_free);
         free.for_each(Consumer::unblock);
         self.unacked_limit_reached = self.exceeds_unacked_limit(settings);
-    }
-}
-
-impl Topic {
-    /// Number of delivered, unacknowledged messages (Shared and Key_Shared only).
-    #[must_use]
-    pub fn unacked(&self) -> u64 {
-        let all = self.subscriptions.values();
-        all.map(|subscription| subscription.unacked).sum()
-    }
-
-    /// While the broker-wide limit is exceeded, blocks subscriptions with more than `share`
-    /// unacknowledged messages. `None` lifts the limit.
-    pub fn limit_unacked(&mut self, now: Now, share: Option<u64>, effects: &mut Vec<TopicEffect>) {
-        self.unacked_share = share;
-        // A topic that is not open has no consumers, and a newly created one would report itself
-        // unloaded.
-        if self.is_open() {
-            self.with_context(now, effects, |topic, ctx| {
-                for subscription in topic.subscriptions.values_mut() {
-                    subscription.set_unacked_share(share, &topic.settings);
-                }
-                topic.drive_subscriptions(ctx);
-            });
-        }
     }
 }

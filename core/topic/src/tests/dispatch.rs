@@ -235,12 +235,12 @@ fn entry_larger_than_write_limit_is_sent_alone() {
 fn reads_stop_at_max_read_position() {
     let mut fixture = Fixture::new();
     fixture.publish_many(3);
-    fixture.topic.max_read_position = at(1);
+    fixture.topic.set_max_read_position(at(1));
     fixture.consumer(1, 1, Exclusive);
     fixture.flow(1, 1, 10);
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
     assert_eq!(fixture.topic.find_stalled(), None);
-    fixture.topic.max_read_position = Position::LATEST;
+    fixture.topic.set_max_read_position(Position::LATEST);
     assert!(fixture.topic.find_stalled().is_some());
     fixture.flow(1, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [2]);
@@ -398,7 +398,7 @@ fn commands_from_unknown_consumers_are_ignored() {
 fn entries_beyond_requested_range_are_ignored() {
     let mut fixture = Fixture::new();
     fixture.publish_many(3);
-    fixture.topic.max_read_position = at(1);
+    fixture.topic.set_max_read_position(at(1));
     fixture.consumer(1, 1, Exclusive);
     fixture.auto_complete_log = false;
     fixture.flow(1, 1, 10);
@@ -418,7 +418,7 @@ fn entries_beyond_requested_range_are_ignored() {
         damaged: Vec::new(),
     });
     assert_eq!(fixture.take_entry_ids(1), [0, 1]);
-    fixture.topic.max_read_position = Position::LATEST;
+    fixture.topic.set_max_read_position(Position::LATEST);
     fixture.auto_complete_log = true;
     fixture.flow(1, 1, 1);
     assert_eq!(fixture.take_entry_ids(1), [2]);

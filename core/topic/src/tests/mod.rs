@@ -41,6 +41,7 @@ mod reported;
 mod seek;
 mod shared;
 mod slow_key;
+mod structure;
 mod stuck_key;
 mod subscribing;
 mod termination;

@@ -425,16 +425,7 @@ fn acked_entries_leave_no_state() {
     fixture.take_events();
     fixture.ack(2, 1, &[at(0), at(1)]);
     assert_eq!(fixture.topic.stats().subscriptions[0].replay_entries, 0);
-    assert_eq!(
-        fixture
-            .topic
-            .subscriptions
-            .get("sub")
-            .unwrap()
-            .replay
-            .redelivery_count(at(0)),
-        0
-    );
+    assert_eq!(fixture.topic.redelivery_count("sub", at(0)), Some(0));
 }
 
 #[test]

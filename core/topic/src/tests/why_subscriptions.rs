@@ -326,7 +326,7 @@ fn explains_entry_queued_after_others() {
 #[test]
 fn explains_open_transaction() {
     let mut fixture = with_ten_entries(Exclusive);
-    fixture.topic.max_read_position = at(1);
+    fixture.topic.set_max_read_position(at(1));
     fixture.flow(1, 1, 100);
     assert_reason(&fixture, 1, "delivered");
     assert!(assert_reason(&fixture, 2, "transaction").contains("stops after 1:1"));

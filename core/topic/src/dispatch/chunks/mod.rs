@@ -7,9 +7,9 @@
 
 pub(crate) mod messages;
 
+use super::Dispatcher;
 use super::permits::PermitCost;
 use crate::context::ClientKey;
-use crate::subscription::Subscription;
 use hulse_model::Position;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,7 +121,7 @@ impl ChunkOwners {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Replays the parked chunks that their owners can now receive, up to their permits.
     pub(crate) fn unpark_chunks(&mut self) {
         if self.chunks.parked.is_empty() {

@@ -3,7 +3,7 @@
 
 use super::sticky::validate_ranges;
 use crate::context::ClientKey;
-use crate::subscription::Subscription;
+use crate::dispatch::Dispatcher;
 use hulse_events::{AddConsumer, ErrorCode, KeySharedPolicy, SubscriptionType};
 
 /// Why a consumer is not admitted.
@@ -15,7 +15,7 @@ pub(crate) enum KeySharingError {
     RangeConflict(ClientKey),
 }
 
-impl Subscription {
+impl Dispatcher {
     /// `add` must match the subscription's type, if it has one.
     pub(crate) fn check_key_sharing(&self, add: &AddConsumer) -> Result<(), KeySharingError> {
         let assign = |text| KeySharingError::Rejected(ErrorCode::ConsumerAssignError, text);

@@ -3,18 +3,17 @@
 use super::KeyShared;
 use super::selector::KeyHasher;
 use super::waiting::EntrySize;
-use crate::consumer::PendingAck;
-use crate::consumer_list::ConsumerList;
+use crate::TopicSettings;
 use crate::context::{ClientKey, Context};
+use crate::dispatch::consumer::{Consumer, PendingAck};
+use crate::dispatch::consumer_list::ConsumerList;
 use crate::dispatch::permits::PermitCost;
-use crate::dispatch::{Outbox, Route, Source};
-use crate::subscription::{Subscription, TopicView};
-use crate::{TopicSettings, consumer::Consumer};
+use crate::dispatch::{Dispatcher, Outbox, Route, Source, TopicView};
 use hulse_events::SubscriptionType;
 use hulse_model::Position;
 use std::collections::BTreeSet;
 
-impl Subscription {
+impl Dispatcher {
     /// The key hasher, if this subscription needs hashes.
     pub(crate) fn key_hasher(&self) -> Option<KeyHasher> {
         if let Some(keys) = &self.key_shared {
@@ -227,7 +226,8 @@ impl KeyShared {
 }
 
 impl TopicSettings {
-    /// How many entries may wait for consumers of a Key_Shared subscription before nothing new is read.
+    /// How many entries may wait for consumers of a Key_Shared subscription before nothing new is
+    /// read.
     fn look_ahead_max(&self, consumers: usize) -> usize {
         let per_consumer = self
             .key_shared

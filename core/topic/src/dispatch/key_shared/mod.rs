@@ -16,10 +16,10 @@ pub(crate) mod selector;
 pub(crate) mod sticky;
 pub(crate) mod waiting;
 
-use crate::consumer::Consumer;
-use crate::consumer_list::ConsumerList;
+use super::chunks::Chunk;
+use super::consumer::Consumer;
+use super::consumer_list::ConsumerList;
 use crate::context::ClientKey;
-use crate::dispatch::chunks::Chunk;
 use crate::{DrainingHash, TopicSettings};
 use hulse_cursor::Cursor;
 use hulse_events::KeySharedPolicy;

@@ -2,7 +2,7 @@
 //! kept.
 
 use super::blocked::BlockedEntries;
-use crate::consumer::PendingAck;
+use crate::dispatch::consumer::PendingAck;
 use hulse_model::{Instant, Position};
 use std::collections::{BTreeMap, BTreeSet};
 

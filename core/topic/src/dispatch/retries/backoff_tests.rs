@@ -1,5 +1,5 @@
 use super::{BackoffKind, BackoffQueue, RELEASE_BATCH_MAX};
-use crate::consumer::PendingAck;
+use crate::dispatch::consumer::PendingAck;
 use hulse_model::{Instant, Position};
 
 const DUE: Instant = Instant(100);

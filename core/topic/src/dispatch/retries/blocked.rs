@@ -1,7 +1,7 @@
 //! Entries blocked by an earlier entry of the same hash that is in redelivery backoff. A long
 //! backoff can accumulate very many, and they should not block other keys, so they are packed.
 
-use crate::consumer::PendingAck;
+use crate::dispatch::consumer::PendingAck;
 use crate::dispatch::key_shared::packed_queue::PackedQueue;
 use crate::dispatch::key_shared::waiting::{EntrySize, PACKING_RATIO};
 use hulse_model::Position;

@@ -4,11 +4,10 @@
 
 use super::Retries;
 use super::backoff::BackoffKind;
-use crate::Topic;
 use crate::TopicEffect;
-use crate::context::{Context, SharedState};
+use crate::context::{Context, InFlight};
 use crate::dispatch::chunks::messages::ChunkedMessages;
-use crate::subscription::{Subscription, TopicView};
+use crate::dispatch::{Dispatcher, TopicView};
 use hulse_events::{DeadLetterError, DeadLetterRequest, DeadLetterResponse, StoredEntry};
 use hulse_model::{AckSet, Instant, Position, TopicName};
 use std::collections::BTreeMap;
@@ -162,46 +161,30 @@ impl Retries {
     }
 }
 
-impl Topic {
-    /// Handles a response from the dead-letter producer.
-    pub(crate) fn on_dead_letter_response(
-        &mut self,
-        response: DeadLetterResponse,
-        ctx: &mut Context<'_>,
-    ) {
-        let Some(name) = ctx.shared.dead_letters.remove(&response.op_id) else {
-            return;
-        };
-        self.with_subscription(&name, ctx, |subscription, view, ctx| {
-            subscription.on_dead_letter_response(response, view, ctx);
-        });
+/// Prepares for closing the log. A transfer that completes afterwards is never acknowledged and
+/// would be repeated, so unsent ones are cancelled and the receipts of the rest are awaited.
+pub(crate) fn cancel_unsent_dead_letters(ctx: &mut Context<'_>) {
+    if ctx.in_flight.dead_letters.is_empty() || ctx.in_flight.dead_letters_until.is_some() {
+        return;
     }
+    ctx.in_flight.dead_letters_until = Some(ctx.now.instant.after(CLOSE_TIMEOUT));
+    ctx.effects.push(TopicEffect::CancelDeadLetters);
+}
 
-    /// Prepares for closing the log. A transfer that completes afterwards is never acknowledged and
-    /// would be repeated, so unsent ones are cancelled and the receipts of the rest are awaited.
-    pub(crate) fn cancel_unsent_dead_letters(&self, ctx: &mut Context<'_>) {
-        if ctx.shared.dead_letters.is_empty() || ctx.shared.dead_letters_until.is_some() {
-            return;
-        }
-        ctx.shared.dead_letters_until = Some(ctx.now.instant.after(CLOSE_TIMEOUT));
-        ctx.effects.push(TopicEffect::CancelDeadLetters);
-    }
-
-    /// Reports transfers whose receipts did not arrive before the log closed.
-    pub(crate) fn report_unconfirmed_dead_letters(&self, ctx: &mut Context<'_>) {
-        let count = ctx.shared.dead_letters.len();
-        if count > 0 {
-            ctx.report(format!(
-                "{}: closing with {count} messages in flight to a dead-letter topic that did not \
-                 respond within {} s; they may be duplicated there",
-                self.name,
-                CLOSE_TIMEOUT.as_secs()
-            ));
-        }
+/// Reports transfers whose receipts did not arrive before the log closed.
+pub(crate) fn report_unconfirmed_dead_letters(ctx: &mut Context<'_>) {
+    let count = ctx.in_flight.dead_letters.len();
+    if count > 0 {
+        ctx.report(format!(
+            "{}: closing with {count} messages in flight to a dead-letter topic that did not \
+             respond within {} s; they may be duplicated there",
+            ctx.config.name,
+            CLOSE_TIMEOUT.as_secs()
+        ));
     }
 }
 
-impl SharedState {
+impl InFlight {
     /// How long the log stays open for outstanding dead-letter receipts.
     pub(crate) fn dead_letter_deadline(&self, now: Instant) -> Option<Instant> {
         let until = self.dead_letters_until.filter(|until| *until > now);
@@ -209,7 +192,7 @@ impl SharedState {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Starts the transfer of an entry that reached its delivery limit.
     pub(super) fn send_to_dead_letter_topic(
         &mut self,
@@ -237,7 +220,7 @@ impl Subscription {
                 .backoff
                 .add(position, until, BackoffKind::DeadLetter(bytes));
         }
-        if ctx.shared.dead_letters.len() >= IN_FLIGHT_MAX {
+        if ctx.in_flight.dead_letters.len() >= IN_FLIGHT_MAX {
             return retries.defer_while_busy(position, bytes, now);
         }
         let transfer = Transfer {
@@ -252,7 +235,7 @@ impl Subscription {
             Err(reason) => return self.on_transfer_failed(position, transfer, reason, view, ctx),
         };
         retries.transfers.in_flight.insert(position, transfer);
-        ctx.shared.dead_letters.insert(op_id, self.name.clone());
+        ctx.in_flight.dead_letters.insert(op_id, self.name.clone());
         ctx.effects.push(TopicEffect::DeadLetterRequest(Box::new(
             DeadLetterRequest {
                 op_id,
@@ -272,13 +255,13 @@ impl Subscription {
         }
     }
 
-    fn on_dead_letter_response(
+    pub(crate) fn on_dead_letter_response(
         &mut self,
         response: DeadLetterResponse,
+        is_being_reset: bool,
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        let is_being_reset = self.is_being_reset();
         let Some(transfers) = self.retries.as_mut().map(|retries| &mut retries.transfers) else {
             return;
         };
@@ -391,9 +374,7 @@ impl Subscription {
 
     fn next_completed_transfer(&self) -> Option<Position> {
         let transfers = &self.retries.as_ref()?.transfers;
-        if self.is_being_reset() {
-            return None;
-        }
+
         transfers.stored().find(|position| {
             // Chunks complete roughly in order, so checking from the end fails fastest.
             let all = self.chunked_messages.unacked_chunks(*position);

@@ -1,9 +1,9 @@
 //! Warns about a retry policy that has no effect for the subscription type.
 
 use crate::context::Context;
-use crate::subscription::{Subscription, TopicView};
+use crate::dispatch::{Dispatcher, TopicView};
 
-impl Subscription {
+impl Dispatcher {
     /// Exclusive and Failover consumers redeliver everything at once, and their deliveries are not
     /// counted.
     pub(crate) fn inactive_policy_warning(&self) -> Option<String> {

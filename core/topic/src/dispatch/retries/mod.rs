@@ -7,19 +7,16 @@
 
 mod backoff;
 mod blocked;
-mod dead_letters;
+pub(crate) mod dead_letters;
 mod inactive_policy;
-mod policy;
+pub(crate) mod policy;
 
-pub(crate) use policy::check_properties;
-
-use super::Source;
+use super::consumer::PendingAck;
 use super::coverage::PathStatus;
 use super::permits::PermitCost;
+use super::{Dispatcher, Source, TopicView};
 use crate::TopicSettings;
-use crate::consumer::PendingAck;
 use crate::context::{ClientKey, Context};
-use crate::subscription::{Subscription, TopicView};
 use backoff::{BackoffKind, BackoffQueue};
 use dead_letters::Transfers;
 use hulse_cursor::Cursor;
@@ -118,7 +115,7 @@ impl Retries {
     }
 }
 
-impl Subscription {
+impl Dispatcher {
     /// Handles a broken consumer connection. A poison message may crash each consumer in turn, so
     /// the policy can count this as a redelivery request for all pending acks.
     pub(crate) fn on_connection_lost(

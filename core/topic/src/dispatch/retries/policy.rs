@@ -1,6 +1,6 @@
 //! The redelivery backoff and dead-letter policy, parsed from subscription properties.
 
-use crate::consumers::is_reserved;
+use crate::subscription::admission::is_reserved;
 use hulse_cursor::Cursor;
 use hulse_events::DEAD_LETTER_TOPIC as TARGET;
 use hulse_model::{Domain, TopicName};

@@ -1,0 +1,149 @@
+//! Limits on the backlog and on stored data: the backlog quota, the message TTL and trimming. The
+//! retention policy for acknowledged entries is applied by the log.
+
+pub(crate) mod age_search;
+pub(crate) mod dead_letter_retention;
+mod disk_space;
+pub(crate) mod quota;
+pub(crate) mod trimming;
+mod ttl;
+
+use crate::config::TopicConfig;
+use crate::ledgers::Ledgers;
+use crate::lifecycle::lookup::is_dead_letter_or_retry_topic;
+use crate::publish::Publisher;
+use crate::subscription::Subscriptions;
+use hulse_model::{Instant, Position, TopicName};
+use quota::BacklogCheck;
+use std::sync::Arc;
+
+/// The state of the backlog checks. [`BacklogView`] queries it and [`BacklogManager`] changes it.
+#[derive(Debug)]
+pub(crate) struct Backlog {
+    quota: BacklogCheck,
+    /// The next TTL check; `None` if nothing can expire.
+    expiry_due: Option<Instant>,
+    /// The topic has a dead-letter name, or the broker has sent dead letters to it.
+    is_dead_letter_topic: bool,
+    /// On a dead-letter topic without subscriptions, entries up to here are no longer retained.
+    dead_letters_released_to: Position,
+    /// The last trim request sent to the log: the position, and whether there was no subscription.
+    trimmed_to: (Position, bool),
+}
+
+/// Answers questions about the backlog.
+pub(crate) struct BacklogView<'a> {
+    state: &'a Backlog,
+    subscriptions: &'a Subscriptions,
+    ledgers: &'a Ledgers,
+    config: &'a TopicConfig,
+}
+
+/// Enforces the limits by advancing cursors and trimming the log.
+pub(crate) struct BacklogManager<'a> {
+    state: &'a mut Backlog,
+    subscriptions: &'a mut Subscriptions,
+    ledgers: &'a mut Ledgers,
+    publisher: &'a Publisher,
+    config: &'a TopicConfig,
+}
+
+impl Backlog {
+    /// `quota_check_due` is set if the quota changed before the log was open.
+    pub fn new(topic: &TopicName, quota_check_due: Option<Instant>) -> Backlog {
+        Backlog {
+            quota: BacklogCheck::due_at(quota_check_due),
+            expiry_due: None,
+            is_dead_letter_topic: is_dead_letter_or_retry_topic(topic),
+            dead_letters_released_to: Position::EARLIEST,
+            trimmed_to: (Position::EARLIEST, false),
+        }
+    }
+
+    /// When the next quota check is due.
+    pub fn quota_deadline(&self) -> Option<Instant> {
+        self.quota.due
+    }
+
+    /// Whether the last trim request told the log that there is no subscription.
+    pub fn is_trimmed_without_subscription(&self) -> bool {
+        self.trimmed_to.1
+    }
+
+    /// When the next TTL check is due.
+    pub fn expiry_deadline(&self) -> Option<Instant> {
+        self.expiry_due
+    }
+
+    pub fn view<'a>(
+        &'a self,
+        subscriptions: &'a Subscriptions,
+        ledgers: &'a Ledgers,
+        config: &'a TopicConfig,
+    ) -> BacklogView<'a> {
+        BacklogView {
+            state: self,
+            subscriptions,
+            ledgers,
+            config,
+        }
+    }
+
+    pub fn manager<'a>(
+        &'a mut self,
+        subscriptions: &'a mut Subscriptions,
+        ledgers: &'a mut Ledgers,
+        publisher: &'a Publisher,
+        config: &'a TopicConfig,
+    ) -> BacklogManager<'a> {
+        BacklogManager {
+            state: self,
+            subscriptions,
+            ledgers,
+            publisher,
+            config,
+        }
+    }
+}
+
+impl BacklogView<'_> {
+    /// The name and mark-delete position of the slowest durable subscription.
+    pub(crate) fn slowest_subscription(&self) -> Option<(&Arc<str>, Position)> {
+        self.subscriptions
+            .iter()
+            .filter(|subscription| subscription.cursor().is_durable() && subscription.is_ready())
+            .map(|subscription| (subscription.name(), subscription.cursor().mark_delete()))
+            .min_by_key(|(_, mark_delete)| *mark_delete)
+    }
+
+    /// The position after which the backlog starts, for the slowest durable subscription or for
+    /// retained dead letters.
+    fn backlog_start(&self) -> Option<Position> {
+        let slowest = self
+            .slowest_subscription()
+            .map(|(_, mark_delete)| mark_delete);
+        slowest.or_else(|| self.dead_letters_retained_after())
+    }
+
+    /// The backlog size of the slowest durable subscription.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.backlog_start().map_or(0, |mark_delete| {
+            self.ledgers
+                .sizes()
+                .bytes_after(mark_delete, self.ledgers.entry_ranges())
+        })
+    }
+
+    /// Whether any entry is unacknowledged, or retained as a dead letter.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.backlog_start()
+            .is_some_and(|mark_delete| mark_delete < self.ledgers.entry_ranges().end())
+    }
+}
+
+impl BacklogManager<'_> {
+    pub(crate) fn view(&self) -> BacklogView<'_> {
+        self.state
+            .view(self.subscriptions, self.ledgers, self.config)
+    }
+}

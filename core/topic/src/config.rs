@@ -1,0 +1,91 @@
+//! What the broker tells a topic. It does not change while an input is handled.
+
+use crate::context::broker_error;
+use crate::{ProducerNameGenerator, TopicSettings};
+use hulse_events::{BrokerError, DelayedDelivery, ErrorCode};
+use hulse_model::{Domain, Position, TopicName};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The name and settings of a topic, and the broker-wide conditions that affect it.
+#[derive(Debug)]
+pub(crate) struct TopicConfig {
+    pub name: TopicName,
+    pub settings: Arc<TopicSettings>,
+    pub names: Arc<ProducerNameGenerator>,
+    /// No later entry is delivered. Always `LATEST` until transactions are implemented.
+    pub max_read_position: Position,
+    /// The unacked limit per subscription while the broker-wide limit is exceeded.
+    pub unacked_share: Option<u64>,
+    /// The disk is nearly full, so producers are rejected.
+    pub disk_is_full: bool,
+    /// The broker is shutting down, so no client is admitted.
+    pub is_shutting_down: bool,
+}
+
+impl TopicConfig {
+    pub(crate) fn is_non_persistent(&self) -> bool {
+        self.name.domain() == Domain::NonPersistent
+    }
+
+    /// Whether a missing topic is created on use. A migrated topic is not.
+    pub(crate) fn allows_auto_creation(&self) -> bool {
+        self.settings.auto_create_topics && self.settings.migrated_to.is_none()
+    }
+
+    /// The error if this topic's domain is disabled. Pulsar uses the same text for both domains.
+    pub(crate) fn domain_disabled_error(&self) -> Option<BrokerError> {
+        let served = match self.name.domain() {
+            Domain::Persistent => self.settings.persistent_enabled,
+            Domain::NonPersistent => self.settings.non_persistent_enabled,
+        };
+        let text = "Broker is unable to load persistent topic";
+        (!served).then(|| broker_error(ErrorCode::NotAllowedError, text))
+    }
+
+    /// The error for new producers while the disk is nearly full. Of Pulsar's two quota errors,
+    /// this is the one that clients retry.
+    pub(crate) fn disk_full_error(&self) -> Option<BrokerError> {
+        (self.disk_is_full && !self.is_non_persistent()).then(|| {
+            let text =
+                "the broker's disk is nearly full: publishing resumes when space is available";
+            broker_error(ErrorCode::ProducerBlockedQuotaExceededError, text)
+        })
+    }
+
+    /// The error for an entry that exceeds the maximum delay, measured by the producer's clock as
+    /// in Pulsar.
+    pub(crate) fn max_delay_error(&self, entry: &[u8]) -> Option<BrokerError> {
+        let DelayedDelivery {
+            is_active,
+            delay_max,
+            ..
+        } = self.settings.delayed_delivery;
+        if !is_active || delay_max.is_zero() {
+            return None;
+        }
+        let headers = EntryHeaders::parse(entry).ok()?;
+        let metadata = peek(headers.metadata).ok()?;
+        let due_ms = u64::try_from(metadata.deliver_at_time_ms?).ok()?;
+        let delay = due_ms.saturating_sub(metadata.publish_time_ms);
+        let text = format!(
+            "Exceeds max allowed delivery delay of {} milliseconds",
+            delay_max.as_millis()
+        );
+        (Duration::from_millis(delay) > delay_max)
+            .then(|| broker_error(ErrorCode::NotAllowedError, text))
+    }
+}
+
+/// A non-persistent topic has no acks to wait for, so it needs no failover delay.
+pub(crate) fn settings_for(name: &TopicName, settings: Arc<TopicSettings>) -> Arc<TopicSettings> {
+    match name.domain() {
+        Domain::Persistent => settings,
+        Domain::NonPersistent => Arc::new(TopicSettings {
+            failover_delay: Duration::ZERO,
+            ..TopicSettings::clone(&settings)
+        }),
+    }
+}

@@ -1,0 +1,125 @@
+//! What the topic knows about its stored entries without reading them.
+
+pub(crate) mod message_counts;
+pub(crate) mod sizes;
+pub(crate) mod time_search;
+
+use hulse_cursor::EntryRanges;
+use hulse_events::StoredEntry;
+use hulse_model::{Position, WallTime};
+use message_counts::MessageCounts;
+use sizes::LedgerSizes;
+use time_search::{Age, publish_time};
+
+/// How far a producer's clock may be ahead before it is distrusted.
+const CLOCK_SKEW_MS_MAX: u64 = 60_000;
+
+/// The positions, sizes, message counts and store times of the entries in the log.
+#[derive(Debug, Default)]
+pub(crate) struct Ledgers {
+    entry_ranges: EntryRanges,
+    sizes: LedgerSizes,
+    message_counts: MessageCounts,
+    /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
+    sealed: Vec<(i64, u64)>,
+    /// The last entry when the log was opened. Later entries were written since loading.
+    sealed_to: Option<Position>,
+}
+
+impl Ledgers {
+    /// Takes the per-ledger values reported by the opened log.
+    pub fn new(
+        entry_ranges: Vec<(i64, i64)>,
+        bytes: Vec<(i64, u64)>,
+        messages: &[(i64, u64)],
+        sealed: Vec<(i64, u64)>,
+    ) -> Ledgers {
+        let message_counts = MessageCounts::new(&entry_ranges, messages);
+        let entry_ranges = EntryRanges::new(entry_ranges);
+        Ledgers {
+            sealed_to: entry_ranges.last(),
+            entry_ranges,
+            sizes: LedgerSizes::new(bytes),
+            message_counts,
+            sealed,
+        }
+    }
+
+    pub fn entry_ranges(&self) -> &EntryRanges {
+        &self.entry_ranges
+    }
+
+    pub fn sizes(&self) -> &LedgerSizes {
+        &self.sizes
+    }
+
+    pub fn message_counts(&self) -> &MessageCounts {
+        &self.message_counts
+    }
+
+    /// Whether an entry was stored since the log was opened.
+    pub fn has_written(&self) -> bool {
+        self.entry_ranges.last() > self.sealed_to
+    }
+
+    pub fn on_stored(&mut self, position: Position, messages: u32, bytes: u64, now: WallTime) {
+        self.entry_ranges.on_stored(position);
+        self.sizes.on_stored(position, bytes);
+        self.message_counts.on_stored(position, messages, now.0);
+    }
+
+    /// Drops the ledgers before that of `first`.
+    pub fn on_trimmed(&mut self, first: Position) {
+        self.entry_ranges.on_trimmed(first);
+        self.sizes.on_trimmed(first);
+        self.message_counts.on_trimmed(first);
+        self.sealed.retain(|(ledger, _)| *ledger >= first.ledger);
+    }
+
+    /// Drops the message counts that no subscription needs.
+    pub fn on_mark_delete(&mut self, slowest: Position) {
+        self.message_counts.on_mark_delete(slowest);
+    }
+
+    /// Replaces estimated message counts with the result of a recount.
+    pub fn record_batch_sizes(&mut self, from: Position, batch_sizes: Vec<u32>) {
+        self.message_counts.record_batch_sizes(from, batch_sizes);
+    }
+
+    /// The first entry known to have been stored at or after `time_ms`, or else the position after
+    /// the last entry.
+    pub(crate) fn age_search_bound(&self, time_ms: u64) -> Position {
+        let newer = self.message_counts().stored_since(time_ms);
+        newer.unwrap_or_else(|| self.entry_ranges().end().after())
+    }
+
+    /// Whether an entry is older than a time.
+    pub(crate) fn age_of(&self, entry: &StoredEntry, time_ms: u64, now: WallTime) -> Age {
+        let Some(published_ms) = publish_time(&entry.body) else {
+            return Age::Newer;
+        };
+        match self.store_time_if_skewed(entry.position, published_ms, now) {
+            Some(stored_ms) if stored_ms < time_ms => Age::Older,
+            Some(_) => Age::Unknown,
+            None if published_ms < time_ms => Age::Older,
+            None => Age::Newer,
+        }
+    }
+
+    /// For an entry with a future publish time, an upper bound on when it was stored (Unix
+    /// milliseconds; now if unknown).
+    pub(crate) fn store_time_if_skewed(
+        &self,
+        position: Position,
+        published_ms: u64,
+        now: WallTime,
+    ) -> Option<u64> {
+        if published_ms <= now.0.saturating_add(CLOCK_SKEW_MS_MAX) {
+            return None;
+        }
+        let mut sealed = self.sealed.iter();
+        let sealed = sealed.find(|(ledger, _)| *ledger == position.ledger);
+        let stored = self.message_counts().stored_by(position);
+        Some(stored.or(sealed.map(|(_, at)| *at)).unwrap_or(now.0))
+    }
+}

@@ -1,0 +1,157 @@
+//! Topic deletion: rejects new clients, disconnects existing ones and deletes the log.
+
+use super::{Lifecycle, SHUTTING_DOWN_MESSAGE, State};
+use crate::admission_queue::AdmissionQueue;
+use crate::config::TopicConfig;
+use crate::context::{Context, broker_error};
+use crate::loaded::LoadedTopic;
+use hulse_events::{BrokerError, ErrorCode, LogError, LogRequest, SessionEvent};
+use hulse_model::{RequestId, SessionId};
+
+/// A pending deletion request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TopicDeletion {
+    session: SessionId,
+    request_id: RequestId,
+    /// Delete even if the topic is in use or unreadable.
+    force: bool,
+}
+
+impl Lifecycle {
+    /// Starts deleting the topic. A topic in use requires `force`; subscriptions without consumers
+    /// do not count as use.
+    pub(crate) fn delete(
+        &mut self,
+        session: SessionId,
+        request_id: RequestId,
+        force: bool,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Err(error) = self.check_deletable(ctx.config, ctx.admissions, force) {
+            let event = SessionEvent::TopicRejected { request_id, error };
+            return ctx.send_event(session, event);
+        }
+        self.deletion = Some(TopicDeletion {
+            session,
+            request_id,
+            force,
+        });
+        self.evict_clients("The topic is being deleted", ctx);
+        match &self.state {
+            State::Unloaded => self.open_for_deletion(ctx),
+            State::Loaded(loaded) if loaded.is_open() => self.delete_log(ctx),
+            // Deletion continues when the log replies.
+            State::Loading { .. } | State::Loaded(_) | State::Deleting => {}
+        }
+    }
+
+    fn check_deletable(
+        &self,
+        config: &TopicConfig,
+        admissions: &AdmissionQueue,
+        force: bool,
+    ) -> Result<(), BrokerError> {
+        if let Some(error) = self.deletion_error(config) {
+            return Err(error);
+        }
+        if config.is_shutting_down {
+            return Err(broker_error(
+                ErrorCode::ServiceNotReady,
+                SHUTTING_DOWN_MESSAGE,
+            ));
+        }
+        let in_use = self.loaded().is_some_and(LoadedTopic::has_clients) || !admissions.is_empty();
+        if in_use && !force {
+            let text = "Topic has active producers/subscriptions";
+            return Err(broker_error(ErrorCode::NotAllowedError, text));
+        }
+        Ok(())
+    }
+
+    /// The error for requests during deletion. It is retriable because the topic may be recreated.
+    pub(super) fn deletion_error(&self, config: &TopicConfig) -> Option<BrokerError> {
+        self.deletion.map(|_| {
+            let text = format!("Topic {} is being deleted; try again", config.name);
+            broker_error(ErrorCode::ServiceNotReady, text)
+        })
+    }
+
+    /// Only an open log can be deleted.
+    pub(super) fn open_for_deletion(&mut self, ctx: &mut Context<'_>) {
+        if ctx.config.is_non_persistent() {
+            return self
+                .finish_deletion(Err(LogError::NoSuchTopic(ctx.config.name.to_string())), ctx);
+        }
+        self.open_existing(ctx);
+    }
+
+    /// Handles a failure to open the log for deletion. The failure may be permanent, so `force`
+    /// deletes the log without opening it.
+    pub(super) fn on_open_for_deletion_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
+        let is_unreadable = matches!(error, LogError::Damaged(_) | LogError::Io(_));
+        if is_unreadable && self.deletion.is_some_and(|deletion| deletion.force) {
+            ctx.report(format!(
+                "{}: cannot open the topic ({error}); deleting it without opening",
+                ctx.config.name
+            ));
+            self.state = State::Deleting;
+            return ctx.send_log_request(LogRequest::DeleteUnopened);
+        }
+        self.finish_deletion(Err(error.clone()), ctx);
+    }
+
+    /// Deletes the open log and drops the loaded state.
+    pub(super) fn delete_log(&mut self, ctx: &mut Context<'_>) {
+        self.drop_loaded("The topic was deleted", ctx);
+        self.state = State::Deleting;
+        match ctx.config.is_non_persistent() {
+            true => self.on_log_deleted(Ok(()), ctx),
+            false => ctx.send_log_request(LogRequest::Delete),
+        }
+    }
+
+    /// Handles the result of the deletion. On failure the log is closed.
+    pub(crate) fn on_log_deleted(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
+        if !matches!(self.state, State::Deleting) {
+            return;
+        }
+        self.state = State::Unloaded;
+        if result.is_ok() {
+            self.retained.reset_stats(ctx.shared);
+            self.maintenance_due = None;
+        }
+        self.finish_deletion(result, ctx);
+    }
+
+    /// Responds to the pending deletion request, if any.
+    pub(super) fn finish_deletion(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
+        let Some(TopicDeletion {
+            session,
+            request_id,
+            ..
+        }) = self.deletion.take()
+        else {
+            return;
+        };
+        let event = match result {
+            Ok(()) => SessionEvent::TopicDeleted { request_id },
+            Err(error) => {
+                let (code, text) = match &error {
+                    LogError::NoSuchTopic(_) | LogError::NoSuchNamespace(_) => (
+                        ErrorCode::TopicNotFound,
+                        format!("Topic {} not found", ctx.config.name),
+                    ),
+                    _ => (
+                        ErrorCode::PersistenceError,
+                        format!("{} cannot be deleted: {error}; try again", ctx.config.name),
+                    ),
+                };
+                SessionEvent::TopicRejected {
+                    request_id,
+                    error: broker_error(code, text),
+                }
+            }
+        };
+        ctx.send_event(session, event);
+    }
+}

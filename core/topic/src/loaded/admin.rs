@@ -1,0 +1,168 @@
+//! Routes admin operations to the components.
+
+use super::LoadedTopic;
+use crate::context::{Caller, Context, broker_error};
+use crate::dispatch::retries::policy::check_properties;
+use crate::ledgers::time_search::TimeSearch;
+use crate::subscription::Subscriptions;
+use hulse_events::{AdminOp, AdminResult, ErrorCode, InitialPosition};
+
+impl LoadedTopic {
+    /// The topic must be ready.
+    pub(super) fn run_admin_op(&mut self, caller: Caller, op: AdminOp, ctx: &mut Context<'_>) {
+        // The settings may have changed while the operation was queued.
+        if let Some(error) = ctx.config.domain_disabled_error() {
+            return caller.respond(Err(error), ctx);
+        }
+        let supports_non_persistent = matches!(
+            op,
+            AdminOp::Open
+                | AdminOp::ComputeLag
+                | AdminOp::Unload
+                | AdminOp::CreateNonPersistent
+                | AdminOp::Explain { .. }
+        );
+        if ctx.config.is_non_persistent() && !supports_non_persistent {
+            let text = format!(
+                "{} is a non-persistent topic and does not support this operation",
+                ctx.config.name
+            );
+            return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
+        }
+        // A non-persistent subscription does not exist without consumers, which `why` explains.
+        if let Some(name) = existing_subscription(&op).filter(|_| !ctx.config.is_non_persistent())
+            && !self.subscriptions.require_subscription(caller, name, ctx)
+        {
+            return;
+        }
+        match op {
+            AdminOp::Open => caller.respond(Ok(AdminResult::Done), ctx),
+            AdminOp::ComputeLag => self.subscriptions.start_recount(&self.ledgers, caller, ctx),
+            AdminOp::CreateNonPersistent => {
+                self.is_explicitly_created = ctx.config.is_non_persistent();
+                caller.respond(Ok(AdminResult::Done), ctx);
+            }
+            AdminOp::Subscribe {
+                subscription,
+                start,
+                properties,
+                is_replicated,
+            } => {
+                if let Err(text) = check_properties(&ctx.config.name, &subscription, &properties) {
+                    return caller.reject(ErrorCode::NotAllowedError, text, ctx);
+                }
+                let latest = self.backlog(ctx.config).cursor_at(InitialPosition::Latest);
+                match Subscriptions::admin_cursor(
+                    &self.ledgers,
+                    latest,
+                    &start,
+                    properties,
+                    is_replicated,
+                ) {
+                    Ok(cursor) => self.subscriptions.admin_create_subscription(
+                        caller,
+                        &subscription,
+                        cursor,
+                        ctx,
+                    ),
+                    Err(error) => caller.reject(ErrorCode::NotAllowedError, error.to_string(), ctx),
+                }
+            }
+            AdminOp::Read(selector) => {
+                self.subscriptions
+                    .admin_read_entry(&self.ledgers, caller, selector, ctx)
+            }
+            AdminOp::FindTime { time_ms } => {
+                let search = TimeSearch::new(time_ms, self.ledgers.entry_ranges());
+                self.subscriptions
+                    .start_time_search(&self.ledgers, caller, search, None, ctx);
+            }
+            AdminOp::LastMessage => self.last_message_lookup.get_last_message_id(
+                &self.ledgers,
+                &self.subscriptions,
+                caller,
+                ctx,
+            ),
+            AdminOp::Unload => self.unload(caller, ctx),
+            AdminOp::Terminate => self.termination.terminate(caller, ctx),
+            AdminOp::Trim { ignore_retention } => {
+                self.backlog_manager(ctx.config)
+                    .admin_trim(caller, ignore_retention, ctx)
+            }
+            AdminOp::Unsubscribe {
+                subscription,
+                force,
+            } => self.admin_delete_subscription(caller, &subscription, force, ctx),
+            AdminOp::Seek {
+                subscription,
+                target,
+            } => self.start_seek(&subscription, Some(caller), target, ctx),
+            AdminOp::Skip {
+                subscription,
+                entries,
+            } => self
+                .subscriptions
+                .admin_skip(&self.ledgers, caller, &subscription, entries, ctx),
+            AdminOp::Expire {
+                subscription,
+                until,
+            } => self
+                .subscriptions
+                .admin_expire(&self.ledgers, caller, &subscription, until, ctx),
+            AdminOp::Explain {
+                subscription,
+                message,
+            } => {
+                let inspector = self.inspector(ctx.config);
+                let result = inspector.explain(subscription.as_deref(), message, ctx);
+                caller.respond(Ok(result), ctx);
+            }
+            AdminOp::TopicProperties => {
+                self.properties
+                    .get_properties(caller, self.publisher.epoch(), ctx)
+            }
+            AdminOp::ChangeTopicProperties { changes } => {
+                self.properties.change_properties(caller, changes, ctx)
+            }
+            AdminOp::Properties { subscription } => {
+                self.subscriptions
+                    .get_subscription_properties(caller, &subscription, ctx)
+            }
+            AdminOp::SetProperties {
+                subscription,
+                properties,
+            } => self.subscriptions.set_subscription_properties(
+                &self.ledgers,
+                caller,
+                &subscription,
+                properties,
+                ctx,
+            ),
+            AdminOp::SetReplicated {
+                subscription,
+                is_replicated,
+            } => self.subscriptions.set_replicated(
+                &self.ledgers,
+                caller,
+                &subscription,
+                is_replicated,
+                ctx,
+            ),
+        }
+    }
+}
+
+/// The subscription that must exist for an operation.
+fn existing_subscription(op: &AdminOp) -> Option<&str> {
+    match op {
+        AdminOp::Unsubscribe { subscription, .. }
+        | AdminOp::Seek { subscription, .. }
+        | AdminOp::Skip { subscription, .. }
+        | AdminOp::Expire { subscription, .. }
+        | AdminOp::Properties { subscription }
+        | AdminOp::SetProperties { subscription, .. }
+        | AdminOp::SetReplicated { subscription, .. } => Some(subscription),
+        AdminOp::Explain { subscription, .. } => subscription.as_deref(),
+        _ => None,
+    }
+}

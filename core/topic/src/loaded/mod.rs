@@ -1,0 +1,186 @@
+//! The state of a topic whose log is open. It is created when the log opens and dropped when the
+//! log closes.
+//!
+//! The components hold the state and the rules. This folder orders the steps that involve several
+//! of them, such as admitting a waiting producer once another one is removed.
+
+mod admin;
+mod admission;
+mod backlog;
+mod consumers;
+mod producers;
+pub(crate) mod restore;
+mod routing;
+mod unloading;
+
+use crate::backlog::{Backlog, BacklogManager, BacklogView};
+use crate::config::TopicConfig;
+use crate::context::{Caller, ClientKey, Context};
+use crate::ledgers::Ledgers;
+use crate::lifecycle::termination::Termination;
+use crate::properties::TopicProperties;
+use crate::publish::Publisher;
+use crate::stats::Inspector;
+use crate::subscription::Subscriptions;
+use crate::subscription::last_message_id::LastMessageLookup;
+use hulse_model::{Instant, TopicName};
+
+/// The components of a loaded topic.
+#[derive(Debug)]
+pub(crate) struct LoadedTopic {
+    phase: Phase,
+    ledgers: Ledgers,
+    publisher: Publisher,
+    subscriptions: Subscriptions,
+    backlog: Backlog,
+    properties: TopicProperties,
+    termination: Termination,
+    last_message_lookup: LastMessageLookup,
+    /// Admin clients waiting for the log to close.
+    unloading: Vec<Caller>,
+    /// A non-persistent topic that was created through the admin API.
+    is_explicitly_created: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Clients are admitted.
+    Ready,
+    /// Cursors are being saved before the log is closed.
+    Draining,
+    /// The close request is in flight.
+    Closing,
+}
+
+impl LoadedTopic {
+    /// A topic without entries, subscriptions or clients.
+    pub(crate) fn empty(topic: &TopicName, quota_check_due: Option<Instant>) -> LoadedTopic {
+        LoadedTopic {
+            phase: Phase::Ready,
+            ledgers: Ledgers::default(),
+            publisher: Publisher::default(),
+            subscriptions: Subscriptions::default(),
+            backlog: Backlog::new(topic, quota_check_due),
+            properties: TopicProperties::default(),
+            termination: Termination::default(),
+            last_message_lookup: LastMessageLookup::default(),
+            unloading: Vec::new(),
+            is_explicitly_created: false,
+        }
+    }
+
+    /// Whether clients are admitted.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.phase == Phase::Ready
+    }
+
+    /// Whether the log is open and no close request has been sent.
+    pub(crate) fn is_open(&self) -> bool {
+        self.phase != Phase::Closing
+    }
+
+    /// Whether a producer or consumer is connected.
+    pub(crate) fn has_clients(&self) -> bool {
+        self.publisher.is_in_use() || self.subscriptions.has_consumers()
+    }
+
+    /// Whether a non-persistent topic exists: it has producers or subscriptions, or was explicitly
+    /// created.
+    pub(crate) fn is_live(&self) -> bool {
+        self.is_open()
+            && (self.is_explicitly_created
+                || self.publisher.producer_count() > 0
+                || !self.subscriptions.is_empty())
+    }
+
+    /// Whether this producer is being granted exclusive access.
+    pub(crate) fn is_granting_to(&self, client_key: ClientKey) -> bool {
+        self.publisher.is_candidate(client_key)
+    }
+
+    pub(crate) fn ledgers(&self) -> &Ledgers {
+        &self.ledgers
+    }
+
+    pub(crate) fn publisher(&self) -> &Publisher {
+        &self.publisher
+    }
+
+    pub(crate) fn subscriptions(&self) -> &Subscriptions {
+        &self.subscriptions
+    }
+
+    pub(crate) fn inspector<'a>(&'a self, config: &'a TopicConfig) -> Inspector<'a> {
+        Inspector::new(
+            config,
+            &self.ledgers,
+            &self.publisher,
+            &self.subscriptions,
+            self.backlog(config),
+        )
+    }
+
+    pub(crate) fn backlog<'a>(&'a self, config: &'a TopicConfig) -> BacklogView<'a> {
+        self.backlog
+            .view(&self.subscriptions, &self.ledgers, config)
+    }
+
+    fn backlog_manager<'a>(&'a mut self, config: &'a TopicConfig) -> BacklogManager<'a> {
+        self.backlog.manager(
+            &mut self.subscriptions,
+            &mut self.ledgers,
+            &self.publisher,
+            config,
+        )
+    }
+
+    /// Call before each input.
+    pub(crate) fn begin_input(&mut self, ctx: &mut Context<'_>) {
+        self.subscriptions.update_delivery_cutoff(ctx);
+    }
+
+    /// Call after each input.
+    pub(crate) fn finish_input(&mut self, ctx: &mut Context<'_>) {
+        if self.is_open() {
+            self.subscriptions
+                .maintain_delayed_index(&self.ledgers, ctx);
+        }
+        self.redirect_caught_up_consumers(ctx);
+    }
+
+    /// The earliest deadline of any component.
+    pub(crate) fn next_deadline(&self, ctx: &Context<'_>) -> Option<Instant> {
+        let now = ctx.now.instant;
+        Instant::earliest(&[
+            self.subscriptions.first_deadline(),
+            self.backlog.quota_deadline(),
+            self.publisher.deduplication().sequence_snapshot_deadline(),
+            // Nothing can expire or be written while the log is closing, so these timers would fire
+            // endlessly.
+            self.backlog.expiry_deadline().filter(|_| self.is_open()),
+            self.subscriptions
+                .bucket_retry_deadline()
+                .filter(|_| self.is_open()),
+            self.publisher.publish_throttle_deadline(ctx.shared, now),
+            ctx.in_flight.dead_letter_deadline(now),
+        ])
+    }
+
+    /// Applies changed settings.
+    pub(crate) fn apply_settings(&mut self, ctx: &mut Context<'_>) {
+        self.subscriptions.apply_settings(&ctx.config.settings);
+        self.backlog_manager(ctx.config).restart_backlog_check(ctx);
+        self.release_throttled(ctx);
+        self.redirect_producers(ctx);
+        self.check_deduplication(ctx);
+        self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
+        if self.is_open() {
+            self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        }
+    }
+
+    /// Applies a change of the broker-wide unacked limit.
+    pub(crate) fn apply_unacked_share(&mut self, ctx: &mut Context<'_>) {
+        self.subscriptions.apply_unacked_share(&self.ledgers, ctx);
+    }
+}

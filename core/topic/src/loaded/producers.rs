@@ -1,0 +1,301 @@
+//! The steps of admitting, serving and closing a producer that involve other components.
+
+use super::LoadedTopic;
+use crate::admission_queue::{
+    AdmissionRequest, PendingAdmission, WaitsFor, enqueue_admission, wait_for_probe,
+};
+use crate::context::{ClientKey, Context};
+use crate::lifecycle::migration::{redirect, redirect_pending_producers};
+use crate::lifecycle::termination::{TERMINATED_MESSAGE, reject_producers_as_terminated};
+use crate::publish::admission::ProducerAdmission;
+use crate::publish::deduplication::DeduplicationChange;
+use hulse_events::{AddProducer, ErrorCode, InitialPosition, LogError, Publish, SessionEvent};
+use hulse_model::{Position, RequestId, SessionId};
+
+impl LoadedTopic {
+    /// `live_session` has just passed a liveness probe, so a conflict with one of its producers is
+    /// final.
+    pub(super) fn admit_producer(
+        &mut self,
+        session: SessionId,
+        add: Box<AddProducer>,
+        live_session: Option<SessionId>,
+        ctx: &mut Context<'_>,
+    ) {
+        let client_key = (session, add.producer_id);
+        if self.publisher.is_connected(client_key) {
+            return self
+                .publisher
+                .handle_repeated_producer(client_key, add, ctx);
+        }
+        let pending = |add| PendingAdmission::new(session, AdmissionRequest::Producer(add));
+        if ctx.config.settings.migrated_to.is_some() {
+            return redirect(pending(add), ctx);
+        }
+        self.check_deduplication(ctx);
+        if let Some(error) = self.termination.termination_error() {
+            return pending(add).reject(error.code, &error.message, ctx);
+        }
+        let quota = self.backlog(ctx.config).quota_status(ctx.now.wall);
+        match self.publisher.evaluate_producer(
+            &self.subscriptions,
+            session,
+            &add,
+            live_session,
+            quota,
+            ctx,
+        ) {
+            ProducerAdmission::Reject(code, text) => pending(add).reject(code, &text, ctx),
+            ProducerAdmission::Wait(WaitsFor::Probe(owner)) => {
+                wait_for_probe(session, AdmissionRequest::Producer(add), owner, ctx)
+            }
+            ProducerAdmission::Wait(WaitsFor::Exclusive) => {
+                self.publisher.wait_for_exclusive(session, add, ctx)
+            }
+            ProducerAdmission::Wait(waits_for) => {
+                let needs_age = waits_for == WaitsFor::BacklogAge;
+                enqueue_admission(session, AdmissionRequest::Producer(add), waits_for, ctx);
+                if needs_age {
+                    self.backlog_manager(ctx.config).read_oldest(ctx);
+                }
+            }
+            ProducerAdmission::GrantExclusive { name } => {
+                self.publisher.grant_exclusive(session, add, name, ctx)
+            }
+            ProducerAdmission::CreateSubscription(name) => {
+                let cursor = self
+                    .backlog(ctx.config)
+                    .cursor_at(InitialPosition::Earliest);
+                self.create_and_wait(name, cursor, pending(add), ctx);
+            }
+            ProducerAdmission::Admit { name } => {
+                let carries_dead_letters = add.carries_dead_letters;
+                self.publisher.connect_producer(client_key, name, *add, ctx);
+                if carries_dead_letters {
+                    self.backlog
+                        .manager(
+                            &mut self.subscriptions,
+                            &mut self.ledgers,
+                            &self.publisher,
+                            ctx.config,
+                        )
+                        .mark_as_dead_letter_topic(&mut self.properties, ctx);
+                }
+            }
+        }
+    }
+
+    /// Handles SEND.
+    pub(super) fn handle_publish(
+        &mut self,
+        session: SessionId,
+        publish: Publish,
+        ctx: &mut Context<'_>,
+    ) {
+        let producer_id = publish.producer_id;
+        let client_key = (session, producer_id);
+        if !self.publisher.accepts_publish(ctx.config, client_key) {
+            return ctx.send_event(session, SessionEvent::Dropped { producer_id });
+        }
+        match self
+            .publisher
+            .is_publish_throttled(ctx.shared, ctx.now.instant)
+        {
+            true => self.publisher.throttle_publish(client_key, publish, ctx),
+            false => self.process_publish(client_key, publish, ctx),
+        }
+    }
+
+    /// Processes a publish that has passed the rate limiter.
+    fn process_publish(&mut self, client_key: ClientKey, publish: Publish, ctx: &mut Context<'_>) {
+        let (messages, bytes) = (u64::from(publish.messages), publish.entry.len() as u64);
+        ctx.shared
+            .publish_limiter
+            .consume(messages, bytes, ctx.now.instant);
+        if ctx.config.is_non_persistent() {
+            self.publisher
+                .confirm_non_persistent(client_key, &publish, ctx);
+            self.subscriptions
+                .dispatch_non_persistent(&self.ledgers, &publish, ctx);
+        } else if !self.publisher.append(client_key, publish, ctx) {
+            self.respond_to_skipped(ctx);
+        }
+    }
+
+    /// Processes as many throttled publishes as the rate allows.
+    pub(super) fn release_throttled(&mut self, ctx: &mut Context<'_>) {
+        while let Some((client_key, publish)) = self.publisher.pop_throttled(ctx) {
+            self.process_publish(client_key, publish, ctx);
+            self.finish_close_if_drained(client_key, ctx);
+        }
+    }
+
+    /// Handles a persisted entry: sends the receipt and dispatches.
+    pub(super) fn on_append_complete(
+        &mut self,
+        op_id: u64,
+        position: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(append) = self.publisher.pop_pending_append(op_id, ctx) else {
+            return;
+        };
+        self.ledgers
+            .on_stored(position, append.messages, append.bytes, ctx.now.wall);
+        if let Some(due_ms) = append.deliver_at_ms {
+            self.subscriptions
+                .index_delayed_entry(ctx.config, due_ms, position, append.bytes);
+        }
+        self.backlog_manager(ctx.config).schedule_backlog_check(ctx);
+        self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
+        let client_key = append.client_key;
+        let dedup_name = self.publisher.confirm_append(append, position, ctx);
+        if let Some(client_key) = client_key {
+            self.finish_close_if_drained(client_key, ctx);
+        }
+        self.after_append_reply(ctx);
+        if let Some(name) = dedup_name {
+            self.admit_successor(&name, ctx);
+        }
+        self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+    }
+
+    pub(super) fn on_append_failed(&mut self, op_id: u64, error: &LogError, ctx: &mut Context<'_>) {
+        if let Some(append) = self.publisher.pop_pending_append(op_id, ctx) {
+            self.publisher.fail_append(&append, error, ctx);
+            self.after_append_reply(ctx);
+        }
+    }
+
+    /// Continues the work that waited for earlier appends.
+    fn after_append_reply(&mut self, ctx: &mut Context<'_>) {
+        self.respond_to_skipped(ctx);
+        self.backlog_manager(ctx.config).trim_if_disk_full(ctx);
+        if self.publisher.unfence_if_drained(ctx) {
+            self.retry_admissions(|pending| pending.waits_for.depends_on_appends(), ctx);
+        }
+    }
+
+    /// After a deduplicated append, admits producers that were waiting for the last append under
+    /// this name.
+    fn admit_successor(&mut self, name: &str, ctx: &mut Context<'_>) {
+        let waits = |pending: &PendingAdmission| {
+            pending.waits_for == WaitsFor::PreviousProducer && pending.producer_name() == Some(name)
+        };
+        if !ctx.admissions.is_empty() && !self.publisher.has_pending_publish(name) {
+            self.retry_admissions(waits, ctx);
+        }
+        self.publisher.admit_candidate(ctx);
+    }
+
+    /// Responds to skipped publishes that have reached the front of the queue.
+    fn respond_to_skipped(&mut self, ctx: &mut Context<'_>) {
+        while let Some(client_key) = self.publisher.respond_to_next_skipped(ctx) {
+            self.finish_close_if_drained(client_key, ctx);
+        }
+    }
+
+    /// Handles CLOSE_PRODUCER.
+    pub(super) fn close_producer(
+        &mut self,
+        client_key: ClientKey,
+        request_id: RequestId,
+        ctx: &mut Context<'_>,
+    ) {
+        if self.publisher.request_close(client_key, request_id, ctx) {
+            self.remove_producer(client_key, ctx);
+        }
+    }
+
+    /// Closes each producer once its pending appends complete.
+    pub(super) fn disconnect_producers_gracefully(&mut self, ctx: &mut Context<'_>) {
+        self.publisher.drop_throttled(ctx);
+        for client_key in self.publisher.producer_keys() {
+            self.publisher.begin_disconnect(client_key);
+            self.finish_close_if_drained(client_key, ctx);
+        }
+    }
+
+    /// Removes a producer that is being closed, once it has no pending publishes.
+    fn finish_close_if_drained(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+        if self.publisher.close_if_drained(client_key, ctx) {
+            self.remove_producer(client_key, ctx);
+        }
+    }
+
+    /// Removes a producer and retries admissions that were waiting for its name.
+    pub(crate) fn remove_producer(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+        if let Some(name) = self.publisher.remove_producer(client_key, ctx.now.instant) {
+            self.retry_admissions(|pending| pending.conflicts_on_producer_name(&name), ctx);
+            self.publisher.promote_next(ctx);
+        }
+    }
+
+    /// Redirects connected producers once their publishes complete, and pending producers
+    /// immediately.
+    pub(super) fn redirect_producers(&mut self, ctx: &mut Context<'_>) {
+        if ctx.config.settings.migrated_to.is_none() {
+            return;
+        }
+        if let Some(candidate) = self.publisher.take_candidate() {
+            redirect(candidate, ctx);
+        }
+        redirect_pending_producers(ctx);
+        self.disconnect_producers_gracefully(ctx);
+    }
+
+    /// Applies changed deduplication settings, or retries after a failure.
+    pub(super) fn check_deduplication(&mut self, ctx: &mut Context<'_>) {
+        if self.is_open() {
+            let change = self
+                .publisher
+                .deduplication_mut()
+                .apply_deduplication_settings(&self.ledgers, ctx);
+            self.on_deduplication_change(change, ctx);
+        }
+    }
+
+    pub(super) fn on_deduplication_change(
+        &mut self,
+        change: DeduplicationChange,
+        ctx: &mut Context<'_>,
+    ) {
+        match change {
+            DeduplicationChange::None => {}
+            DeduplicationChange::Enabled => {
+                self.retry_admissions(|pending| pending.waits_for == WaitsFor::Deduplication, ctx)
+            }
+            DeduplicationChange::Disabled => {
+                self.backlog_manager(ctx.config).update_trim_position(ctx);
+                let waits = [WaitsFor::Deduplication, WaitsFor::PreviousProducer];
+                self.retry_admissions(|pending| waits.contains(&pending.waits_for), ctx);
+            }
+            DeduplicationChange::SnapshotStored { is_first } => {
+                if is_first {
+                    self.on_deduplication_change(DeduplicationChange::Enabled, ctx);
+                }
+                self.backlog_manager(ctx.config).update_trim_position(ctx);
+            }
+        }
+    }
+
+    /// Handles the result of the termination write.
+    pub(super) fn on_terminated(
+        &mut self,
+        result: &Result<Position, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        if result.is_ok() {
+            self.subscriptions.set_terminated();
+            reject_producers_as_terminated(ctx);
+            self.publisher.reject_candidate(
+                ErrorCode::TopicTerminatedError,
+                TERMINATED_MESSAGE,
+                ctx,
+            );
+            self.publisher.disconnect_producers(ctx);
+            self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
+        }
+        self.termination.finish_termination(result, ctx);
+    }
+}

@@ -1,0 +1,273 @@
+//! The publish path. Entries are appended to the log and confirmed in arrival order.
+
+use super::Publisher;
+use super::deduplication::{DuplicateStatus, highest};
+use crate::config::TopicConfig;
+use crate::context::{ClientKey, Context};
+use crate::dispatch::non_persistent::PLACEHOLDER_POSITION;
+use hulse_events::{BrokerError, LogError, LogRequest, Publish, SessionEvent};
+use hulse_model::{Instant, Position};
+use std::sync::Arc;
+
+/// An append in flight.
+#[derive(Debug)]
+pub(crate) struct PendingAppend {
+    op_id: u64,
+    /// When the append was issued.
+    pub(super) since: Instant,
+    /// The producer; `None` if it has disconnected.
+    pub client_key: Option<ClientKey>,
+    sequence_id: u64,
+    highest_sequence_id: Option<u64>,
+    pub messages: u32,
+    pub bytes: u64,
+    /// Earliest delivery time, in Unix milliseconds.
+    pub deliver_at_ms: Option<u64>,
+    /// Set if the entry was not sent to the log. Its response waits for all earlier appends.
+    skipped: Option<SkipReason>,
+    /// The producer name under which deduplication records the sequence id.
+    dedup_name: Option<Arc<str>>,
+}
+
+/// Why an entry was not sent to the log.
+#[derive(Debug)]
+enum SkipReason {
+    Rejected(Box<BrokerError>),
+    Duplicate,
+}
+
+impl Publisher {
+    /// Whether the producer may publish: it is connected and is not being closed.
+    pub(crate) fn accepts_publish(&self, config: &TopicConfig, client_key: ClientKey) -> bool {
+        self.producers.get(client_key).is_some_and(|producer| {
+            !config.is_shutting_down
+                && producer.close_request.is_none()
+                && !producer.is_disconnecting
+        })
+    }
+
+    /// Queues a publish that has passed the rate limiter. Returns false if it is rejected or a
+    /// duplicate and therefore not sent to the log.
+    pub(crate) fn append(
+        &mut self,
+        client_key: ClientKey,
+        publish: Publish,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let bytes = publish.entry.len() as u64;
+
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.pending += 1;
+        }
+        let op_id = ctx.next_op_id();
+        let (skipped, dedup_name) = self.evaluate_publish(ctx.config, client_key, &publish);
+        let should_append = skipped.is_none();
+        self.producers.pending_bytes += bytes;
+        self.producers.pending_appends.push_back(PendingAppend {
+            op_id,
+            since: ctx.now.instant,
+            client_key: Some(client_key),
+            sequence_id: publish.sequence_id,
+            highest_sequence_id: publish.highest_sequence_id,
+            messages: publish.messages,
+            bytes,
+            deliver_at_ms: publish.deliver_at_ms,
+            skipped,
+            dedup_name,
+        });
+        if !should_append {
+            return false;
+        }
+        ctx.send_log_request(LogRequest::Append {
+            op_id,
+            body: publish.entry,
+            messages: publish.messages,
+            deliver_at_ms: publish.deliver_at_ms,
+        });
+        true
+    }
+
+    /// Returns the reason to skip the append, if any, and the producer name for deduplication.
+    fn evaluate_publish(
+        &mut self,
+        config: &TopicConfig,
+        client_key: ClientKey,
+        publish: &Publish,
+    ) -> (Option<SkipReason>, Option<Arc<str>>) {
+        if let Some(error) = config.max_delay_error(&publish.entry) {
+            return (Some(SkipReason::Rejected(Box::new(error))), None);
+        }
+        let Some(producer) = self.producers.get(client_key) else {
+            return (None, None);
+        };
+        match self.deduplication.check_duplicate(&producer.name, publish) {
+            DuplicateStatus::New(dedup_name) => (None, dedup_name),
+            DuplicateStatus::Duplicate => (Some(SkipReason::Duplicate), None),
+        }
+    }
+
+    /// Sends the receipt for a message on a non-persistent topic, which stores nothing.
+    pub(crate) fn confirm_non_persistent(
+        &mut self,
+        client_key: ClientKey,
+        publish: &Publish,
+        ctx: &mut Context<'_>,
+    ) {
+        let (messages, bytes) = (u64::from(publish.messages), publish.entry.len() as u64);
+        ctx.shared.totals.messages_in += messages;
+        ctx.shared.totals.entries_in += 1;
+        ctx.shared.totals.bytes_in += bytes;
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.messages_in += messages;
+            producer.entries_in += 1;
+            producer.bytes_in += bytes;
+        }
+        let event = SessionEvent::Stored {
+            producer_id: publish.producer_id,
+            sequence_id: publish.sequence_id,
+            highest_sequence_id: publish.highest_sequence_id,
+            position: PLACEHOLDER_POSITION,
+        };
+        ctx.send_event(client_key.0, event);
+    }
+
+    /// Counts messages that the producer's connection dropped.
+    pub(crate) fn count_dropped(&mut self, client_key: ClientKey, messages: u64) {
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.messages_dropped += messages;
+        }
+    }
+
+    /// Removes the append that a log reply belongs to. Replies arrive in order.
+    pub(crate) fn pop_pending_append(
+        &mut self,
+        op_id: u64,
+        ctx: &Context<'_>,
+    ) -> Option<PendingAppend> {
+        if op_id <= ctx.shared.last_stale_op_id {
+            return None;
+        }
+        let append = self.producers.pending_appends.pop_front();
+        // Invariant: the log replies to each append once, in order.
+        assert!(
+            append.as_ref().is_some_and(|append| append.op_id == op_id),
+            "{}: the log replied to append {op_id} out of order",
+            ctx.config.name
+        );
+        if let Some(append) = &append {
+            self.producers.pending_bytes -= append.bytes;
+        }
+        append
+    }
+
+    /// Sends the receipt for a persisted entry. Returns the producer name if deduplication tracks
+    /// it.
+    pub(crate) fn confirm_append(
+        &mut self,
+        append: PendingAppend,
+        position: Position,
+        ctx: &mut Context<'_>,
+    ) -> Option<Arc<str>> {
+        let highest = highest(append.sequence_id, append.highest_sequence_id);
+        let counted = append.dedup_name.clone().map(|name| (name, highest));
+        self.deduplication
+            .record_sequence_id(counted, position, ctx);
+        ctx.shared.totals.messages_in += u64::from(append.messages);
+        ctx.shared.totals.entries_in += 1;
+        ctx.shared.totals.bytes_in += append.bytes;
+        if let Some((session, producer_id)) = append.client_key {
+            ctx.send_event(
+                session,
+                SessionEvent::Stored {
+                    producer_id,
+                    sequence_id: append.sequence_id,
+                    highest_sequence_id: append.highest_sequence_id,
+                    position,
+                },
+            );
+            if let Some(producer) = self.producers.get_mut((session, producer_id)) {
+                producer.pending -= 1;
+                producer.messages_in += u64::from(append.messages);
+                producer.entries_in += 1;
+                producer.bytes_in += append.bytes;
+            }
+        }
+        append.dedup_name
+    }
+
+    /// Responds to the next skipped publish that has reached the front of the queue, and returns
+    /// its producer. A rejection disconnects no producer.
+    pub(crate) fn respond_to_next_skipped(&mut self, ctx: &mut Context<'_>) -> Option<ClientKey> {
+        let is_skipped = |first: &mut PendingAppend| first.skipped.is_some();
+        while let Some(first) = self.producers.pending_appends.pop_front_if(is_skipped) {
+            self.producers.pending_bytes -= first.bytes;
+            let (Some(client_key), Some(reason)) = (first.client_key, first.skipped) else {
+                continue;
+            };
+            let (session, producer_id) = client_key;
+            let (sequence_id, highest_sequence_id) = (first.sequence_id, first.highest_sequence_id);
+            let event = match reason {
+                SkipReason::Rejected(error) => SessionEvent::NotStored {
+                    producer_id,
+                    sequence_id,
+                    highest_sequence_id,
+                    error: *error,
+                },
+                // The position of the original is unknown.
+                SkipReason::Duplicate => SessionEvent::Stored {
+                    producer_id,
+                    sequence_id,
+                    highest_sequence_id,
+                    position: Position::EARLIEST,
+                },
+            };
+            ctx.send_event(session, event);
+            if let Some(producer) = self.producers.get_mut(client_key) {
+                producer.pending -= 1;
+            }
+            return Some(client_key);
+        }
+        None
+    }
+
+    /// Handles a failed append. The entry may still be on disk or reappear after a restart, so all
+    /// producers are disconnected and must resend.
+    pub(crate) fn fail_append(
+        &mut self,
+        append: &PendingAppend,
+        error: &LogError,
+        ctx: &mut Context<'_>,
+    ) {
+        ctx.shared.totals.publish_failures += 1;
+        if let Some((session, producer_id)) = append.client_key {
+            ctx.send_event(session, SessionEvent::Dropped { producer_id });
+            if let Some(producer) = self.producers.get_mut((session, producer_id)) {
+                producer.pending -= 1;
+            }
+        }
+        // Expectation: on a send error, the Go client drops its producer and the C++ client closes
+        // the connection. A closed producer reconnects instead, and then learns that the topic is
+        // terminated.
+        let is_terminated = matches!(error, LogError::Terminated(_));
+        if !self.producers.fenced && !is_terminated {
+            ctx.report(format!(
+                "{}: failed to store an entry: {error}; disconnecting all producers",
+                ctx.config.name
+            ));
+            self.producers.fenced = true;
+        }
+        self.disconnect_producers(ctx);
+    }
+
+    /// Ends the fencing after a failed append once no append is in flight. Returns whether it did.
+    pub(crate) fn unfence_if_drained(&mut self, ctx: &mut Context<'_>) -> bool {
+        let is_drained = self.producers.fenced && self.producers.pending_appends.is_empty();
+        if is_drained {
+            self.producers.fenced = false;
+            self.deduplication.reset_to_persisted();
+            self.admit_candidate(ctx);
+            self.promote_next(ctx);
+        }
+        is_drained
+    }
+}

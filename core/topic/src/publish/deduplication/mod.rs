@@ -1,0 +1,274 @@
+//! Message deduplication (PIP-6): a message that a producer resends is stored once.
+//!
+//! The topic tracks the highest sequence id per producer name and snapshots these in the
+//! `pulsar.dedup` cursor. Entries after the snapshot's position are replayed when the log is
+//! opened. No producer is admitted until the replay completes.
+//!
+//! A duplicate gets its receipt only after all earlier publishes have completed. By then either the
+//! original is on disk or all producers have been disconnected. Pulsar's "unknown" status, which it
+//! reports as an error, therefore cannot occur.
+
+mod recovery;
+mod sequences;
+mod snapshots;
+
+use crate::admission_queue::WaitsFor;
+use crate::config::TopicConfig;
+use crate::context::Context;
+use crate::ledgers::Ledgers;
+use hulse_events::{ErrorCode, LogRequest, Publish, SavedCursor};
+use hulse_model::{Instant, Position};
+use hulse_pulsar_wire::entry::EntryHeaders;
+use hulse_pulsar_wire::peek::peek;
+use sequences::Sequences;
+use snapshots::Snapshots;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The cursor that keeps the sequence ids.
+pub(crate) const CURSOR_NAME: &str = "pulsar.dedup";
+
+/// Retry delay after a failure. A connecting producer triggers an earlier retry.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The deduplication state of a topic.
+#[derive(Debug, Default)]
+pub(crate) struct Deduplication {
+    state: State,
+    sequences: Sequences,
+    /// Boxed because most topics have deduplication disabled and only read `state`.
+    snapshots: Box<Snapshots>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum State {
+    #[default]
+    Disabled,
+    /// The first snapshot is being written.
+    Initializing,
+    /// Entries after this position have not been replayed yet.
+    Replaying(Position),
+    Enabled,
+    /// The first snapshot could not be stored, or entries after this position could not be read.
+    /// The next connecting producer triggers a retry.
+    Failed(Option<Position>),
+}
+
+/// A change that affects waiting producers or the trim position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[must_use]
+pub(crate) enum DeduplicationChange {
+    None,
+    /// The sequence ids are known, so producers can be admitted.
+    Enabled,
+    /// Producers need not wait, and entries retained for replay can be trimmed.
+    Disabled,
+    /// Entries before the snapshot can be trimmed. The first snapshot also enables deduplication.
+    SnapshotStored {
+        is_first: bool,
+    },
+}
+
+/// The result of the duplicate check.
+pub(crate) enum DuplicateStatus {
+    /// Store the entry, then record its sequence id under this producer name, if any.
+    New(Option<Arc<str>>),
+    /// The sequence id has already been accepted.
+    Duplicate,
+}
+
+impl Deduplication {
+    /// The `deduplicationStatus` value in Pulsar's topic stats.
+    pub fn status(&self) -> &'static str {
+        match self.state {
+            State::Disabled => "Disabled",
+            State::Initializing | State::Replaying(_) => "Recovering",
+            State::Enabled => "Enabled",
+            State::Failed(_) => "Failed",
+        }
+    }
+
+    /// Whether producers must wait before they are admitted.
+    pub fn is_recovering(&self) -> bool {
+        matches!(self.state, State::Initializing | State::Replaying(_))
+    }
+
+    /// The highest persisted sequence id for a producer name, as reported to the producer; -1 if
+    /// there is none.
+    pub fn last_sequence_id(&self, name: &str) -> i64 {
+        self.sequences.highest_persisted(name).unwrap_or(-1)
+    }
+
+    /// Whether this name has sequence ids that were accepted but are not persisted yet.
+    pub fn has_unpersisted(&self, name: &str) -> bool {
+        self.sequences.has_unpersisted(name)
+    }
+
+    /// Checks a publish that is about to be stored.
+    pub fn check_duplicate(&mut self, name: &str, publish: &Publish) -> DuplicateStatus {
+        if self.state == State::Disabled {
+            return DuplicateStatus::New(None);
+        }
+        let first = publish.sequence_id as i64;
+        match kind_of(&publish.entry) {
+            EntryKind::Complete => {}
+            // The last chunk was accepted, and so were all others. Storing some of them again would
+            // leave an incomplete message.
+            EntryKind::NonFinalChunk if self.sequences.has_pushed(name, first) => {
+                return DuplicateStatus::Duplicate;
+            }
+            EntryKind::NonFinalChunk | EntryKind::Marker => return DuplicateStatus::New(None),
+        }
+        let highest = highest(publish.sequence_id, publish.highest_sequence_id);
+        match self.sequences.try_push(name, first, highest) {
+            Some(name) => DuplicateStatus::New(Some(name)),
+            None => DuplicateStatus::Duplicate,
+        }
+    }
+
+    pub fn on_producer_added(&mut self, name: &str) {
+        self.sequences.set_disconnected_at(name, None);
+    }
+
+    pub fn on_producer_removed(&mut self, name: &str, now: Instant) {
+        self.sequences.set_disconnected_at(name, Some(now));
+    }
+
+    /// Call once no appends are in flight after a failure, so that unpersisted messages can be
+    /// resent.
+    pub fn reset_to_persisted(&mut self) {
+        self.sequences.reset_to_persisted();
+    }
+}
+
+/// The highest sequence id of a publish. Signed as in Java, where clients count from -1.
+pub(crate) fn highest(first: u64, highest: Option<u64>) -> i64 {
+    let first = first as i64;
+    highest.map_or(first, |highest| first.max(highest as i64))
+}
+
+/// How an entry affects its producer's sequence id.
+enum EntryKind {
+    /// A message, a batch or a last chunk: advances the sequence id.
+    Complete,
+    /// An earlier chunk. All chunks of a message have one sequence id.
+    NonFinalChunk,
+    /// Has no sequence id.
+    Marker,
+}
+
+fn kind_of(entry: &[u8]) -> EntryKind {
+    let headers = EntryHeaders::parse(entry).ok();
+    let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
+    let Some(metadata) = metadata.filter(|metadata| metadata.marker_type.is_none()) else {
+        return EntryKind::Marker;
+    };
+    match (metadata.chunk_id, metadata.num_chunks_from_msg) {
+        (Some(chunk), Some(chunks)) if chunk < chunks.saturating_sub(1) => EntryKind::NonFinalChunk,
+        _ => EntryKind::Complete,
+    }
+}
+
+impl Deduplication {
+    fn is_deduplication_enabled(&self, config: &TopicConfig) -> bool {
+        config.settings.deduplication.is_enabled && !config.is_non_persistent()
+    }
+
+    /// Initializes deduplication after the log is opened, from the saved cursor if there is one.
+    pub(crate) fn restore_deduplication(
+        &mut self,
+        ledgers: &Ledgers,
+        saved: Option<&SavedCursor>,
+        ctx: &mut Context<'_>,
+    ) -> DeduplicationChange {
+        match (self.is_deduplication_enabled(ctx.config), saved) {
+            (false, None) => {}
+            (false, Some(_)) => self.disable_deduplication(ctx),
+            (true, None) => self.enable_deduplication(ledgers, ctx),
+            (true, Some(saved)) => return self.recover_deduplication(ledgers, saved, ctx),
+        }
+        DeduplicationChange::None
+    }
+
+    /// Applies changed settings, or retries after a failure.
+    pub(crate) fn apply_deduplication_settings(
+        &mut self,
+        ledgers: &Ledgers,
+        ctx: &mut Context<'_>,
+    ) -> DeduplicationChange {
+        match (self.is_deduplication_enabled(ctx.config), self.state) {
+            (true, State::Disabled | State::Failed(None)) => {
+                // The cursor may exist: the outcome of an earlier deletion or failed creation is
+                // unknown.
+                self.delete_deduplication_cursor(ctx);
+                self.enable_deduplication(ledgers, ctx);
+            }
+            (true, State::Failed(Some(read_to))) => {
+                return self.replay_sequences_after(ledgers, read_to, ctx);
+            }
+            (false, State::Disabled) | (true, _) => {}
+            (false, _) => {
+                self.disable_deduplication(ctx);
+                return DeduplicationChange::Disabled;
+            }
+        }
+        DeduplicationChange::None
+    }
+
+    /// Starts tracking at the end of the log. Existing entries are ignored, as in Pulsar.
+    fn enable_deduplication(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) {
+        let op_id = ctx.next_op_id();
+        let up_to = ledgers.entry_ranges().end();
+
+        self.state = State::Initializing;
+        ctx.send_log_request(LogRequest::CreateCursor {
+            op_id,
+            name: CURSOR_NAME.to_owned(),
+            snapshot: self.snapshots.begin(op_id, up_to, &self.sequences),
+        });
+    }
+
+    fn disable_deduplication(&mut self, ctx: &mut Context<'_>) {
+        *self = Deduplication::default();
+        self.delete_deduplication_cursor(ctx);
+    }
+
+    fn delete_deduplication_cursor(&mut self, ctx: &mut Context<'_>) {
+        let op_id = ctx.next_op_id();
+        let name = CURSOR_NAME.to_owned();
+        ctx.send_log_request(LogRequest::DeleteCursor { op_id, name });
+    }
+
+    fn on_deduplication_ready(&mut self, ctx: &mut Context<'_>) {
+        self.state = State::Enabled;
+        // Allows the replayed entries to be trimmed even if nothing more is published.
+        self.save_sequences(ctx);
+    }
+
+    /// Rejects the waiting producers, because duplicates would go undetected.
+    fn on_deduplication_failed(&mut self, reason: &str, is_open: bool, ctx: &mut Context<'_>) {
+        // Keep the progress so that a retry resumes there.
+        self.state = State::Failed(match self.state {
+            State::Replaying(read_to) => Some(read_to),
+            _ => None,
+        });
+        let again_at = ctx.now.instant.after(RETRY_AFTER);
+        self.snapshots.schedule_retry(again_at);
+        let text = format!("{}: deduplication: {reason}", ctx.config.name);
+        let waits = ctx
+            .admissions
+            .take(|pending| pending.waits_for == WaitsFor::Deduplication);
+        // Reads are expected to fail while the topic closes. Do not report that, and let clients
+        // retry.
+        let (code, should_report) = match is_open {
+            true => (ErrorCode::PersistenceError, true),
+            false => (ErrorCode::ServiceNotReady, false),
+        };
+        for pending in waits {
+            pending.reject(code, &text, ctx);
+        }
+        if should_report {
+            ctx.report(text);
+        }
+    }
+}

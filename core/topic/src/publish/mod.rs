@@ -1,0 +1,82 @@
+//! Publishing: producers, their access modes, deduplication and the publish rate limit.
+
+pub(crate) mod admission;
+pub(crate) mod append;
+mod closing;
+pub(crate) mod deduplication;
+pub(crate) mod fencing;
+mod producers;
+mod rate_limit;
+mod stats;
+
+use crate::context::ClientKey;
+use deduplication::Deduplication;
+use hulse_model::SessionId;
+use producers::Producers;
+
+/// The producers of a topic and their publishes in flight.
+#[derive(Debug, Default)]
+pub(crate) struct Publisher {
+    producers: Producers,
+    deduplication: Deduplication,
+
+    /// An admin client is unloading the topic, which closed producers are told.
+    is_unloading: bool,
+}
+
+impl Publisher {
+    /// The number of connected producers.
+    pub(crate) fn producer_count(&self) -> usize {
+        self.producers.len()
+    }
+
+    /// Whether a producer is connected or is being granted exclusive access.
+    pub(crate) fn is_in_use(&self) -> bool {
+        !self.producers.is_empty() || self.producers.exclusive.is_granting()
+    }
+
+    /// Whether any append is in flight.
+    pub(crate) fn has_pending_appends(&self) -> bool {
+        !self.producers.pending_appends.is_empty()
+    }
+
+    /// The producers of a session.
+    pub(crate) fn producers_of(&self, session: SessionId) -> Vec<ClientKey> {
+        self.producers.keys_of(session)
+    }
+
+    /// All connected producers.
+    pub(crate) fn producer_keys(&self) -> Vec<ClientKey> {
+        self.producers
+            .iter()
+            .map(|producer| producer.client_key)
+            .collect()
+    }
+
+    pub(crate) fn deduplication(&self) -> &Deduplication {
+        &self.deduplication
+    }
+
+    pub(crate) fn deduplication_mut(&mut self) -> &mut Deduplication {
+        &mut self.deduplication
+    }
+
+    /// Frees the empty queues of an idle topic.
+    pub(crate) fn release_memory(&mut self) {
+        self.producers.release_memory();
+    }
+
+    /// Prefetches the first producer into the CPU cache.
+    pub(crate) fn prefetch(&self) {
+        self.producers
+            .iter()
+            .take(1)
+            .for_each(hulse_collections::prefetch);
+    }
+
+    /// Whether a publish under this name is in flight, which leaves its last sequence id
+    /// undetermined.
+    pub(crate) fn has_pending_publish(&self, name: &str) -> bool {
+        !self.producers.pending_appends.is_empty() && self.deduplication.has_unpersisted(name)
+    }
+}

@@ -1,0 +1,223 @@
+//! The producers of a topic.
+
+use super::append::PendingAppend;
+use super::fencing::ExclusiveAccess;
+use super::rate_limit::ThrottledPublish;
+use crate::context::ClientKey;
+use hulse_collections::{SmallMap, SmallQueue};
+use hulse_events::{AccessMode, AddProducer};
+use hulse_model::{RequestId, WallTime};
+use std::collections::VecDeque;
+
+/// A producer that was admitted.
+#[derive(Debug)]
+pub(super) struct Producer {
+    pub client_key: ClientKey,
+    pub name: String,
+    pub user_provided_name: bool,
+    /// Counts the client's (re)connects.
+    pub epoch: u64,
+    pub access_mode: AccessMode,
+    /// Number of publishes without a response.
+    pub pending: u64,
+    /// A CLOSE_PRODUCER that waits for the pending publishes.
+    pub close_request: Option<RequestId>,
+    /// The broker will close the producer once its pending publishes complete.
+    pub is_disconnecting: bool,
+    pub messages_in: u64,
+    pub entries_in: u64,
+    pub bytes_in: u64,
+    /// Messages dropped by the connection (non-persistent topics).
+    pub messages_dropped: u64,
+    pub encrypted: bool,
+    pub metadata: Vec<(String, String)>,
+    pub client_version: String,
+    pub address: String,
+    pub connected_since: WallTime,
+}
+
+impl Producer {
+    pub fn new(
+        client_key: ClientKey,
+        name: String,
+        add: AddProducer,
+        connected_since: WallTime,
+    ) -> Producer {
+        Producer {
+            client_key,
+            name,
+            user_provided_name: add.user_provided_name,
+            epoch: add.epoch,
+            access_mode: add.access_mode,
+            pending: 0,
+            close_request: None,
+            is_disconnecting: false,
+            messages_in: 0,
+            entries_in: 0,
+            bytes_in: 0,
+            messages_dropped: 0,
+            encrypted: add.encrypted,
+            metadata: add.metadata,
+            client_version: add.client_version,
+            address: add.address,
+            connected_since,
+        }
+    }
+}
+
+/// All producers, indexed by key and by name, and their pending publishes.
+#[derive(Debug, Default)]
+pub(super) struct Producers {
+    /// Boxed because a `BTreeMap` node allocates space for eleven values.
+    by_key: SmallMap<ClientKey, Box<Producer>>,
+    by_name: SmallMap<String, ClientKey>,
+    /// Appends in flight, in order. Bounded by each session's limit on pending publishes.
+    pub pending_appends: SmallQueue<PendingAppend>,
+    /// Total size of `pending_appends`.
+    pub pending_bytes: u64,
+    /// An append failed. No producer is admitted until all pending appends complete.
+    pub fenced: bool,
+
+    pub exclusive: ExclusiveAccess,
+
+    /// Publishes waiting for the rate limiter, in order. Bounded like `pending_appends`.
+    pub throttled: VecDeque<ThrottledPublish>,
+}
+
+impl Producers {
+    pub fn get(&self, client_key: ClientKey) -> Option<&Producer> {
+        self.by_key.get(&client_key).map(Box::as_ref)
+    }
+
+    pub fn get_mut(&mut self, client_key: ClientKey) -> Option<&mut Producer> {
+        self.by_key.get_mut(&client_key).map(Box::as_mut)
+    }
+
+    pub fn key_by_name(&self, name: &str) -> Option<ClientKey> {
+        self.by_name.get(name).copied()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_key.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Producer> {
+        self.by_key.values().map(Box::as_ref)
+    }
+
+    pub fn keys_of(&self, session: hulse_model::SessionId) -> Vec<ClientKey> {
+        self.by_key
+            .range((session, 0)..=(session, u64::MAX))
+            .map(|(client_key, _)| *client_key)
+            .collect()
+    }
+
+    pub fn insert(&mut self, producer: Producer) {
+        let client_key = producer.client_key;
+        let taken = self.by_name.insert(producer.name.clone(), client_key);
+        // Invariant: producer names are unique, as checked at admission.
+        assert!(
+            taken.is_none(),
+            "producer name '{}' was assigned twice",
+            producer.name
+        );
+        let before = self.by_key.insert(client_key, Box::new(producer));
+        // Invariant: producer keys are unique, as checked at admission.
+        assert!(
+            before.is_none(),
+            "producer {client_key:?} was admitted twice"
+        );
+    }
+
+    pub fn remove(&mut self, client_key: ClientKey) -> Option<Producer> {
+        let producer = self.by_key.remove(&client_key)?;
+        self.by_name.remove(&producer.name);
+        for append in self
+            .pending_appends
+            .iter_mut()
+            .filter(|append| append.client_key == Some(client_key))
+        {
+            append.client_key = None;
+        }
+        self.throttled
+            .retain(|throttled| throttled.client_key != client_key);
+        Some(*producer)
+    }
+
+    /// Frees the empty queues of an idle topic.
+    pub fn release_memory(&mut self) {
+        self.pending_appends = SmallQueue::default();
+        self.throttled = VecDeque::new();
+    }
+
+    pub fn check(&self) {
+        // Invariant: both maps contain the same producers.
+        assert!(
+            self.by_name.len() == self.by_key.len(),
+            "producers by name and by key differ"
+        );
+        for (name, client_key) in self.by_name.iter() {
+            assert!(
+                self.by_key
+                    .get(client_key)
+                    .is_some_and(|producer| producer.name == *name),
+                "'{name}' has no producer"
+            );
+        }
+        let bytes: u64 = self.pending_appends.iter().map(|append| append.bytes).sum();
+        // Invariant: `pending_bytes` is the sum over `pending_appends`.
+        assert!(
+            bytes == self.pending_bytes,
+            "pending bytes: counted {}, actual {bytes}",
+            self.pending_bytes
+        );
+        for producer in self.by_key.values() {
+            let client_key = Some(producer.client_key);
+            let pending = self
+                .pending_appends
+                .iter()
+                .filter(|append| append.client_key == client_key)
+                .count();
+            let throttled = self.throttled.iter();
+            let throttled = throttled.filter(|throttled| Some(throttled.client_key) == client_key);
+            let pending = (pending + throttled.count()) as u64;
+            // Invariant: each publish gets exactly one response.
+            assert!(
+                pending == producer.pending,
+                "producer '{}': pending {}",
+                producer.name,
+                producer.pending
+            );
+            // Invariant: a closing producer remains only while it has pending publishes.
+            assert!(
+                (producer.close_request.is_none() && !producer.is_disconnecting) || pending > 0,
+                "producer '{}' is closing with nothing pending",
+                producer.name
+            );
+        }
+        // Invariant: every throttled publish belongs to a connected producer.
+        assert!(
+            self.throttled
+                .iter()
+                .all(|throttled| self.by_key.contains_key(&throttled.client_key)),
+            "a throttled publish has no producer"
+        );
+        if let Some(client_key) = self.exclusive.client_key() {
+            // Invariant: the exclusive producer is the only connected producer.
+            assert!(
+                self.by_key.len() == 1 && self.by_key.contains_key(&client_key),
+                "{client_key:?} has exclusive access, but {} producers are connected",
+                self.by_key.len()
+            );
+        }
+        // Invariant: a fenced topic has pending appends and no producers.
+        assert!(
+            !self.fenced || (self.by_key.is_empty() && !self.pending_appends.is_empty()),
+            "the topic is fenced with producers or without pending appends"
+        );
+    }
+}

@@ -1,0 +1,66 @@
+//! Read-only views of a topic: statistics, lag, `why` explanations and leak detection.
+
+pub(crate) mod details;
+pub(crate) mod lag;
+pub(crate) mod leak_check;
+pub(crate) mod snapshot;
+pub(crate) mod unloaded;
+pub(crate) mod why;
+
+use crate::admission_queue::AdmissionQueue;
+use crate::backlog::BacklogView;
+use crate::config::TopicConfig;
+use crate::ledgers::Ledgers;
+use crate::publish::Publisher;
+use crate::subscription::Subscriptions;
+use std::collections::BTreeSet;
+
+/// Read access to all components of a topic.
+pub(crate) struct Inspector<'a> {
+    config: &'a TopicConfig,
+    ledgers: &'a Ledgers,
+    publisher: &'a Publisher,
+    subscriptions: &'a Subscriptions,
+    backlog: BacklogView<'a>,
+}
+
+impl<'a> Inspector<'a> {
+    pub fn new(
+        config: &'a TopicConfig,
+        ledgers: &'a Ledgers,
+        publisher: &'a Publisher,
+        subscriptions: &'a Subscriptions,
+        backlog: BacklogView<'a>,
+    ) -> Inspector<'a> {
+        Inspector {
+            config,
+            ledgers,
+            publisher,
+            subscriptions,
+            backlog,
+        }
+    }
+}
+
+impl Inspector<'_> {
+    /// Asserts all invariants that hold between inputs.
+    pub(crate) fn check(&self, admissions: &AdmissionQueue) {
+        self.publisher.check(self.config, admissions);
+        self.subscriptions.check();
+    }
+
+    /// Describes an entry that is deliverable but undelivered.
+    pub(crate) fn find_stalled(&self) -> Option<String> {
+        self.subscriptions.find_stalled(self.ledgers, self.config)
+    }
+
+    /// The dispatch paths that any subscription is currently using.
+    pub(crate) fn active_paths(&self) -> BTreeSet<&'static str> {
+        let view = self.subscriptions.view(self.ledgers, self.config);
+        let all = self.subscriptions.iter();
+        let paths = all.flat_map(|subscription| subscription.dispatcher().active_paths(&view));
+        paths
+            .filter_map(|(path, is_active)| is_active.then_some(path))
+            .collect()
+    }
+}

@@ -1,0 +1,200 @@
+//! Diagnostics for `hulse why`: explains what blocks a message, a subscription or a producer.
+//!
+//! Nothing is recorded on the hot path. Explanations are derived from the live dispatch state, so
+//! they cannot be stale. The reason `unknown` indicates a bug, and tests fail on it.
+
+mod non_persistent;
+pub(crate) mod opening;
+pub(crate) mod producers;
+pub(crate) mod reason;
+
+use super::Inspector;
+use crate::context::Context;
+use hulse_events::{AdminResult, Explanation};
+use hulse_model::{Now, Position};
+use reason::Reason;
+use std::sync::Arc;
+
+/// Maximum number of entries scanned for one whose reason is not specific to that entry.
+const SCAN_ENTRIES_MAX: usize = 1000;
+
+impl Inspector<'_> {
+    /// Handles the explain admin operation.
+    pub(crate) fn explain(
+        &self,
+
+        subscription: Option<&str>,
+        message: Option<(Position, Option<u32>)>,
+        ctx: &Context<'_>,
+    ) -> AdminResult {
+        let now = ctx.now;
+        let mut explanations = Vec::new();
+        let names: Vec<&str> = match subscription {
+            Some(name) => vec![name],
+            None => {
+                explanations.extend(self.why_producers_wait(ctx.admissions, ctx.shared, now));
+                self.subscriptions
+                    .iter()
+                    .map(|found| &**found.name())
+                    .collect()
+            }
+        };
+        for name in names {
+            match message {
+                _ if self.config.is_non_persistent() => {
+                    let position = message.map(|(position, _)| position);
+                    explanations.push(self.why_non_persistent(name, position, now));
+                }
+                Some((position, Some(index))) => {
+                    explanations.extend(self.why_batch_index(name, position, index, now));
+                }
+                Some((position, None)) => explanations.extend(self.why(name, Some(position), now)),
+                None => {
+                    explanations.extend(self.why(name, None, now));
+                    explanations.extend(self.why_next_undelivered(name, now));
+                    explanations.extend(self.why_policy_inactive(name));
+                }
+            }
+        }
+        // A request for one subscription omits producers, but fencing explains why no new messages
+        // arrive.
+        if let (Some(name), Some((reason, text))) = (subscription, self.publisher.why_fenced())
+            && !explanations.is_empty()
+        {
+            explanations.push(Explanation {
+                about: format!("subscription '{name}'"),
+                position: None,
+                reason: reason.to_owned(),
+                text: format!("the topic is fenced: {text}"),
+            });
+        }
+        AdminResult::Explanations(explanations)
+    }
+
+    /// Explains why an entry is not being delivered to a subscription. The default is the first
+    /// unacknowledged entry, which also holds back the mark-delete position. Returns `None` if the
+    /// subscription does not exist.
+    pub(crate) fn why(
+        &self,
+        subscription: &str,
+        position: Option<Position>,
+        now: Now,
+    ) -> Option<Explanation> {
+        let found = self.subscriptions.get(subscription)?;
+        let view = self.subscriptions.view(self.ledgers, self.config);
+        let first = || {
+            found
+                .cursor()
+                .next_unacked(self.ledgers.entry_ranges(), found.cursor().mark_delete())
+        };
+        let Some(position) = position.or_else(first) else {
+            return Some(Explanation {
+                about: format!("subscription '{subscription}'"),
+                position: None,
+                reason: "caught-up".to_owned(),
+                text: "everything is acknowledged".to_owned(),
+            });
+        };
+        let reason = found.why(position, &view, now);
+        Some(Explanation {
+            about: format!("subscription '{subscription}'"),
+            position: Some(position),
+            reason: reason.code().to_owned(),
+            text: reason.to_string(),
+        })
+    }
+
+    /// Explains one message of a batch, by zero-based index. It may be acknowledged while others in
+    /// its entry are not.
+    pub(crate) fn why_batch_index(
+        &self,
+        subscription: &str,
+        position: Position,
+        index: u32,
+        now: Now,
+    ) -> Option<Explanation> {
+        let explanation = self.why(subscription, Some(position), now)?;
+        let found = self.subscriptions.get(subscription)?;
+        let remaining = found.cursor().remaining(position);
+        let is_index_acked = remaining.is_some_and(|left| !left.contains(index));
+        let done = [Reason::Acknowledged, Reason::Filtered];
+        let is_done = is_index_acked || done.iter().any(|done| done.code() == explanation.reason);
+        if !is_done {
+            return Some(explanation);
+        }
+        let (reason, text) = match found.dispatcher().has_rejected_batch_index(position, index) {
+            true => (Reason::Filtered, Reason::Filtered.to_string()),
+            false if is_index_acked => {
+                let text = "it is acknowledged; other messages in its batch are not";
+                (Reason::Acknowledged, text.to_owned())
+            }
+            false => (Reason::Acknowledged, Reason::Acknowledged.to_string()),
+        };
+        Some(Explanation {
+            reason: reason.code().to_owned(),
+            text,
+            ..explanation
+        })
+    }
+
+    /// If the first unacknowledged entry has an entry-specific reason, such as being delivered,
+    /// explains the first entry that has not. Returns `None` if there is no such later entry.
+    pub(crate) fn why_next_undelivered(&self, subscription: &str, now: Now) -> Option<Explanation> {
+        let found = self.subscriptions.get(subscription)?;
+        let view = self.subscriptions.view(self.ledgers, self.config);
+        let first = found
+            .cursor()
+            .next_unacked(self.ledgers.entry_ranges(), found.cursor().mark_delete())?;
+        let mut next = Some(first);
+        for _ in 0..SCAN_ENTRIES_MAX {
+            let position = next?;
+            if !found.why(position, &view, now).is_entry_specific() {
+                let is_different = position != first;
+                return is_different
+                    .then(|| self.why(subscription, Some(position), now))
+                    .flatten();
+            }
+            next = found
+                .cursor()
+                .next_unacked(self.ledgers.entry_ranges(), position);
+        }
+        let read = found.dispatcher().first_buffered();
+        let next = read.or_else(|| Some(found.dispatcher().next_to_read(&view)?.0))?;
+        self.why(subscription, Some(next), now)
+    }
+
+    /// Reports a retry policy that has no effect for the subscription type.
+    fn why_policy_inactive(&self, subscription: &str) -> Option<Explanation> {
+        let text = self
+            .subscriptions
+            .get(subscription)?
+            .dispatcher()
+            .inactive_policy_warning()?;
+        Some(Explanation {
+            about: format!("subscription '{subscription}'"),
+            position: None,
+            reason: "policy-idle".to_owned(),
+            text,
+        })
+    }
+
+    /// Finds an unacknowledged entry with no known reason. Must return `None` for a quiescent
+    /// topic.
+    pub(crate) fn find_unexplained(&self, now: Now) -> Option<(Arc<str>, Position)> {
+        let view = self.subscriptions.view(self.ledgers, self.config);
+        self.subscriptions.iter().find_map(|found| {
+            let mut next = found
+                .cursor()
+                .next_unacked(self.ledgers.entry_ranges(), found.cursor().mark_delete());
+            while let Some(position) = next {
+                if found.why(position, &view, now) == Reason::Unknown {
+                    return Some((Arc::clone(found.name()), position));
+                }
+                next = found
+                    .cursor()
+                    .next_unacked(self.ledgers.entry_ranges(), position);
+            }
+            None
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Explains why producers are waiting for admission or for receipts.
+
+use crate::admission_queue::{AdmissionQueue, AdmissionRequest, WaitsFor};
+use crate::backlog::quota::QuotaStatus;
+use crate::context::SharedState;
+use crate::stats::Inspector;
+use hulse_events::Explanation;
+use hulse_model::Now;
+
+/// A machine-readable code and a human-readable text.
+pub(crate) type CodeAndText = (&'static str, String);
+
+impl Inspector<'_> {
+    /// Explains each producer waiting for admission, then the conditions that affect all producers.
+    pub(super) fn why_producers_wait(
+        &self,
+        admissions: &AdmissionQueue,
+        shared: &SharedState,
+        now: Now,
+    ) -> Vec<Explanation> {
+        let explain = |name: &str, (reason, text): CodeAndText| Explanation {
+            about: format!("producer '{name}'"),
+            position: None,
+            reason: reason.to_owned(),
+            text,
+        };
+        let queued = admissions.iter().filter_map(|pending| {
+            let AdmissionRequest::Producer(add) = &pending.request else {
+                return None;
+            };
+            let name = add.name.as_deref().unwrap_or_default();
+            Some(explain(name, waits_for(&pending.waits_for)))
+        });
+        let topic_wide = [
+            self.publisher.why_throttled(shared, now),
+            self.publisher.why_no_receipts(now),
+            self.publisher.why_fenced(),
+            self.why_quota_exceeded(now),
+            self.why_disk_full(),
+        ];
+        let topic_wide = topic_wide
+            .into_iter()
+            .flatten()
+            .map(|cause| explain("(all)", cause));
+        queued.chain(topic_wide).collect()
+    }
+
+    /// The backlog quota rejects producers, and clients keep retrying.
+    fn why_quota_exceeded(&self, now: Now) -> Option<CodeAndText> {
+        let QuotaStatus::Exceeded(_) = self.backlog.quota_status(now.wall) else {
+            return None;
+        };
+        let detail = match self.backlog.blocking_size_limit() {
+            Some(limit) => format!(
+                "{} bytes, the backlog quota is {limit}",
+                self.backlog.backlog_bytes()
+            ),
+            None => format!(
+                "messages older than the {} seconds of the backlog quota",
+                self.config.settings.backlog_age.limit.unwrap_or_default()
+            ),
+        };
+        let text = match self.backlog.slowest_subscription() {
+            Some((subscription, _)) => format!(
+                "producers are rejected until subscription '{subscription}' has acknowledged \
+                 more: it has {detail}"
+            ),
+            None => format!(
+                "producers are rejected until a subscription is created and acknowledges \
+                 messages: dead letters are retained for the first subscription, and there are \
+                 {detail}"
+            ),
+        };
+        Some(("backlog-quota", text))
+    }
+
+    fn why_disk_full(&self) -> Option<CodeAndText> {
+        let text = "the disk is nearly full: producers are rejected until space is available";
+        let is_full = self.config.disk_is_full;
+        is_full.then(|| ("disk-full", text.to_owned()))
+    }
+}
+
+fn waits_for(waits_for: &WaitsFor) -> (&'static str, String) {
+    let (reason, text) = match waits_for {
+        WaitsFor::BacklogAge => ("backlog-age", "the age of the backlog is being looked up"),
+        WaitsFor::Log => ("opening", "the topic is being opened"),
+        WaitsFor::Unfencing => ("fenced", "an entry could not be stored"),
+        WaitsFor::Subscription(name) => {
+            let text = format!("its initial subscription '{name}' is being created");
+            return ("subscription-busy", text);
+        }
+        WaitsFor::Probe(session) => {
+            let text = format!(
+                "another producer has the same name; connection {} is being checked for liveness",
+                session.0
+            );
+            return ("name-taken", text);
+        }
+        WaitsFor::Deduplication => ("deduplication", "sequence ids are being read"),
+        WaitsFor::PreviousProducer => (
+            "deduplication",
+            "messages from the previous producer with this name are still being stored",
+        ),
+        WaitsFor::Exclusive => (
+            "exclusive",
+            "it is waiting for exclusive access while others publish",
+        ),
+    };
+    (reason, text.to_owned())
+}

@@ -1,0 +1,381 @@
+//! Admin operations that create or move a cursor.
+
+use super::Subscriptions;
+use super::admission::is_reserved;
+use super::cursor_persistence::AckWaiter;
+use super::state::Subscription;
+use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
+use crate::context::{Caller, Context, PendingOp, broker_error, persistence_error};
+use crate::dispatch::TopicView;
+use crate::dispatch::retries::policy::check_properties;
+use crate::ledgers::Ledgers;
+use crate::ledgers::time_search::{Step, TimeSearch};
+use hulse_cursor::{AckError, Cursor};
+use hulse_events::{
+    AdminOp, AdminResult, ErrorCode, Expiry, LogError, LogRequest, SeekTarget, StoredEntry,
+};
+use hulse_model::Position;
+
+/// The cursor property with which Pulsar marks a replicated subscription.
+const REPLICATED_PROPERTY: &str = "pulsar.replicated.subscription";
+
+/// A search by publish time for an admin operation.
+#[derive(Debug)]
+pub(crate) struct AdminTimeSearch {
+    pub caller: Caller,
+    search: TimeSearch,
+    /// The subscription to acknowledge up to the result. If `None`, the position is returned
+    /// instead.
+    expire_subscription: Option<String>,
+}
+
+impl Subscriptions {
+    /// Returns whether the subscription exists. If not, responds with an error.
+    pub(crate) fn require_subscription(
+        &self,
+        caller: Caller,
+        name: &str,
+        ctx: &mut Context<'_>,
+    ) -> bool {
+        let exists = self.get(name).is_some_and(Subscription::is_ready);
+        if !exists {
+            let text = format!(
+                "Subscription {name} not found for topic {}",
+                ctx.config.name
+            );
+            caller.respond(
+                Err(broker_error(ErrorCode::SubscriptionNotFound, text)),
+                ctx,
+            );
+        }
+        exists
+    }
+
+    /// Builds the cursor for a new subscription from the one for the initial position Latest.
+    pub(crate) fn admin_cursor(
+        ledgers: &Ledgers,
+        mut cursor: Cursor,
+        start: &SeekTarget,
+        properties: Vec<(String, String)>,
+        is_replicated: bool,
+    ) -> Result<Cursor, AckError> {
+        match start {
+            SeekTarget::Id(Position::LATEST, None) => {}
+            SeekTarget::Id(position, remaining) => {
+                cursor.seek(ledgers.entry_ranges(), *position, remaining.as_ref())?;
+            }
+            // No caller creates a subscription by time, which would require a search.
+            SeekTarget::Time(_) => {}
+        }
+        for (key, value) in properties {
+            cursor.set_string_property(&key, Some(value));
+        }
+        cursor.set_property(REPLICATED_PROPERTY, is_replicated.then_some(1));
+        // Round-trip through the stored format, so that the first record leaves no unsaved changes.
+        Ok(Cursor::restore(&cursor.snapshot_bytes(), &[]).unwrap_or(cursor))
+    }
+
+    pub(crate) fn admin_create_subscription(
+        &mut self,
+        caller: Caller,
+        subscription: &str,
+        cursor: Cursor,
+        ctx: &mut Context<'_>,
+    ) {
+        if self.by_name.contains_key(subscription) {
+            return caller.respond(Ok(AdminResult::NotDone), ctx);
+        }
+        if is_reserved(subscription) {
+            let text = format!("Subscription name {subscription} is reserved for the broker");
+            return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
+        }
+        if !self.create_subscription_at(subscription, cursor, ctx) {
+            let text = format!(
+                "Exceed the maximum number of subscriptions of the topic: {}",
+                ctx.config.name
+            );
+            return caller.respond(Err(broker_error(ErrorCode::NotAllowedError, text)), ctx);
+        }
+        // Respond when the subscription becomes ready, which means that it is persisted.
+        let request = AdmissionRequest::Admin {
+            request_id: caller.request_id,
+            op: Box::new(AdminOp::Open),
+            since: ctx.now.instant,
+        };
+        let waits_for = WaitsFor::Subscription(subscription.to_owned());
+        enqueue_admission(caller.client_key.0, request, waits_for, ctx);
+    }
+
+    pub(crate) fn admin_expire(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        until: Expiry,
+        ctx: &mut Context<'_>,
+    ) {
+        let Some(found) = self.by_name.get(name) else {
+            return;
+        };
+        match until {
+            Expiry::OlderThanSeconds(_) if found.cursor().backlog(ledgers.entry_ranges()) == 0 => {
+                caller.respond(Ok(AdminResult::NotDone), ctx);
+            }
+            // Pulsar treats 0 as no expiry.
+            Expiry::OlderThanSeconds(0) => caller.respond(Ok(AdminResult::Done), ctx),
+            Expiry::OlderThanSeconds(seconds) => {
+                let age_ms = seconds.saturating_mul(1000);
+                let time_ms = ctx.now.wall.0.saturating_sub(age_ms);
+                let until = ledgers.age_search_bound(time_ms);
+                let search = TimeSearch::between(time_ms, found.cursor().mark_delete(), until);
+                self.start_time_search(ledgers, caller, search, Some(name.to_owned()), ctx);
+            }
+            Expiry::To(position) if position > ledgers.entry_ranges().end() => {
+                caller.respond(Ok(AdminResult::NotDone), ctx);
+            }
+            Expiry::To(position) => self.update_subscription(
+                ledgers,
+                caller,
+                name,
+                ctx,
+                |subscription, view| match view.entry_ranges.at_or_before(position) {
+                    Some(last) => subscription.dispatcher.ack_to(last, view),
+                    None => Ok(()),
+                },
+            ),
+        }
+    }
+
+    /// Searches for the first entry published at or after a time.
+    pub(crate) fn start_time_search(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        search: TimeSearch,
+        expire_subscription: Option<String>,
+        ctx: &mut Context<'_>,
+    ) {
+        let op = AdminTimeSearch {
+            caller,
+            search,
+            expire_subscription,
+        };
+        self.continue_time_search(ledgers, op, ctx);
+    }
+
+    fn continue_time_search(
+        &mut self,
+        ledgers: &Ledgers,
+        mut op: AdminTimeSearch,
+        ctx: &mut Context<'_>,
+    ) {
+        match op.search.step(ledgers.entry_ranges()) {
+            Step::Read(positions) => {
+                let op_id = ctx.next_op_id();
+                let op = Box::new(op);
+                ctx.in_flight
+                    .pending_ops
+                    .insert(op_id, PendingOp::AdminTimeSearch(op));
+                ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
+            }
+            Step::Found(older_to) => match op.expire_subscription {
+                None => {
+                    let next = ledgers.entry_ranges().next_valid(older_to);
+                    let first = next.unwrap_or_else(|| older_to.after());
+                    let result = AdminResult::Position(first);
+                    op.caller.respond(Ok(result), ctx);
+                }
+                Some(name) => {
+                    let caller = op.caller;
+                    if self.require_subscription(caller, &name, ctx) {
+                        self.update_subscription(
+                            ledgers,
+                            caller,
+                            &name,
+                            ctx,
+                            |subscription, view| subscription.dispatcher.ack_to(older_to, view),
+                        );
+                    }
+                }
+            },
+        }
+    }
+
+    pub(crate) fn on_time_search_read(
+        &mut self,
+        ledgers: &Ledgers,
+        mut op: AdminTimeSearch,
+        result: Result<Vec<StoredEntry>, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        match result {
+            Ok(entries) => {
+                let (time_ms, now) = (op.search.time_ms(), ctx.now.wall);
+                match op.expire_subscription {
+                    None => op.search.advance_by_publish_time(&entries),
+                    Some(_) => {
+                        (op.search).advance(&entries, |entry| ledgers.age_of(entry, time_ms, now))
+                    }
+                }
+                self.continue_time_search(ledgers, op, ctx);
+            }
+            Err(error) => op.caller.respond(Err(persistence_error(&error)), ctx),
+        }
+    }
+
+    /// Applies `change` to a subscription and responds once it is persisted.
+    fn update_subscription(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        ctx: &mut Context<'_>,
+        change: impl FnOnce(&mut Subscription, &TopicView<'_>) -> Result<(), AckError>,
+    ) {
+        let max = ctx.config.settings.ack_waiters_max;
+        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            if subscription.is_halted() {
+                let text = "The subscription is being reset or deleted; try again";
+                return caller.reject(ErrorCode::ServiceNotReady, text, ctx);
+            }
+            match change(subscription, view) {
+                Ok(()) => {
+                    let waiter = AckWaiter {
+                        client_key: caller.client_key,
+                        request_id: caller.request_id,
+                    };
+                    subscription.persistence.add_waiter(waiter, max, ctx);
+                }
+                Err(error) => caller.reject(ErrorCode::NotAllowedError, error.to_string(), ctx),
+            }
+        });
+    }
+
+    /// Acknowledges the next `entries` unacknowledged entries, or all of them.
+    pub(crate) fn admin_skip(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        entries: Option<u64>,
+        ctx: &mut Context<'_>,
+    ) {
+        self.update_subscription(
+            ledgers,
+            caller,
+            name,
+            ctx,
+            |subscription, view| match subscription.nth_unacked(entries, view) {
+                Some(last) => subscription.dispatcher.ack_to(last, view),
+                None => Ok(()),
+            },
+        );
+    }
+
+    pub(crate) fn get_subscription_properties(
+        &self,
+        caller: Caller,
+        name: &str,
+        ctx: &mut Context<'_>,
+    ) {
+        let result = self.get(name).map(|found| AdminResult::Properties {
+            properties: found
+                .cursor()
+                .string_properties()
+                .clone()
+                .into_iter()
+                .collect(),
+            is_replicated: is_replicated(found.cursor()),
+        });
+        caller.respond(Ok(result.unwrap_or(AdminResult::NotDone)), ctx);
+    }
+
+    pub(crate) fn set_subscription_properties(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        properties: Vec<(String, String)>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Err(text) = check_properties(&ctx.config.name, name, &properties) {
+            return caller.reject(ErrorCode::NotAllowedError, text, ctx);
+        }
+        self.update_subscription(ledgers, caller, name, ctx, |subscription, _| {
+            replace_properties(subscription.dispatcher.cursor_mut(), properties);
+            subscription.dispatcher.reload_retry_policy();
+            // The caller has already validated the filter.
+            let _ = subscription.dispatcher.load_filter();
+            Ok(())
+        });
+        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            subscription.dispatcher.report_inactive_policy(view, ctx);
+        });
+    }
+
+    pub(crate) fn set_replicated(
+        &mut self,
+        ledgers: &Ledgers,
+        caller: Caller,
+        name: &str,
+        is_replicated: bool,
+        ctx: &mut Context<'_>,
+    ) {
+        self.update_subscription(ledgers, caller, name, ctx, |subscription, _| {
+            let value = is_replicated.then_some(1);
+            subscription
+                .dispatcher
+                .cursor_mut()
+                .set_property(REPLICATED_PROPERTY, value);
+            Ok(())
+        });
+    }
+
+    /// Acknowledges all entries up to `up_to`. Returns `None` if the subscription does not exist.
+    pub(crate) fn ack_up_to(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        up_to: Position,
+        ctx: &mut Context<'_>,
+    ) -> Option<Result<(), AckError>> {
+        self.with_subscription(ledgers, name, ctx, |subscription, view, _| {
+            subscription.dispatcher.ack_to(up_to, view)
+        })
+    }
+
+    /// Acknowledges all entries up to `up_to` and counts them as expired.
+    pub(crate) fn expire_up_to(
+        &mut self,
+        ledgers: &Ledgers,
+        name: &str,
+        up_to: Position,
+        ctx: &mut Context<'_>,
+    ) {
+        self.with_subscription(ledgers, name, ctx, |subscription, view, ctx| {
+            if let Err(error) = subscription.dispatcher.expire_to(up_to, view, ctx.now.wall) {
+                let (topic, name) = (view.topic, subscription.name());
+                ctx.report(format!(
+                    "{topic}: subscription '{name}': failed to expire messages: {error}"
+                ));
+            }
+        });
+    }
+}
+
+/// Whether the subscription is marked as replicated.
+pub(crate) fn is_replicated(cursor: &Cursor) -> bool {
+    cursor.properties().contains_key(REPLICATED_PROPERTY)
+}
+
+fn replace_properties(cursor: &mut Cursor, properties: Vec<(String, String)>) {
+    let before: Vec<String> = cursor.string_properties().keys().cloned().collect();
+    for key in before {
+        if !properties.iter().any(|(kept, _)| *kept == key) {
+            cursor.set_string_property(&key, None);
+        }
+    }
+    for (key, value) in properties {
+        cursor.set_string_property(&key, Some(value));
+    }
+}

@@ -1,0 +1,84 @@
+//! Invariants that hold after every input, and stall detection for a quiescent topic.
+
+use super::Subscriptions;
+use super::state::Subscription;
+use crate::config::TopicConfig;
+use crate::dispatch::TopicView;
+use crate::ledgers::Ledgers;
+use crate::stats::leak_check::Leak;
+use std::collections::BTreeSet;
+
+impl Subscriptions {
+    /// Asserts the invariants that hold between inputs.
+    pub(crate) fn check(&self) {
+        for (client_key, name) in self.consumers.iter() {
+            // Invariant: every registered consumer is attached to its subscription.
+            assert!(
+                self.get(name).is_some_and(|subscription| subscription
+                    .dispatcher
+                    .index_of(*client_key)
+                    .is_some()),
+                "{client_key:?} is not attached to a subscription"
+            );
+        }
+        let attached: usize = self
+            .iter()
+            .map(|subscription| subscription.consumers().len())
+            .sum();
+        // Invariant: every attached consumer is registered with the topic.
+        assert!(
+            attached == self.consumers.len(),
+            "{attached} consumers are attached, {} are registered",
+            self.consumers.len()
+        );
+        self.iter().for_each(Subscription::check);
+        let timers: BTreeSet<_> = self
+            .iter()
+            .filter_map(|subscription| Some((subscription.timer?, subscription.name().clone())))
+            .collect();
+        // Invariant: every subscription deadline has a timer.
+        assert!(self.timers.equals(&timers), "timers differ");
+    }
+
+    /// Describes an entry that is deliverable but undelivered although no reply or timer is
+    /// pending. Must return `None` for a quiescent topic.
+    pub(crate) fn find_stalled(&self, ledgers: &Ledgers, config: &TopicConfig) -> Option<String> {
+        let view = self.view(ledgers, config);
+        self.by_name
+            .values()
+            .find_map(|subscription| subscription.find_stalled(&view))
+    }
+}
+
+impl Subscription {
+    fn check(&self) {
+        self.dispatcher.check(self.is_ready());
+        // Invariant: a non-durable subscription has a consumer, or is waiting for it to reconnect
+        // after a seek.
+        assert!(
+            self.dispatcher.cursor().is_durable()
+                || !self.dispatcher.consumers().is_empty()
+                || self.seek.is_some()
+                || self.reconnect_deadline.is_some(),
+            "non-durable subscription '{}' should have been removed",
+            self.dispatcher.name()
+        );
+        // Invariant: the persisted mark-delete position is never after the one in memory.
+        assert!(
+            self.persistence.persisted_mark_delete <= self.dispatcher.cursor().mark_delete(),
+            "'{}': the persisted mark-delete position is after the one in memory",
+            self.dispatcher.name()
+        );
+    }
+
+    fn find_stalled(&self, view: &TopicView<'_>) -> Option<String> {
+        self.is_dispatching()
+            .then(|| self.dispatcher.find_stalled(view))?
+    }
+
+    pub fn find_leak(&self) -> Option<Leak> {
+        let waiters = self.persistence.waiters();
+        let receipts = (waiters > 0).then_some(("pending ack receipts", waiters));
+        self.dispatcher.find_leak().or(receipts)
+    }
+}

@@ -1,0 +1,172 @@
+//! One subscription: its dispatcher, and the operations that persist, move or delete its cursor.
+
+use super::cursor_persistence::CursorPersistence;
+use super::seek::Seek;
+use super::unsubscribe::SubscriptionDeletion;
+use crate::context::{ClientKey, Context};
+use crate::dispatch::consumer::Consumer;
+use crate::dispatch::{Dispatcher, TopicView};
+use crate::stats::snapshot::SubscriptionStats;
+use crate::stats::unloaded::SubscriptionCounters;
+use crate::stats::why::reason::Reason;
+use crate::{Lag, TopicSettings};
+use hulse_cursor::{Cursor, EntryRanges};
+use hulse_events::{AckId, AckKind, BrokerError, Rate};
+use hulse_model::{Instant, Now, Position, WallTime};
+use std::sync::Arc;
+
+/// A subscription; one whose cursor is not durable lives as long as its consumers.
+#[derive(Debug)]
+pub(crate) struct Subscription {
+    pub(super) dispatcher: Dispatcher,
+    pub(super) persistence: CursorPersistence,
+    /// The seek in progress.
+    pub(super) seek: Option<Seek>,
+    /// The deletion in progress.
+    pub(super) deletion: Option<SubscriptionDeletion>,
+    /// A non-durable subscription whose reader was disconnected by a seek is kept until then.
+    pub(super) reconnect_deadline: Option<Instant>,
+    /// The deadline registered in the topic's timers.
+    pub(super) timer: Option<Instant>,
+}
+
+impl Subscription {
+    pub(super) fn new(
+        name: Arc<str>,
+        cursor: Cursor,
+        persistence: CursorPersistence,
+        rate: Rate,
+    ) -> Subscription {
+        Subscription {
+            dispatcher: Dispatcher::new(name, cursor, rate),
+            persistence,
+            seek: None,
+            deletion: None,
+            reconnect_deadline: None,
+            timer: None,
+        }
+    }
+
+    pub fn dispatcher(&self) -> &Dispatcher {
+        &self.dispatcher
+    }
+
+    pub fn name(&self) -> &Arc<str> {
+        self.dispatcher.name()
+    }
+
+    pub fn cursor(&self) -> &Cursor {
+        self.dispatcher.cursor()
+    }
+
+    pub fn consumers(&self) -> &[Consumer] {
+        self.dispatcher.consumers()
+    }
+
+    /// The subscription no longer needs entries up to here, even after a crash.
+    pub fn persisted_mark_delete(&self) -> Position {
+        self.persistence.persisted_mark_delete
+    }
+
+    /// Whether the cursor has been created on disk.
+    pub fn is_ready(&self) -> bool {
+        self.persistence.is_created()
+    }
+
+    /// Whether entries may be delivered.
+    pub(super) fn is_dispatching(&self) -> bool {
+        self.is_ready() && !self.is_halted()
+    }
+
+    /// Whether everything is acknowledged and the cursor is persisted.
+    pub fn is_caught_up(&self, entry_ranges: &EntryRanges) -> bool {
+        let is_quiet = self.is_ready() && !self.is_fenced();
+        let is_saved = !self.cursor().is_dirty() && !self.persistence.is_in_flight();
+        is_quiet && is_saved && self.cursor().backlog(entry_ranges) == 0
+    }
+
+    /// Handles an ACK from one of the subscription's consumers.
+    pub(super) fn ack(
+        &mut self,
+        sender: ClientKey,
+        kind: AckKind,
+        ids: &[AckId],
+        view: &TopicView<'_>,
+        now: WallTime,
+    ) -> Result<(), BrokerError> {
+        self.dispatcher
+            .check_ack(kind, ids, self.is_being_reset())?;
+        self.persistence.acked_just_now = true;
+        self.dispatcher.ack(sender, kind, ids, view, now)
+    }
+
+    /// Moves the cursor past deleted ledgers.
+    pub(super) fn clamp(&mut self, entry_ranges: &EntryRanges, settings: &TopicSettings) {
+        self.dispatcher.clamp(entry_ranges, settings);
+        if let Some(seek) = &mut self.seek {
+            seek.clamp(entry_ranges);
+        }
+    }
+
+    /// Performs all work that a state change has enabled, such as dispatching and saving the
+    /// cursor.
+    pub(super) fn drive(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
+        self.maybe_reset_cursor(view, ctx);
+        if !self.is_being_reset() {
+            self.dispatcher.ack_completed_transfers(view, ctx);
+        }
+        if self.is_dispatching() {
+            self.dispatcher.dispatch(view, ctx);
+        }
+        self.save_if_due(view, ctx);
+        self.maybe_delete_cursor(ctx);
+        if view.is_terminated && self.is_dispatching() {
+            self.dispatcher.notify_end_of_topic(view, ctx);
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        Instant::earliest(&[
+            self.dispatcher.next_deadline(),
+            self.persistence.due_at().filter(|_| !self.is_halted()),
+            self.reconnect_deadline,
+        ])
+    }
+
+    /// Why this entry is not delivered now.
+    pub fn why(&self, position: Position, view: &TopicView<'_>, now: Now) -> Reason {
+        let busy = if !self.is_ready() {
+            Some("created")
+        } else if self.is_being_reset() {
+            Some("reset")
+        } else {
+            self.deletion.as_ref().map(|_| "deleted")
+        };
+        self.dispatcher.why(position, busy, view, now)
+    }
+
+    pub fn stats(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionStats {
+        SubscriptionStats {
+            persisted_mark_delete: self.persistence.persisted_mark_delete,
+            cursor_saves: self.persistence.saved,
+            cursor_save_failures: self.persistence.failed,
+            ..self.dispatcher.stats(entry_ranges, lag)
+        }
+    }
+
+    /// The counters to keep while the topic is unloaded.
+    pub fn counters(&self, entry_ranges: &EntryRanges, lag: Lag) -> SubscriptionCounters {
+        SubscriptionCounters {
+            cursor_saves: self.persistence.saved,
+            cursor_save_failures: self.persistence.failed,
+            ..self.dispatcher.counters(entry_ranges, lag)
+        }
+    }
+
+    /// Continues the counters from before the topic was unloaded.
+    pub(super) fn restore_counters(&mut self, counters: &SubscriptionCounters) {
+        self.dispatcher.restore_counters(counters);
+        self.persistence.saved += counters.cursor_saves;
+        self.persistence.failed += counters.cursor_save_failures;
+    }
+}
