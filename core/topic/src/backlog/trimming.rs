@@ -1,4 +1,5 @@
-//! Determines how much of the log can be trimmed.
+//! Tells the log which entries are no longer needed, and handles the admin trim. The log then
+//! applies the retention policy to them.
 
 use super::{BacklogManager, BacklogView};
 use crate::context::{Caller, Context, PendingOp, persistence_error};

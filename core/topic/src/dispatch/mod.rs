@@ -6,29 +6,29 @@
 //! is available.
 
 mod acks;
-pub(crate) mod chunks;
+mod chunks;
 pub(crate) mod consumer;
-pub(crate) mod consumer_list;
+mod consumer_list;
 mod consumers;
 mod coverage;
-pub(crate) mod delayed;
+mod delayed;
 pub(crate) mod filtering;
-pub(crate) mod index_cursor;
+mod index_cursor;
 mod invariants;
 pub(crate) mod key_shared;
 mod lag;
-pub(crate) mod messages_per_entry;
+mod messages_per_entry;
 pub(crate) mod non_persistent;
 pub(crate) mod permits;
-pub(crate) mod reader;
+mod reader;
 mod redelivery;
-pub(crate) mod replay;
+mod replay;
 pub(crate) mod retries;
-pub(crate) mod shared;
-pub(crate) mod single_active;
+mod shared;
+mod single_active;
 mod state;
 pub(crate) mod stats;
-pub(crate) mod unacked;
+mod unacked;
 mod why;
 
 use crate::TopicSettings;

@@ -1,7 +1,7 @@
 //! What the topic knows about its stored entries without reading them.
 
 pub(crate) mod message_counts;
-pub(crate) mod sizes;
+mod sizes;
 pub(crate) mod time_search;
 
 use hulse_cursor::EntryRanges;

@@ -1,7 +1,7 @@
 //! Publishing: producers, their access modes, deduplication and the publish rate limit.
 
 pub(crate) mod admission;
-pub(crate) mod append;
+mod append;
 mod closing;
 pub(crate) mod deduplication;
 pub(crate) mod fencing;

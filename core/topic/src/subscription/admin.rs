@@ -1,4 +1,5 @@
-//! Admin operations that create or move a cursor.
+//! Admin operations that create, move or configure a cursor, and acknowledgement by the TTL and the
+//! backlog quota.
 
 use super::Subscriptions;
 use super::admission::is_reserved;

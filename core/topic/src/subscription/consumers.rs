@@ -1,4 +1,4 @@
-//! The commands of connected consumers (FLOW, ACK, REDELIVER), and their removal.
+//! The commands of connected consumers (FLOW, ACK, REDELIVER, CLOSE_CONSUMER), and their removal.
 
 use super::Subscriptions;
 use super::cursor_persistence::AckWaiter;

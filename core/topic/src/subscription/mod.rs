@@ -12,7 +12,7 @@ pub(crate) mod last_message_id;
 mod non_durable;
 mod peek;
 pub(crate) mod recount;
-pub(crate) mod seek;
+mod seek;
 pub(crate) mod state;
 pub(crate) mod subscribe_limits;
 mod timers;

@@ -18,9 +18,9 @@
 mod bucket;
 pub(crate) mod encoding;
 pub(crate) mod entry;
+mod maintenance;
 mod merge;
 pub(crate) mod unindexed;
-mod upkeep;
 
 use bucket::{Bucket, PendingBucket, first_after};
 use encoding::BlockBounds;
