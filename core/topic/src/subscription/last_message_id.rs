@@ -17,7 +17,7 @@ const READ_ENTRIES_MAX: usize = 100;
 #[derive(Debug, Default)]
 pub(crate) struct LastMessageLookup {
     cached: Option<CachedResult>,
-    search: Option<Search>,
+    search: Option<Box<Search>>,
     /// Each caller with the last entry at the time of its request.
     waiting: Vec<(Caller, Position)>,
 }
@@ -127,7 +127,7 @@ impl LastMessageLookup {
         ctx.in_flight
             .pending_ops
             .insert(op_id, PendingOp::LastMessageId);
-        self.search = Some(Search { op_id, up_to, from });
+        self.search = Some(Box::new(Search { op_id, up_to, from }));
         ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 

@@ -1,4 +1,4 @@
-//! The layering that the crate documentation describes.
+//! The layering that the crate documentation describes, and the size of a topic.
 
 use std::path::{Path, PathBuf};
 
@@ -61,4 +61,11 @@ fn each_layer_names_only_those_below() {
     let found = files_naming("lifecycle", &["Topic"]);
     assert!(found.is_empty(), "{found:?}");
     assert!(!files_naming("lifecycle", &["LoadedTopic"]).is_empty());
+}
+
+/// A broker may hold hundreds of thousands of idle topics.
+#[test]
+fn a_topic_stays_small() {
+    let size = size_of::<crate::Topic>();
+    assert!(size <= 1816, "{size} bytes");
 }
