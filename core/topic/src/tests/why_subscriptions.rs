@@ -399,10 +399,11 @@ fn explains_unassigned_key() {
         publish_keys(&mut fixture, 20);
         let found = reasons(&fixture, 0..20);
         assert!(found.contains_key("nobodys-key"), "{kind:?}: {found:?}");
-        assert!(found["nobodys-key"].contains("no consumer's hash ranges"));
-        if kind == Exclusive {
-            assert!(found["nobodys-key"].contains("has it, or its key is outside"));
-        }
+        let expected = match kind {
+            Exclusive => "has it, or its key is outside that consumer's hash ranges",
+            _ => "no consumer's hash ranges cover its key",
+        };
+        assert!(found["nobodys-key"].contains(expected), "{found:?}");
     }
 }
 
