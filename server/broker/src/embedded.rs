@@ -17,6 +17,7 @@ mod metadata_thread;
 mod preallocator;
 mod queue;
 mod reader;
+mod stale_metadata;
 mod startup_checks;
 
 #[cfg(test)]
@@ -26,9 +27,13 @@ mod queue_tests;
 #[cfg(test)]
 mod reader_tests;
 #[cfg(test)]
+mod stale_metadata_tests;
+#[cfg(test)]
 mod startup_checks_tests;
 #[cfg(test)]
 mod store_tests;
+
+pub use stale_metadata::discard_orphan_ledgers;
 
 use crate::BrokerSettings;
 use crate::budget::open_segments_max;
@@ -46,6 +51,7 @@ use hulse_reserve::{Reserve, ReserveAccess};
 use journal::{Journal, JournalSettings};
 use ledger_store::EmbeddedLedgerStore;
 use metadata_thread::MetadataThread;
+use stale_metadata::CommitStamp;
 use std::sync::Arc;
 
 /// Size of the metadata store's page cache.
@@ -93,8 +99,10 @@ impl DataDirectory {
         let log_disk = reserve.disk(ReserveAccess::ExceptCritical);
         let bookie = open_bookie(Arc::new(log_disk), settings)?;
         let highest_ledger = bookie.ledgers().into_iter().max();
-        let collect_garbage =
-            startup_checks::reconcile_ledger_counter(&mut store, now, highest_ledger)?;
+        let critical_disk = reserve.disk(ReserveAccess::Full);
+        let stamp = CommitStamp::open(&critical_disk);
+        let keep_entries_up_to =
+            stale_metadata::check(&critical_disk, &stamp, &mut store, now, highest_ledger)?;
 
         let disk_monitor = Arc::new(DiskMonitor::new(
             disk,
@@ -122,8 +130,8 @@ impl DataDirectory {
 
         let instance = store.owner();
         let (metadata, metadata_thread) =
-            MetadataThread::start(store, services).map_err(StartError::Thread)?;
-        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), collect_garbage);
+            MetadataThread::start(store, stamp, services).map_err(StartError::Thread)?;
+        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), keep_entries_up_to);
         Ok(Storage {
             metadata: metadata.clone(),
             ledgers: Arc::new(ledgers),

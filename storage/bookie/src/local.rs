@@ -61,6 +61,8 @@ pub struct LocalLedgerStore {
     fenced: BTreeSet<i64>,
     pending: BTreeMap<OpId, PendingOp>,
     gc: Option<GcState>,
+    /// Deleting a ledger up to this id leaves its entries in the bookie.
+    keep_entries_up_to: i64,
 }
 
 /// A ledger that was created here and is still open.
@@ -120,6 +122,17 @@ impl LocalLedgerStore {
             fenced: BTreeSet::new(),
             pending: BTreeMap::new(),
             gc: None,
+            keep_entries_up_to: -1,
+        }
+    }
+
+    /// Makes the deletion of a ledger with at most this id remove only its metadata, so that other
+    /// metadata that still lists the ledger can be restored.
+    #[must_use]
+    pub fn keeping_entries_up_to(self, ledger: i64) -> LocalLedgerStore {
+        LocalLedgerStore {
+            keep_entries_up_to: ledger,
+            ..self
         }
     }
 

@@ -53,6 +53,8 @@ const EPHEMERAL: TableDefinition<&str, ()> = TableDefinition::new("ephemeral");
 const COUNTERS: TableDefinition<&str, &[u8]> = TableDefinition::new("counters");
 /// One row, the head record.
 const HEAD: TableDefinition<(), &[u8]> = TableDefinition::new("head");
+/// One row: the number of commits that changed a key. Absent means zero.
+const COMMITS: TableDefinition<(), u64> = TableDefinition::new("commits");
 
 /// Settings of the embedded store.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +88,7 @@ pub struct EmbeddedStore {
     file: Arc<dyn DiskFile>,
     settings: Settings,
     owner: u64,
+    commits: u64,
     watches: Watches,
     first_error: FirstError,
     /// The error that permanently stopped the store.
@@ -189,6 +192,12 @@ impl EmbeddedStore {
         self.owner
     }
 
+    /// The number of durable commits that changed a key. An older copy of the file has fewer.
+    #[must_use]
+    pub fn commits(&self) -> u64 {
+        self.commits
+    }
+
     /// The error that permanently stopped the store, if any.
     #[must_use]
     pub fn poisoned(&self) -> Option<&str> {
@@ -227,6 +236,9 @@ impl EmbeddedStore {
             transaction.abort().map_err(|e| self.describe(&e))?;
             return Ok(replies);
         }
+        let mut commits = transaction.open_table(COMMITS).map_err(|e| self.describe(&e))?;
+        commits.insert((), self.commits + 1).map_err(|e| self.describe(&e))?;
+        drop(commits);
         if let Err(error) = transaction.commit() {
             let message = self.describe(&error);
             if self.first_error.severity() != Some(Severity::Transient) {
@@ -234,6 +246,7 @@ impl EmbeddedStore {
             }
             return Err(message);
         }
+        self.commits += 1;
         let watched = changed.into_iter().filter(|path| self.watches.covers(path));
         replies.extend(watched.map(|path| MetadataReply::Changed { path }));
         Ok(replies)

@@ -21,29 +21,34 @@ pub const BACKLOG_BYTES_MAX: u64 = 24 * 1024 * 1024;
 pub struct EmbeddedLedgerStore {
     journal: JournalHandle,
     metadata: Arc<dyn MetadataStore>,
+    keep_entries_up_to: Option<i64>,
     /// Cleared by the first client, which runs the collection.
     needs_gc: AtomicBool,
 }
 
 impl EmbeddedLedgerStore {
-    /// With `collect_garbage`, the entries of ledgers that have no metadata are deleted once.
+    /// The entries of ledgers that have no metadata are deleted at the start, unless
+    /// `keep_entries_up_to` names the highest ledger whose entries must stay.
     pub fn new(
         journal: JournalHandle,
         metadata: Arc<dyn MetadataStore>,
-        collect_garbage: bool,
+        keep_entries_up_to: Option<i64>,
     ) -> EmbeddedLedgerStore {
         EmbeddedLedgerStore {
             journal,
             metadata,
-            needs_gc: AtomicBool::new(collect_garbage),
+            keep_entries_up_to,
+            needs_gc: AtomicBool::new(keep_entries_up_to.is_none()),
         }
     }
 }
 
 impl LedgerStore for EmbeddedLedgerStore {
     fn connect(&self, sink: Arc<dyn ReplySink>) -> Box<dyn LedgerClient> {
+        let kept = self.keep_entries_up_to.unwrap_or(-1);
+        let store = LocalLedgerStore::new(BOOKIE_ID).keeping_entries_up_to(kept);
         let driver = Arc::new(Driver {
-            state: Mutex::new((LocalLedgerStore::new(BOOKIE_ID), Vec::new())),
+            state: Mutex::new((store, Vec::new())),
             journal: self.journal.clone(),
             metadata: Arc::clone(&self.metadata),
             sink,

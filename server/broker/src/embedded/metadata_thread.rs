@@ -1,6 +1,7 @@
 //! The redb file as a [`MetadataStore`]. It has its own thread; all queued batches form one commit.
 
 use super::queue::{Queue, QueueStatus};
+use super::stale_metadata::CommitStamp;
 use crate::context::Services;
 use hulse_io::Clock;
 use hulse_metadata_store::{
@@ -23,6 +24,7 @@ impl MetadataThread {
     /// Starts the thread. It ends after [`MetadataThread::close`].
     pub fn start(
         mut store: EmbeddedStore,
+        stamp: CommitStamp,
         services: &Services,
     ) -> io::Result<(Arc<MetadataThread>, JoinHandle<()>)> {
         store.watch("/").map_err(io::Error::other)?;
@@ -31,7 +33,7 @@ impl MetadataThread {
             watchers: Mutex::default(),
         });
         let (own, own_services) = (Arc::clone(&handle), services.clone());
-        let run = move || own.run(store, &own_services);
+        let run = move || own.run(store, stamp, &own_services);
         Ok((handle, services.supervisor.spawn("hulse-metadata", run)?))
     }
 
@@ -40,7 +42,7 @@ impl MetadataThread {
         self.queue.close();
     }
 
-    fn run(&self, mut store: EmbeddedStore, services: &Services) {
+    fn run(&self, mut store: EmbeddedStore, mut stamp: CommitStamp, services: &Services) {
         let mut batches = Vec::new();
         while self.queue.take(&mut batches, None) == QueueStatus::Open {
             let mut requests = Vec::new();
@@ -52,6 +54,7 @@ impl MetadataThread {
             let (started, count) = (Instant::now(), requests.len());
             let mut replies = store.step(WallTime(services.clock.wall_ms()), requests);
             services.counters.metadata_commit.record(started.elapsed());
+            stamp.record(store.commits());
             if let Some(poison) = store.poisoned() {
                 // The store rejects writes until it is reopened, so continuing would only hide the
                 // failure.

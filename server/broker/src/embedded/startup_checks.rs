@@ -6,14 +6,13 @@
 //! cannot fail these checks.
 
 use crate::start_error::StartError;
-use hulse_bookie::local::parse_counter;
 use hulse_disk_log::LogSettings;
 use hulse_disk_log::manifest::Manifest;
 use hulse_io::Disk;
 use hulse_metadata_store::embedded::EmbeddedStore;
-use hulse_metadata_store::{Expect, KeyKind, MetadataReply, MetadataRequest};
+use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::WallTime;
-use hulse_model::paths::{MANAGED_LEDGERS, NEXT_LEDGER_ID};
+use hulse_model::paths::MANAGED_LEDGERS;
 use std::path::Path;
 
 /// Any of these identifies a data directory, even after an interrupted first start.
@@ -57,57 +56,6 @@ pub fn check_data_directory(directory: &Path) -> Result<(), StartError> {
 pub fn has_log(disk: &dyn Disk, log_directory: &str) -> bool {
     let settings = LogSettings::new(log_directory, [0; 16]);
     !matches!(Manifest::load(disk, &settings), Ok(None))
-}
-
-/// Returns whether the metadata is up to date with the log's highest ledger id, which it may not be
-/// after a restore from backup. If not, advances the ledger id counter so that no topic gets
-/// another's entries, and the caller must keep unreferenced ledgers.
-///
-/// # Errors
-///
-/// Fails if the store cannot be read or written.
-pub fn reconcile_ledger_counter(
-    store: &mut EmbeddedStore,
-    now: WallTime,
-    highest_ledger: Option<i64>,
-) -> Result<bool, StartError> {
-    let counter = MetadataRequest::Get {
-        op_id: 0,
-        path: NEXT_LEDGER_ID.to_owned(),
-    };
-    let mut next = 1;
-    for reply in store.step(now, vec![counter]) {
-        if let MetadataReply::Got { result, .. } = reply {
-            // A malformed counter is reported when the next ledger id is allocated.
-            let found = result?;
-            next = found
-                .map_or(Some(1), |(value, _)| parse_counter(&value))
-                .unwrap_or(i64::MAX);
-        }
-    }
-    let Some(highest) = highest_ledger.filter(|highest| *highest >= next) else {
-        return Ok(true);
-    };
-    tracing::error!(
-        highest,
-        next,
-        "metadata is older than the ledger data, possibly restored from backup. Unreferenced \
-         ledgers WILL BE DELETED at the next start. If newer metadata exists, stop the broker and \
-         restore it now"
-    );
-    let counter = MetadataRequest::Put {
-        op_id: 0,
-        path: NEXT_LEDGER_ID.to_owned(),
-        value: (highest + 1).to_string().into(),
-        expect: Expect::Anything,
-        kind: KeyKind::Persistent,
-    };
-    for reply in store.step(now, vec![counter]) {
-        if let MetadataReply::Put { result, .. } = reply {
-            result?;
-        }
-    }
-    Ok(false)
 }
 
 /// Rejects metadata that lists topics when there is no entry log. Call before creating a log.

@@ -5,6 +5,7 @@ use super::journal_tests::{bookie, journal_settings};
 use super::ledger_store::{BACKLOG_BYTES_MAX, EmbeddedLedgerStore};
 use super::metadata_thread::MetadataThread;
 use super::queue::Queue;
+use super::stale_metadata::CommitStamp;
 use crate::context::Services;
 use hulse_ledger_store::{
     LedgerClient, LedgerReply, LedgerRequest, LedgerStore, ReplySink, Wakeup,
@@ -53,11 +54,11 @@ impl Stores {
     fn open(disk: SimDisk) -> Stores {
         let services = Services::new();
         let store = EmbeddedStore::open(&disk, &Settings::default()).unwrap();
-        let (metadata, thread) = MetadataThread::start(store, &services).unwrap();
+        let (metadata, thread) = MetadataThread::start(store, CommitStamp::open(&disk), &services).unwrap();
         let (supervisor, settings) = (&services.supervisor, journal_settings(1));
         let journal = Journal::start(supervisor, bookie(&disk), settings, Arc::default(), || {});
         let journal = journal.unwrap();
-        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), true);
+        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), None);
         let replies = Arc::new(Queue::default());
         Stores {
             disk,

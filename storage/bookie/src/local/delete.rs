@@ -26,8 +26,11 @@ impl LocalLedgerStore {
         result: Result<(), MetadataError>,
         effects: &mut Vec<LocalEffect>,
     ) {
-        if let Err(error) = result {
-            let result = Err(ledger_error(error));
+        if result.is_ok() {
+            self.fenced.remove(&ledger);
+        }
+        if result.is_err() || ledger <= self.keep_entries_up_to {
+            let result = result.map_err(ledger_error);
             effects.push(LocalEffect::Reply(LedgerReply::Deleted {
                 op_id: caller,
                 ledger,
@@ -35,7 +38,6 @@ impl LocalLedgerStore {
             }));
             return;
         }
-        self.fenced.remove(&ledger);
         let op_id = self.register_op(PendingOp::DeleteEntries { caller, ledger });
         effects.push(LocalEffect::Bookie(BookieRequest::DeleteLedger {
             op_id,

@@ -7,7 +7,7 @@
 use super::backend::{FileBackend, FirstError};
 use super::record::RecordError;
 use super::record::head::Head;
-use super::{COUNTERS, EPHEMERAL, EmbeddedStore, HEAD, KEYS, Settings};
+use super::{COMMITS, COUNTERS, EPHEMERAL, EmbeddedStore, HEAD, KEYS, Settings};
 use crate::watch::Watches;
 use hulse_io::{Disk, DiskFile, OpenMode};
 use redb::{Builder, Database, Durability, ReadableTable, WriteTransaction};
@@ -85,12 +85,13 @@ pub(super) fn open(disk: &dyn Disk, settings: &Settings) -> Result<EmbeddedStore
         first_error: &first_error,
     };
     let database = opener.database(Arc::clone(&file), settings)?;
-    let owner = opener.start_session(&database)?;
+    let (owner, commits) = opener.start_session(&database)?;
     Ok(EmbeddedStore {
         database: Some(database),
         file,
         settings: settings.clone(),
         owner,
+        commits,
         watches: Watches::default(),
         first_error,
         poison: None,
@@ -191,8 +192,8 @@ impl Opener<'_> {
     }
 
     /// Increments the open count, removes the ephemeral keys of earlier sessions and returns the
-    /// count.
-    fn start_session(&self, database: &Database) -> Result<u64, OpenError> {
+    /// open count and the commit count.
+    fn start_session(&self, database: &Database) -> Result<(u64, u64), OpenError> {
         let transaction = begin_durable(database).map_err(|e| self.classify_error(e))?;
         let mut head = self.read_head(&transaction)?;
         let unknown = head.incompatible_features & !KNOWN_FEATURES;
@@ -207,8 +208,15 @@ impl Opener<'_> {
         self.open_tables(&transaction)?;
         self.remove_ephemeral(&transaction)?;
         self.write_head(&transaction, head)?;
+        let commits = self.read_commits(&transaction)?;
         transaction.commit().map_err(|e| self.classify_error(e))?;
-        Ok(head.open_count)
+        Ok((head.open_count, commits))
+    }
+
+    fn read_commits(&self, transaction: &WriteTransaction) -> Result<u64, OpenError> {
+        let table = transaction.open_table(COMMITS).map_err(|e| self.classify_error(e))?;
+        let row = table.get(()).map_err(|e| self.classify_error(e))?;
+        Ok(row.map_or(0, |row| row.value()))
     }
 
     fn open_tables(&self, transaction: &WriteTransaction) -> Result<(), OpenError> {
