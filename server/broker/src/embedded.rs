@@ -17,6 +17,7 @@ mod metadata_thread;
 mod preallocator;
 mod queue;
 mod reader;
+mod sizing;
 mod stale_metadata;
 mod startup_checks;
 
@@ -33,6 +34,7 @@ mod startup_checks_tests;
 #[cfg(test)]
 mod store_tests;
 
+pub use sizing::DISK_BYTES_MIN;
 pub use stale_metadata::discard_orphan_ledgers;
 
 use crate::BrokerSettings;
@@ -46,6 +48,7 @@ use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
 use hulse_io::{Disk, Rng};
 use hulse_metadata_store::EmbeddedStore;
+use hulse_os_io::disk::directory_size;
 use hulse_os_io::{DirectoryLock, OsDisk, OsRng};
 use hulse_reserve::{Reserve, ReserveAccess};
 use journal::{Journal, JournalSettings};
@@ -79,6 +82,20 @@ impl DataDirectory {
             disk: Arc::new(disk),
             lock: DirectoryLock::acquire(path).map_err(StartError::Directory)?,
         })
+    }
+
+    /// Adapts the settings to a small disk.
+    pub fn fit(&self, settings: &mut BrokerSettings) -> Result<(), StartError> {
+        // If the free space is unknown, failing appends reveal a full disk.
+        let Ok(Some(free)) = self.disk.free_bytes() else {
+            return Ok(());
+        };
+        if sizing::is_ample(settings, free) {
+            return Ok(());
+        }
+        let used = directory_size(&settings.data_directory).map_err(StartError::Directory)?;
+        let is_new = !startup_checks::has_log(self.disk.as_ref(), LOG_DIRECTORY);
+        sizing::fit_to_disk(settings, free + used, is_new)
     }
 
     /// Recovers the stores and starts their threads. The shards are told when the disk is full.
@@ -131,7 +148,8 @@ impl DataDirectory {
         let instance = store.owner();
         let (metadata, metadata_thread) =
             MetadataThread::start(store, stamp, services).map_err(StartError::Thread)?;
-        let ledgers = EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), keep_entries_up_to);
+        let ledgers =
+            EmbeddedLedgerStore::new(journal.handle(), metadata.clone(), keep_entries_up_to);
         Ok(Storage {
             metadata: metadata.clone(),
             ledgers: Arc::new(ledgers),

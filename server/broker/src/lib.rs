@@ -39,7 +39,7 @@ mod supervisor;
 
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
-pub use embedded::discard_orphan_ledgers;
+pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
 pub use server::{Broker, ShutdownOutcome, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 pub use start_error::StartError;

@@ -72,10 +72,11 @@ impl Broker {
     ///
     /// `start_http` is given the bound HTTP port and completes before the first client is accepted.
     pub async fn start<F: Future<Output = ()>>(
-        settings: BrokerSettings,
+        mut settings: BrokerSettings,
         start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
     ) -> Result<Broker, StartError> {
         let directory = DataDirectory::lock(&settings)?;
+        directory.fit(&mut settings)?;
         let open =
             |settings: &_, services: &_, inboxes: &_| directory.open(settings, services, inboxes);
         Broker::start_on(settings, open, start_http).await

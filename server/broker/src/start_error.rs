@@ -30,6 +30,19 @@ pub enum StartError {
         /// The name of one file in it.
         holds: String,
     },
+    /// A new data directory has too little space to accept messages.
+    #[error(
+        "{directory} has {available_mb} MB of disk space, but Hulse needs a disk of {needed_mb} MB \
+         to accept messages; free some space or choose another directory with --data-dir"
+    )]
+    DiskTooSmall {
+        /// The directory.
+        directory: String,
+        /// The free space.
+        available_mb: u64,
+        /// The smallest disk that works.
+        needed_mb: u64,
+    },
     /// The metadata store cannot be opened.
     #[error("{0}")]
     MetadataStore(#[from] hulse_metadata_store::embedded::OpenError),

@@ -367,7 +367,7 @@ fn write_all_vectored(file: &File, slices: &[&[u8]], mut offset: u64) -> io::Res
 }
 
 /// Total length of the files under a directory. Files deleted concurrently count as zero.
-fn directory_size(directory: &Path) -> io::Result<u64> {
+pub fn directory_size(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;

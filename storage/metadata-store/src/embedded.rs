@@ -236,8 +236,12 @@ impl EmbeddedStore {
             transaction.abort().map_err(|e| self.describe(&e))?;
             return Ok(replies);
         }
-        let mut commits = transaction.open_table(COMMITS).map_err(|e| self.describe(&e))?;
-        commits.insert((), self.commits + 1).map_err(|e| self.describe(&e))?;
+        let mut commits = transaction
+            .open_table(COMMITS)
+            .map_err(|e| self.describe(&e))?;
+        commits
+            .insert((), self.commits + 1)
+            .map_err(|e| self.describe(&e))?;
         drop(commits);
         if let Err(error) = transaction.commit() {
             let message = self.describe(&error);

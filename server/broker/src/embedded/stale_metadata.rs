@@ -46,7 +46,9 @@ impl CommitStamp {
     pub fn open(disk: &dyn Disk) -> CommitStamp {
         let file = disk.open(COMMITS_FILE, OpenMode::CreateOrOpen).ok();
         let mut bytes = [0; 17];
-        let is_read = file.as_ref().is_some_and(|file| file.read_at(&mut bytes, 0).is_ok());
+        let is_read = file
+            .as_ref()
+            .is_some_and(|file| file.read_at(&mut bytes, 0).is_ok());
         let count = bytes[1..9].try_into().map_or(0, u64::from_be_bytes);
         let written = (is_read && bytes[..] == encode(count)).then_some(count);
         CommitStamp { file, written }
@@ -82,7 +84,9 @@ pub fn check(
     if highest >= next || stamp.written > Some(store.commits()) {
         tracing::error!("metadata is older than the ledger data, possibly restored from a backup");
         let created = disk.open(KEEP_FILE, OpenMode::CreateOrOpen);
-        created.and_then(|_| disk.sync_dir(LOG_DIRECTORY)).map_err(StartError::Directory)?;
+        created
+            .and_then(|_| disk.sync_dir(LOG_DIRECTORY))
+            .map_err(StartError::Directory)?;
         if let Some(next) = next.max(highest).checked_add(LEDGER_ID_GAP) {
             set_next_ledger_id(store, now, next)?;
         }
@@ -122,7 +126,10 @@ pub fn discard_orphan_ledgers(settings: &BrokerSettings) -> Result<bool, StartEr
 /// A malformed counter counts as the highest id. It is reported when an id is allocated.
 fn next_ledger_id(store: &mut EmbeddedStore, now: WallTime) -> Result<i64, StartError> {
     let path = NEXT_LEDGER_ID.to_owned();
-    match store.step(now, vec![MetadataRequest::Get { op_id: 0, path }]).pop() {
+    match store
+        .step(now, vec![MetadataRequest::Get { op_id: 0, path }])
+        .pop()
+    {
         Some(MetadataReply::Got { result, .. }) => {
             Ok(result?.map_or(1, |(value, _)| parse_counter(&value).unwrap_or(i64::MAX)))
         }
@@ -130,7 +137,11 @@ fn next_ledger_id(store: &mut EmbeddedStore, now: WallTime) -> Result<i64, Start
     }
 }
 
-fn set_next_ledger_id(store: &mut EmbeddedStore, now: WallTime, next: i64) -> Result<(), StartError> {
+fn set_next_ledger_id(
+    store: &mut EmbeddedStore,
+    now: WallTime,
+    next: i64,
+) -> Result<(), StartError> {
     let put = MetadataRequest::Put {
         op_id: 0,
         path: NEXT_LEDGER_ID.to_owned(),

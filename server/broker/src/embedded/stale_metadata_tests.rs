@@ -50,7 +50,9 @@ fn a_torn_stamp_is_ignored() {
     let disk = SimDisk::new();
     disk.create_dir("log").unwrap();
     CommitStamp::open(&disk).record(1);
-    let file = disk.open("log/METADATA_COMMITS", OpenMode::ReadWrite).unwrap();
+    let file = disk
+        .open("log/METADATA_COMMITS", OpenMode::ReadWrite)
+        .unwrap();
     file.write_at(&[&[0xff]], 1).unwrap();
     let stamp = CommitStamp::open(&disk);
     let kept = check(&disk, &stamp, &mut store_with(1), WallTime(1), Some(7));

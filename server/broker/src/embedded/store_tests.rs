@@ -54,7 +54,8 @@ impl Stores {
     fn open(disk: SimDisk) -> Stores {
         let services = Services::new();
         let store = EmbeddedStore::open(&disk, &Settings::default()).unwrap();
-        let (metadata, thread) = MetadataThread::start(store, CommitStamp::open(&disk), &services).unwrap();
+        let (metadata, thread) =
+            MetadataThread::start(store, CommitStamp::open(&disk), &services).unwrap();
         let (supervisor, settings) = (&services.supervisor, journal_settings(1));
         let journal = Journal::start(supervisor, bookie(&disk), settings, Arc::default(), || {});
         let journal = journal.unwrap();

@@ -214,7 +214,9 @@ impl Opener<'_> {
     }
 
     fn read_commits(&self, transaction: &WriteTransaction) -> Result<u64, OpenError> {
-        let table = transaction.open_table(COMMITS).map_err(|e| self.classify_error(e))?;
+        let table = transaction
+            .open_table(COMMITS)
+            .map_err(|e| self.classify_error(e))?;
         let row = table.get(()).map_err(|e| self.classify_error(e))?;
         Ok(row.map_or(0, |row| row.value()))
     }

@@ -1,0 +1,121 @@
+//! Scales the segment size to a small disk. The headroom and the reserve are counted in segments,
+//! so they scale with it.
+
+use crate::BrokerSettings;
+use crate::start_error::StartError;
+
+const MIB: u64 = 1024 * 1024;
+
+/// The smallest disk, or `hulse.diskSpaceMb`, on which the default segment size can be scaled.
+pub const DISK_BYTES_MIN: u64 = 128 * MIB;
+
+/// What a file system leaves of [`DISK_BYTES_MIN`].
+const CAPACITY_MIN: u64 = 104 * MIB;
+
+const SEGMENT_BYTES_MIN: u64 = 8 * MIB;
+
+/// The number of segments that a disk should hold. Six are headroom.
+const SEGMENTS_WANTED: u64 = 12;
+
+/// With fewer segments, hardly any message is accepted.
+const SEGMENTS_MIN: u64 = 8;
+
+/// Space for a message's metadata and the entry header.
+const ENTRY_OVERHEAD_BYTES: u64 = 16 * 1024;
+
+/// Whether this much space needs no scaling.
+pub fn is_ample(settings: &BrokerSettings, bytes: u64) -> bool {
+    bytes >= SEGMENTS_WANTED * settings.segment_bytes
+}
+
+/// Lowers the default segment size, and if necessary the message size limit, to fit `capacity`: the
+/// free space plus the size of the data directory.
+///
+/// # Errors
+///
+/// A new data directory would accept no messages. An existing one always starts, so that its
+/// messages can be consumed.
+pub fn fit_to_disk(
+    settings: &mut BrokerSettings,
+    capacity: u64,
+    is_new: bool,
+) -> Result<(), StartError> {
+    let configured = settings.segment_bytes;
+    let is_scalable = configured == BrokerSettings::default().segment_bytes;
+    let (needed, advertised) = match is_scalable {
+        true => (CAPACITY_MIN, DISK_BYTES_MIN),
+        false => (SEGMENTS_MIN * configured, SEGMENTS_MIN * configured),
+    };
+    if is_new && capacity < needed {
+        return Err(StartError::DiskTooSmall {
+            directory: settings.data_directory.display().to_string(),
+            available_mb: capacity / MIB,
+            needed_mb: advertised / MIB,
+        });
+    }
+    if !is_scalable || is_ample(settings, capacity) {
+        return Ok(());
+    }
+    // A power of two stays the same between starts although the free space varies.
+    let scaled = 1 << (capacity / SEGMENTS_WANTED).max(SEGMENT_BYTES_MIN).ilog2();
+    // The log limits an entry to a quarter of a segment.
+    let entry_bytes = u64::from(settings.message_size_max) + ENTRY_OVERHEAD_BYTES;
+    let for_messages = (4 * entry_bytes).next_multiple_of(MIB);
+    settings.segment_bytes = match capacity >= SEGMENTS_MIN * for_messages {
+        true => for_messages.max(scaled),
+        false => scaled,
+    };
+    let (capacity_mb, segment_mb) = (capacity / MIB, settings.segment_bytes / MIB);
+    tracing::info!(
+        "using segments of {segment_mb} MB, because only {capacity_mb} MB of disk space are available"
+    );
+    if settings.segment_bytes < for_messages {
+        let bytes = settings.segment_bytes / 4 - ENTRY_OVERHEAD_BYTES;
+        settings.message_size_max = u32::try_from(bytes).unwrap_or(u32::MAX);
+        tracing::warn!(
+            "maxMessageSize is lowered to {bytes} bytes to fit these segments; larger messages need chunking or a larger disk"
+        );
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The segment size in MiB and the message size limit.
+    fn fitted(capacity_mb: u64, is_new: bool) -> Result<(u64, u32), String> {
+        let mut settings = BrokerSettings::default();
+        fit_to_disk(&mut settings, capacity_mb * MIB, is_new).map_err(|error| error.to_string())?;
+        Ok((settings.segment_bytes / MIB, settings.message_size_max))
+    }
+
+    #[test]
+    fn segments_shrink_before_messages_do() {
+        assert_eq!(fitted(768, true), Ok((64, 5_242_880)));
+        assert_eq!(fitted(512, true), Ok((32, 5_242_880)));
+        assert_eq!(fitted(256, true), Ok((21, 5_242_880)));
+        assert_eq!(fitted(128, true), Ok((8, 2_080_768)));
+    }
+
+    #[test]
+    fn only_a_new_directory_is_refused() {
+        let error = fitted(100, true).unwrap_err();
+        assert!(
+            error.contains("100 MB") && error.contains("128 MB"),
+            "{error}"
+        );
+        assert_eq!(fitted(20, false), Ok((8, 2_080_768)));
+    }
+
+    #[test]
+    fn a_configured_segment_size_is_kept() {
+        let mut settings = BrokerSettings {
+            segment_bytes: 32 * MIB,
+            ..BrokerSettings::default()
+        };
+        assert!(fit_to_disk(&mut settings, 255 * MIB, true).is_err());
+        fit_to_disk(&mut settings, 320 * MIB, true).unwrap();
+        assert_eq!(settings.segment_bytes, 32 * MIB);
+    }
+}
