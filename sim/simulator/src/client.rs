@@ -86,7 +86,7 @@ impl SimClient {
     pub fn new(plan: &Plan, client_plan: &ClientPlan, number: usize) -> SimClient {
         let settings = ClientSettings {
             // The broker sends the end-of-topic notification only to some client versions.
-            client_version: "Pulsar-Java-of-the-city".to_owned(),
+            client_version: "Pulsar-Java-simulator".to_owned(),
             // Varies by client, to stagger reconnects.
             backoff_initial: Duration::from_millis(10 + 7 * number as u64),
             backoff_max: Duration::from_millis(800),

@@ -175,7 +175,7 @@ impl ExclusiveProducer {
         };
         AddProducer {
             request_id: REQUEST,
-            name: Some(format!("rival-{}", self.number)),
+            name: Some(format!("exclusive-{}", self.number)),
             user_provided_name: true,
             access_mode,
             topic_epoch: self.epoch.filter(|_| rng.chance(1, 2)),
@@ -195,7 +195,7 @@ impl ExclusiveProducer {
     fn publish(&mut self, broker: &mut SimBroker, now: Now) {
         self.next_sequence_id += 1;
         let metadata = MessageMetadata {
-            producer_name: Some(format!("rival-{}", self.number)),
+            producer_name: Some(format!("exclusive-{}", self.number)),
             sequence_id: Some(self.next_sequence_id),
             publish_time: Some(now.wall.0),
             ..Default::default()

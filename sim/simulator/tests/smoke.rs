@@ -1,6 +1,6 @@
 //! Short versions of the simulator's commands.
 
-use hulse_simulator::commands::{Outcome, Scenario, run_scenario};
+use hulse_simulator::commands::{CUTS_PER_SEED, Outcome, Scenario, run_scenario};
 use std::sync::{Arc, Mutex};
 
 fn assert_passed(outcome: Outcome) -> Outcome {
@@ -99,4 +99,22 @@ fn skipping_the_metadata_sync_is_detected() {
     let failing_seed =
         (1..=10).find(|seed| run_scenario(*seed, None, &without, None).failure.is_some());
     assert!(failing_seed.is_some());
+}
+
+/// Seeds that have exposed a fault in the broker or in a checker.
+#[test]
+fn regression_seeds_pass() {
+    for seed in [
+        235, 1958, 24180, 36660, 46373, 47140, 47335, 52697, 53537, 63998, 64524,
+    ] {
+        assert_passed(run_scenario(seed, None, &Scenario::Full, None));
+    }
+    for seed in [629, 1665, 1952] {
+        assert_passed(run_scenario(
+            seed,
+            None,
+            &Scenario::Cuts(CUTS_PER_SEED),
+            None,
+        ));
+    }
 }
