@@ -10,6 +10,7 @@ mod effects;
 mod inbound;
 mod memory;
 mod outbox;
+pub(crate) mod refusal_log;
 mod reservation;
 
 use crate::context::{BrokerContext, to_std_instant};

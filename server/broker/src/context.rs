@@ -1,5 +1,6 @@
 //! The shared broker context.
 
+use crate::connection::refusal_log::RefusalLog;
 use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
 use crate::resources_client::ResourcesClient;
@@ -53,6 +54,7 @@ pub struct BrokerContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Access to cluster, tenant and namespace metadata.
     pub resources: ResourcesClient,
+    pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// Sends requests to shards.
     pub shard_client: Arc<ShardClient>,

@@ -4,7 +4,7 @@ pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
-pub use crate::threads::log_limiter::LogLimiter;
+pub use crate::log_limiter::LogLimiter;
 pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -35,6 +35,7 @@ mod unacked_monitor;
 
 mod counters;
 mod histogram;
+mod log_limiter;
 mod supervisor;
 
 pub use addresses::{AdvertisedListener, BindAddress};
@@ -48,6 +49,8 @@ pub use start_error::StartError;
 mod histogram_tests;
 #[cfg(test)]
 mod inline_poll_tests;
+#[cfg(test)]
+mod log_limiter_tests;
 #[cfg(test)]
 mod memory_manager_tests;
 #[cfg(test)]

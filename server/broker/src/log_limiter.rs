@@ -1,14 +1,15 @@
-//! Rate limiting for topic warnings. A failing disk makes every topic repeat the same message.
+//! Rate limiting for log lines. A failing disk makes every topic repeat the same warning, and
+//! refused clients retry.
 
 use hulse_model::Instant;
 use std::time::Duration;
 
-/// Log lines per shard and [`WINDOW`].
+/// Log lines per limiter and [`WINDOW`].
 const LINES_MAX: u32 = 20;
 
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// One shard's log rate limiter.
+/// Limits one kind of log line.
 #[derive(Debug, Default)]
 pub struct LogLimiter {
     /// When the window's first line was logged.
@@ -33,7 +34,7 @@ impl LogLimiter {
             {
                 if self.suppressed > 0 {
                     emit(&format!(
-                        "{} more warnings were suppressed",
+                        "{} more lines of this kind were suppressed",
                         self.suppressed
                     ));
                 }

@@ -15,6 +15,9 @@ fn suppressed_lines_are_counted_and_reported_later() {
     assert_eq!(log(0, 2), ["0", "1"]);
     assert_eq!(log(400, 40).len(), 18);
     assert_eq!(log(999, 1), [""; 0]);
-    assert_eq!(log(1000, 1), ["23 more warnings were suppressed", "0"]);
+    assert_eq!(
+        log(1000, 1),
+        ["23 more lines of this kind were suppressed", "0"]
+    );
     assert_eq!(log(5000, 1), ["0"]);
 }

@@ -115,6 +115,7 @@ impl Broker {
             authorization: Arc::new(AllowAll),
             registry,
             resources: ResourcesClient::new(metadata, policies, topic_watches),
+            refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             shard_client: Arc::default(),
             memory,

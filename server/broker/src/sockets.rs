@@ -105,9 +105,15 @@ mod tests {
     #[test]
     fn only_addresses_beyond_loopback_are_warned_about() {
         let warning = |all: &[&str]| exposure_warning(all.iter().map(|one| one.parse().unwrap()));
-        assert_eq!(warning(&["127.0.0.1:1", "[::1]:2", "[::ffff:127.0.0.1]:3"]), None);
+        assert_eq!(
+            warning(&["127.0.0.1:1", "[::1]:2", "[::ffff:127.0.0.1]:3"]),
+            None
+        );
         let text = warning(&["127.0.0.1:1", "[::]:6650", "0.0.0.0:8080"]).unwrap();
-        assert!(text.starts_with("listening on [::]:6650 and 0.0.0.0:8080 without"), "{text}");
+        assert!(
+            text.starts_with("listening on [::]:6650 and 0.0.0.0:8080 without"),
+            "{text}"
+        );
     }
 
     /// With the usual backlog of 128 or 1024, the kernel drops the handshakes beyond it.

@@ -9,11 +9,8 @@
 //!
 //! `shard_inbox` explains why the queues cannot deadlock or grow without bound.
 
-pub(crate) mod log_limiter;
 pub mod shard_inbox;
 pub mod shard_thread;
 
-#[cfg(test)]
-mod log_limiter_tests;
 #[cfg(test)]
 mod shard_inbox_tests;

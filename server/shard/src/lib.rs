@@ -100,6 +100,8 @@ pub struct ShardOutputs {
     pub metadata: Vec<MetadataRequest>,
     /// Log messages for the operator, with their topic.
     pub reports: Vec<(TopicName, String)>,
+    /// Topics that were `"loaded"` or `"deleted"`, for the operator's log.
+    pub notices: Vec<(TopicName, &'static str)>,
     /// Responses to shard requests.
     pub responses: Vec<ShardResponse>,
     /// When the next [`ShardInput::Timeout`] is due. Replaces the previous value.
@@ -375,7 +377,11 @@ impl Shard {
                 TopicLogEffect::Ledger(request) => outputs.ledger.push(request),
                 TopicLogEffect::Metadata(request) => outputs.metadata.push(request),
                 TopicLogEffect::Reply(topic, reply) => {
+                    if matches!(reply, LogReply::Opened { .. }) {
+                        outputs.notices.push((topic.clone(), "loaded"));
+                    }
                     if matches!(reply, LogReply::Deleted { result: Ok(()) }) {
+                        outputs.notices.push((topic.clone(), "deleted"));
                         // Must be queued before the topic sees the reply and accepts new clients,
                         // which register their own schemas.
                         self.work.push_back(Work::DeleteSchemas(topic.clone()));

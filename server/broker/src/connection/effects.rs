@@ -10,7 +10,11 @@ impl Connection {
     pub(super) fn apply_effects(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
-                SessionEffect::SendFrame(frame) => self.outbox.push(frame),
+                SessionEffect::SendFrame(frame) => {
+                    let now = || self.broker.now().instant;
+                    self.broker.refusals.observe(&frame.command, self.peer, now);
+                    self.outbox.push(frame);
+                }
                 SessionEffect::Command(message) => self.commands.add(&self.broker, message),
                 SessionEffect::ListTopics(list_request) => {
                     // The response arrives through the mailbox.

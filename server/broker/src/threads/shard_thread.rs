@@ -1,10 +1,10 @@
 //! The shard event loop: takes queued inputs, processes them and dispatches the outputs, either on
 //! the shard's thread or inline on the caller's.
 
-use super::log_limiter::LogLimiter;
 use super::shard_inbox::{InlineExecutor, ShardInbox};
 use crate::context;
 use crate::counters::{Counters, add};
+use crate::log_limiter::LogLimiter;
 use crate::registry::SessionRegistry;
 use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
@@ -61,6 +61,7 @@ struct ShardState {
     inputs: Vec<ShardInput>,
     outputs: ShardOutputs,
     reports: LogLimiter,
+    notices: LogLimiter,
     is_stopping: bool,
 }
 
@@ -79,6 +80,7 @@ pub fn start(
             inputs: Vec::new(),
             outputs: ShardOutputs::default(),
             reports: LogLimiter::default(),
+            notices: LogLimiter::default(),
             is_stopping: false,
         }),
     });
@@ -126,6 +128,10 @@ impl ShardRunner {
             let reports = work.outputs.reports.drain(..).map(|(_, text)| text);
             work.reports
                 .log(now.instant, reports, |text| tracing::warn!("{text}"));
+            let notices = work.outputs.notices.drain(..);
+            let notices = notices.map(|(topic, what)| format!("{what} topic {topic}"));
+            work.notices
+                .log(now.instant, notices, |text| tracing::info!("{text}"));
         }
         let deadline = work.outputs.next_deadline;
         let deadline = deadline.map(|instant| context::to_std_instant(&context.clock, instant));

@@ -1,0 +1,39 @@
+//! Logs the requests that the broker refuses, with the reason that the client is given.
+
+use crate::log_limiter::LogLimiter;
+use hulse_model::Instant;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::{BaseCommand, ServerError};
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+
+/// The rate limit for refusals, shared by all connections.
+#[derive(Default)]
+pub struct RefusalLog(Mutex<LogLimiter>);
+
+impl RefusalLog {
+    /// Logs an outgoing command if it is an error response.
+    pub fn observe(&self, command: &BaseCommand, peer: SocketAddr, now: impl FnOnce() -> Instant) {
+        let (what, code, reason) = match &command.cmd {
+            Some(Cmd::Error(one)) => ("a request", one.error, &one.message),
+            Some(Cmd::SendError(one)) => ("a message", one.error, &one.message),
+            Some(Cmd::AckResponse(one)) => ("an acknowledgement", one.error, &one.message),
+            Some(Cmd::LookupTopicResponse(one)) => ("a lookup", one.error, &one.message),
+            Some(Cmd::PartitionMetadataResponse(one)) => ("a lookup", one.error, &one.message),
+            Some(Cmd::GetOrCreateSchemaResponse(one)) => {
+                ("a schema", one.error_code, &one.error_message)
+            }
+            _ => return,
+        };
+        let Some(code) = code.and_then(|code| ServerError::try_from(code).ok()) else {
+            return;
+        };
+        let reason = reason.as_deref().unwrap_or_default();
+        let line = format!("refused {what} from {peer} with {code:?}: {reason}");
+        // A panicking log writer cannot leave the counts unusable.
+        let mut limiter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.log(now(), std::iter::once(line), |text| {
+            tracing::info!("{text}")
+        });
+    }
+}
