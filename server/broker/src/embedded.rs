@@ -46,6 +46,7 @@ use crate::threads::shard_inbox::ShardInbox;
 use disk_monitor::DiskMonitor;
 use hulse_bookie::Bookie;
 use hulse_disk_log::LogSettings;
+use hulse_disk_log::manifest::Manifest;
 use hulse_io::{Disk, Rng};
 use hulse_metadata_store::EmbeddedStore;
 use hulse_os_io::disk::directory_size;
@@ -94,8 +95,9 @@ impl DataDirectory {
             return Ok(());
         }
         let used = directory_size(&settings.data_directory).map_err(StartError::Directory)?;
-        let is_new = !startup_checks::has_log(self.disk.as_ref(), LOG_DIRECTORY);
-        sizing::fit_to_disk(settings, free + used, is_new)
+        let manifest = Manifest::load(&*self.disk, &LogSettings::new(LOG_DIRECTORY, [0; 16]))?;
+        let earlier_segment_bytes = manifest.map(|manifest| u64::from(manifest.segment_bytes));
+        sizing::fit_to_disk(settings, free + used, earlier_segment_bytes)
     }
 
     /// Recovers the stores and starts their threads. The shards are told when the disk is full.

@@ -372,7 +372,11 @@ pub fn directory_size(directory: &Path) -> io::Result<u64> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         bytes += match entry.metadata() {
-            Ok(found) if found.is_dir() => directory_size(&entry.path())?,
+            Ok(found) if found.is_dir() => match directory_size(&entry.path()) {
+                // Only root can read `lost+found`.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => 0,
+                size => size?,
+            },
             Ok(found) => found.len(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             Err(error) => return Err(error),

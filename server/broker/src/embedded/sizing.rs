@@ -29,7 +29,8 @@ pub fn is_ample(settings: &BrokerSettings, bytes: u64) -> bool {
 }
 
 /// Lowers the default segment size, and if necessary the message size limit, to fit `capacity`: the
-/// free space plus the size of the data directory.
+/// free space plus the size of the data directory. `earlier_segment_bytes` is the segment size of an
+/// existing log.
 ///
 /// # Errors
 ///
@@ -38,7 +39,7 @@ pub fn is_ample(settings: &BrokerSettings, bytes: u64) -> bool {
 pub fn fit_to_disk(
     settings: &mut BrokerSettings,
     capacity: u64,
-    is_new: bool,
+    earlier_segment_bytes: Option<u64>,
 ) -> Result<(), StartError> {
     let configured = settings.segment_bytes;
     let is_scalable = configured == BrokerSettings::default().segment_bytes;
@@ -46,7 +47,7 @@ pub fn fit_to_disk(
         true => (CAPACITY_MIN, DISK_BYTES_MIN),
         false => (SEGMENTS_MIN * configured, SEGMENTS_MIN * configured),
     };
-    if is_new && capacity < needed {
+    if earlier_segment_bytes.is_none() && capacity < needed {
         return Err(StartError::DiskTooSmall {
             directory: settings.data_directory.display().to_string(),
             available_mb: capacity / MIB,
@@ -63,7 +64,11 @@ pub fn fit_to_disk(
     let for_messages = (4 * entry_bytes).next_multiple_of(MIB);
     settings.segment_bytes = match capacity >= SEGMENTS_MIN * for_messages {
         true => for_messages.max(scaled),
-        false => scaled,
+        // Clients reject incoming frames above the advertised limit, so it must not fall below the
+        // size of messages that are already stored.
+        false => for_messages
+            .min(earlier_segment_bytes.unwrap_or(0))
+            .max(scaled),
     };
     let (capacity_mb, segment_mb) = (capacity / MIB, settings.segment_bytes / MIB);
     tracing::info!(
@@ -84,28 +89,39 @@ mod tests {
     use super::*;
 
     /// The segment size in MiB and the message size limit.
-    fn fitted(capacity_mb: u64, is_new: bool) -> Result<(u64, u32), String> {
+    fn fitted(capacity_mb: u64, earlier_mb: Option<u64>) -> Result<(u64, u32), String> {
         let mut settings = BrokerSettings::default();
-        fit_to_disk(&mut settings, capacity_mb * MIB, is_new).map_err(|error| error.to_string())?;
+        fit_to_disk(
+            &mut settings,
+            capacity_mb * MIB,
+            earlier_mb.map(|mb| mb * MIB),
+        )
+        .map_err(|error| error.to_string())?;
         Ok((settings.segment_bytes / MIB, settings.message_size_max))
     }
 
     #[test]
     fn segments_shrink_before_messages_do() {
-        assert_eq!(fitted(768, true), Ok((64, 5_242_880)));
-        assert_eq!(fitted(512, true), Ok((32, 5_242_880)));
-        assert_eq!(fitted(256, true), Ok((21, 5_242_880)));
-        assert_eq!(fitted(128, true), Ok((8, 2_080_768)));
+        assert_eq!(fitted(768, None), Ok((64, 5_242_880)));
+        assert_eq!(fitted(512, None), Ok((32, 5_242_880)));
+        assert_eq!(fitted(256, None), Ok((21, 5_242_880)));
+        assert_eq!(fitted(128, None), Ok((8, 2_080_768)));
     }
 
     #[test]
     fn only_a_new_directory_is_refused() {
-        let error = fitted(100, true).unwrap_err();
+        let error = fitted(100, None).unwrap_err();
         assert!(
             error.contains("100 MB") && error.contains("128 MB"),
             "{error}"
         );
-        assert_eq!(fitted(20, false), Ok((8, 2_080_768)));
+        assert_eq!(fitted(20, Some(8)), Ok((8, 2_080_768)));
+    }
+
+    #[test]
+    fn a_shrunken_disk_keeps_the_limit_of_stored_messages() {
+        assert_eq!(fitted(150, Some(21)), Ok((21, 5_242_880)));
+        assert_eq!(fitted(150, Some(64)), Ok((21, 5_242_880)));
     }
 
     #[test]
@@ -114,8 +130,8 @@ mod tests {
             segment_bytes: 32 * MIB,
             ..BrokerSettings::default()
         };
-        assert!(fit_to_disk(&mut settings, 255 * MIB, true).is_err());
-        fit_to_disk(&mut settings, 320 * MIB, true).unwrap();
+        assert!(fit_to_disk(&mut settings, 255 * MIB, None).is_err());
+        fit_to_disk(&mut settings, 320 * MIB, None).unwrap();
         assert_eq!(settings.segment_bytes, 32 * MIB);
     }
 }
