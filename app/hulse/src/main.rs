@@ -4,6 +4,7 @@
 
 mod config;
 mod config_command;
+mod discard;
 mod escape;
 mod exit;
 mod log;
@@ -42,6 +43,9 @@ enum Command {
     Standalone(StandaloneArguments),
     /// Show each setting with its value, origin, default and support status
     Config(ConfigArguments),
+    /// After a start on older metadata: confirm the metadata in the data directory, so that the
+    /// next start deletes all messages that it does not list
+    DiscardOrphanLedgers(ConfigurationArguments),
     /// Send messages to a topic: those given with -m, or the lines of stdin
     Produce(ProduceArguments),
     /// Print and acknowledge the messages of a subscription, one per line
@@ -244,6 +248,7 @@ fn run(command: Option<Command>) -> ExitCode {
         }
         Some(Command::Standalone(arguments)) => standalone::run(&arguments),
         Some(Command::Config(arguments)) => config_command::run(&arguments),
+        Some(Command::DiscardOrphanLedgers(arguments)) => discard::run(&arguments),
         Some(Command::Produce(arguments)) => produce::run(&arguments),
         Some(Command::Consume(arguments)) => consume::run(&arguments),
         Some(Command::Why(arguments)) => why::run(&arguments),

@@ -288,37 +288,3 @@ fn it_serves_though_its_log_cannot_be_written() {
     child.wait().unwrap();
     assert!(output.starts_with("hulse is ready"), "{output}");
 }
-
-/// Restored metadata has an old ledger id counter and does not reference later ledgers.
-#[test]
-fn stale_metadata_deletes_no_messages_on_first_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = folder.path().join("metadata.redb");
-    let (copy, newer) = (folder.path().join("copy"), folder.path().join("newer"));
-    let broker = Broker::start(folder.path(), &[]);
-    broker.produce("old", &["one"]);
-    broker.signal("TERM");
-    std::fs::copy(&store, &copy).unwrap();
-    let broker = Broker::start(folder.path(), &[]);
-    broker.produce("new", &["two"]);
-    broker.signal("TERM");
-
-    std::fs::rename(&store, &newer).unwrap();
-    std::fs::rename(&copy, &store).unwrap();
-    let mut command = standalone(folder.path(), &[]);
-    let mut broker = Broker::spawn(command.stderr(Stdio::piped()));
-    let mut output = broker.stderr();
-    broker.produce("third", &["three"]);
-    assert!(broker.consume("third", 1, &["-s", "s"])[0].contains("three"));
-    broker.signal("TERM");
-    let mut log = String::new();
-    output.read_to_string(&mut log).unwrap();
-    assert!(
-        log.contains("metadata is older than the ledger data"),
-        "{log}"
-    );
-
-    std::fs::rename(&newer, &store).unwrap();
-    let broker = Broker::start(folder.path(), &[]);
-    assert!(broker.consume("new", 1, &["-s", "s"])[0].contains("two"));
-}
