@@ -8,7 +8,7 @@ use super::secrets::{printable, redact};
 use super::setters;
 use super::spelling::nearest;
 use super::table::{self, Class, Key};
-use hulse_broker::BrokerSettings;
+use hulse_broker::{BrokerSettings, DISK_BYTES_MIN};
 use std::time::Duration;
 
 /// Prefix of Hulse-specific keys.
@@ -247,7 +247,18 @@ fn check_consistency(settings: &BrokerSettings) -> Result<(), ConfigError> {
         )));
     }
     let segments = settings.disk_bytes_max / settings.segment_bytes.max(1);
-    if settings.disk_bytes_max > 0 && segments < DISK_SEGMENTS_MIN {
+    let is_limited = settings.disk_bytes_max > 0;
+    // The broker scales the default segment size to the disk.
+    let is_scaled = settings.segment_bytes == BrokerSettings::default().segment_bytes;
+    if is_limited && settings.disk_bytes_max < DISK_BYTES_MIN && is_scaled {
+        return Err(ConfigError::Conflict(format!(
+            "hulse.diskSpaceMb={} is less than the {} MB that Hulse needs to accept messages: raise \
+             it, or lower hulse.segmentSizeMb and maxMessageSize",
+            settings.disk_bytes_max >> 20,
+            DISK_BYTES_MIN >> 20,
+        )));
+    }
+    if is_limited && segments < DISK_SEGMENTS_MIN && !is_scaled {
         return Err(ConfigError::Conflict(format!(
             "hulse.diskSpaceMb={} is less than {DISK_SEGMENTS_MIN} log segments \
              (hulse.segmentSizeMb={}), which would block all publishing: raise the former or \

@@ -80,9 +80,18 @@ fn conflicting_values_are_rejected() {
 
 #[test]
 fn too_small_disk_limit_is_rejected() {
-    let text = error(&["hulse.diskSpaceMb=639"]);
-    assert!(text.contains("hulse.segmentSizeMb=64"), "{text}");
-    assert!(check(&config(&["hulse.diskSpaceMb=640"])).is_ok());
+    let text = error(&["hulse.diskSpaceMb=127"]);
+    assert!(text.contains("128 MB"), "{text}");
+    assert!(check(&config(&["hulse.diskSpaceMb=128"])).is_ok());
+    let text = error(&["hulse.diskSpaceMb=319", "hulse.segmentSizeMb=32"]);
+    assert!(text.contains("hulse.segmentSizeMb=32"), "{text}");
+    assert!(
+        check(&config(&[
+            "hulse.diskSpaceMb=320",
+            "hulse.segmentSizeMb=32"
+        ]))
+        .is_ok()
+    );
 }
 
 #[test]

@@ -196,3 +196,31 @@ fn exhausted_reserve_fails_requests_without_a_crash() {
     let broker = Broker::start(data, &SMALL);
     assert_eq!(create_topic(&broker, rejected), 409);
 }
+
+/// The default segment size and ledger size are both larger than this disk can afford.
+#[test]
+fn twice_its_size_passes_through_the_smallest_disk() {
+    let folder = tempfile::tempdir().unwrap();
+    let broker = Broker::start(folder.path(), &["hulse.diskSpaceMb=128"]);
+    let subscription = "/admin/v2/persistent/public/default/flood/subscription/s";
+    assert_eq!(
+        call(&broker.web, "PUT", subscription, "").unwrap().status,
+        204
+    );
+    let message = "x".repeat(100_000);
+    let produce = [
+        "produce",
+        "flood",
+        "-m",
+        &message,
+        "-n",
+        "320",
+        "--url",
+        &broker.url,
+    ];
+    for _ in 0..8 {
+        let mut producer = hulse(&produce).stdout(Stdio::null()).spawn().unwrap();
+        assert_eq!(broker.consume("flood", 320, &["-s", "s"]).len(), 320);
+        assert!(producer.wait().unwrap().success());
+    }
+}
