@@ -119,3 +119,36 @@ fn json_format_covers_log_events_and_fatal_errors() {
         );
     }
 }
+
+#[test]
+fn topic_loads_deletions_and_refusals_are_logged() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = standalone(folder.path(), &[]);
+    let mut broker = Broker::spawn(command.stderr(Stdio::piped()));
+    let mut output = broker.stderr();
+    broker.produce("t", &["one"]);
+    let topic = "/admin/v2/persistent/public/default/t";
+    let call = |method, path: &str| hulse_admin_compare::http::call(&broker.web, method, path, "");
+    call("POST", &format!("{topic}/terminate")).unwrap();
+    failure(run(&mut hulse(&[
+        "produce",
+        "t",
+        "-m",
+        "two",
+        "--url",
+        &broker.url,
+    ])));
+    call("DELETE", topic).unwrap();
+    broker.signal("TERM");
+    let mut text = String::new();
+    output.read_to_string(&mut text).unwrap();
+    for expected in [
+        "loaded topic persistent://public/default/t",
+        "refused a request from 127.0.0.1:",
+        "with TopicTerminatedError: ",
+        "deleted topic persistent://public/default/t",
+    ] {
+        assert!(text.contains(expected), "{expected} is not in {text}");
+    }
+    assert!(!text.contains("without authentication"), "{text}");
+}
