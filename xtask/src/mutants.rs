@@ -18,7 +18,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 pub use table::{Mutant, all};
 
-/// Simulator seeds per mutant.
+/// Simulator seeds for a mutant that no test detects.
 const SEEDS: &str = "60";
 /// A longer run counts as a hang, which also detects the mutant.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -61,19 +61,20 @@ pub fn run(
             let mut found = found.map(|program| first_failure(program, &mutant.name));
             found.find_map(Result::transpose)
         });
-        let tests = tests.transpose()?;
-        let simulator = first_violation(&programs.simulator, &mutant.name)?;
+        let detection = match tests.transpose()? {
+            Some(test) => Some(test),
+            None => first_violation(&programs.simulator, &mutant.name)?,
+        };
         println!(
-            "{:<40} {:<60} {}",
+            "{:<40} {}",
             mutant.name,
-            tests.as_deref().unwrap_or("-"),
-            simulator.as_deref().unwrap_or("-")
+            detection.as_deref().unwrap_or("-")
         );
-        match (&tests, &simulator) {
-            (None, None) => report.fail(&mutant.name, "not detected"),
-            _ => report.pass(&mutant.name),
+        match &detection {
+            None => report.fail(&mutant.name, "not detected"),
+            Some(_) => report.pass(&mutant.name),
         }
-        detected.insert(mutant.name.as_str(), (tests, simulator));
+        detected.insert(mutant.name.as_str(), detection);
     }
     if write {
         let path = workspace.root.join("docs/mutants.md");
@@ -184,7 +185,7 @@ fn first_violation(simulator: &Path, mutant: &str) -> Result<Option<String>> {
     run_until(&mut command, mutant, |line| {
         let (seed, violation) = line.split_once(": INVARIANT VIOLATED: ")?;
         let check = violation.split(": ").next()?;
-        Some(format!("{check} ({seed})"))
+        Some(format!("simulator: {check} ({seed})"))
     })
 }
 
