@@ -30,7 +30,15 @@ final class PartitionCalls {
             s.get(kind + "replicated status", () -> t.getReplicatedSubscriptionStatus(topic, "s"));
             step(s, kind + "expire", topic, x -> t.expireMessages(x, "s", 3600));
             step(s, kind + "skip all", topic, x -> t.skipAllMessages(x, "s"));
-            step(s, kind + "reset to a time", topic, x -> t.resetCursor(x, "s", 1));
+            step(s, kind + "reset to a time", topic, x -> {
+                try {
+                    t.resetCursor(x, "s", 1);
+                } finally {
+                    // Pulsar answers at the first failure, while the other partitions are still being reset.
+                    Section.await(() -> s.backlogs(x + "-partition-0").get("s") > 0
+                            && s.backlogs(x + "-partition-2").get("s") > 0);
+                }
+            });
             step(s, kind + "delete subscription", topic, x -> t.deleteSubscription(x, "s"));
             s.run(kind + "unload", () -> t.unload(topic));
             step(s, kind + "createMissedPartitions", topic, t::createMissedPartitions);
