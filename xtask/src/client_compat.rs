@@ -6,7 +6,6 @@ use crate::client_setup::{CLIENTS, TestClient, java, prepare};
 use crate::clients::{self, ScenarioResults};
 use crate::report::Report;
 use crate::run::{LONG_TIMEOUT, Outcome, run_captured, run_checked, untar};
-use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Result, anyhow, ensure};
 use std::process::Command;
@@ -27,7 +26,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
             CLIENTS.join(", ")
         );
     }
-    simulator::build(workspace)?;
+    workspace.build_binaries()?;
     let started = Instant::now();
     let mut ready = Vec::new();
     let mut absent = Vec::new();
@@ -44,7 +43,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     report.record_time("clients: fetch and build", started);
     let data = workspace.scratch("guests-data")?;
     untar(&workspace.root.join(RELEASED_DATA), &data)?;
-    let broker = Broker::start(&workspace.release("hulse"), &data)?;
+    let broker = Broker::start(&workspace.binary("hulse"), &data)?;
     println!(
         "\n== client tests against {} and {}",
         broker.url, broker.http
@@ -52,7 +51,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     let mut results = ScenarioResults::default();
     let common = [broker.url.clone(), broker.http.clone()];
     run_churn_sequentially(workspace, &ready, &common, report);
-    let binary = workspace.release("hulse").to_string_lossy().into_owned();
+    let binary = workspace.binary("hulse").to_string_lossy().into_owned();
     for (target_args, what) in [
         (common, ""),
         (["--own".to_owned(), binary], " (own broker)"),
@@ -69,7 +68,7 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     }
     report.step("docs/status.md matches the broker", || {
         // Create the topic that the route checks query.
-        let mut produce = Command::new(workspace.release("hulse"));
+        let mut produce = Command::new(workspace.binary("hulse"));
         produce.args(["produce", "any", "-m", "hello", "--url", &broker.url]);
         run_checked(&mut produce, Duration::from_secs(20))?;
         crate::status::check_against_broker(workspace, &broker.http)
@@ -175,7 +174,7 @@ fn run_with_retry(name: &str, command: &mut Command) -> Result<Outcome> {
 
 /// Kills the broker repeatedly under load.
 pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) -> Result<()> {
-    simulator::build(workspace)?;
+    workspace.build_binaries()?;
     let classpath = match java(workspace) {
         Ok(classpath) => classpath,
         Err(reason) => {
@@ -188,7 +187,7 @@ pub fn kills(workspace: &Workspace, count: u32, seed: u64, report: &mut Report) 
     let mut command = Command::new("java");
     command
         .args(["-cp", &classpath, "Kills"])
-        .arg(workspace.release("hulse"))
+        .arg(workspace.binary("hulse"))
         .arg(workspace.root.join("guests/keys"));
     command.args([count.to_string(), seed.to_string()]);
     let outcome = run_captured(&mut command, Duration::from_secs(60 + u64::from(count) * 3));

@@ -39,6 +39,10 @@ use workspace::Workspace;
 struct Arguments {
     #[command(subcommand)]
     task: Task,
+    /// Run the binaries of the test build instead of a release build, as `test` does without
+    /// `--long`.
+    #[arg(long, global = true)]
+    test_build: bool,
 }
 
 #[derive(Subcommand)]
@@ -147,7 +151,8 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
-    let workspace = Workspace::find()?;
+    let is_short_tier = matches!(arguments.task, Task::Test { long: false });
+    let workspace = Workspace::find(arguments.test_build || is_short_tier)?;
     match arguments.task {
         Task::Check => check::all(&workspace, report),
         Task::Test { long } => {

@@ -102,6 +102,7 @@ fn build(workspace: &Workspace, copy: &Path, chosen: &[&Mutant]) -> Result<Progr
     let mutated = Workspace {
         root: copy.to_path_buf(),
         target: workspace.target.clone(),
+        uses_test_build: true,
     };
     let target = workspace.target.to_string_lossy().into_owned();
     let environment = [("CARGO_TARGET_DIR", &*target)];

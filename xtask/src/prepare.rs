@@ -1,8 +1,8 @@
 //! Fetches and builds what later test stages need while the first stages run.
 
 use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
-use crate::workspace::{Workspace, cargo};
-use crate::{client_compat, pulsar, simulator};
+use crate::workspace::Workspace;
+use crate::{client_compat, pulsar};
 use std::process::Command;
 
 /// Small programs that the stages run. Each is in the Debian package of the same name.
@@ -29,20 +29,14 @@ pub fn install_system_tools() {
     }
 }
 
-/// Runs `work` while fetching the client libraries and Apache Pulsar and building the release
-/// binaries. Failures are ignored; the stage that needs the result retries and reports the error.
+/// Runs `work` while fetching the client libraries and Apache Pulsar. Failures are ignored; the
+/// stage that needs a download retries it and reports the error.
 pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             client_compat::prepare_all(workspace, &[]);
             // Not in parallel: two Maven processes would write to the same local repository.
             pulsar::fetch(workspace).ok();
-        });
-        scope.spawn(|| {
-            // The lowest priority uses the time in which `work` waits, without slowing it down.
-            let mut build = Command::new("nice");
-            build.args(["-n", "19", &cargo()]).args(simulator::BUILD);
-            run_checked(build.current_dir(&workspace.root), BUILD_TIMEOUT).ok();
         });
         work()
     })

@@ -13,7 +13,6 @@ use crate::broker::Broker;
 use crate::pulsar::{self, Pulsar};
 use crate::report::Report;
 use crate::run::run_checked;
-use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, ensure};
 use monitor::Monitor;
@@ -102,8 +101,8 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
     let tool = match &options.hulse {
         Some(program) => program.clone(),
         None => {
-            simulator::build(workspace)?;
-            workspace.release("hulse")
+            workspace.build_binaries()?;
+            workspace.binary("hulse")
         }
     };
     report.step("Apache Pulsar and Hulse under the same clients", || {

@@ -11,7 +11,6 @@ use crate::pulsar::{self, Endpoints, Pulsar};
 use crate::pulsar_admin_clients;
 use crate::report::Report;
 use crate::run::run_checked;
-use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_admin_compare::protocol::{self, Transcript};
@@ -56,8 +55,8 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
     let tool = match options.hulse {
         Some(program) => program,
         None => {
-            simulator::build(workspace)?;
-            workspace.release("hulse")
+            workspace.build_binaries()?;
+            workspace.binary("hulse")
         }
     };
     let mut started = None;

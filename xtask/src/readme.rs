@@ -1,14 +1,13 @@
 //! Runs every block of the README's tour, as a reader would.
 //!
 //! Each `sh` or `python` block in the section "Five minutes" is run and must exit with status 0. The
-//! block that starts the broker with `cargo run` runs the release binary in the background instead.
+//! block that starts the broker with `cargo run` runs the built binary in the background instead.
 //! A `text` block lists lines that the preceding block must print in order (`…` matches any text).
 
 use crate::broker::Broker;
 use crate::client_setup;
 use crate::report::Report;
 use crate::run::run_captured;
-use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::process::Command;
@@ -22,7 +21,7 @@ struct Block {
 
 /// Runs the tour.
 pub fn tour(workspace: &Workspace, report: &mut Report) -> Result<()> {
-    simulator::build(workspace)?;
+    workspace.build_binaries()?;
     let python = match client_setup::python(workspace, "python-new") {
         Ok(python) => python,
         Err(reason) => {
@@ -52,7 +51,7 @@ fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<(
     // The README's commands assume the repository root, with the binary in target/release.
     std::fs::create_dir_all(folder.join("target/release"))?;
     std::os::unix::fs::symlink(
-        workspace.release("hulse"),
+        workspace.binary("hulse"),
         folder.join("target/release/hulse"),
     )?;
     let mut broker = None;
@@ -62,7 +61,7 @@ fn run_blocks(workspace: &Workspace, python: &str, blocks: &[Block]) -> Result<(
         let expected = blocks.get(at).filter(|next| next.language == "text");
         at += usize::from(expected.is_some());
         if block.text.starts_with("cargo run --release -- standalone") {
-            let mut command = Command::new(workspace.release("hulse"));
+            let mut command = Command::new(workspace.binary("hulse"));
             command.arg("standalone").current_dir(&folder);
             broker = Some(
                 Broker::start_command(&mut command)
@@ -90,7 +89,7 @@ fn run_block(
         .context("python has no parent directory")?;
     let path = format!(
         "{}:{}:{path}",
-        workspace.target.join("release").display(),
+        workspace.binaries().display(),
         python_folder.display()
     );
     let mut command = match block.language.as_str() {

@@ -5,7 +5,6 @@ use crate::client_setup::{CLIENTS, TestClient, prepare};
 use crate::clients;
 use crate::pulsar::free_port;
 use crate::run::run_checked;
-use crate::simulator;
 use crate::status::get;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
@@ -40,8 +39,8 @@ pub fn record(
     let hulse = match hulse {
         Some(program) => program.canonicalize()?,
         None => {
-            simulator::build(workspace)?;
-            workspace.release("hulse")
+            workspace.build_binaries()?;
+            workspace.binary("hulse")
         }
     };
     let client = prepare(workspace, name)?;

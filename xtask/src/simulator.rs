@@ -1,28 +1,13 @@
-//! Runs power cut tests and seeded simulations with the release build of the simulator.
+//! Runs power cut tests and seeded simulations.
 
 use crate::report::Report;
-use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use anyhow::{Result, bail};
 use std::process::Command;
 
-/// The cargo arguments that build the release binaries.
-pub const BUILD: [&str; 5] = [
-    "build",
-    "--locked",
-    "--release",
-    "--package=hulse",
-    "--package=hulse-simulator",
-];
-
-/// Builds the simulator and the broker.
-pub fn build(workspace: &Workspace) -> Result<()> {
-    run_cargo(workspace, &BUILD, &[])
-}
-
 /// Cuts the power `count` times, and shows that each sync is needed.
 pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) -> Result<()> {
-    build(workspace)?;
+    workspace.build_binaries()?;
     let count = count.to_string();
     report.step(&format!("{count} power cuts"), || {
         run_simulator(workspace, &["cuts", "--count", &count])
@@ -59,7 +44,7 @@ impl SeedRange {
 
 /// Runs the simulator for a range of seeds.
 pub fn run_seeds(workspace: &Workspace, range: &SeedRange, report: &mut Report) -> Result<()> {
-    build(workspace)?;
+    workspace.build_binaries()?;
     let (seeds, from) = (range.seeds.to_string(), range.from.to_string());
     let threads = range.threads.to_string();
     let mut arguments = vec!["run", "--seeds", &seeds, "--from", &from];
@@ -76,7 +61,7 @@ pub fn run_seeds(workspace: &Workspace, range: &SeedRange, report: &mut Report) 
 
 /// Runs the simulator for one seed.
 pub fn seed(workspace: &Workspace, seed: u64, report: &mut Report) -> Result<()> {
-    build(workspace)?;
+    workspace.build_binaries()?;
     let seed = seed.to_string();
     report.step(&format!("simulator, seed {seed}"), || {
         run_simulator(workspace, &["run", "--seed", &seed])
@@ -85,7 +70,7 @@ pub fn seed(workspace: &Workspace, seed: u64, report: &mut Report) -> Result<()>
 }
 
 fn run_simulator(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let status = Command::new(workspace.release("hulse-simulator"))
+    let status = Command::new(workspace.binary("hulse-simulator"))
         .args(arguments)
         .status()?;
     if !status.success() {

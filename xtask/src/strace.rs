@@ -1,4 +1,4 @@
-//! Verifies on the release binary that each receipt is sent after the fsync that covers it, and
+//! Verifies on the real binary that each receipt is sent after the fsync that covers it, and
 //! that the broker survives a failed fsync.
 //!
 //! A client publishes one message at a time while strace records the broker's segment writes, syncs
@@ -8,7 +8,6 @@
 use crate::broker::Broker;
 use crate::report::Report;
 use crate::run::{is_installed, run_checked};
-use crate::simulator;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail, ensure};
 use std::path::Path;
@@ -23,7 +22,7 @@ pub fn receipts_after_syncs(workspace: &Workspace, report: &mut Report) -> Resul
         report.skip("strace", "strace is not on the PATH");
         return Ok(());
     }
-    simulator::build(workspace)?;
+    workspace.build_binaries()?;
     report.step("each receipt after its sync (strace)", || {
         check_receipt_order(workspace)
     });
@@ -63,7 +62,7 @@ fn check_receipt_order(workspace: &Workspace) -> Result<()> {
 /// message exactly once after a restart.
 fn survives_failed_sync(workspace: &Workspace) -> Result<()> {
     let folder = workspace.scratch("strace-failed-sync")?;
-    let (hulse, data) = (workspace.release("hulse"), folder.join("data"));
+    let (hulse, data) = (workspace.binary("hulse"), folder.join("data"));
     let first = data.join("log/segments/0000000000000001.seg");
     let mut command = Command::new("strace");
     command.args([
@@ -102,7 +101,7 @@ fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> R
     command
         .arg("-o")
         .arg(folder.join("trace"))
-        .arg(workspace.release("hulse"))
+        .arg(workspace.binary("hulse"))
         .arg("standalone");
     command.arg("--data-dir").arg(folder.join("data"));
     for setting in [
@@ -119,7 +118,7 @@ fn start_under(workspace: &Workspace, command: &mut Command, folder: &Path) -> R
 /// Publishes one message at a time.
 fn publish(workspace: &Workspace, broker: &Broker) -> Result<()> {
     for at in 0..MESSAGES {
-        let mut produce = Command::new(workspace.release("hulse"));
+        let mut produce = Command::new(workspace.binary("hulse"));
         produce.args([
             "produce",
             "strace",

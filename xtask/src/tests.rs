@@ -49,7 +49,7 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
         report.step("cargo test", || run_cargo(workspace, &test, &[]));
         Instant::now()
     });
-    report.record_time("waiting for downloads and the release build", finished);
+    report.record_time("waiting for downloads", finished);
     simulator::power_cuts(workspace, tier.cuts, report)?;
     simulator::run_seeds(workspace, &simulator::SeedRange::first(tier.seeds), report)?;
     strace::receipts_after_syncs(workspace, report)?;
@@ -60,7 +60,7 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
     let started = Instant::now();
     let packages = dist::build(
         workspace,
-        (!tier.rebuilds).then(|| workspace.release("hulse")),
+        (!tier.rebuilds).then(|| workspace.binary("hulse")),
     );
     report.record_time("dist", started);
     match packages {

@@ -1,6 +1,6 @@
 //! Paths of the repository, build artifacts and cached client libraries.
 
-use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
 use anyhow::{Context, Result};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,13 @@ pub struct Workspace {
     pub root: PathBuf,
     /// Cargo's target directory.
     pub target: PathBuf,
+    /// Whether the stages run the binaries of the test build. It saves a release build.
+    pub uses_test_build: bool,
 }
 
 impl Workspace {
     /// Locates the workspace with `cargo metadata`.
-    pub fn find() -> Result<Workspace> {
+    pub fn find(uses_test_build: bool) -> Result<Workspace> {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = manifest
             .parent()
@@ -29,12 +31,38 @@ impl Workspace {
         Ok(Workspace {
             root,
             target: PathBuf::from(target),
+            uses_test_build,
         })
     }
 
-    /// A program built with `--release`.
-    pub fn release(&self, program: &str) -> PathBuf {
-        self.target.join("release").join(program)
+    /// Builds the broker and the simulator.
+    pub fn build_binaries(&self) -> Result<()> {
+        let arguments: &[&str] = match self.uses_test_build {
+            // Selecting only the two packages would change features and compile everything again.
+            true => &["test", "--locked", "--workspace", "--no-run", "--quiet"],
+            false => &[
+                "build",
+                "--locked",
+                "--release",
+                "--package=hulse",
+                "--package=hulse-simulator",
+            ],
+        };
+        run_cargo(self, arguments, &[])
+    }
+
+    /// The directory of the programs that [`Workspace::build_binaries`] builds.
+    pub fn binaries(&self) -> PathBuf {
+        self.target.join(if self.uses_test_build {
+            "debug"
+        } else {
+            "release"
+        })
+    }
+
+    /// One of those programs.
+    pub fn binary(&self, program: &str) -> PathBuf {
+        self.binaries().join(program)
     }
 
     /// The directory for the client tests' virtual environments and jars. Kept between runs.
