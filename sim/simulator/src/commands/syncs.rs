@@ -24,21 +24,21 @@ const PERFORMANCE_ONLY_SEEDS: u64 = 50;
 /// Seeds known to detect a rarely needed sync. They are tried first, because a search takes
 /// minutes. A stale seed only costs that time, and the output shows its replacement.
 const KNOWN_SEEDS: [(&str, u64); 7] = [
-    ("sync_dir log/segments while opening", 370),
-    ("sync_data log/segments/*.seg (entries) while opening", 74),
+    ("sync_dir log/segments while opening", 113),
+    ("sync_data log/segments/*.seg (entries) while opening", 64),
     ("sync_data metadata.redb.new", 155),
-    ("sync_dir log/segments (remove log/segments/*.seg)", 10),
+    ("sync_dir log/segments (remove log/segments/*.seg)", 170),
     (
         "sync_dir log/segments (rename log/segments/*.survivors to log/segments/*.seg)",
-        7,
+        4,
     ),
     (
         "sync_dir log/segments (rename log/segments/*.seg to log/segments/*.spare)",
-        45,
+        26,
     ),
     (
         "sync_dir of the root (rename metadata.redb.new to metadata.redb)",
-        698,
+        43,
     ),
 ];
 
