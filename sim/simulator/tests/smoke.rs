@@ -105,7 +105,7 @@ fn skipping_the_metadata_sync_is_detected() {
 #[test]
 fn regression_seeds_pass() {
     for seed in [
-        235, 1958, 24180, 36660, 46373, 47140, 47335, 52697, 53537, 63998, 64524,
+        235, 347, 1958, 24180, 36660, 46373, 47140, 47335, 52697, 53537, 63998, 64524,
     ] {
         assert_passed(run_scenario(seed, None, &Scenario::Full, None));
     }

@@ -186,9 +186,19 @@ impl ReferenceModel {
             SessionEvent::SubscribeRejected { consumer_id, .. }
             | SessionEvent::ConsumerClosed { consumer_id, .. }
             | SessionEvent::CloseConsumer { consumer_id }
-            | SessionEvent::UnloadedConsumer { consumer_id }
-            | SessionEvent::Unsubscribed { consumer_id, .. } => {
+            | SessionEvent::UnloadedConsumer { consumer_id } => {
                 self.remove_consumer((session, *consumer_id))
+            }
+            SessionEvent::Unsubscribed { consumer_id, .. } => {
+                // The caller may have closed, and a new consumer with its id may be waiting.
+                let client_key = (session, *consumer_id);
+                if self
+                    .consumers
+                    .get(&client_key)
+                    .is_some_and(|one| one.is_subscribed)
+                {
+                    self.remove_consumer(client_key);
+                }
             }
             SessionEvent::ActiveConsumerChanged {
                 consumer_id,
