@@ -20,7 +20,7 @@ use std::time::Duration;
 mod tests;
 
 /// The upper 32 bits of the scan's op ids, above any real log's number
-/// ([`hulse_topic_log::NUMBER_MAX`]).
+/// ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 const SCAN_LOG_NUMBER: u64 = 0x7FFF_FFFE;
 const _: () = assert!(SCAN_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
