@@ -40,7 +40,7 @@ impl Shard {
         let loaded = |(name, side)| Some((self.manager.topic(name)?, side));
         let topics: Vec<(&Topic, PrefetchScope)> =
             accesses.into_iter().filter_map(loaded).collect();
-        self.logs.prefetch_for_appends(&appending).for_each(drop);
+        self.logs.prefetch_for_appends(&appending);
         Topic::prefetch(&topics);
     }
 }

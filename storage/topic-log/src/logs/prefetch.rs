@@ -6,10 +6,9 @@ use hulse_collections::prefetch;
 use hulse_model::TopicName;
 
 impl TopicLogs {
-    /// Prefetches the logs of topics about to append. Returns their current ledgers.
-    pub fn prefetch_for_appends(&self, topics: &[&TopicName]) -> impl Iterator<Item = i64> {
-        let logs = self.prefetch(topics.iter().filter_map(|topic| self.numbers.get(topic)));
-        logs.into_iter().filter_map(|log| log.machine.open_ledger())
+    /// Prefetches the logs of topics about to append.
+    pub fn prefetch_for_appends(&self, topics: &[&TopicName]) {
+        self.prefetch(topics.iter().filter_map(|topic| self.numbers.get(topic)));
     }
 
     /// Prefetches the logs about to get append replies from these ledgers. Returns their topics.
