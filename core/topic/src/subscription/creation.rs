@@ -122,7 +122,7 @@ impl Subscriptions {
         Ok(subscription)
     }
 
-    /// Like [`Subscription::load_filter`], but reports errors to the operator.
+    /// Loads the subscription's entry filter and reports errors to the operator.
     pub(super) fn load_subscription_filter(
         &self,
         subscription: &mut Subscription,
