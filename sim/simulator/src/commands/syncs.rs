@@ -21,9 +21,21 @@ const PERFORMANCE_ONLY: [(&str, &str); 1] = [(
 /// Number of seeds to try for those syncs.
 const PERFORMANCE_ONLY_SEEDS: u64 = 50;
 
+/// Syncs whose absence no seed reveals in reasonable time, with the test that covers their call site.
+const TESTED_ELSEWHERE: [(&str, &str); 2] = [
+    (
+        "sync_dir of the root (rename metadata.redb.new to metadata.redb)",
+        "directory_sync_is_necessary in hulse-metadata-store",
+    ),
+    (
+        "sync_dir log (create log/MANIFEST.new)",
+        "the power_cuts test of hulse-bookie",
+    ),
+];
+
 /// Seeds known to detect a rarely needed sync. They are tried first, because a search takes
 /// minutes. A stale seed only costs that time, and the output shows its replacement.
-const KNOWN_SEEDS: [(&str, u64); 7] = [
+const KNOWN_SEEDS: [(&str, u64); 6] = [
     ("sync_dir log/segments while opening", 113),
     ("sync_data log/segments/*.seg (entries) while opening", 64),
     ("sync_data metadata.redb.new", 155),
@@ -35,10 +47,6 @@ const KNOWN_SEEDS: [(&str, u64); 7] = [
     (
         "sync_dir log/segments (rename log/segments/*.seg to log/segments/*.spare)",
         26,
-    ),
-    (
-        "sync_dir of the root (rename metadata.redb.new to metadata.redb)",
-        43,
     ),
 ];
 
@@ -53,11 +61,15 @@ struct Caught {
 pub fn syncs(seeds: u64) -> bool {
     // Failed assertions are expected here, and their messages would clutter the table.
     std::panic::set_hook(Box::new(|_| {}));
-    let names = list();
+    let mut names = list();
     println!(
         "failure caused by skipping each sync (reproduce with hulse-simulator cuts --seed SEED \
          --trace --without SYNC)"
     );
+    for (name, test) in TESTED_ELSEWHERE {
+        names.retain(|(other, _)| other != name);
+        println!("  {name:<64} not simulated; see {test}");
+    }
     let next = AtomicUsize::new(0);
     let (sender, receiver) = mpsc::channel();
     std::thread::scope(|scope| {
