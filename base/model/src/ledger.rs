@@ -7,14 +7,28 @@
 
 use crate::OpId;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// How a ledger is replicated. Valid if `ensemble >= write >= ack >= 1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Quorum {
+    /// The number of bookies that the ledger is striped over.
+    pub ensemble: u32,
+    /// The number of bookies that each entry is written to.
+    pub write: u32,
+    /// The number of bookies that must confirm an entry.
+    pub ack: u32,
+}
 
 /// A request to the store.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant's doc explains its fields")]
 pub enum LedgerRequest {
-    /// Creates an empty ledger with a new id. `custom` is BookKeeper's custom metadata.
+    /// Creates an empty ledger with a new id. `quorum` overrides the store's default replication; a
+    /// store with a single disk ignores it. `custom` is BookKeeper's custom metadata.
     Create {
         op_id: OpId,
+        quorum: Option<Quorum>,
         custom: Vec<(String, Vec<u8>)>,
     },
     /// Opens a ledger that some earlier writer may have left open: fences that writer (its later

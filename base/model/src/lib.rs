@@ -4,6 +4,7 @@
 //! Start with [`name`], then [`position`], [`ack_set`] and [`time`].
 
 pub mod ack_set;
+pub mod bundle;
 pub mod hash;
 pub mod ids;
 pub mod ledger;
@@ -15,6 +16,7 @@ pub mod time;
 pub mod varint;
 
 pub use ack_set::AckSet;
+pub use bundle::{Bundle, BundleRange, Bundles};
 pub use ids::{ConsumerId, OpId, ProducerId, RequestId, SessionId, ShardId};
 pub use name::{Domain, NameError, NamespaceName, TopicName};
 pub use position::Position;

@@ -268,7 +268,11 @@ impl ManagedLedger {
             ),
         ];
         let pending_call = self.call(now, &Caller::Bucket, effects, |op_id| {
-            LedgerRequest::Create { op_id, custom }
+            LedgerRequest::Create {
+                op_id,
+                quorum: None,
+                custom,
+            }
         });
         let step = Step::Creating {
             pending_call,

@@ -375,6 +375,7 @@ impl CursorWriter {
         let custom = self.custom_metadata();
         let pending_call = ctx.call(&self.caller, |op_id| LedgerRequest::Create {
             op_id,
+            quorum: None,
             custom,
         });
         self.step = Step::CreatingLedger {

@@ -192,6 +192,7 @@ impl ManagedLedger {
         };
         let pending_call = ctx.call(&Caller::Log, |op_id| LedgerRequest::Create {
             op_id,
+            quorum: None,
             custom,
         });
         self.step = Step::Creating {

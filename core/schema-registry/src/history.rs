@@ -360,7 +360,11 @@ impl SchemaHistory {
             ("component".to_owned(), b"schema".to_vec()),
             ("pulsar/schemaId".to_owned(), self.id.clone().into_bytes()),
         ];
-        ctx.call_ledger(&self.id, |op_id| LedgerRequest::Create { op_id, custom });
+        ctx.call_ledger(&self.id, |op_id| LedgerRequest::Create {
+            op_id,
+            quorum: None,
+            custom,
+        });
     }
 
     /// Responds to the first queued request if it is the delete whose tombstone was just stored.

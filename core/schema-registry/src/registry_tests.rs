@@ -123,7 +123,7 @@ impl Fixture {
             false => Ok(()),
         };
         match request {
-            LedgerRequest::Create { op_id, custom } => {
+            LedgerRequest::Create { op_id, custom, .. } => {
                 assert_eq!(custom[2].0, "pulsar/schemaId");
                 self.next_ledger += 1;
                 let result = result.map(|()| self.next_ledger);

@@ -150,7 +150,7 @@ impl LocalLedgerStore {
     /// Handles a ledger request.
     pub fn handle_request(&mut self, request: LedgerRequest, effects: &mut Vec<LocalEffect>) {
         match request {
-            LedgerRequest::Create { op_id, custom } => self.create(op_id, custom, effects),
+            LedgerRequest::Create { op_id, custom, .. } => self.create(op_id, custom, effects),
             LedgerRequest::Recover { op_id, ledger } => self.recover(op_id, ledger, effects),
             LedgerRequest::Append {
                 ledger,

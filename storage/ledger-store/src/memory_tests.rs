@@ -80,6 +80,7 @@ fn appends_fail_while_full() {
     let mut rng = seeded_rng(3);
     store.submit(vec![LedgerRequest::Create {
         op_id: 1,
+        quorum: None,
         custom: Vec::new(),
     }]);
     assert_eq!(
@@ -123,6 +124,7 @@ fn timed_out_appends_are_sometimes_applied() {
         let mut rng = seeded_rng(seed);
         store.submit(vec![LedgerRequest::Create {
             op_id: 1,
+            quorum: None,
             custom: Vec::new(),
         }]);
         store.step(&mut rng);

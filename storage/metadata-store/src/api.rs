@@ -35,8 +35,10 @@ pub trait Watcher: Send + Sync {
 /// The state of a metadata store's session. A store starts with an established one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionState {
-    /// The session expired. Its ephemeral keys have been or will be deleted.
+    /// The session expired, or the store was unreachable for the session timeout. The session's
+    /// ephemeral keys have been or will be deleted, and it is never resumed.
     Lost,
-    /// A new session exists. Changes made in between were not reported, so caches must reload.
+    /// A session exists: a new one after `Lost`, otherwise the same one after a reconnect. Changes
+    /// made in between may not have been reported, so caches must reload.
     Established,
 }

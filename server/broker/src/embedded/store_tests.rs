@@ -150,9 +150,11 @@ fn journal_backlog_saturates_only_contributing_clients() {
     let stores = Stores::open(SimDisk::new());
     let quiet = stores.ledgers.connect(Arc::new(Queue::default()));
     let custom = Vec::new();
-    stores
-        .client
-        .submit(vec![LedgerRequest::Create { op_id: 1, custom }]);
+    stores.client.submit(vec![LedgerRequest::Create {
+        op_id: 1,
+        quorum: None,
+        custom,
+    }]);
     let [
         LedgerReply::Created {
             result: Ok(ledger), ..

@@ -132,6 +132,7 @@ fn confirmed_entries_survive_metadata_faults() {
 fn create(fixture: &mut Fixture) -> i64 {
     fixture.submit(vec![LedgerRequest::Create {
         op_id: 1,
+        quorum: None,
         custom: vec![("component".into(), b"test".to_vec())],
     }]);
     match &fixture.settle()[..] {

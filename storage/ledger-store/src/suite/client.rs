@@ -102,7 +102,11 @@ impl Client {
 
     pub(super) fn try_create(&mut self) -> Result<i64, LedgerError> {
         let custom = vec![("component".to_owned(), b"suite".to_vec())];
-        let op_id = self.send(|op_id| LedgerRequest::Create { op_id, custom });
+        let op_id = self.send(|op_id| LedgerRequest::Create {
+            op_id,
+            quorum: None,
+            custom,
+        });
         match self.wait(op_id) {
             LedgerReply::Created { result, .. } => result,
             other => panic!("unexpected reply to Create: {other:?}"),

@@ -71,6 +71,7 @@ fn ids_are_unique_and_increasing(client: &mut Client) {
         .map(|_| {
             client.send(|op_id| LedgerRequest::Create {
                 op_id,
+                quorum: None,
                 custom: Vec::new(),
             })
         })

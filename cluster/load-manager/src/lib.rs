@@ -1,0 +1,1 @@
+//! Placement, shedding and splitting of bundles, without I/O.

@@ -1,0 +1,1 @@
+//! BookKeeper's replication protocol as a state machine, without I/O.

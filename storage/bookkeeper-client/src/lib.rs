@@ -1,0 +1,1 @@
+//! A ledger store on a cluster of bookies.

@@ -1,0 +1,1 @@
+//! BookKeeper's wire protocol, entry format and ledger metadata.

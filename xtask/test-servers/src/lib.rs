@@ -1,0 +1,1 @@
+//! Starts ZooKeeper, etcd, bookies and brokers on loopback for tests.
