@@ -9,8 +9,8 @@ pub mod memory;
 pub mod suite;
 
 pub use interface::{
-    Entry, LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, OpId, ReplySink,
-    Wakeup,
+    Entry, LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, OpId,
+    ReplicationStats, ReplySink, Wakeup,
 };
 pub use memory::{Faults, MemoryLedgerStore};
 pub use suite::StoreUnderTest;

@@ -1,0 +1,69 @@
+//! The client's configuration.
+
+use std::time::Duration;
+
+use hulse_bookkeeper_wire::DigestType;
+use hulse_model::ledger::Quorum;
+use hulse_model::paths::ledgers;
+
+/// The configuration of a BookKeeper client. The defaults are Pulsar's.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// The root of BookKeeper's metadata: the path of `bookkeeperMetadataServiceUri`.
+    pub ledgers_root: String,
+    /// `managedLedgerDefaultEnsembleSize`, `managedLedgerDefaultWriteQuorum` and
+    /// `managedLedgerDefaultAckQuorum`.
+    pub default_quorum: Quorum,
+    /// `managedLedgerDigestType`.
+    pub digest_type: DigestType,
+    /// `managedLedgerPassword`.
+    pub password: Vec<u8>,
+    /// `bookkeeperClientTimeoutInSeconds`: how long a bookie may take to respond.
+    pub request_timeout: Duration,
+    /// `bookkeeperClientSpeculativeReadTimeoutInMillis`. Zero turns speculative reads off.
+    pub speculative_read_timeout: Duration,
+    /// `bookkeeperClientRackawarePolicyEnabled`.
+    pub rack_aware: bool,
+    /// `bookkeeperClientMinNumRacksPerWriteQuorum`.
+    pub min_racks_per_write_quorum: usize,
+    /// `bookkeeperClientEnforceMinNumRacksPerWriteQuorum`.
+    pub enforce_min_racks: bool,
+    /// `bookkeeperClientHealthCheckEnabled`.
+    pub health_check: bool,
+    /// `bookkeeperClientHealthCheckIntervalSeconds`.
+    pub health_check_interval: Duration,
+    /// `bookkeeperClientHealthCheckErrorThresholdPerInterval`.
+    pub health_check_error_threshold: u64,
+    /// `bookkeeperClientHealthCheckQuarantineTimeInSeconds`.
+    pub quarantine_time: Duration,
+    /// The bytes of unconfirmed appends at which a shard stops accepting publishes.
+    pub unconfirmed_bytes_max: usize,
+    /// The bytes of confirmed entries that a bookie may lag behind before it counts as failed.
+    pub bookie_lag_bytes_max: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            ledgers_root: ledgers::ROOT.to_owned(),
+            default_quorum: Quorum {
+                ensemble: 2,
+                write: 2,
+                ack: 2,
+            },
+            digest_type: DigestType::Crc32c,
+            password: Vec::new(),
+            request_timeout: Duration::from_secs(30),
+            speculative_read_timeout: Duration::ZERO,
+            rack_aware: true,
+            min_racks_per_write_quorum: 2,
+            enforce_min_racks: false,
+            health_check: true,
+            health_check_interval: Duration::from_secs(60),
+            health_check_error_threshold: 5,
+            quarantine_time: Duration::from_secs(1800),
+            unconfirmed_bytes_max: 32 * 1024 * 1024,
+            bookie_lag_bytes_max: 64 * 1024 * 1024,
+        }
+    }
+}
