@@ -1,1 +1,30 @@
 //! Starts ZooKeeper, etcd, bookies and brokers on loopback for tests.
+//!
+//! Apache's servers run through the script `oracle/cluster`. Every process is killed when its
+//! [`Server`] is dropped or the test process ends, even by a signal.
+//!
+//! [`Metadata::shared`] and [`Storage::shared`] use running servers if these variables name them:
+//!
+//! | Variable | Value |
+//! | --- | --- |
+//! | `HULSE_TEST_ZOOKEEPER`, `HULSE_TEST_ETCD` | a metadata store URL |
+//! | `HULSE_TEST_ZOOKEEPER_BOOKIES`, `HULSE_TEST_ETCD_BOOKIES` | `HOST:PORT,...` of at least four bookies of cluster `c` in that store |
+
+mod bookies;
+mod brokers;
+mod metadata;
+mod network;
+mod proxy;
+mod script;
+mod server;
+
+pub use bookies::Storage;
+pub use brokers::Broker;
+pub use metadata::{Metadata, MetadataKind, Options};
+pub use network::free_port;
+pub use proxy::Proxy;
+pub use script::fetch;
+pub use server::Server;
+
+/// The name of the cluster that [`Metadata::initialize`] creates.
+pub const CLUSTER_NAME: &str = "c";

@@ -1,0 +1,87 @@
+//! Apache BookKeeper's bookies and shell.
+
+use crate::metadata::{Metadata, MetadataKind};
+use crate::network::free_port;
+use crate::script;
+use crate::server::{Server, all_ready};
+use anyhow::Result;
+
+impl Metadata {
+    /// Starts `count` bookies in parallel, after [`Metadata::initialize`]. `settings` are
+    /// `key=value` lines of `bookkeeper.conf`, such as `autoRecoveryDaemonEnabled=true`.
+    ///
+    /// The registration of a killed bookie expires after `zkTimeout`, 10 s, and a restart waits
+    /// for that.
+    pub fn start_bookies(&self, count: usize, settings: &[&str]) -> Result<Vec<Server>> {
+        let bookies = (0..count).map(|_| self.spawn_bookie(settings));
+        all_ready(bookies.collect::<Result<_>>()?)
+    }
+
+    fn spawn_bookie(&self, settings: &[&str]) -> Result<Server> {
+        let (options, port) = (self.options(), free_port()?);
+        let directory = script::directory("bookie")?;
+        let mut command = options.command("bookie", directory.path());
+        let mut host = "127.0.0.1";
+        if options.proxied {
+            host = "localhost";
+            options.resolve_own_name(&mut command, directory.path(), host, &[])?;
+        }
+        command.args([&port.to_string(), self.url(), "zkTimeout=10000"]);
+        command.arg(format!("advertisedAddress={host}"));
+        command.args(settings);
+        let is_ready = |log: &str| {
+            log.contains("Started component bookie-server") && !log.contains("Couldn't register")
+        };
+        let (address, proxies) = (format!("{host}:{port}"), options.proxies(&[port])?);
+        Server::spawn(command, directory, address, proxies, Box::new(is_ready))
+    }
+
+    /// Runs a command of BookKeeper's shell and returns its output.
+    pub fn bookkeeper_shell(&self, arguments: &[&str]) -> Result<String> {
+        script::run("shell", &[&[self.url()], arguments].concat())
+    }
+}
+
+/// An initialized metadata store and its bookies.
+pub struct Storage {
+    /// The processes; none if the bookies are running ones that the environment names.
+    pub bookies: Vec<Server>,
+    /// The metadata store.
+    pub metadata: Metadata,
+    running_bookies: Vec<String>,
+}
+
+impl Storage {
+    /// The running store and bookies that the environment names, or else new ones. There are at
+    /// least four bookies.
+    pub fn shared(kind: MetadataKind) -> Result<Storage> {
+        let Ok(bookies) = std::env::var(format!("{}_BOOKIES", kind.variable())) else {
+            return Storage::start(kind, 4);
+        };
+        Ok(Storage {
+            bookies: Vec::new(),
+            metadata: Metadata::shared(kind)?,
+            running_bookies: bookies.split(',').map(str::to_owned).collect(),
+        })
+    }
+
+    /// Starts a single metadata server, initializes it with Apache's tool and starts bookies.
+    pub fn start(kind: MetadataKind, bookies: usize) -> Result<Storage> {
+        let metadata = Metadata::start(kind, 1)?;
+        metadata.initialize()?;
+        Ok(Storage {
+            bookies: metadata.start_bookies(bookies, &[])?,
+            metadata,
+            running_bookies: Vec::new(),
+        })
+    }
+
+    /// `HOST:PORT` of each bookie.
+    pub fn bookie_addresses(&self) -> Vec<String> {
+        let own = self
+            .bookies
+            .iter()
+            .map(|bookie| bookie.address().to_owned());
+        own.chain(self.running_bookies.iter().cloned()).collect()
+    }
+}

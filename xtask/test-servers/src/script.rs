@@ -1,0 +1,46 @@
+//! Command lines of the script `oracle/cluster`.
+
+use anyhow::{Context, Result, ensure};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use tempfile::TempDir;
+
+/// A command that becomes the process of `task`.
+pub(crate) fn command(task: &str, directory: &Path, fast_start: bool) -> Command {
+    let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../oracle/cluster");
+    let mut command = Command::new(script);
+    command.arg(task).arg(directory).env("FOREGROUND", "1");
+    if fast_start {
+        command.env("FAST_START", "1");
+    }
+    command
+}
+
+/// A directory for one process.
+pub(crate) fn directory(task: &str) -> Result<TempDir> {
+    TempDir::with_prefix(format!("hulse-test-{task}-")).context("no temporary directory")
+}
+
+/// Runs a task to its end and returns its standard output.
+pub(crate) fn run(task: &str, arguments: &[&str]) -> Result<String> {
+    let directory = directory(task)?;
+    let output = command(task, directory.path(), true)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .output()
+        .context("oracle/cluster could not be run")?;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(
+        output.status.success(),
+        "oracle/cluster {task} {} ended with {}:\n{printed}\n{}",
+        arguments.join(" "),
+        output.status,
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(printed)
+}
+
+/// Downloads the jars of all servers. Otherwise the first start of a server downloads its jars.
+pub fn fetch() -> Result<()> {
+    run("fetch", &[]).map(drop)
+}
