@@ -41,6 +41,8 @@ mod supervisor;
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
 pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
+pub use metadata::cluster_init::{NewCluster, initialize_cluster};
+pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use server::{Broker, ShutdownOutcome, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 pub use start_error::StartError;

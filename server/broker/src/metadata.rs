@@ -1,6 +1,8 @@
 //! Async access to the metadata store, and the parts of the broker that follow its changes.
 
 pub mod change_feed;
+pub mod cluster_init;
+pub mod compatibility;
 pub mod initial;
 pub mod policy_notifier;
 pub mod topic_watch;
@@ -15,7 +17,9 @@ mod test_store;
 mod topic_watch_tests;
 
 use bytes::Bytes;
-use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest, MetadataStore, Watcher};
+use hulse_metadata_store::{
+    MetadataError, MetadataReply, MetadataRequest, MetadataStore, Stat, Watcher,
+};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -48,6 +52,16 @@ impl MetadataClient {
         self.0.submit(requests, Box::new(on_replies));
         let closed = |_| MetadataError::Io("/".to_owned(), "the store is closed".to_owned());
         receiver.await.map_err(closed)
+    }
+
+    /// Reads one key; `None` if it does not exist.
+    pub async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, MetadataError> {
+        let path = path.to_owned();
+        let get = MetadataRequest::Get { op_id: 0, path };
+        match self.execute(vec![get]).await?.remove(0) {
+            MetadataReply::Got { result, .. } => result,
+            other => unreachable!("{other:?} in reply to a Get"),
+        }
     }
 
     /// Reads keys. Returns one result per path, in order; `None` if the key does not exist.

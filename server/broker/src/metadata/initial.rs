@@ -6,11 +6,11 @@
 use super::MetadataClient;
 use bytes::Bytes;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
-use hulse_model::paths;
+use hulse_model::{Bundles, paths};
 use serde_json::{Value, json};
 
 /// Pulsar's `defaultNumberOfNamespaceBundles`.
-const DEFAULT_BUNDLES: u64 = 4;
+const DEFAULT_BUNDLES: u32 = 4;
 
 /// The service URLs of this cluster.
 pub struct ClusterUrls {
@@ -19,6 +19,10 @@ pub struct ClusterUrls {
     /// `pulsar://host:port`.
     pub binary: String,
 }
+
+/// The namespaces of a new cluster, with their tenants.
+pub(super) const DEFAULT_NAMESPACES: [(&str, &str); 2] =
+    [("public", "default"), ("pulsar", "system")];
 
 /// Creates the cluster, default tenants and default namespaces if they are missing.
 pub async fn initialize(
@@ -29,22 +33,33 @@ pub async fn initialize(
     let cluster_data = json!({
         "serviceUrl": urls.web, "brokerServiceUrl": urls.binary, "brokerClientTlsEnabled": false
     });
-    let mut keys = vec![(paths::cluster(cluster), cluster_data)];
-    for (tenant_name, namespace_name) in [("public", "default"), ("pulsar", "system")] {
+    let mut keys = vec![(paths::cluster(cluster), cluster_data.to_string())];
+    for (tenant_name, namespace_name) in DEFAULT_NAMESPACES {
         let path = paths::tenant(tenant_name);
         let namespace_path = format!("{path}/{namespace_name}");
         keys.extend([
-            (path, tenant(cluster)),
-            (namespace_path, namespace(cluster)),
+            (path, tenant(cluster).to_string()),
+            (
+                namespace_path,
+                namespace(cluster, DEFAULT_BUNDLES).to_string(),
+            ),
         ]);
     }
+    create_missing(metadata, keys).await
+}
+
+/// Writes each of the paths and values, in order, unless the key exists.
+pub(super) async fn create_missing(
+    metadata: &MetadataClient,
+    keys: Vec<(String, String)>,
+) -> Result<(), MetadataError> {
     let requests = keys
         .into_iter()
         .enumerate()
         .map(|(op_id, (path, value))| MetadataRequest::Put {
             op_id: op_id as u64,
             path,
-            value: Bytes::from(value.to_string()),
+            value: Bytes::from(value),
             expect: Expect::Absent,
             kind: KeyKind::Persistent,
         })
@@ -64,18 +79,18 @@ pub async fn initialize(
     Ok(())
 }
 
-fn tenant(cluster: &str) -> Value {
+pub(super) fn tenant(cluster: &str) -> Value {
     json!({"adminRoles": [], "allowedClusters": [cluster]})
 }
 
 /// The fields that Pulsar itself always writes; a reader takes defaults for the rest.
-fn namespace(cluster: &str) -> Value {
+pub(super) fn namespace(cluster: &str, bundles: u32) -> Value {
     json!({
         "auth_policies": {
             "namespace_auth": {}, "destination_auth": {}, "subscription_auth_roles": {}
         },
         "replication_clusters": [cluster],
-        "bundles": {"boundaries": boundaries(), "numBundles": DEFAULT_BUNDLES},
+        "bundles": Bundles::equal(bundles),
         "backlog_quota_map": {},
         "clusterDispatchRate": {}, "topicDispatchRate": {}, "subscriptionDispatchRate": {},
         "replicatorDispatchRate": {}, "clusterSubscribeRate": {}, "publishMaxMessageRate": {},
@@ -92,12 +107,4 @@ fn namespace(cluster: &str) -> Value {
         "subscription_types_enabled": [],
         "properties": {}
     })
-}
-
-/// The 32-bit hash range cut into equal bundles, as Pulsar writes it.
-fn boundaries() -> Vec<String> {
-    let step = (1_u64 << 32) / DEFAULT_BUNDLES;
-    (0..=DEFAULT_BUNDLES)
-        .map(|bundle| format!("0x{:08x}", (bundle * step).min(0xffff_ffff)))
-        .collect()
 }
