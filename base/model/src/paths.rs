@@ -3,7 +3,7 @@
 pub mod ledgers;
 
 use crate::name::{url_decode, url_encode};
-use crate::{Domain, NamespaceName, TopicName};
+use crate::{Bundle, Domain, NamespaceName, TopicName};
 
 /// The parent of all managed ledgers.
 pub const MANAGED_LEDGERS: &str = "/managed-ledgers";
@@ -52,6 +52,26 @@ pub fn cluster_policies(name: &str) -> String {
     format!("{}/policies", cluster(name))
 }
 
+/// The namespace isolation policies of a cluster, by name.
+pub fn isolation_policies(cluster_name: &str) -> String {
+    format!("{}/namespaceIsolationPolicies", cluster(cluster_name))
+}
+
+/// The parent of a cluster's failure domains.
+pub fn failure_domains(cluster_name: &str) -> String {
+    format!("{}/failureDomain", cluster(cluster_name))
+}
+
+/// The root of all resource quotas.
+pub const RESOURCE_QUOTAS: &str = "/loadbalance/resource-quota";
+/// The resource quota of the bundles that have none of their own.
+pub const DEFAULT_RESOURCE_QUOTA: &str = "/loadbalance/resource-quota/default";
+
+/// The resource quota of a bundle.
+pub fn resource_quota(bundle: &Bundle) -> String {
+    format!("{RESOURCE_QUOTAS}/{bundle}")
+}
+
 /// The path of Pulsar's `TenantInfo`.
 pub fn tenant(name: &str) -> String {
     format!("{POLICIES}/{name}")
@@ -67,9 +87,12 @@ pub fn namespace_of_policies(path: &str) -> Option<NamespaceName> {
     NamespaceName::parse(path.strip_prefix(POLICIES)?.strip_prefix('/')?).ok()
 }
 
+/// The root of the namespaces' local policies.
+pub const LOCAL_POLICIES: &str = "/admin/local-policies";
+
 /// The path of Pulsar's `LocalPolicies`.
 pub fn local_policies(namespace: &NamespaceName) -> String {
-    format!("/admin/local-policies/{namespace}")
+    format!("{LOCAL_POLICIES}/{namespace}")
 }
 
 /// The parent of all partitioned topics of a namespace.

@@ -104,6 +104,12 @@ impl TopicPattern {
         self.evaluate(topic) == Some(true)
     }
 
+    /// Whether a name other than a topic's, such as a host's, is known to match.
+    #[must_use]
+    pub fn matches_text(&self, name: &str) -> bool {
+        self.evaluate_text(name) == Some(true)
+    }
+
     /// Keeps the matching names and returns `true`. If one name cannot be evaluated, keeps all and
     /// returns `false`, so that the client can filter the list itself.
     pub fn filter(&self, names: &mut Vec<String>) -> bool {
@@ -124,7 +130,10 @@ impl TopicPattern {
         #[cfg(test)]
         MATCHES.set(MATCHES.get() + 1);
         let base = topic.base();
-        let name = base.split_once("://").map_or(base, |(_, rest)| rest);
+        self.evaluate_text(base.split_once("://").map_or(base, |(_, rest)| rest))
+    }
+
+    fn evaluate_text(&self, name: &str) -> Option<bool> {
         let ends_line = |it: char| !it.is_ascii_graphic() && LINE_TERMINATORS.contains(it);
         if self.0.has_line_anchor && name.contains(ends_line) {
             return None;
