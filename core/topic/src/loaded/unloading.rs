@@ -69,12 +69,14 @@ impl LoadedTopic {
             |consumer_id| SessionEvent::UnloadedConsumer { consumer_id },
             ctx,
         );
+        self.subscriptions.remove_all_unused_non_durable(ctx);
         self.drain(ctx);
     }
 
     /// Closes consumers now, and producers after their last receipt.
     pub(crate) fn shut_down(&mut self, ctx: &mut Context<'_>) {
         self.subscriptions.disconnect_consumers(ctx);
+        self.subscriptions.remove_all_unused_non_durable(ctx);
         self.publisher.drop_throttled(ctx);
         for (session, producer_id) in self.publisher.idle_producers() {
             ctx.send_event(session, SessionEvent::CloseProducer { producer_id });
@@ -89,6 +91,7 @@ impl LoadedTopic {
     pub(crate) fn disconnect_clients(&mut self, ctx: &mut Context<'_>) {
         self.publisher.disconnect_producers(ctx);
         self.subscriptions.disconnect_consumers(ctx);
+        self.subscriptions.remove_all_unused_non_durable(ctx);
     }
 
     /// Flushes unsaved state. The log is closed afterwards.

@@ -42,6 +42,15 @@ impl Subscriptions {
         true
     }
 
+    /// Call after disconnecting all consumers for good.
+    pub(crate) fn remove_all_unused_non_durable(&mut self, ctx: &mut Context<'_>) {
+        let names = self.by_name.keys();
+        let unused = names.filter(|name| self.is_unused_non_durable(name, ctx.now.instant));
+        for name in unused.cloned().collect::<Vec<_>>() {
+            self.remove_subscription(&name, ctx);
+        }
+    }
+
     /// Whether this is a non-durable subscription without consumers. After a seek it is kept for a
     /// while, so that the client can reconnect at the new position.
     pub(crate) fn is_unused_non_durable(&self, name: &str, now: Instant) -> bool {

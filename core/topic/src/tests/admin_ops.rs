@@ -525,3 +525,25 @@ fn oversized_and_reserved_properties_are_rejected() {
         assert_eq!(outcome(&mut fixture), Err(ErrorCode::NotAllowedError));
     }
 }
+
+/// The fixture checks the topic's invariants after each input.
+#[test]
+fn unload_and_shutdown_remove_the_subscription_of_a_reader() {
+    for is_shutdown in [false, true] {
+        let mut fixture = Fixture::new();
+        fixture.publish_many(2);
+        let mut reader = subscribe(1, Exclusive);
+        reader.durable = false;
+        fixture.subscribe(1, reader);
+        fixture.flow(1, 1, 10);
+        fixture.auto_complete_log = false;
+        match is_shutdown {
+            true => fixture.shut_down(),
+            false => submit(&mut fixture, AdminOp::Unload),
+        }
+        assert_eq!(fixture.topic.stats().subscriptions, []);
+        fixture.complete_all();
+        assert_eq!(fixture.unload_count, 1);
+        assert_eq!(fixture.topic.stats().messages_out, 2);
+    }
+}
