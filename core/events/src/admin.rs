@@ -55,6 +55,12 @@ pub enum AdminOp {
     },
     /// Reads one entry. Result: `Entry`.
     Read(EntrySelector),
+    /// Reads a subscription's backlog, from the start or from a position, and counts its messages.
+    /// Result: `BacklogAnalysis`.
+    AnalyzeBacklog {
+        subscription: String,
+        from: Option<Position>,
+    },
     /// Finds the first entry published at or after a Unix time in milliseconds. Result: `Position`.
     FindTime { time_ms: u64 },
     /// Gets the last message id. Responds with the `LastMessageId` event instead of `AdminDone`.
@@ -113,6 +119,8 @@ pub enum AdminResult {
     Entry(Option<StoredEntry>),
     /// A position in the log.
     Position(Position),
+    /// The contents of a backlog.
+    BacklogAnalysis(Box<BacklogAnalysis>),
     /// The reasons for stalled delivery or publishing.
     Explanations(Vec<Explanation>),
     /// The properties of a subscription or topic.
@@ -122,6 +130,23 @@ pub enum AdminResult {
         /// The subscription's replicated flag.
         is_replicated: bool,
     },
+}
+
+/// The unacknowledged entries of a subscription, and how many its entry filters reject.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BacklogAnalysis {
+    /// Entries read.
+    pub entries: u64,
+    /// The messages in them.
+    pub messages: u64,
+    /// Entries of which every message is rejected.
+    pub rejected_entries: u64,
+    /// Rejected messages.
+    pub rejected_messages: u64,
+    /// The first and the last entry read.
+    pub range: Option<(Position, Position)>,
+    /// A limit ended the scan before the end of the backlog.
+    pub is_aborted: bool,
 }
 
 /// Why a subscription, producer or topic is not making progress.

@@ -18,6 +18,7 @@ impl AddProducer {
             access_mode: AccessMode::Shared,
             topic_epoch: None,
             encrypted: false,
+            is_schema_checked: true,
             metadata: Vec::new(),
             initial_subscription: None,
             carries_dead_letters: false,

@@ -18,13 +18,13 @@ pub mod to_session;
 pub mod to_topic;
 pub mod topic_list;
 
-pub use admin::{AdminOp, AdminResult, EntrySelector, Expiry, Explanation};
+pub use admin::{AdminOp, AdminResult, BacklogAnalysis, EntrySelector, Expiry, Explanation};
 pub use dead_letter::{DEAD_LETTER_TOPIC, DeadLetterError, DeadLetterRequest, DeadLetterResponse};
 pub use error::{BrokerError, ErrorCode};
 pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 pub use policies::{
-    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
-    Retention,
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
+    InactiveTopicPolicy, Policies, Rate, Retention,
 };
 pub use schema::{SchemaData, SchemaRequest, VersionedSchema, schema_owner};
 pub use to_session::{ConsumerReport, Delivery, MigratedClient, SessionEvent, ToSession};

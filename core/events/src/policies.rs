@@ -43,6 +43,18 @@ pub struct Policies {
     pub delayed_delivery: Option<DelayedDelivery>,
     /// `message_ttl_in_seconds`; zero: messages do not expire.
     pub message_ttl: Option<Duration>,
+    /// `inactive_topic_policies`.
+    pub inactive_topics: Option<InactiveTopicPolicy>,
+    /// `subscription_expiration_time_minutes`; zero: subscriptions do not expire.
+    pub subscription_expiry: Option<Duration>,
+    /// `max_message_size`; 0: only the broker's limit applies. Topic level only.
+    pub message_size_max: Option<usize>,
+    /// `encryption_required`.
+    pub encryption_required: Option<bool>,
+    /// `schema_validation_enforced`.
+    pub schema_validation_enforced: Option<bool>,
+    /// `is_allow_auto_update_schema`.
+    pub schema_updates_allowed: Option<bool>,
     /// `deduplicationEnabled`.
     pub deduplication: Option<bool>,
     /// `deduplicationSnapshotIntervalSeconds`; zero disables time-based snapshots.
@@ -104,6 +116,39 @@ pub struct DelayedDelivery {
     pub tick: Duration,
     /// Messages with a longer delay are rejected; zero: no limit.
     pub delay_max: Duration,
+}
+
+/// When a topic without clients is deleted. By default it never is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InactiveTopicPolicy {
+    /// Whether inactive topics are deleted.
+    pub is_enabled: bool,
+    /// Which topics count as inactive.
+    pub mode: InactiveTopicMode,
+    /// How long a topic may stay inactive.
+    pub duration_max: Duration,
+}
+
+/// Pulsar's `InactiveTopicDeleteMode`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InactiveTopicMode {
+    /// The topic has no subscription.
+    #[default]
+    NoSubscriptions,
+    /// No subscription has a backlog.
+    SubscriptionsCaughtUp,
+}
+
+impl InactiveTopicMode {
+    /// Parses Pulsar's name, such as `delete_when_no_subscriptions`.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<InactiveTopicMode> {
+        match name {
+            "delete_when_no_subscriptions" => Some(InactiveTopicMode::NoSubscriptions),
+            "delete_when_subscriptions_caught_up" => Some(InactiveTopicMode::SubscriptionsCaughtUp),
+            _ => None,
+        }
+    }
 }
 
 /// A backlog limit and how it is enforced.

@@ -1,6 +1,6 @@
 //! Events sent from topics to sessions.
 
-use crate::{AdminResult, BrokerError, ClusterUrl, SubscriptionType, VersionedSchema};
+use crate::{AddProducer, AdminResult, BrokerError, ClusterUrl, SubscriptionType, VersionedSchema};
 use bytes::Bytes;
 use hulse_model::{
     AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName, WallTime,
@@ -48,7 +48,13 @@ pub enum SessionEvent {
         /// Whether the topic has no entries, producers or consumers. AUTO_CONSUME consumers do not
         /// count.
         is_unused: Result<bool, BrokerError>,
+        /// A policy forbids clients to register a schema.
+        #[serde(default)]
+        schema_updates_disabled: bool,
     },
+    /// Response to an `AddProducer` without `is_schema_checked` if a policy enforces schema
+    /// validation. The session checks the topic's schema and repeats the command.
+    SchemaCheckRequired(Box<AddProducer>),
     /// A schema registry response.
     Schema {
         /// The id of the request.

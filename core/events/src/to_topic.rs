@@ -58,7 +58,7 @@ pub enum TopicCommand {
         /// The operation.
         op: Box<AdminOp>,
     },
-    /// PRODUCER. Response: `ProducerReady` or `ProducerRejected`.
+    /// PRODUCER. Response: `ProducerReady`, `ProducerRejected` or `SchemaCheckRequired`.
     AddProducer(Box<AddProducer>),
     /// SEND, with a verified or added checksum and valid metadata. Response, in the producer's SEND
     /// order: `Stored` or `NotStored`; neither if the producer has been closed.
@@ -70,6 +70,11 @@ pub enum TopicCommand {
         producer_id: ProducerId,
         /// The number of dropped messages.
         messages: u64,
+    },
+    /// Reports, for statistics, that the preceding `Publish` was a chunk. No response.
+    ChunkPublished {
+        /// The producer's id.
+        producer_id: ProducerId,
     },
     /// CLOSE_PRODUCER. Response: `ProducerClosed`, after all pending publishes complete.
     CloseProducer {
@@ -200,6 +205,8 @@ pub struct AddProducer {
     pub topic_epoch: Option<u64>,
     /// Whether the client declares that it encrypts messages.
     pub encrypted: bool,
+    /// Whether the producer's schema, or its lack of one, was checked against the topic's.
+    pub is_schema_checked: bool,
     /// Client-defined metadata, for statistics.
     pub metadata: Vec<(String, String)>,
     /// A subscription to create at the earliest position before adding the producer.

@@ -26,7 +26,9 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
         SessionEvent::Prepared {
             request_id,
             is_unused,
-        } => schema::on_prepared(session, ctx, request_id, is_unused),
+            schema_updates_disabled,
+        } => schema::on_prepared(session, ctx, request_id, is_unused, schema_updates_disabled),
+        SessionEvent::SchemaCheckRequired(add) => schema::on_check_required(session, ctx, add),
         SessionEvent::Schema { request_id, result } => {
             schema::on_registry_response(session, ctx, request_id, result)
         }

@@ -28,6 +28,7 @@ pub(crate) fn reject_at_shutdown(
         TopicCommand::Prepare { request_id, .. } => SessionEvent::Prepared {
             request_id,
             is_unused: Err(error()),
+            schema_updates_disabled: false,
         },
         TopicCommand::Admin { request_id, .. } => SessionEvent::AdminDone {
             request_id,

@@ -76,6 +76,10 @@ impl PendingAdmission {
         matches!(self.request, AdmissionRequest::Producer(_))
     }
 
+    pub fn is_unencrypted_producer(&self) -> bool {
+        matches!(&self.request, AdmissionRequest::Producer(add) if !add.encrypted)
+    }
+
     fn producer_key(&self) -> Option<ClientKey> {
         match &self.request {
             AdmissionRequest::Producer(add) => Some((self.session, add.producer_id)),
@@ -175,6 +179,7 @@ impl PendingAdmission {
             AdmissionRequest::Open { request_id, .. } => SessionEvent::Prepared {
                 request_id,
                 is_unused: Err(error),
+                schema_updates_disabled: false,
             },
             AdmissionRequest::Admin { request_id, .. } => SessionEvent::AdminDone {
                 request_id,

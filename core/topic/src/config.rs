@@ -2,10 +2,10 @@
 
 use crate::context::broker_error;
 use crate::{ProducerNameGenerator, TopicSettings};
-use hulse_events::{BrokerError, DelayedDelivery, ErrorCode};
+use hulse_events::{AddProducer, BrokerError, DelayedDelivery, ErrorCode};
 use hulse_model::{Domain, Position, TopicName};
 use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
+use hulse_pulsar_wire::peek::{MetadataPeek, peek};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,6 +55,35 @@ impl TopicConfig {
         })
     }
 
+    /// The error for a producer that must encrypt and does not. The broker's dead-letter producer
+    /// forwards entries as they are, so only its entries are checked.
+    pub(crate) fn encryption_error(&self, add: &AddProducer) -> Option<BrokerError> {
+        let settings = &self.settings;
+        let is_required = settings.encryption_required || settings.producer_encryption_required;
+        (is_required && !add.encrypted && !add.carries_dead_letters).then(|| {
+            let text = format!("Encryption is required in {}", self.name);
+            broker_error(ErrorCode::MetadataError, text)
+        })
+    }
+
+    /// The error for an entry that is unencrypted or too large for this topic. Chunks are exempt
+    /// from the size limit, as in Pulsar.
+    pub(crate) fn entry_error(&self, entry: &[u8]) -> Option<BrokerError> {
+        if self.settings.encryption_required
+            && !metadata_of(entry).is_some_and(|metadata| metadata.encrypted)
+        {
+            return Some(broker_error(
+                ErrorCode::MetadataError,
+                "Messages must be encrypted",
+            ));
+        }
+        let max = self.settings.message_size_max;
+        let is_chunk =
+            || metadata_of(entry).is_some_and(|metadata| metadata.num_chunks_from_msg > Some(1));
+        (max > 0 && entry.len() > max && !is_chunk())
+            .then(|| broker_error(ErrorCode::NotAllowedError, "Exceed maximum message size"))
+    }
+
     /// The error for an entry that exceeds the maximum delay, measured by the producer's clock as
     /// in Pulsar.
     pub(crate) fn max_delay_error(&self, entry: &[u8]) -> Option<BrokerError> {
@@ -66,8 +95,7 @@ impl TopicConfig {
         if !is_active || delay_max.is_zero() {
             return None;
         }
-        let headers = EntryHeaders::parse(entry).ok()?;
-        let metadata = peek(headers.metadata).ok()?;
+        let metadata = metadata_of(entry)?;
         let due_ms = u64::try_from(metadata.deliver_at_time_ms?).ok()?;
         let delay = due_ms.saturating_sub(metadata.publish_time_ms);
         let text = format!(
@@ -77,6 +105,10 @@ impl TopicConfig {
         (Duration::from_millis(delay) > delay_max)
             .then(|| broker_error(ErrorCode::NotAllowedError, text))
     }
+}
+
+fn metadata_of(entry: &[u8]) -> Option<MetadataPeek<'_>> {
+    peek(EntryHeaders::parse(entry).ok()?.metadata).ok()
 }
 
 /// A non-persistent topic has no acks to wait for, so it needs no failover delay.

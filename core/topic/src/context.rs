@@ -7,6 +7,7 @@ use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
 use crate::stats::unloaded::TopicTotals;
 use crate::subscription::admin::AdminTimeSearch;
+use crate::subscription::analysis::Analysis;
 use crate::subscription::recount::Recount;
 use crate::subscription::subscribe_limits::SubscribeRateLimiter;
 use crate::{TopicEffect, TopicSettings};
@@ -40,6 +41,7 @@ impl InFlight {
         for op in self.pending_ops.into_values() {
             let callers = match op {
                 PendingOp::AdminTimeSearch(search) => vec![search.caller],
+                PendingOp::Analysis(analysis) => vec![analysis.caller],
                 PendingOp::Recount(recount) => recount.callers,
                 PendingOp::AdminRead(caller)
                 | PendingOp::Trim(caller)
@@ -88,6 +90,7 @@ pub(crate) enum PendingOp {
     LastMessageId,
     AdminTimeSearch(Box<AdminTimeSearch>),
     AdminRead(Caller),
+    Analysis(Box<Analysis>),
     /// Reads the age of the oldest unacknowledged entry.
     BacklogAge(Position),
     /// A search for entries past the TTL or the age quota.

@@ -2,7 +2,10 @@
 
 use hulse_entry_filter::Filter;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
-use hulse_events::{BacklogQuota, ClusterUrl, DelayedDelivery, Policies, Rate, SubscriptionType};
+use hulse_events::{
+    BacklogQuota, ClusterUrl, DelayedDelivery, InactiveTopicPolicy, Policies, Rate,
+    SubscriptionType,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -73,6 +76,33 @@ pub struct TopicSettings {
     pub dead_letter_retention: Option<Duration>,
     /// `messageExpiryCheckIntervalInMinutes`: interval of the TTL check.
     pub expiry_check_interval: Duration,
+    /// `brokerDeleteInactiveTopicsEnabled`, `...Mode` and `...MaxInactiveDurationSeconds`. Unlike
+    /// in Pulsar, disabled by default.
+    pub inactive_topics: InactiveTopicPolicy,
+    /// `brokerDeleteInactiveTopicsFrequencySeconds`: no topic is deleted after a shorter
+    /// inactivity, so that its clients have time to connect.
+    pub inactive_duration_min: Duration,
+    /// `subscriptionExpirationTimeMinutes`: a subscription without consumers is deleted after this
+    /// time; zero disables this.
+    pub subscription_expiry: Duration,
+    /// `subscriptionExpiryCheckIntervalInMinutes`: how long consumers have to return to a
+    /// subscription that expired before this broker first loaded it.
+    pub subscription_expiry_grace: Duration,
+    /// The largest entry that is not a chunk; 0: only the broker's limit applies. Set only by
+    /// policies.
+    pub message_size_max: usize,
+    /// `encryptionRequireOnProducer`: producers must declare that they encrypt.
+    pub producer_encryption_required: bool,
+    /// Producers must declare that they encrypt, and every message must be encrypted. Set only by
+    /// policies.
+    pub encryption_required: bool,
+    /// Producers without a schema are rejected if the topic has one. Set only by policies; sessions
+    /// apply the broker's setting.
+    pub schema_validation_enforced: bool,
+    /// Clients may register a schema. Cleared only by policies; sessions apply the broker's setting.
+    pub schema_updates_allowed: bool,
+    /// `subscriptionBacklogScanMaxEntries`: the most entries that a backlog analysis reads.
+    pub backlog_scan_entries_max: u64,
     /// `brokerDeduplicationEnabled` and related settings.
     pub deduplication: DeduplicationSettings,
     /// `backlogQuotaDefaultLimitGB` (or `...Bytes`), `backlogQuotaDefaultRetentionPolicy`: maximum
@@ -114,6 +144,8 @@ pub struct TopicSettings {
     pub idle_timeout_after_write: Duration,
     /// A retention policy keeps sealed ledgers after they are consumed.
     pub has_retention: bool,
+    /// The time limit of the retention policy; `None` means forever.
+    pub retention_age: Option<Duration>,
     /// The idle timeout while more than `loaded_topics_threshold` topics are loaded. Each takes a
     /// few kilobytes.
     pub idle_timeout_under_pressure: Duration,
@@ -244,6 +276,16 @@ impl Default for TopicSettings {
             message_ttl: Duration::ZERO,
             dead_letter_retention: Some(Duration::from_secs(30 * 24 * 3600)),
             expiry_check_interval: Duration::from_secs(300),
+            inactive_topics: InactiveTopicPolicy::default(),
+            inactive_duration_min: Duration::from_secs(60),
+            subscription_expiry: Duration::ZERO,
+            subscription_expiry_grace: Duration::from_secs(300),
+            message_size_max: 0,
+            producer_encryption_required: false,
+            encryption_required: false,
+            schema_validation_enforced: false,
+            schema_updates_allowed: true,
+            backlog_scan_entries_max: 10_000,
             deduplication: DeduplicationSettings::default(),
             backlog_bytes: BacklogQuota::UNLIMITED,
             backlog_age: BacklogQuota::UNLIMITED,
@@ -260,6 +302,7 @@ impl Default for TopicSettings {
             idle_timeout: Duration::from_secs(60),
             idle_timeout_after_write: Duration::from_secs(60),
             has_retention: false,
+            retention_age: Some(Duration::ZERO),
             idle_timeout_under_pressure: Duration::from_secs(1),
             loaded_topics_threshold: 10_000,
             pending_admissions_max: 10_000,
@@ -322,6 +365,24 @@ impl TopicSettings {
         apply_override(&mut settings.subscribe_rate, &policies.subscribe_rate);
         apply_override(&mut settings.delayed_delivery, &policies.delayed_delivery);
         apply_override(&mut settings.message_ttl, &policies.message_ttl);
+        apply_override(&mut settings.inactive_topics, &policies.inactive_topics);
+        apply_override(
+            &mut settings.subscription_expiry,
+            &policies.subscription_expiry,
+        );
+        apply_override(&mut settings.message_size_max, &policies.message_size_max);
+        apply_override(
+            &mut settings.encryption_required,
+            &policies.encryption_required,
+        );
+        apply_override(
+            &mut settings.schema_validation_enforced,
+            &policies.schema_validation_enforced,
+        );
+        apply_override(
+            &mut settings.schema_updates_allowed,
+            &policies.schema_updates_allowed,
+        );
         apply_override(
             &mut settings.deduplication.is_enabled,
             &policies.deduplication,
@@ -332,6 +393,7 @@ impl TopicSettings {
         );
         if let Some(retention) = policies.retention {
             settings.has_retention = retention.is_enabled();
+            settings.retention_age = retention.age;
         }
         apply_override(&mut settings.backlog_bytes, &policies.backlog_bytes);
         apply_override(&mut settings.backlog_age, &policies.backlog_age);

@@ -55,6 +55,7 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
         },
         idle_timeout_after_write: settings.ledgers.rollover_age_max,
         has_retention: retention.is_enabled(),
+        retention_age: retention.age,
         entry_filter_locked: settings.topics.entry_filter.is_some()
             && !settings.allow_filter_override,
         ..settings.topics.clone()

@@ -3,8 +3,8 @@
 use crate::topic_policies;
 use hulse_entry_filter::Filter;
 use hulse_events::{
-    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
-    Retention, SubscriptionType,
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
+    InactiveTopicPolicy, Policies, Rate, Retention, SubscriptionType,
 };
 use serde_json::Value;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 const MIB: u64 = 1024 * 1024;
 
 /// Stored policy fields that are enforced or purely descriptive.
-const ENFORCED: [&str; 27] = [
+const ENFORCED: &[&str] = &[
     "autoSubscriptionCreationOverride",
     "autoTopicCreationOverride",
     "backlog_quota_map",
@@ -23,9 +23,13 @@ const ENFORCED: [&str; 27] = [
     "deduplicationSnapshotIntervalSeconds",
     "delayed_delivery_policies",
     "deleted",
+    "encryption_required",
     "entryFilters",
+    "inactive_topic_policies",
+    "is_allow_auto_update_schema",
     "max_consumers_per_subscription",
     "max_consumers_per_topic",
+    "max_message_size",
     "max_producers_per_topic",
     "max_subscriptions_per_topic",
     "max_unacked_messages_per_consumer",
@@ -36,8 +40,10 @@ const ENFORCED: [&str; 27] = [
     "publishMaxMessageRate",
     "replication_clusters",
     "retention_policies",
+    "schema_validation_enforced",
     "subscriptionDispatchRate",
     "subscriptionDispatchRates",
+    "subscription_expiration_time_minutes",
     "subscription_types_enabled",
     "topicDispatchRate",
 ];
@@ -53,8 +59,8 @@ const KEEP_FOREVER: Retention = Retention {
     bytes: None,
 };
 
-/// The policies to enforce while the stored ones cannot be read: no retention limit, TTL or quota
-/// deletes a message.
+/// The policies to enforce while the stored ones cannot be read: no retention limit, TTL, quota or
+/// inactivity deletes a message.
 #[must_use]
 pub fn keep_all_data() -> Policies {
     let no_quota = Some(BacklogQuota {
@@ -64,6 +70,8 @@ pub fn keep_all_data() -> Policies {
     Policies {
         retention: Some(KEEP_FOREVER),
         message_ttl: Some(Duration::ZERO),
+        inactive_topics: Some(InactiveTopicPolicy::default()),
+        subscription_expiry: Some(Duration::ZERO),
         backlog_bytes: no_quota,
         backlog_age: no_quota,
         ..Policies::default()
@@ -72,16 +80,21 @@ pub fn keep_all_data() -> Policies {
 
 /// Parses a namespace's policies together with this cluster's. Each is empty if it has none. A
 /// field that is not in Pulsar's format counts as unset, since another program may have written
-/// it; a malformed retention counts as unlimited.
+/// it; a malformed retention counts as unlimited, and a malformed inactivity limit as disabled.
 ///
 /// # Errors
 /// `stored` is not a JSON object.
 pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Result<Policies, String> {
     let stored = parse(stored)?;
     let cluster_policies = parse(cluster_policies).unwrap_or_default();
+    let policies = read(&stored, cluster);
     Ok(Policies {
         migrated_to: migrated_to(&stored, &cluster_policies),
-        ..read(&stored, cluster)
+        // Every namespace stores these switches, so their default values mean that they are unset.
+        encryption_required: policies.encryption_required.filter(|is_on| *is_on),
+        schema_validation_enforced: policies.schema_validation_enforced.filter(|is_on| *is_on),
+        schema_updates_allowed: policies.schema_updates_allowed.filter(|is_on| !is_on),
+        ..policies
     })
 }
 
@@ -109,6 +122,8 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .filter(|rate| !rate.is_null())
     };
     let quota = |kind: &str| stored.get("backlog_quota_map")?.get(kind);
+    let if_set = |field: &str| stored.get(field).filter(|value| !value.is_null());
+    let switch = |field: &str| stored.get(field).and_then(Value::as_bool);
     Policies {
         auto_topics: stored
             .get("autoTopicCreationOverride")
@@ -142,7 +157,15 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .get("delayed_delivery_policies")
             .and_then(delayed_delivery),
         message_ttl: limit(stored, "message_ttl_in_seconds").map(Duration::from_secs),
-        deduplication: stored.get("deduplicationEnabled").and_then(Value::as_bool),
+        inactive_topics: if_set("inactive_topic_policies")
+            .map(|value| inactive_topics(value).unwrap_or_default()),
+        subscription_expiry: if_set("subscription_expiration_time_minutes")
+            .map(|minutes| Duration::from_secs(minutes.as_u64().unwrap_or(0).saturating_mul(60))),
+        message_size_max: limit(stored, "max_message_size"),
+        encryption_required: switch("encryption_required"),
+        schema_validation_enforced: switch("schema_validation_enforced"),
+        schema_updates_allowed: switch("is_allow_auto_update_schema"),
+        deduplication: switch("deduplicationEnabled"),
         deduplication_snapshot_interval: stored
             .get("deduplicationSnapshotIntervalSeconds")
             .and_then(Value::as_i64)
@@ -256,6 +279,14 @@ fn delayed_delivery(value: &Value) -> Option<DelayedDelivery> {
         is_active: value.get("active")?.as_bool()?,
         tick: Duration::from_millis(millis("tickTime")),
         delay_max: Duration::from_millis(millis("maxDeliveryDelayInMillis")),
+    })
+}
+
+fn inactive_topics(value: &Value) -> Option<InactiveTopicPolicy> {
+    Some(InactiveTopicPolicy {
+        is_enabled: value.get("deleteWhileInactive")?.as_bool()?,
+        mode: InactiveTopicMode::from_name(value.get("inactiveTopicDeleteMode")?.as_str()?)?,
+        duration_max: Duration::from_secs(value.get("maxInactiveDurationSeconds")?.as_u64()?),
     })
 }
 

@@ -3,8 +3,8 @@
 use crate::enforced::{is_enforced, policies};
 use hulse_entry_filter::Filter;
 use hulse_events::{
-    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, Policies, Rate,
-    Retention, SubscriptionType,
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
+    InactiveTopicPolicy, Policies, Rate, Retention, SubscriptionType,
 };
 use hulse_model::paths::namespace_of_policies;
 use std::time::Duration;
@@ -17,9 +17,26 @@ fn parsed(stored: &str) -> Policies {
 fn a_new_namespace_has_no_policies_set() {
     let fresh = r#"{"auth_policies":{"namespace_auth":{},"destination_auth":{},"subscription_auth_roles":{}},
         "replication_clusters":["here"],"bundles":{"boundaries":["0x00000000","0xffffffff"],"numBundles":1},
-        "backlog_quota_map":{},"topicDispatchRate":{},"publishMaxMessageRate":{},"subscription_types_enabled":[]}"#;
+        "backlog_quota_map":{},"topicDispatchRate":{},"publishMaxMessageRate":{},"subscription_types_enabled":[],
+        "encryption_required":false,"is_allow_auto_update_schema":true,"schema_validation_enforced":false}"#;
     assert_eq!(parsed(fresh), Policies::default());
     assert_eq!(parsed(""), Policies::default());
+}
+
+/// Unset policies would inherit the broker's, which may delete topics.
+#[test]
+fn malformed_or_unreadable_policies_delete_nothing_for_inactivity() {
+    let malformed = parsed(
+        r#"{"inactive_topic_policies":{"deleteWhileInactive":true,"maxInactiveDurationSeconds":-1,
+        "inactiveTopicDeleteMode":"delete_when_no_subscriptions"},"subscription_expiration_time_minutes":"x"}"#,
+    );
+    for policies in [malformed, crate::enforced::keep_all_data()] {
+        assert_eq!(
+            policies.inactive_topics.map(|policy| policy.is_enabled),
+            Some(false)
+        );
+        assert_eq!(policies.subscription_expiry, Some(Duration::ZERO));
+    }
 }
 
 #[test]
@@ -37,6 +54,10 @@ fn all_enforced_policies_are_parsed() {
         "subscriptionDispatchRate":{"there":{"dispatchThrottlingRateInMsg":9,"ratePeriodInSecond":1}},
         "clusterSubscribeRate":{"here":{"subscribeThrottlingRatePerConsumer":7,"ratePeriodInSecond":30}},
         "entryFilters":{"entryFilterNames":"hulse:key == 'a, b'"},
+        "inactive_topic_policies":{"inactiveTopicDeleteMode":"delete_when_subscriptions_caught_up",
+            "maxInactiveDurationSeconds":90,"deleteWhileInactive":true},
+        "subscription_expiration_time_minutes":2,"max_message_size":1000,"encryption_required":true,
+        "schema_validation_enforced":true,"is_allow_auto_update_schema":false,
         "message_ttl_in_seconds":60,"deduplicationEnabled":true,"deduplicationSnapshotIntervalSeconds":7,
         "delayed_delivery_policies":{"tickTime":500,"active":true,"maxDeliveryDelayInMillis":9000},
         "backlog_quota_map":{
@@ -71,6 +92,16 @@ fn all_enforced_policies_are_parsed() {
         subscription_rate_overrides: vec![],
         entry_filter: Filter::parse("key == 'a, b'").ok(),
         subscribe_rate: Some(rate(7, 0, 30)),
+        inactive_topics: Some(InactiveTopicPolicy {
+            is_enabled: true,
+            mode: InactiveTopicMode::SubscriptionsCaughtUp,
+            duration_max: Duration::from_secs(90),
+        }),
+        subscription_expiry: Some(Duration::from_secs(120)),
+        message_size_max: Some(1000),
+        encryption_required: Some(true),
+        schema_validation_enforced: Some(true),
+        schema_updates_allowed: Some(false),
         delayed_delivery: Some(DelayedDelivery {
             is_active: true,
             tick: Duration::from_millis(500),

@@ -50,6 +50,7 @@ impl Topic {
             other @ (TopicCommand::Prepare { .. }
             | TopicCommand::Schema { .. }
             | TopicCommand::PublishesDropped { .. }
+            | TopicCommand::ChunkPublished { .. }
             | TopicCommand::DeleteTopic { .. }
             | TopicCommand::Admin { .. }) => {
                 panic!("unexpected command from this client: {other:?}")

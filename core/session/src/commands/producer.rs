@@ -149,6 +149,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
             .topic_epoch
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
+        is_schema_checked: false,
         name: non_empty(command.producer_name),
         metadata: pairs(command.metadata),
         initial_subscription: non_empty(command.initial_subscription_name),

@@ -8,6 +8,7 @@ use super::{pairs, parse_topic};
 use crate::authorization::{Action, Resource};
 use crate::commands::{producer, subscribe};
 use crate::error_responses;
+use crate::handles::HandleState;
 use crate::pending::{OpId, PendingRequest};
 use crate::session::{Context, Session};
 use bytes::Bytes;
@@ -31,6 +32,14 @@ pub(crate) enum SchemaCheck {
     Consumer(TopicName, Box<AddConsumer>, SchemaData),
     /// GET_OR_CREATE_SCHEMA.
     Create(TopicName, SchemaData),
+}
+
+/// A schema check in progress.
+#[derive(Debug)]
+pub(crate) struct PendingSchemaCheck {
+    pub check: SchemaCheck,
+    /// Both the broker and the topic's policies let clients register a schema.
+    updates_allowed: bool,
 }
 
 impl SchemaCheck {
@@ -79,7 +88,12 @@ pub(crate) fn begin_check(
     };
     let topic = check.topic().clone();
     session.backpressure.publish_bytes.increase(check.bytes());
-    session.schema_checks.insert(op_id, check);
+    let updates_allowed = session.settings.schema_updates_allowed;
+    let pending = PendingSchemaCheck {
+        check,
+        updates_allowed,
+    };
+    session.schema_checks.insert(op_id, pending);
     session.send_to_topic(
         ctx,
         &topic,
@@ -90,22 +104,41 @@ pub(crate) fn begin_check(
     );
 }
 
+/// Starts the check that a policy requires for a producer without a schema, unless the producer was
+/// closed meanwhile.
+pub(crate) fn on_check_required(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    add: Box<AddProducer>,
+) {
+    let op_id = add.request_id;
+    let producer = session.producers.get(add.producer_id);
+    let Some(producer) = producer.filter(|producer| producer.state == HandleState::Pending(op_id))
+    else {
+        return session.counters.events_dropped += 1;
+    };
+    let check = SchemaCheck::Producer(producer.topic.clone(), add, None);
+    begin_check(session, ctx, op_id, check);
+}
+
 /// Queries the registry once the topic is open.
 pub(crate) fn on_prepared(
     session: &mut Session,
     ctx: &mut Context<'_>,
     op_id: OpId,
     is_unused: Result<bool, BrokerError>,
+    updates_disabled: bool,
 ) {
-    let Some(check) = session.schema_checks.get(&op_id) else {
+    let Some(pending) = session.schema_checks.get_mut(&op_id) else {
         return session.counters.events_dropped += 1;
     };
+    pending.updates_allowed &= !updates_disabled;
+    let (check, updates_allowed) = (&pending.check, pending.updates_allowed);
     // The Java client sends this for raw bytes, and expects no version.
     if matches!(check, SchemaCheck::Create(_, schema) if schema.kind == NONE) {
         return respond_to_get_or_create(session, ctx, op_id, is_unused.map(|_| None));
     }
     let schema_topic = schema_owner(check.topic());
-    let updates_allowed = session.settings.schema_updates_allowed;
     let request = is_unused.map(|is_unused| match check.schema() {
         None => SchemaRequest::Get { version: None },
         Some(schema) => SchemaRequest::Put {
@@ -137,7 +170,11 @@ pub(crate) fn on_registry_response(
     op_id: OpId,
     result: Result<Option<VersionedSchema>, BrokerError>,
 ) {
-    let Some(check) = session.take_schema_check(op_id) else {
+    let Some(PendingSchemaCheck {
+        check,
+        updates_allowed,
+    }) = session.take_schema_check(op_id)
+    else {
         return respond_to_get(session, ctx, op_id, result);
     };
     let result = match (&check, result) {
@@ -146,8 +183,7 @@ pub(crate) fn on_registry_response(
              when SchemaValidationEnforced is enabled",
         )),
         (SchemaCheck::Producer(..) | SchemaCheck::Create(..), Err(error))
-            if error.code == ErrorCode::IncompatibleSchema
-                && !session.settings.schema_updates_allowed =>
+            if error.code == ErrorCode::IncompatibleSchema && !updates_allowed =>
         {
             Err(incompatible(
                 "Schema not found and schema auto updating is disabled.",
@@ -160,7 +196,8 @@ pub(crate) fn on_registry_response(
         Err(error) => return on_rejected(session, ctx, op_id, error),
     };
     match check {
-        SchemaCheck::Producer(topic, add, _) => {
+        SchemaCheck::Producer(topic, mut add, _) => {
+            add.is_schema_checked = true;
             if let Some(producer) = session.producers.get_mut(add.producer_id) {
                 producer.schema_version = version;
             }

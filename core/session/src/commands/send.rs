@@ -51,7 +51,7 @@ pub(crate) fn handle(
         }
     }
     match validate(session, &command).and_then(|()| publish(session, &command, &entry)) {
-        Ok(publish) => forward(session, ctx, publish),
+        Ok(publish) => forward(session, ctx, publish, command.is_chunk()),
         Err(error) => {
             let sequence_id = command.sequence_id().max(command.highest_sequence_id());
             let is_corrupt = error.code == ErrorCode::ChecksumError;
@@ -145,7 +145,7 @@ fn publish(
     })
 }
 
-fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
+fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish, is_chunk: bool) {
     let bytes = publish.entry.len() as u64;
     let id = publish.producer_id;
     if let Some(response) = non_persistent_drop_receipt(session, &publish) {
@@ -171,6 +171,10 @@ fn forward(session: &mut Session, ctx: &mut Context<'_>, publish: Publish) {
         session.send_to_topic(ctx, &topic, command);
     }
     session.send_to_topic(ctx, &topic, TopicCommand::Publish(publish));
+    if is_chunk {
+        let command = TopicCommand::ChunkPublished { producer_id: id };
+        session.send_to_topic(ctx, &topic, command);
+    }
 }
 
 /// Returns a receipt if the message must be dropped because too many non-persistent publishes are

@@ -5,6 +5,7 @@
 //! cannot be evaluated is delivered and counted.
 
 use super::{Dispatcher, Source, TopicView};
+use crate::TopicSettings;
 use crate::context::Context;
 use bytes::Bytes;
 use hulse_cursor::Cursor;
@@ -154,6 +155,24 @@ impl Dispatcher {
         self.reject(&entry, choice, view, ctx)
     }
 
+    fn filters<'a>(
+        &'a self,
+        settings: &'a TopicSettings,
+    ) -> impl Iterator<Item = &'a Filter> + Clone {
+        let own = self.filtering.as_deref();
+        let filters = [
+            settings.entry_filter.as_ref(),
+            own.and_then(|own| own.subscription_filter.as_ref()),
+            own.and_then(|own| own.consumer_filter.as_ref()),
+        ];
+        filters.into_iter().flatten()
+    }
+
+    /// Evaluates the filters on all messages of an entry, without counting or acknowledging them.
+    pub(crate) fn test_filters(&self, entry: &Bytes, settings: &TopicSettings) -> FilterResult {
+        evaluate(self.filters(settings), entry, None)
+    }
+
     fn evaluate_filters(
         &mut self,
         entry: &Bytes,
@@ -161,13 +180,8 @@ impl Dispatcher {
         view: &TopicView<'_>,
         ctx: &Context<'_>,
     ) -> FilterResult {
+        let choice = evaluate(self.filters(view.settings), entry, wanted);
         let filtering = self.filtering.get_or_insert_default();
-        let filters = [
-            view.settings.entry_filter.as_ref(),
-            filtering.subscription_filter.as_ref(),
-            filtering.consumer_filter.as_ref(),
-        ];
-        let choice = evaluate(filters.into_iter().flatten(), entry, wanted);
         filtering.totals.evaluated += u64::from(choice.evaluated);
         filtering.totals.rejected += u64::from(choice.rejected);
         filtering.totals.failed += u64::from(choice.failed);

@@ -72,6 +72,10 @@ impl LoadedTopic {
                 self.subscriptions
                     .admin_read_entry(&self.ledgers, caller, selector, ctx)
             }
+            AdminOp::AnalyzeBacklog { subscription, from } => {
+                self.subscriptions
+                    .start_analysis(&self.ledgers, caller, subscription, from, ctx)
+            }
             AdminOp::FindTime { time_ms } => {
                 let search = TimeSearch::new(time_ms, self.ledgers.entry_ranges());
                 self.subscriptions
@@ -159,6 +163,7 @@ fn existing_subscription(op: &AdminOp) -> Option<&str> {
         | AdminOp::Seek { subscription, .. }
         | AdminOp::Skip { subscription, .. }
         | AdminOp::Expire { subscription, .. }
+        | AdminOp::AnalyzeBacklog { subscription, .. }
         | AdminOp::Properties { subscription }
         | AdminOp::SetProperties { subscription, .. }
         | AdminOp::SetReplicated { subscription, .. } => Some(subscription),

@@ -172,6 +172,7 @@ impl LoadedTopic {
         self.backlog_manager(ctx.config).restart_backlog_check(ctx);
         self.release_throttled(ctx);
         self.redirect_producers(ctx);
+        self.disconnect_unencrypted_producers(ctx);
         self.check_deduplication(ctx);
         self.backlog_manager(ctx.config).schedule_expiry_check(ctx);
         if self.is_open() {

@@ -113,6 +113,15 @@ impl LoadedTopic {
             .publish_limiter
             .consume(messages, bytes, ctx.now.instant);
         if ctx.config.is_non_persistent() {
+            if let Some(error) = ctx.config.entry_error(&publish.entry) {
+                let event = SessionEvent::NotStored {
+                    producer_id: publish.producer_id,
+                    sequence_id: publish.sequence_id,
+                    highest_sequence_id: publish.highest_sequence_id,
+                    error,
+                };
+                return ctx.send_event(client_key.0, event);
+            }
             self.publisher
                 .confirm_non_persistent(client_key, &publish, ctx);
             self.subscriptions
@@ -211,6 +220,22 @@ impl LoadedTopic {
     pub(super) fn disconnect_producers_gracefully(&mut self, ctx: &mut Context<'_>) {
         self.publisher.drop_throttled(ctx);
         for client_key in self.publisher.producer_keys() {
+            self.publisher.begin_disconnect(client_key);
+            self.finish_close_if_drained(client_key, ctx);
+        }
+    }
+
+    /// Closes the producers that do not encrypt, once a policy requires it.
+    pub(super) fn disconnect_unencrypted_producers(&mut self, ctx: &mut Context<'_>) {
+        if !ctx.config.settings.encryption_required {
+            return;
+        }
+        // Otherwise a producer waiting for exclusive access would be promoted unchecked.
+        self.retry_admissions(
+            |pending| pending.waits_for == WaitsFor::Exclusive && pending.is_unencrypted_producer(),
+            ctx,
+        );
+        for client_key in self.publisher.unencrypted_producers() {
             self.publisher.begin_disconnect(client_key);
             self.finish_close_if_drained(client_key, ctx);
         }

@@ -8,7 +8,7 @@ use crate::publish::deduplication::CURSOR_NAME;
 use crate::subscription::Subscriptions;
 use crate::subscription::consumers::confirm_close_consumer;
 use crate::subscription::unsubscribe::CursorDeletion;
-use hulse_events::{DeadLetterResponse, LogError, LogReply, StoredEntry, TopicCommand};
+use hulse_events::{DeadLetterResponse, ErrorCode, LogError, LogReply, StoredEntry, TopicCommand};
 use hulse_model::{Position, SessionId};
 
 impl LoadedTopic {
@@ -27,6 +27,9 @@ impl LoadedTopic {
             } => self
                 .publisher
                 .count_dropped((session, producer_id), messages),
+            TopicCommand::ChunkPublished { producer_id } => {
+                self.publisher.count_chunk((session, producer_id), ctx)
+            }
             TopicCommand::CloseProducer {
                 request_id,
                 producer_id,
@@ -231,6 +234,15 @@ impl LoadedTopic {
             }
             Some(PendingOp::AdminRead(caller)) => {
                 Subscriptions::on_admin_entry_read(caller, result, ctx)
+            }
+            Some(PendingOp::Analysis(analysis)) if !is_open => {
+                analysis
+                    .caller
+                    .reject(ErrorCode::ServiceNotReady, "The topic was closed", ctx)
+            }
+            Some(PendingOp::Analysis(analysis)) => {
+                self.subscriptions
+                    .on_analysis_read(&self.ledgers, analysis, result, ctx)
             }
             Some(PendingOp::BacklogAge(position)) => {
                 self.on_backlog_age_read(position, result, ctx)

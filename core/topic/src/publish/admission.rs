@@ -37,6 +37,9 @@ impl Publisher {
         quota: QuotaStatus,
         ctx: &Context<'_>,
     ) -> ProducerAdmission {
+        if let Some(error) = ctx.config.encryption_error(add) {
+            return ProducerAdmission::Reject(error.code, error.message);
+        }
         if let Some(error) = ctx.config.disk_full_error() {
             return ProducerAdmission::Reject(error.code, error.message);
         }

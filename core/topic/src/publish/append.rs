@@ -94,7 +94,8 @@ impl Publisher {
         client_key: ClientKey,
         publish: &Publish,
     ) -> (Option<SkipReason>, Option<Arc<str>>) {
-        if let Some(error) = config.max_delay_error(&publish.entry) {
+        let error = config.entry_error(&publish.entry);
+        if let Some(error) = error.or_else(|| config.max_delay_error(&publish.entry)) {
             return (Some(SkipReason::Rejected(Box::new(error))), None);
         }
         let Some(producer) = self.producers.get(client_key) else {
@@ -135,6 +136,14 @@ impl Publisher {
     pub(crate) fn count_dropped(&mut self, client_key: ClientKey, messages: u64) {
         if let Some(producer) = self.producers.get_mut(client_key) {
             producer.messages_dropped += messages;
+        }
+    }
+
+    /// Counts a chunk of a large message.
+    pub(crate) fn count_chunk(&mut self, client_key: ClientKey, ctx: &mut Context<'_>) {
+        if let Some(producer) = self.producers.get_mut(client_key) {
+            producer.chunks_in += 1;
+            ctx.shared.totals.has_chunks = true;
         }
     }
 

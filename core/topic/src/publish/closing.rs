@@ -53,6 +53,12 @@ impl Publisher {
         self.is_unloading = true;
     }
 
+    /// The producers that did not declare encryption.
+    pub(crate) fn unencrypted_producers(&self) -> Vec<ClientKey> {
+        let unencrypted = self.producers.iter().filter(|producer| !producer.encrypted);
+        unencrypted.map(|producer| producer.client_key).collect()
+    }
+
     /// The producers without pending publishes.
     pub(crate) fn idle_producers(&self) -> Vec<ClientKey> {
         let idle = self

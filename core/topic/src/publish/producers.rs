@@ -29,6 +29,7 @@ pub(super) struct Producer {
     pub bytes_in: u64,
     /// Messages dropped by the connection (non-persistent topics).
     pub messages_dropped: u64,
+    pub chunks_in: u64,
     pub encrypted: bool,
     pub metadata: Vec<(String, String)>,
     pub client_version: String,
@@ -56,6 +57,7 @@ impl Producer {
             entries_in: 0,
             bytes_in: 0,
             messages_dropped: 0,
+            chunks_in: 0,
             encrypted: add.encrypted,
             metadata: add.metadata,
             client_version: add.client_version,

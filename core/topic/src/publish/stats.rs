@@ -87,6 +87,7 @@ fn producer_stats(producer: &Producer) -> ProducerStats {
         messages_in: producer.messages_in,
         entries_in: producer.entries_in,
         bytes_in: producer.bytes_in,
+        chunks_in: producer.chunks_in,
         messages_dropped: producer.messages_dropped,
         encrypted: producer.encrypted,
         metadata: producer.metadata.clone(),

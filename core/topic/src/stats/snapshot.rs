@@ -22,6 +22,8 @@ pub struct TopicStats {
     pub entries_in: u64,
     /// Bytes of entries stored.
     pub bytes_in: u64,
+    /// Whether a chunked message was published.
+    pub has_chunks: bool,
     /// Messages delivered, including through deleted subscriptions.
     pub messages_out: u64,
     /// Bytes delivered, including through deleted subscriptions.
@@ -83,6 +85,7 @@ pub struct ProducerStats {
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
+    pub chunks_in: u64,
     /// Messages dropped because the connection had too many in flight (non-persistent topics).
     pub messages_dropped: u64,
     pub encrypted: bool,
@@ -255,6 +258,7 @@ impl Inspector<'_> {
             messages_in: shared.totals.messages_in,
             entries_in: shared.totals.entries_in,
             bytes_in: shared.totals.bytes_in,
+            has_chunks: shared.totals.has_chunks,
             messages_out,
             bytes_out,
             messages_dropped: shared.totals.messages_dropped,

@@ -55,6 +55,7 @@ pub(crate) struct TopicTotals {
     pub messages_in: u64,
     pub entries_in: u64,
     pub bytes_in: u64,
+    pub has_chunks: bool,
     /// Delivered through subscriptions that no longer exist.
     pub messages_out_before: u64,
     pub bytes_out_before: u64,
@@ -201,6 +202,7 @@ impl UnloadedStats {
             messages_in: totals.messages_in,
             entries_in: totals.entries_in,
             bytes_in: totals.bytes_in,
+            has_chunks: totals.has_chunks,
             messages_out: totals.messages_out_before + messages_out.sum::<u64>(),
             bytes_out: totals.bytes_out_before + bytes_out.sum::<u64>(),
             publish_failures: totals.publish_failures,

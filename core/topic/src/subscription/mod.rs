@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod admission;
+pub(crate) mod analysis;
 pub(crate) mod consumer_stats;
 pub(crate) mod consumers;
 mod creation;

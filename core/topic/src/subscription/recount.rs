@@ -185,7 +185,7 @@ impl Subscriptions {
     }
 }
 
-fn message_count(entry: &[u8]) -> u32 {
+pub(super) fn message_count(entry: &[u8]) -> u32 {
     let headers = EntryHeaders::parse(entry).ok();
     let metadata = headers.and_then(|headers| peek(headers.metadata).ok());
     metadata.map_or(1, |metadata| metadata.message_count())

@@ -109,6 +109,7 @@ fn respond_without_log(session: SessionId, command: TopicCommand, ctx: &mut Cont
         TopicCommand::SessionClosed => ctx.admissions.remove_session(session),
         // These have no response.
         TopicCommand::PublishesDropped { .. }
+        | TopicCommand::ChunkPublished { .. }
         | TopicCommand::Flow { .. }
         | TopicCommand::Written { .. }
         | TopicCommand::Redeliver { .. }
