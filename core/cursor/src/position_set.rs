@@ -1,5 +1,6 @@
 //! A set of positions grouped by ledger, used for individually acknowledged entries.
 
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, btree_map};
 
 use hulse_model::Position;
@@ -7,7 +8,7 @@ use hulse_model::Position;
 use crate::entry_set::EntrySet;
 
 /// Entries `first..=last` of one ledger.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Run {
     /// The ledger id.
     pub ledger: i64,

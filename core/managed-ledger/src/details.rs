@@ -3,9 +3,11 @@
 use crate::rollover::CurrentLedger;
 use crate::state_machine::ManagedLedger;
 use hulse_model::Position;
+use serde::{Deserialize, Serialize};
 
 /// The internal stats of a log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct LogDetails {
     /// The data ledgers, oldest first.
     pub ledgers: Vec<LedgerDetails>,
@@ -18,7 +20,7 @@ pub struct LogDetails {
 }
 
 /// A ledger of a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerDetails {
     /// The ledger id.
     pub ledger: i64,

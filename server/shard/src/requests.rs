@@ -6,6 +6,7 @@ use hulse_model::{NamespaceName, Now, TopicName};
 use hulse_topic::{Topic, TopicDetails, TopicStats};
 use hulse_topic_log::Stats as TopicLogStats;
 use hulse_topic_manager::{ManagerInput, TopicStatsEntry};
+use serde::{Deserialize, Serialize};
 
 /// Topics, subscriptions, producers and consumers per statistics page. Each blocks the shard for 1
 /// to 2 microseconds.
@@ -70,8 +71,9 @@ pub enum ShardResponse {
     Unacked { id: u64, messages: u64 },
 }
 
-/// Detailed statistics of a loaded topic.
-#[derive(Clone, Debug)]
+/// Detailed statistics of a loaded topic. Brokers exchange them as JSON, so a field that is added
+/// after a release needs a serde default.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct DetailedTopicStats {
     /// The topic's counters.
     pub stats: TopicStats,

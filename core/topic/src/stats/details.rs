@@ -4,9 +4,11 @@
 use super::Inspector;
 use hulse_cursor::Run;
 use hulse_model::Position;
+use serde::{Deserialize, Serialize};
 
 /// Internal statistics of a topic.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TopicDetails {
     /// Number of stored entries.
     pub entries: u64,
@@ -17,7 +19,7 @@ pub struct TopicDetails {
 }
 
 /// Internal statistics of a subscription.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscriptionDetails {
     /// The subscription name.
     pub name: String,

@@ -8,9 +8,12 @@ use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 
 /// A snapshot of a topic. Counters run from broker start or topic creation.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TopicStats {
     /// Whether its log is open.
     pub is_open: bool,
@@ -41,7 +44,7 @@ pub struct TopicStats {
     /// Memory used by the delayed message index that all subscriptions share.
     pub delayed_index_bytes: u64,
     /// `deduplicationStatus`: `Enabled`, `Disabled`, `Recovering` or `Failed`.
-    pub deduplication: &'static str,
+    pub deduplication: Cow<'static, str>,
     /// Bytes of appends in flight.
     pub pending_bytes: u64,
     /// Producers and consumers that wait to be admitted.
@@ -53,7 +56,8 @@ pub struct TopicStats {
 }
 
 /// The backlog of the slowest durable subscription, and its quota.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct BacklogStats {
     /// Backlog size, estimated from ledger sizes.
     pub bytes: u64,
@@ -71,7 +75,7 @@ pub struct BacklogStats {
 }
 
 /// Statistics of a producer. Counters run from when it connected.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct ProducerStats {
     pub session: SessionId,
@@ -96,7 +100,7 @@ pub struct ProducerStats {
 }
 
 /// Statistics of a subscription.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscriptionStats {
     /// The subscription name.
     pub name: String,
@@ -161,7 +165,7 @@ pub struct SubscriptionStats {
 }
 
 /// The policy shared by the consumers of a Key_Shared subscription.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeySharedStats {
     /// Consumers declare their own hash ranges.
     pub is_sticky: bool,
@@ -170,7 +174,7 @@ pub struct KeySharedStats {
 }
 
 /// A reassigned hash that still has unacknowledged entries at its previous consumer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainingHash {
     /// The sticky key hash.
     pub hash: u16,
@@ -181,7 +185,7 @@ pub struct DrainingHash {
 }
 
 /// Statistics of a consumer. Counters run from when it connected.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the field names are self-explanatory")]
 pub struct ConsumerStats {
     pub session: SessionId,
@@ -270,7 +274,7 @@ impl Inspector<'_> {
                 .subscriptions
                 .delayed_index()
                 .map_or(0, |delayed_index| delayed_index.bytes()),
-            deduplication: self.publisher.deduplication().status(),
+            deduplication: self.publisher.deduplication().status().into(),
             pending_bytes: self.publisher.pending_bytes(),
             pending_admissions: admissions.len(),
             producers: self.publisher.all_producer_stats(),

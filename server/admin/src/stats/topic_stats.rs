@@ -45,7 +45,7 @@ pub struct TopicStatsJson {
     aborted_txn_count: u64,
     committed_txn_count: u64,
     waiting_publishers: usize,
-    deduplication_status: &'static str,
+    deduplication_status: String,
     non_contiguous_deleted_messages_ranges: usize,
     non_contiguous_deleted_messages_ranges_serialized_size: u64,
     delayed_message_index_size_in_bytes: u64,
@@ -132,7 +132,7 @@ impl TopicStatsJson {
             aborted_txn_count: 0,
             committed_txn_count: 0,
             waiting_publishers: stats.pending_admissions,
-            deduplication_status: stats.deduplication,
+            deduplication_status: stats.deduplication.to_string(),
             non_contiguous_deleted_messages_ranges: subscriptions
                 .values()
                 .map(|one| one.non_contiguous_deleted_messages_ranges)
