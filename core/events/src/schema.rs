@@ -41,6 +41,14 @@ pub enum SchemaRequest {
         /// Removes the stored history instead of appending a tombstone. No version is returned.
         force: bool,
     },
+    /// Removes the stored history of a deleted topic. The metadata store checks the conditions
+    /// together with the removal; if one is not met, nothing is removed.
+    Purge {
+        /// A metadata path that must exist: the lease of the deletion.
+        lease: String,
+        /// Metadata paths that must not exist: those of a recreated topic.
+        absent: Vec<String>,
+    },
 }
 
 /// A version of a topic's schema.

@@ -10,7 +10,9 @@ use crate::schema_type::kind_name;
 use bytes::Bytes;
 use hulse_events::{BrokerError, ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
 use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
-use hulse_model::metadata::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat};
+use hulse_model::metadata::{
+    Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
+};
 use hulse_model::{RequestId, SessionId, paths};
 use std::collections::VecDeque;
 
@@ -139,6 +141,13 @@ impl SchemaHistory {
             }
             (Step::Purging, MetadataReply::Deleted { result, .. }) => match result {
                 Ok(()) => self.on_purged(ctx),
+                // A condition of the request is not met.
+                Err(MetadataError::BadVersion(path, _)) if path != self.path() => {
+                    if let Some(pending) = self.waiting.pop_front() {
+                        ctx.respond(&pending, Ok(None));
+                    }
+                    self.read_next(ctx);
+                }
                 Err(error) => {
                     self.retry_or_fail(
                         ErrorCode::MetadataError,
@@ -202,8 +211,10 @@ impl SchemaHistory {
     /// Moves a purge to the front of the queue and starts it. It needs none of the stored versions,
     /// which may be unreadable.
     fn start_queued_purge(&mut self, ctx: &mut Context<'_>) -> bool {
-        let is_purge =
-            |pending: &PendingRequest| pending.request == SchemaRequest::Delete { force: true };
+        let is_purge = |pending: &PendingRequest| {
+            use SchemaRequest::{Delete, Purge};
+            matches!(pending.request, Delete { force: true } | Purge { .. })
+        };
         let Some(expect) = self.node_version else {
             return false;
         };
@@ -273,13 +284,15 @@ impl SchemaHistory {
                     self.waiting.push_front(pending);
                     return self.create(ctx);
                 }
-                SchemaRequest::Delete { force: true } => match self.node_version {
-                    None => Ok(None),
-                    Some(expect) => {
-                        self.waiting.push_front(pending);
-                        return self.purge(expect, ctx);
+                SchemaRequest::Delete { force: true } | SchemaRequest::Purge { .. } => {
+                    match self.node_version {
+                        None => Ok(None),
+                        Some(expect) => {
+                            self.waiting.push_front(pending);
+                            return self.purge(expect, ctx);
+                        }
                     }
-                },
+                }
                 SchemaRequest::Put {
                     schema,
                     may_register,
@@ -384,10 +397,24 @@ impl SchemaHistory {
     fn purge(&mut self, expect: i64, ctx: &mut Context<'_>) {
         self.step = Step::Purging;
         let path = self.path();
-        ctx.call_metadata(&self.id, |op_id| MetadataRequest::Delete {
-            op_id,
-            path,
-            expect: Expect::Version(expect),
+        let request = self.waiting.front().map(|pending| &pending.request);
+        ctx.call_metadata(&self.id, |op_id| {
+            let expect = Expect::Version(expect);
+            let delete = MetadataRequest::Delete {
+                op_id,
+                path,
+                expect,
+            };
+            let Some(SchemaRequest::Purge { lease, absent }) = request else {
+                return delete;
+            };
+            let absent = absent.iter().map(|path| (path, Expect::Absent));
+            let keys = absent.chain([(lease, Expect::Version(0))]);
+            let conditions = keys.map(|(path, expect)| Condition::Key(path.clone(), expect));
+            MetadataRequest::OnlyIf {
+                conditions: conditions.collect(),
+                change: Box::new(delete),
+            }
         });
     }
 
@@ -410,7 +437,7 @@ impl SchemaHistory {
         match &self.waiting.front()?.request {
             SchemaRequest::Put { schema, .. } => Some(Some(schema)),
             SchemaRequest::Delete { .. } => Some(None),
-            SchemaRequest::Get { .. } | SchemaRequest::All => None,
+            SchemaRequest::Get { .. } | SchemaRequest::All | SchemaRequest::Purge { .. } => None,
         }
     }
 
