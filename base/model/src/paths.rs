@@ -24,6 +24,17 @@ pub fn deletion(topic: &TopicName) -> String {
     format!("{DELETIONS}/{}", url_encode(topic.as_str()))
 }
 
+/// The leases of running deletions and partition increases. Hulse only.
+pub const TOPIC_LEASES: &str = "/hulse/topic-leases";
+
+/// The parent of a topic's lease, which is an ephemeral key with a unique name.
+pub fn topic_leases(topic: &TopicName) -> String {
+    format!("{TOPIC_LEASES}/{}", topic.persistence_name())
+}
+
+/// The dynamic configuration of all brokers.
+pub const DYNAMIC_CONFIGURATION: &str = "/admin/configuration";
+
 /// Topic-level policies. Pulsar stores them as messages in a system topic of each namespace.
 pub const TOPIC_POLICIES: &str = "/hulse/topic-policies";
 
@@ -114,7 +125,14 @@ pub fn logs_of(namespace: &NamespaceName) -> String {
     )
 }
 
-/// The managed ledger node of a persistent topic. The topic exists if this node does.
+/// The parent of a namespace's explicitly created non-persistent topics. Hulse only.
+pub fn non_persistent_of(namespace: &NamespaceName) -> String {
+    let domain = Domain::NonPersistent.as_str();
+    format!("{MANAGED_LEDGERS}/{namespace}/{domain}")
+}
+
+/// The managed ledger node of a persistent topic. The topic exists if this node does. A
+/// non-persistent topic has an empty node here if it was created explicitly.
 pub fn log(topic: &TopicName) -> String {
     format!("{MANAGED_LEDGERS}/{}", topic.persistence_name())
 }

@@ -79,9 +79,6 @@ pub enum AdminOp {
     /// Deletes fully consumed ledgers now; with `ignore_retention`, also retained ones. Result:
     /// `Done`.
     Trim { ignore_retention: bool },
-    /// Creates a non-persistent topic, even if auto-creation is off. It exists until it has been
-    /// idle for a while. Result: `Done`.
-    CreateNonPersistent,
 }
 
 /// Selects the messages to expire.

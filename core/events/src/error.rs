@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// Pulsar's reason for refusing a topic beyond `maxTopicsPerNamespace`.
+pub const TOO_MANY_TOPICS: &str = "Exceed maximum number of topics in namespace.";
+
 /// A rejected request. The session converts it to the command's error response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerError {

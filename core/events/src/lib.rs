@@ -20,7 +20,7 @@ pub mod topic_list;
 
 pub use admin::{AdminOp, AdminResult, BacklogAnalysis, EntrySelector, Expiry, Explanation};
 pub use dead_letter::{DEAD_LETTER_TOPIC, DeadLetterError, DeadLetterRequest, DeadLetterResponse};
-pub use error::{BrokerError, ErrorCode};
+pub use error::{BrokerError, ErrorCode, TOO_MANY_TOPICS};
 pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
 pub use policies::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,

@@ -20,6 +20,8 @@ pub enum LogRequest {
     /// Looks up whether the topic exists and its partition count. The log need not be open. Reply:
     /// `Found`.
     Find { op_id: OpId },
+    /// Like `Find`, but if the log does not exist, also counts the logs of its namespace.
+    FindAndCount { op_id: OpId },
     /// Opens the log, creating it if `create` is set and the namespace exists. Reply: `Opened` or
     /// `OpenFailed`.
     Open { create: bool },
@@ -219,12 +221,14 @@ pub enum LogReply {
 /// Topic metadata that is available without opening the log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicExistence {
-    /// Its log exists.
+    /// Its log exists, or it is a non-persistent topic that was created explicitly.
     pub exists: bool,
     /// Its namespace exists.
     pub namespace_exists: bool,
     /// The partition count of a partitioned topic. For a partition, that of its parent, if known.
     pub partitions: Option<u32>,
+    /// The number of logs in its namespace, if `FindAndCount` counted them.
+    pub namespace_topics: usize,
 }
 
 /// An entry as read from a log.

@@ -13,6 +13,8 @@ pub struct Policies {
     pub auto_topics: Option<AutoTopics>,
     /// `autoSubscriptionCreationOverride`: whether subscribing creates a missing subscription.
     pub auto_subscriptions: Option<bool>,
+    /// `max_topics_per_namespace`; 0: no limit.
+    pub topics_per_namespace_max: Option<usize>,
     /// `max_producers_per_topic`; 0: no limit.
     pub producers_max: Option<usize>,
     /// `max_consumers_per_topic`; 0: no limit.

@@ -286,6 +286,7 @@ impl ManagedLedger {
             LogRequest::Delete => self.delete(now, effects),
             LogRequest::Close => self.close(now, effects),
             LogRequest::Find { .. }
+            | LogRequest::FindAndCount { .. }
             | LogRequest::Open { .. }
             | LogRequest::DeleteUnopened
             | LogRequest::Read { .. }

@@ -135,18 +135,8 @@ impl PendingAdmission {
             AdmissionRequest::Producer(_) => true,
             AdmissionRequest::Consumer(add) => add.force_topic_creation,
             AdmissionRequest::Open { may_create, .. } => *may_create,
-            AdmissionRequest::Admin { op, .. } => {
-                matches!(
-                    **op,
-                    AdminOp::Subscribe { .. } | AdminOp::CreateNonPersistent
-                )
-            }
+            AdmissionRequest::Admin { op, .. } => matches!(**op, AdminOp::Subscribe { .. }),
         }
-    }
-
-    /// Whether this is an explicit request to create the topic.
-    pub fn is_create_request(&self) -> bool {
-        matches!(&self.request, AdmissionRequest::Admin { op, .. } if **op == AdminOp::CreateNonPersistent)
     }
 
     /// For a `why` request, when it was queued and its request id.

@@ -24,6 +24,8 @@ pub struct TopicSettings {
     pub non_persistent_enabled: bool,
     /// `allowAutoSubscriptionCreation`: the first consumer creates a missing subscription.
     pub auto_create_subscriptions: bool,
+    /// `maxTopicsPerNamespace`: persistent topics and partitions; 0: no limit.
+    pub topics_per_namespace_max: usize,
     /// `maxProducersPerTopic`; 0: no limit.
     pub producers_max: usize,
     /// `maxConsumersPerTopic`; 0: no limit.
@@ -247,6 +249,7 @@ impl Default for TopicSettings {
             persistent_enabled: true,
             non_persistent_enabled: true,
             auto_create_subscriptions: true,
+            topics_per_namespace_max: 0,
             producers_max: 0,
             consumers_max: 0,
             consumers_per_subscription_max: 0,
@@ -328,6 +331,10 @@ impl TopicSettings {
         apply_override(
             &mut settings.auto_create_subscriptions,
             &policies.auto_subscriptions,
+        );
+        apply_override(
+            &mut settings.topics_per_namespace_max,
+            &policies.topics_per_namespace_max,
         );
         apply_override(&mut settings.producers_max, &policies.producers_max);
         apply_override(&mut settings.consumers_max, &policies.consumers_max);

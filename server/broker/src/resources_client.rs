@@ -4,7 +4,9 @@ use crate::context::BrokerContext;
 use crate::metadata::MetadataClient;
 use crate::metadata::change_feed::ChangeFeed;
 use crate::metadata::topic_watch::TopicWatchManager;
-use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession, TopicListRequest};
+use hulse_events::{
+    BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
+};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::{SessionId, TopicName};
 use hulse_resources::pattern::TopicPattern;
@@ -103,6 +105,7 @@ impl ResourcesClient {
         let count = self.request(request).await.map_err(|error| {
             let code = match error.kind {
                 ResourceErrorKind::NotFound => ErrorCode::TopicNotFound,
+                _ if error.message == TOO_MANY_TOPICS => ErrorCode::NotAllowedError,
                 _ => ErrorCode::MetadataError,
             };
             BrokerError::new(code, error.message)

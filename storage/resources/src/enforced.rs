@@ -32,6 +32,7 @@ const ENFORCED: &[&str] = &[
     "max_message_size",
     "max_producers_per_topic",
     "max_subscriptions_per_topic",
+    "max_topics_per_namespace",
     "max_unacked_messages_per_consumer",
     "max_unacked_messages_per_subscription",
     "message_ttl_in_seconds",
@@ -131,6 +132,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
         auto_subscriptions: stored
             .get("autoSubscriptionCreationOverride")
             .and_then(|value| value.get("allowAutoSubscriptionCreation")?.as_bool()),
+        topics_per_namespace_max: limit(stored, "max_topics_per_namespace"),
         producers_max: limit(stored, "max_producers_per_topic"),
         consumers_max: limit(stored, "max_consumers_per_topic"),
         consumers_per_subscription_max: limit(stored, "max_consumers_per_subscription"),

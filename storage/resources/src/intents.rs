@@ -1,5 +1,5 @@
 //! Intent records for topic deletions and partition increases, which take several writes. An intent
-//! exists from before the first write until after the last, so startup finds interrupted operations
+//! exists from before the first write until after the last, so brokers find interrupted operations
 //! without scanning all topics.
 
 use crate::paths;
@@ -10,23 +10,31 @@ use hulse_model::TopicName;
 use hulse_model::name::url_decode;
 use serde_json::{Value, json};
 
-/// Lists the intents as `[{"topic": name, "isMarked": …, "partitions": …}]`. Both values are null
-/// for a non-partitioned topic, whose log records the deletion.
-pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
+/// Lists the intents whose operation is not running.
+pub(crate) fn list_unleased(view: &mut View) -> Result<Outcome, Halt> {
     let mut found = Vec::new();
     for leaf in view.children(paths::DELETIONS)? {
         let topic = url_decode(&leaf).and_then(|name| TopicName::parse(&name).ok());
         let Some(topic) = topic else { continue };
-        let record = view.json(&paths::partitioned(&topic))?;
-        let record = record.map(|(record, _)| record);
-        let is_marked = record.as_ref().map(topics::is_marked);
-        let target = target_partitions(view, &topic)?;
-        let partitions = record.and_then(|record| record.get("partitions")?.as_u64());
-        let partitions = partitions.map(|partitions| partitions.max(target.into()));
-        let topic = topic.to_string();
-        found.push(json!({"topic": topic, "isMarked": is_marked, "partitions": partitions}));
+        // The lease is read first: a completed operation releases it after clearing its intent.
+        if view.children(&paths::topic_leases(&topic))?.is_empty() {
+            found.extend(Some(get(view, &topic)?.response).filter(|intent| !intent.is_null()));
+        }
     }
     respond(found)
+}
+
+pub(crate) fn get(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    if view.node(&paths::deletion(topic))?.is_none() {
+        return respond(Value::Null);
+    }
+    let record = view.json(&paths::partitioned(topic))?;
+    let record = record.map(|(record, _)| record);
+    let is_marked = record.as_ref().map(topics::is_marked);
+    let target = target_partitions(view, topic)?;
+    let partitions = record.and_then(|record| record.get("partitions")?.as_u64());
+    let partitions = partitions.map(|partitions| partitions.max(target.into()));
+    respond(json!({"topic": topic.as_str(), "isMarked": is_marked, "partitions": partitions}))
 }
 
 /// The target count of an unfinished partition increase, or 0 if there is none.
@@ -59,8 +67,8 @@ pub(crate) fn record_deletion(view: &mut View, topic: &TopicName) -> Result<Outc
     let is_new = view.node(&path)?.is_none();
     let writes = is_new.then(|| Write::new(path, Bytes::new()));
     Ok(Outcome {
-        writes: writes.into_iter().collect(),
         response: json!(is_new),
+        ..change(writes.into_iter().collect())?
     })
 }
 

@@ -20,8 +20,11 @@ pub mod view;
 
 pub mod enforced;
 
+mod bundles;
 mod clusters;
+mod dynamic_configuration;
 mod intents;
+mod leases;
 pub mod pattern;
 mod topic_index;
 pub mod watchers;
@@ -51,7 +54,7 @@ mod topic_policies_tests;
 #[cfg(test)]
 mod watchers_tests;
 
-use hulse_model::{NamespaceName, TopicName, paths};
+use hulse_model::{Bundle, NamespaceName, TopicName, paths};
 use serde_json::{Map, Value};
 
 /// A request to read or change a resource.
@@ -74,6 +77,10 @@ pub enum ResourceRequest {
     SetMigration { cluster: String, policies: Value },
     /// Deletes a cluster.
     DeleteCluster { cluster: String },
+    /// The dynamic configuration, as an object of strings.
+    DynamicConfiguration,
+    /// Sets a key of the dynamic configuration; `None` removes it.
+    SetDynamicConfiguration { key: String, value: Option<String> },
     /// The names of all tenants.
     Tenants,
     /// A tenant's TenantInfo.
@@ -99,6 +106,11 @@ pub enum ResourceRequest {
     },
     /// Removes a namespace without topics.
     DeleteNamespace { namespace: NamespaceName },
+    /// Adds boundaries inside a bundle. Only for a standalone broker: ownership is not updated.
+    SplitBundle {
+        bundle: Bundle,
+        boundaries: Vec<u32>,
+    },
     /// One field of a namespace's policies.
     Policy {
         namespace: NamespaceName,
@@ -131,6 +143,9 @@ pub enum ResourceRequest {
     },
     /// Deletes all topic-level policies.
     DeleteTopicPolicies { topic: TopicName },
+    /// Deletes the policies of a deleted topic. If the topic has been recreated, they are deleted
+    /// only if they still equal `previous`, the result of `TopicPolicies` before the deletion.
+    DeleteOrphanPolicies { topic: TopicName, previous: Value },
     /// The permitted actions by role, for a namespace or one of its topics.
     Permissions {
         namespace: NamespaceName,
@@ -150,6 +165,10 @@ pub enum ResourceRequest {
         with_system_topics: bool,
         must_exist: bool,
     },
+    /// The non-persistent topics of a namespace that were created explicitly.
+    NonPersistentTopics { namespace: NamespaceName },
+    /// Undoes the explicit creation of a non-persistent topic. Returns whether there was one.
+    DeleteNonPersistent { topic: TopicName },
     /// The partitioned topics of a namespace.
     PartitionedTopics {
         namespace: NamespaceName,
@@ -187,11 +206,25 @@ pub enum ResourceRequest {
     DeletePartitioned { topic: TopicName },
     /// Whether a topic exists in the store, partitioned or not.
     TopicExists { topic: TopicName },
-    /// The topics with an unfinished deletion or partition increase: `[{"topic": name, "isMarked":
-    /// …, "partitions": …}]`. `isMarked` is the partitioned topic's `deleted` flag and `partitions`
+    /// Takes the exclusive lease on a topic's deletion or partition increase. `lease` is a path
+    /// below `paths::topic_leases` that is never reused. Returns `false` if another lease exists.
+    AcquireLease { lease: String },
+    /// Removes a lease, if it exists.
+    ReleaseLease { lease: String },
+    /// Fails unless the lease exists.
+    CheckLease { lease: String },
+    /// Runs a request whose writes take effect only while the lease exists.
+    Leased {
+        lease: String,
+        request: Box<ResourceRequest>,
+    },
+    /// The intents that have no lease, each as `Intent` returns it.
+    Intents,
+    /// A topic's unfinished deletion or partition increase, or null: `{"topic": name, "isMarked":
+    /// …, "partitions": …}`. `isMarked` is the partitioned topic's `deleted` flag and `partitions`
     /// its current or target count. Both are null for a non-partitioned topic, whose log records
     /// the deletion.
-    Intents,
+    Intent { topic: TopicName },
     /// Records that a topic is about to be deleted. Returns `false` if an intent already exists: an
     /// interrupted operation then still has to be finished.
     RecordIntent { topic: TopicName },

@@ -1,17 +1,14 @@
 //! Lists, creates and deletes namespaces.
 
+use crate::bundles::{self, BUNDLES_MAX};
 use crate::paths::{self, partitioned_of};
 use crate::policies;
 use crate::tenants;
 use crate::topic_policies;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
-use hulse_metadata_store::Condition;
-use hulse_model::{Domain, NamespaceName};
+use hulse_metadata_store::{Condition, Expect};
+use hulse_model::{Bundles, Domain, NamespaceName};
 use serde_json::{Value, json};
-
-/// More bundles than any cluster has brokers. Pulsar allows a million, whose boundaries alone take
-/// 13 MB.
-const BUNDLES_MAX: u32 = 10_000;
 
 pub(crate) fn list(view: &mut View, tenant: &str) -> Result<Outcome, Halt> {
     if tenants::find(view, tenant)?.is_none() {
@@ -72,10 +69,15 @@ pub(crate) fn create(
     };
     let has_boundaries = !is_empty(stored.get("bundles").and_then(|all| all.get("boundaries")));
     if !has_boundaries {
-        policies::put_field(&mut stored, "bundles", split_bundles(count));
+        policies::put_field(&mut stored, "bundles", json!(Bundles::equal(count)));
     }
+    bundles::parse(&stored, ResourceErrorKind::Precondition)?;
     let stored = policies::encode(namespace, &stored)?;
-    change(vec![Write::new(path, stored)])
+    change(vec![Write {
+        // The tenant may be deleted concurrently.
+        only_if: vec![view.unchanged(paths::tenant(namespace.tenant()))?],
+        ..Write::new(path, stored)
+    }])
 }
 
 /// Rejects clusters that the tenant may not use.
@@ -103,16 +105,6 @@ fn is_empty(list: Option<&Value>) -> bool {
     list.and_then(Value::as_array).is_none_or(Vec::is_empty)
 }
 
-/// Splits the hash space into equal bundles.
-fn split_bundles(count: u32) -> Value {
-    let width = (1u64 << 32) / u64::from(count.max(1));
-    let mut boundaries: Vec<String> = (0..u64::from(count.max(1)))
-        .map(|part| format!("0x{:08x}", part * width))
-        .collect();
-    boundaries.push("0xffffffff".to_owned());
-    json!({"boundaries": boundaries, "numBundles": count})
-}
-
 pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let path = paths::policies(namespace);
     let Some((_, version)) = view.node(&path)? else {
@@ -121,17 +113,27 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
             format!("Namespace {namespace} does not exist."),
         );
     };
-    let mut writes = vec![Write::delete(path, version)];
     // Non-persistent topics may have left topic policies.
-    writes.extend(topic_policies::delete_all(view, namespace)?);
+    let mut cleanup = topic_policies::delete_all(view, namespace)?;
     let local = paths::local_policies(namespace);
-    if let Some((_, version)) = view.node(&local)? {
-        writes.push(Write::delete(local, version));
+    if view.node(&local)?.is_some() {
+        // A bundle may be split meanwhile.
+        cleanup.push(Write {
+            expect: Expect::Anything,
+            ..Write::delete(local, 0)
+        });
     }
+    for write in &mut cleanup {
+        write.only_if = vec![Condition::Key(path.clone(), Expect::Absent)];
+    }
+    let topics = [
+        paths::logs_of(namespace),
+        paths::non_persistent_of(namespace),
+    ];
     let partitioned =
         [Domain::Persistent, Domain::NonPersistent].map(|domain| partitioned_of(namespace, domain));
     let mut only_if = Vec::new();
-    for parent in partitioned.into_iter().chain([paths::logs_of(namespace)]) {
+    for parent in partitioned.into_iter().chain(topics) {
         if !view.children(&parent)?.is_empty() {
             return reject(
                 ResourceErrorKind::Conflict,
@@ -141,10 +143,14 @@ pub(crate) fn delete(view: &mut View, namespace: &NamespaceName) -> Result<Outco
         // A client may create a topic concurrently.
         only_if.push(Condition::NoChildren(parent));
     }
-    for write in &mut writes {
-        write.only_if.clone_from(&only_if);
-    }
-    change(writes)
+    let write = Write {
+        only_if,
+        ..Write::delete(path, version)
+    };
+    Ok(Outcome {
+        cleanup,
+        ..change(vec![write])?
+    })
 }
 
 /// Fails with `text` if the namespace does not exist.

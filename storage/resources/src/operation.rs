@@ -2,8 +2,8 @@
 
 use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write};
 use crate::{
-    ResourceRequest, clusters, intents, namespaces, partitioned, permissions, policies, tenants,
-    topic_policies, topics,
+    ResourceRequest, bundles, clusters, dynamic_configuration, intents, leases, namespaces,
+    partitioned, permissions, policies, tenants, topic_policies, topics,
 };
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 use serde_json::Value;
@@ -18,10 +18,22 @@ pub struct ResourceOp {
     request: ResourceRequest,
     view: View,
     tries: u32,
-    /// The writes in flight, and the response if they succeed.
-    pending_writes: Option<(Vec<Write>, Value)>,
-    /// The partial writes of a conflicting attempt are being undone.
-    rolling_back: bool,
+    state: State,
+    /// The partitions created by an attempt that conflicted, to be undone before the next.
+    created: Vec<String>,
+    /// The response of a creation that has only its partitions left to write.
+    response: Option<Value>,
+}
+
+/// What the requests in flight do.
+#[derive(Debug, Default)]
+enum State {
+    #[default]
+    Reading,
+    Writing(Outcome),
+    /// Sending the cleanup writes of a request that succeeded with this response.
+    CleaningUp(Value),
+    RollingBack,
 }
 
 /// What to do next.
@@ -41,18 +53,26 @@ impl ResourceOp {
             request,
             view: View::default(),
             tries: 0,
-            pending_writes: None,
-            rolling_back: false,
+            state: State::Reading,
+            created: Vec::new(),
+            response: None,
         }
+    }
+
+    /// Sets the `maxTopicsPerNamespace` of namespaces without that policy; 0 means no limit.
+    #[must_use]
+    pub fn with_default_topics_max(mut self, max: u64) -> ResourceOp {
+        self.view.default_topics_max = max;
+        self
     }
 
     /// Handles the replies to the previous step and returns the next.
     pub fn advance(&mut self, replies: Vec<MetadataReply>) -> Step {
-        if let Some((writes, response)) = self.pending_writes.take() {
-            return self.on_written(&writes, response, replies);
-        }
-        if std::mem::take(&mut self.rolling_back) {
-            return self.evaluate();
+        match std::mem::take(&mut self.state) {
+            State::Reading => {}
+            State::Writing(outcome) => return self.on_written(outcome, replies),
+            State::CleaningUp(response) => return Step::Done(Ok(response)),
+            State::RollingBack => return self.evaluate(),
         }
         for reply in replies {
             if let Err(error) = self.record_reply(reply) {
@@ -79,43 +99,71 @@ impl ResourceOp {
     }
 
     fn evaluate(&mut self) -> Step {
-        match evaluate(&self.request, &mut self.view) {
-            Ok(Outcome { writes, response }) if writes.is_empty() => Step::Done(Ok(response)),
-            Ok(Outcome { writes, response }) => {
-                let requests = writes.iter().map(|write| write.request(0)).collect();
-                self.pending_writes = Some((writes, response));
-                Step::Send(requests)
+        let outcome = match self.created.is_empty() {
+            true => evaluate(&self.request, &mut self.view),
+            false => topics::delete_extra_partitions(&mut self.view, &self.created),
+        };
+        match outcome {
+            Ok(outcome) if !self.created.is_empty() => {
+                self.created.clear();
+                self.view.clear();
+                if outcome.cleanup.is_empty() {
+                    return self.evaluate();
+                }
+                self.state = State::RollingBack;
+                send(&outcome.cleanup)
+            }
+            Ok(outcome) if outcome.writes.is_empty() => self.finish(outcome),
+            Ok(outcome) => {
+                let step = send(&outcome.writes);
+                self.state = State::Writing(outcome);
+                step
             }
             Err(Halt::NeedsRead) => Step::Send(std::mem::take(&mut self.view.pending_reads)),
             Err(Halt::Error(error)) => Step::Done(Err(error)),
         }
     }
 
-    fn on_written(
-        &mut self,
-        writes: &[Write],
-        response: Value,
-        replies: Vec<MetadataReply>,
-    ) -> Step {
-        let mut conflict = false;
+    fn finish(&mut self, outcome: Outcome) -> Step {
+        let response = self.response.take().unwrap_or(outcome.response);
+        if outcome.cleanup.is_empty() {
+            return Step::Done(Ok(response));
+        }
+        self.state = State::CleaningUp(response);
+        send(&outcome.cleanup)
+    }
+
+    fn on_written(&mut self, outcome: Outcome, replies: Vec<MetadataReply>) -> Step {
+        let (mut conflict, mut lacks_partitions) = (false, false);
         let mut created = Vec::new();
-        for (write, reply) in writes.iter().zip(replies) {
+        for (write, reply) in outcome.writes.iter().zip(replies) {
             let result = match reply {
                 MetadataReply::Put { result, .. } => result.map(drop),
                 MetadataReply::Deleted { result, .. } => result,
                 _ => Ok(()),
             };
             match result {
-                Ok(()) if write.may_exist => created.push(Write::delete(write.path.clone(), 0)),
+                Ok(()) if write.may_exist => created.push(write.path.clone()),
                 Ok(()) => {}
-                Err(MetadataError::BadVersion(..)) => conflict |= !write.may_exist,
-                // A child node was created concurrently.
-                Err(MetadataError::NotEmpty(_)) => conflict = true,
+                Err(MetadataError::BadVersion(path, _)) if write.may_exist => {
+                    lacks_partitions |= path != write.path;
+                }
+                // `NotEmpty`: a child node was created concurrently.
+                Err(MetadataError::BadVersion(..) | MetadataError::NotEmpty(_)) => conflict = true,
                 Err(error) => return failed(&error),
             }
         }
-        if !conflict {
-            return Step::Done(Ok(response));
+        if conflict {
+            self.created = created;
+        } else if !lacks_partitions {
+            return self.finish(outcome);
+        } else if let ResourceRequest::CreatePartitioned { topic, .. }
+        | ResourceRequest::AutoCreatePartitioned { topic, .. } = &self.request
+        {
+            // A condition changed in the middle of the batch, after the topic was created.
+            let topic = topic.clone();
+            self.request = ResourceRequest::CreateMissedPartitions { topic };
+            self.response = Some(outcome.response);
         }
         self.tries += 1;
         if self.tries >= TRIES_MAX {
@@ -123,13 +171,12 @@ impl ResourceOp {
             return Step::Done(Err(ResourceError::new(ResourceErrorKind::Storage, text)));
         }
         self.view.clear();
-        if created.is_empty() {
-            return self.evaluate();
-        }
-        // Remove our partitions: another writer may have created the topic with fewer.
-        self.rolling_back = true;
-        Step::Send(created.iter().map(|write| write.request(0)).collect())
+        self.evaluate()
     }
+}
+
+fn send(writes: &[Write]) -> Step {
+    Step::Send(writes.iter().map(|write| write.request(0)).collect())
 }
 
 fn failed(error: &MetadataError) -> Step {
@@ -155,6 +202,10 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             clusters::set_migration(view, cluster, policies)
         }
         ResourceRequest::DeleteCluster { cluster } => clusters::delete(view, cluster),
+        ResourceRequest::DynamicConfiguration => dynamic_configuration::get(view),
+        ResourceRequest::SetDynamicConfiguration { key, value } => {
+            dynamic_configuration::set(view, key, value.as_deref())
+        }
         ResourceRequest::Tenants => tenants::list(view),
         ResourceRequest::Tenant { tenant } => tenants::get(view, tenant),
         ResourceRequest::PutTenant {
@@ -178,6 +229,9 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             *bundles,
         ),
         ResourceRequest::DeleteNamespace { namespace } => namespaces::delete(view, namespace),
+        ResourceRequest::SplitBundle { bundle, boundaries } => {
+            bundles::split(view, bundle, boundaries)
+        }
         ResourceRequest::Policy { namespace, field } => policies::get(view, namespace, field),
         ResourceRequest::SetPolicy {
             namespace,
@@ -198,6 +252,9 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             value,
         } => topic_policies::set(view, topic, *is_global, (field, key.as_deref()), value),
         ResourceRequest::DeleteTopicPolicies { topic } => topic_policies::delete(view, topic),
+        ResourceRequest::DeleteOrphanPolicies { topic, previous } => {
+            topic_policies::delete_orphan(view, topic, previous)
+        }
         ResourceRequest::Permissions { namespace, topic } => {
             permissions::list(view, namespace, topic.as_deref())
         }
@@ -212,6 +269,12 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             with_system_topics,
             must_exist,
         } => topics::list(view, namespace, *with_system_topics, *must_exist),
+        ResourceRequest::NonPersistentTopics { namespace } => {
+            topics::list_non_persistent(view, namespace)
+        }
+        ResourceRequest::DeleteNonPersistent { topic } => {
+            topics::delete_non_persistent(view, topic)
+        }
         ResourceRequest::PartitionedTopics {
             namespace,
             persistent,
@@ -240,7 +303,15 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         }
         ResourceRequest::DeletePartitioned { topic } => topics::delete_partitioned(view, topic),
         ResourceRequest::TopicExists { topic } => topics::exists(view, topic),
-        ResourceRequest::Intents => intents::list(view),
+        ResourceRequest::AcquireLease { lease } => leases::acquire(view, lease),
+        ResourceRequest::ReleaseLease { lease } => leases::release(lease),
+        ResourceRequest::CheckLease { lease } => leases::check(view, lease),
+        ResourceRequest::Leased { lease, request } => {
+            leases::check(view, lease)?;
+            Ok(leases::guard(lease, evaluate(request, view)?))
+        }
+        ResourceRequest::Intents => intents::list_unleased(view),
+        ResourceRequest::Intent { topic } => intents::get(view, topic),
         ResourceRequest::RecordIntent { topic } => intents::record_deletion(view, topic),
         ResourceRequest::ClearIntent { topic } => intents::clear(view, topic),
         ResourceRequest::PreparePartitions {

@@ -1,7 +1,7 @@
 //! Namespace policies: stored as given, and returned with Pulsar's defaults for unset fields.
 
-use crate::paths;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
+use crate::{bundles, paths};
 use bytes::Bytes;
 use hulse_model::NamespaceName;
 use serde_json::{Map, Value, json};
@@ -55,6 +55,7 @@ pub fn is_default(field: &str, value: &Value) -> bool {
 pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let (stored, _) = stored(view, namespace)?;
     let mut policies = with_defaults(stored);
+    bundles::apply_local(view, namespace, &mut policies)?;
     // Pulsar returns this field if the namespace is in a single cluster. It is never stored.
     let clusters = policies.get("replication_clusters");
     let clusters = clusters.and_then(Value::as_array);
@@ -78,7 +79,10 @@ pub(crate) fn get(
     namespace: &NamespaceName,
     field: &str,
 ) -> Result<Outcome, Halt> {
-    let (stored, _) = stored(view, namespace)?;
+    let (mut stored, _) = stored(view, namespace)?;
+    if field == bundles::FIELD {
+        bundles::apply_local(view, namespace, &mut stored)?;
+    }
     respond(
         with_defaults(stored)
             .get(field)

@@ -84,6 +84,27 @@ pub(crate) fn delete(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     }
 }
 
+pub(crate) fn delete_orphan(
+    view: &mut View,
+    topic: &TopicName,
+    previous: &Value,
+) -> Result<Outcome, Halt> {
+    let path = paths::topic_policies(topic);
+    let Some((stored, version)) = view.node(&path)? else {
+        return respond(Value::Null);
+    };
+    let mut write = Write::delete(path, version);
+    if !serde_json::from_slice(&stored).is_ok_and(|stored: Value| stored == *previous) {
+        for path in [paths::log(topic), paths::partitioned(topic)] {
+            if view.node(&path)?.is_some() {
+                return respond(Value::Null);
+            }
+            write.only_if.push(view.unchanged(path)?);
+        }
+    }
+    change(vec![write])
+}
+
 /// The writes that delete all topic-level policies in a namespace.
 pub(crate) fn delete_all(view: &mut View, namespace: &NamespaceName) -> Result<Vec<Write>, Halt> {
     let mut writes = Vec::new();

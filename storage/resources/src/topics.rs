@@ -5,6 +5,7 @@ use crate::namespaces;
 use crate::paths;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
+use hulse_events::TOO_MANY_TOPICS;
 use hulse_model::name::{url_decode, url_encode};
 use hulse_model::{Domain, NamespaceName, TopicName};
 use serde_json::{Value, json};
@@ -44,6 +45,27 @@ pub(crate) fn list(
     respond(topics)
 }
 
+pub(crate) fn list_non_persistent(
+    view: &mut View,
+    namespace: &NamespaceName,
+) -> Result<Outcome, Halt> {
+    let leaves = view.children(&paths::non_persistent_of(namespace))?;
+    let names = leaves.iter().filter_map(|leaf| url_decode(leaf));
+    let topics = names.map(|local| format!("non-persistent://{namespace}/{local}"));
+    respond(topics.collect::<Vec<String>>())
+}
+
+pub(crate) fn delete_non_persistent(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let path = paths::log(topic);
+    match view.node(&path)? {
+        Some((_, version)) if topic.domain() == Domain::NonPersistent => Ok(Outcome {
+            response: true.into(),
+            ..change(vec![Write::delete(path, version)])?
+        }),
+        _ => respond(false),
+    }
+}
+
 /// Whether a local name is that of a system topic.
 #[must_use]
 pub fn is_system_topic(local: &str) -> bool {
@@ -77,7 +99,11 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
     if let Some((parent, index)) = parent_of(topic).zip(topic.partition()) {
         let (name, parent_name) = (topic.local(), parent.local());
         let refusal = match partitioned(view, &parent)? {
-            Some(found) if index < found.partitions => None,
+            Some(found) if index < found.partitions => match topic.domain() {
+                Domain::Persistent => None,
+                // These partitions exist with their topic.
+                Domain::NonPersistent => return reject(ResourceErrorKind::Conflict, TOPIC_EXISTS),
+            },
             Some(_) => Some(format!(
                 "a number smaller than number of partition of partitioned topic {parent_name}"
             )),
@@ -92,9 +118,8 @@ pub(crate) fn create(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt
         }
     }
     check_absent(view, topic)?;
-    if topic.domain() == Domain::NonPersistent {
-        // A non-persistent topic exists only while in use, so nothing is stored.
-        return respond(Value::Null);
+    if topic.domain() == Domain::Persistent {
+        check_topic_limit(view, topic, 1, ResourceErrorKind::Conflict)?;
     }
     change(vec![Write {
         only_if: vec![
@@ -144,15 +169,16 @@ fn write_partitioned(
     check_partition_names(topic, partitions)?;
     namespaces::check_exists(view, topic.namespace(), "Namespace not found")?;
     check_absent(view, topic)?;
+    check_topic_limit(view, topic, partitions, ResourceErrorKind::Precondition)?;
     let mut record = json!({"partitions": partitions, "deleted": false});
     if properties.as_object().is_some_and(|all| !all.is_empty()) {
         crate::policies::put_field(&mut record, "properties", properties.clone());
     }
     // Guard against concurrent creation of a non-partitioned topic and deletion of the namespace.
-    let mut only_if = vec![view.unchanged(paths::policies(topic.namespace()))?];
-    if topic.domain() == Domain::Persistent {
-        only_if.push(view.unchanged(paths::log(topic))?);
-    }
+    let only_if = vec![
+        view.unchanged(paths::policies(topic.namespace()))?,
+        view.unchanged(paths::log(topic))?,
+    ];
     let mut writes = vec![Write {
         only_if: only_if.clone(),
         ..Write::new(paths::partitioned(topic), Bytes::from(record.to_string()))
@@ -174,7 +200,7 @@ pub(crate) fn auto_create_partitioned(
     if let Some(found) = partitioned(view, topic)? {
         return respond(found.partitions);
     }
-    if topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some() {
+    if view.node(&paths::log(topic))?.is_some() {
         return respond(0);
     }
     let limit = match limit {
@@ -239,7 +265,12 @@ pub(crate) fn create_missed_partitions(
 ) -> Result<Outcome, Halt> {
     match partitioned(view, topic)? {
         Some(found) if !is_marked(&found.record) => {
-            change(logs(topic, 0..found.partitions).collect())
+            let only_if = vec![view.unchanged(paths::partitioned(topic))?];
+            let guard = |log| Write {
+                only_if: only_if.clone(),
+                ..log
+            };
+            change(logs(topic, 0..found.partitions).map(guard).collect())
         }
         _ => reject(
             ResourceErrorKind::NotFound,
@@ -296,6 +327,7 @@ pub(crate) fn mark_partitioned_deleted(
             Bytes::from(record.to_string()),
         )],
         response,
+        ..Outcome::default()
     })
 }
 
@@ -315,9 +347,7 @@ pub(crate) fn require_partitioned(view: &mut View, topic: &TopicName) -> Result<
     if let Some(found) = partitioned(view, topic)? {
         return Ok(found);
     }
-    let is_non_partitioned =
-        topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
-    if is_non_partitioned {
+    if view.node(&paths::log(topic))?.is_some() {
         let text = format!(
             "{topic} is a non-partitioned topic. Instead of calling delete-partitioned-topic please call delete."
         );
@@ -330,7 +360,7 @@ pub(crate) fn require_partitioned(view: &mut View, topic: &TopicName) -> Result<
 }
 
 pub(crate) fn exists(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
-    let has_log = topic.domain() == Domain::Persistent && view.node(&paths::log(topic))?.is_some();
+    let has_log = view.node(&paths::log(topic))?.is_some();
     respond(has_log || view.node(&paths::partitioned(topic))?.is_some())
 }
 
@@ -370,6 +400,56 @@ fn check_absent(view: &mut View, topic: &TopicName) -> Result<(), Halt> {
         Value::Bool(true) => reject(ResourceErrorKind::Conflict, TOPIC_EXISTS),
         _ => Ok(()),
     }
+}
+
+/// Enforces `maxTopicsPerNamespace`, which counts persistent topics and partitions. Concurrent
+/// creations can exceed it, as in Pulsar.
+fn check_topic_limit(
+    view: &mut View,
+    topic: &TopicName,
+    added: u32,
+    kind: ResourceErrorKind,
+) -> Result<(), Halt> {
+    let (policies, _) = crate::policies::stored(view, topic.namespace())?;
+    let max = policies.get("max_topics_per_namespace");
+    let max = max
+        .and_then(Value::as_u64)
+        .unwrap_or(view.default_topics_max);
+    if max == 0 || is_system_topic(topic.local()) {
+        return Ok(());
+    }
+    let logs = view.children(&paths::logs_of(topic.namespace()))?;
+    let count = logs.iter().filter(|leaf| !is_system_topic(leaf)).count();
+    match count as u64 + u64::from(added) > max {
+        true => reject(kind, TOO_MANY_TOPICS),
+        false => Ok(()),
+    }
+}
+
+/// The writes that undo the partitions of a creation that lost a conflict. Those that belong to
+/// the winner's topic are kept.
+pub(crate) fn delete_extra_partitions(view: &mut View, logs: &[String]) -> Result<Outcome, Halt> {
+    let mut cleanup = Vec::new();
+    for path in logs {
+        let topic = paths::topic_of_log(path);
+        let Some((parent, index)) =
+            topic.and_then(|topic| parent_of(&topic).zip(topic.partition()))
+        else {
+            continue;
+        };
+        let found = partitioned(view, &parent)?.filter(|found| !is_marked(&found.record));
+        if found.is_none_or(|found| index >= found.partitions) {
+            // Opening a log changes its version.
+            cleanup.push(Write {
+                only_if: vec![view.unchanged(paths::partitioned(&parent))?],
+                ..Write::delete(path.clone(), 0)
+            });
+        }
+    }
+    Ok(Outcome {
+        cleanup,
+        ..Outcome::default()
+    })
 }
 
 /// The effective partition limit for a configured `limit`, where 0 means unset.

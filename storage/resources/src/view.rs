@@ -27,6 +27,8 @@ pub enum ResourceErrorKind {
     NotAcceptable,
     /// The change cannot be applied to the current state.
     Unprocessable,
+    /// The request may succeed if it is repeated.
+    Unavailable,
     /// The stored data is unreadable, or the store failed.
     Storage,
 }
@@ -69,6 +71,9 @@ impl From<ResourceError> for Halt {
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     pub writes: Vec<Write>,
+    /// Sent only after all `writes` have succeeded, because a batch is not atomic. Their results
+    /// are ignored.
+    pub cleanup: Vec<Write>,
     pub response: Value,
 }
 
@@ -79,6 +84,7 @@ pub(crate) struct Write {
     /// `None` deletes the key.
     pub value: Option<Bytes>,
     pub expect: Expect,
+    pub kind: KeyKind,
     /// Further conditions, checked atomically with the write.
     pub only_if: Vec<Condition>,
     /// An existing key is not a conflict.
@@ -91,6 +97,7 @@ impl Write {
             path,
             value: Some(value),
             expect: Expect::Absent,
+            kind: KeyKind::Persistent,
             only_if: Vec::new(),
             may_exist: false,
         }
@@ -108,6 +115,7 @@ impl Write {
             path,
             value: None,
             expect: Expect::Version(version),
+            kind: KeyKind::Persistent,
             only_if: Vec::new(),
             may_exist: false,
         }
@@ -131,7 +139,7 @@ impl Write {
                 path: self.path.clone(),
                 value: value.clone(),
                 expect: self.expect,
-                kind: KeyKind::Persistent,
+                kind: self.kind,
             },
             None => MetadataRequest::Delete {
                 op_id,
@@ -145,8 +153,8 @@ impl Write {
 /// An outcome without writes.
 pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
     Ok(Outcome {
-        writes: Vec::new(),
         response: value.into(),
+        ..Outcome::default()
     })
 }
 
@@ -154,7 +162,7 @@ pub(crate) fn respond(value: impl Into<Value>) -> Result<Outcome, Halt> {
 pub(crate) fn change(writes: Vec<Write>) -> Result<Outcome, Halt> {
     Ok(Outcome {
         writes,
-        response: Value::Null,
+        ..Outcome::default()
     })
 }
 
@@ -168,6 +176,8 @@ pub(crate) struct View {
     nodes: BTreeMap<String, Node>,
     children: BTreeMap<String, Vec<String>>,
     pub pending_reads: Vec<MetadataRequest>,
+    /// The broker's `maxTopicsPerNamespace`.
+    pub default_topics_max: u64,
 }
 
 impl View {

@@ -6,7 +6,7 @@ use hulse_events::{LogError, LogReply, LogRequest};
 pub(crate) fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
     let error = error.clone();
     Some(match request {
-        LogRequest::Find { op_id } => LogReply::Found {
+        LogRequest::Find { op_id } | LogRequest::FindAndCount { op_id } => LogReply::Found {
             op_id,
             result: Err(error),
         },

@@ -26,6 +26,8 @@ pub(crate) struct Find {
     pub(crate) topic: TopicName,
     op_id: OpId,
     pending: usize,
+    /// The logs of the namespace are still to be counted if this one is missing.
+    counts: bool,
     existence: TopicExistence,
     error: Option<LogError>,
 }
@@ -39,11 +41,12 @@ struct Partitioned {
 }
 
 impl Find {
-    pub(crate) fn new(topic: TopicName, op_id: OpId) -> Find {
+    pub(crate) fn new(topic: TopicName, op_id: OpId, counts: bool) -> Find {
         Find {
             topic,
             op_id,
             pending: 3,
+            counts,
             existence: TopicExistence::default(),
             error: None,
         }
@@ -67,6 +70,26 @@ impl Find {
                 _ => self.existence.namespace_exists = true,
             },
         }
+        self.reply()
+    }
+
+    /// Called after the three reads. Returns whether the namespace's logs must be listed now.
+    pub(crate) fn start_listing(&mut self) -> bool {
+        std::mem::take(&mut self.counts) && !self.existence.exists && self.error.is_none()
+    }
+
+    pub(crate) fn handle_listing(
+        &mut self,
+        result: Result<Vec<String>, MetadataError>,
+    ) -> Option<LogReply> {
+        match result {
+            Ok(logs) => self.existence.namespace_topics = logs.len(),
+            Err(error) => self.error = Some(error.to_log_error(self.topic.as_str())),
+        }
+        self.reply()
+    }
+
+    fn reply(&self) -> Option<LogReply> {
         let result = self.error.clone().map_or(Ok(self.existence), Err);
         (self.pending == 0).then_some(LogReply::Found {
             op_id: self.op_id,

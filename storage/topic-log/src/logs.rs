@@ -115,7 +115,8 @@ impl TopicLogs {
         effects: &mut Vec<Effect>,
     ) {
         match request {
-            LogRequest::Find { op_id } => self.find(topic, op_id, effects),
+            LogRequest::Find { op_id } => self.find(topic, op_id, false, effects),
+            LogRequest::FindAndCount { op_id } => self.find(topic, op_id, true, effects),
             LogRequest::Open { create } => self.open(now, topic, create, effects),
             LogRequest::DeleteUnopened => self.delete_unopened(now, topic, effects),
             request => match self.numbers.get(topic).copied() {

@@ -581,7 +581,7 @@ fn partitions_of(name: &str, value: &'static [u8]) -> Option<u32> {
         ephemeral: false,
     };
     let paths = crate::find::paths(&TopicName::parse(name).unwrap());
-    let mut find = crate::find::Find::new(TopicName::parse(name).unwrap(), 1);
+    let mut find = crate::find::Find::new(TopicName::parse(name).unwrap(), 1, false);
     assert_eq!(
         paths[1],
         "/admin/partitioned-topics/public/default/persistent/t"

@@ -154,9 +154,14 @@ impl MemoryLogs {
 
     fn execute(&mut self, topic: &TopicName, request: LogRequest, rng: &mut dyn Rng) {
         match request {
-            LogRequest::Find { op_id } => {
+            LogRequest::Find { op_id } | LogRequest::FindAndCount { op_id } => {
+                let exists = self.logs.contains_key(topic);
+                let counts = !exists && matches!(request, LogRequest::FindAndCount { .. });
+                let is_counted =
+                    |name: &&TopicName| counts && name.namespace() == topic.namespace();
                 let existence = TopicExistence {
-                    exists: self.logs.contains_key(topic),
+                    exists,
+                    namespace_topics: self.logs.keys().filter(is_counted).count(),
                     namespace_exists: self.namespaces.contains(topic.namespace().as_str()),
                     // For a partition, the count of its partitioned topic.
                     partitions: self.partitioned.get(topic.base()).copied(),

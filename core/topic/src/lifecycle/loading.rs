@@ -9,7 +9,7 @@ use crate::loaded::LoadedTopic;
 use crate::loaded::restore::OpenedLog;
 use crate::stats::why::opening::Opening;
 use hulse_events::log::TopicExistence;
-use hulse_events::{ErrorCode, LogError, LogRequest};
+use hulse_events::{ErrorCode, LogError, LogRequest, TOO_MANY_TOPICS};
 use hulse_model::Instant;
 use std::time::Duration;
 
@@ -30,21 +30,21 @@ impl Lifecycle {
             return;
         }
         let wanted = ctx.admissions.iter().any(PendingAdmission::may_create);
-        let is_explicit = ctx
-            .admissions
-            .iter()
-            .any(PendingAdmission::is_create_request);
-        let create = wanted && (is_explicit || ctx.config.allows_auto_creation());
+        let create = wanted && ctx.config.allows_auto_creation();
         let is_partition = ctx.config.name.partition().is_some();
         // These need the namespace and the partition count, before or instead of opening the log.
         let needs_metadata = ctx.config.is_non_persistent() || (wanted && is_partition);
-        let existence_check = needs_metadata.then(|| ctx.next_op_id());
+        let is_limited = create
+            && !ctx.config.is_non_persistent()
+            && ctx.config.settings.topics_per_namespace_max > 0;
+        let existence_check = (needs_metadata || is_limited).then(|| ctx.next_op_id());
         self.state = State::Loading {
             create,
             since: ctx.now.instant,
             existence_check,
         };
         ctx.send_log_request(match existence_check {
+            Some(op_id) if is_limited => LogRequest::FindAndCount { op_id },
             Some(op_id) => LogRequest::Find { op_id },
             None => LogRequest::Open { create },
         });
@@ -137,6 +137,14 @@ impl Lifecycle {
             return self.on_open_failed(&LogError::IsPartitioned(ctx.config.name.to_string()), ctx);
         }
         let create = self.may_be_created(ctx.config, existence, may_create);
+        let max = ctx.config.settings.topics_per_namespace_max;
+        // The partitions of a partitioned topic were counted when it was created.
+        let is_counted = existence.exists || existence.partitions.is_some();
+        if create && !is_counted && max > 0 && existence.namespace_topics >= max {
+            self.state = State::Unloaded;
+            let code = ErrorCode::NotAllowedError;
+            return self.reject_pending_admissions(code, TOO_MANY_TOPICS, ctx);
+        }
         match (ctx.config.is_non_persistent(), create) {
             (false, _) => ctx.send_log_request(LogRequest::Open { create }),
             (true, true) => self.on_log_opened(OpenedLog::default(), ctx),
@@ -159,6 +167,7 @@ impl Lifecycle {
             return config.is_non_persistent();
         }
         match (config.name.partition(), existence.partitions) {
+            (None, _) if config.is_non_persistent() && existence.exists => true,
             (Some(index), Some(count)) => index < count,
             (Some(_), None) => may_create && !config.is_non_persistent(),
             (None, _) => may_create,
@@ -194,11 +203,7 @@ impl Lifecycle {
             return self.on_open_for_deletion_failed(error, ctx);
         }
         let missing = matches!(error, LogError::NoSuchTopic(_));
-        let is_explicit = ctx
-            .admissions
-            .iter()
-            .any(|pending| pending.is_create_request());
-        if missing && !create && (is_explicit || ctx.config.allows_auto_creation()) {
+        if missing && !create && ctx.config.allows_auto_creation() {
             // A request that may create the topic may have arrived meanwhile, so retry for it.
             for pending in ctx.admissions.take(|pending| !pending.may_create()) {
                 pending.reject(ErrorCode::TopicNotFound, &error.to_string(), ctx);

@@ -60,7 +60,7 @@ enum State {
     Loading {
         create: bool,
         since: Instant,
-        /// The operation id of the lookup, for a partition or a non-persistent topic.
+        /// The operation id of the lookup, if loading needs one.
         existence_check: Option<u64>,
     },
     /// The log is open, or the request to close it is in flight.

@@ -16,11 +16,7 @@ impl LoadedTopic {
         }
         let supports_non_persistent = matches!(
             op,
-            AdminOp::Open
-                | AdminOp::ComputeLag
-                | AdminOp::Unload
-                | AdminOp::CreateNonPersistent
-                | AdminOp::Explain { .. }
+            AdminOp::Open | AdminOp::ComputeLag | AdminOp::Unload | AdminOp::Explain { .. }
         );
         if ctx.config.is_non_persistent() && !supports_non_persistent {
             let text = format!(
@@ -38,10 +34,6 @@ impl LoadedTopic {
         match op {
             AdminOp::Open => caller.respond(Ok(AdminResult::Done), ctx),
             AdminOp::ComputeLag => self.subscriptions.start_recount(&self.ledgers, caller, ctx),
-            AdminOp::CreateNonPersistent => {
-                self.is_explicitly_created = ctx.config.is_non_persistent();
-                caller.respond(Ok(AdminResult::Done), ctx);
-            }
             AdminOp::Subscribe {
                 subscription,
                 start,

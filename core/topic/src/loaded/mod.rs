@@ -38,8 +38,6 @@ pub(crate) struct LoadedTopic {
     last_message_lookup: LastMessageLookup,
     /// Admin clients waiting for the log to close.
     unloading: Vec<Caller>,
-    /// A non-persistent topic that was created through the admin API.
-    is_explicitly_created: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,7 +63,6 @@ impl LoadedTopic {
             termination: Termination::default(),
             last_message_lookup: LastMessageLookup::default(),
             unloading: Vec::new(),
-            is_explicitly_created: false,
         }
     }
 
@@ -84,13 +81,9 @@ impl LoadedTopic {
         self.publisher.is_in_use() || self.subscriptions.has_consumers()
     }
 
-    /// Whether a non-persistent topic exists: it has producers or subscriptions, or was explicitly
-    /// created.
+    /// Whether a non-persistent topic is in use: it has producers or subscriptions.
     pub(crate) fn is_live(&self) -> bool {
-        self.is_open()
-            && (self.is_explicitly_created
-                || self.publisher.producer_count() > 0
-                || !self.subscriptions.is_empty())
+        self.is_open() && (self.publisher.producer_count() > 0 || !self.subscriptions.is_empty())
     }
 
     /// Whether this producer is being granted exclusive access.

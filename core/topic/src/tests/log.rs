@@ -49,7 +49,7 @@ impl MemoryLog {
             existence: TopicExistence {
                 exists: false,
                 namespace_exists: true,
-                partitions: None,
+                ..TopicExistence::default()
             },
             is_open: false,
             entries: BTreeMap::new(),
@@ -93,7 +93,7 @@ impl MemoryLog {
     pub fn complete(&mut self, index: usize) -> Option<LogReply> {
         let request = self.requests.remove(index)?;
         Some(match request {
-            LogRequest::Find { op_id } => {
+            LogRequest::Find { op_id } | LogRequest::FindAndCount { op_id } => {
                 let result = self.find_error.clone().map_or(Ok(self.existence), Err);
                 LogReply::Found { op_id, result }
             }

@@ -2,8 +2,8 @@
 
 use super::fixture::{Fixture, add_producer, code, subscribe, text};
 use hulse_events::{
-    AccessMode, AckKind, AdminOp, ErrorCode, LogRequest, SeekTarget, SessionEvent,
-    SubscriptionType, TopicCommand,
+    AccessMode, AckKind, ErrorCode, LogRequest, SeekTarget, SessionEvent, SubscriptionType,
+    TopicCommand,
 };
 use hulse_model::Position;
 
@@ -310,30 +310,15 @@ fn topic_exists_while_in_use() {
 }
 
 #[test]
-fn explicitly_created_topic_exists_until_idle_timeout() {
+fn explicitly_created_topic_is_loaded_without_auto_creation() {
     let mut fixture = Fixture::named("non-persistent://public/default/t", |settings| {
         settings.auto_create_topics = false;
     });
-    let op = Box::new(AdminOp::CreateNonPersistent);
-    let request_id = 1;
-    fixture.send(7, TopicCommand::Admin { request_id, op });
-    assert!(fixture.topic.is_live_non_persistent());
-    fixture.advance(61_000);
-    assert!(!fixture.topic.is_live_non_persistent());
-}
-
-/// The create request arrives during the lookup for a client that may not create the topic.
-#[test]
-fn explicit_creation_is_not_rejected_with_pending_clients() {
-    let mut fixture = Fixture::named("non-persistent://public/default/t", |settings| {
-        settings.auto_create_topics = false;
-    });
-    fixture.auto_complete_log = false;
     fixture.producer(1, 1, Some("a"));
-    let op = Box::new(AdminOp::CreateNonPersistent);
-    let request_id = 1;
-    fixture.send(7, TopicCommand::Admin { request_id, op });
-    fixture.complete_all();
+    assert!(!fixture.topic.is_live_non_persistent());
+    fixture.log.existence.exists = true;
+    fixture.advance(65_000);
+    fixture.producer(1, 2, Some("a"));
     assert!(fixture.topic.is_live_non_persistent());
 }
 

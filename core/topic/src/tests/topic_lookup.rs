@@ -29,6 +29,7 @@ fn partition_count_is_returned_without_loading_topic() {
         exists: true,
         namespace_exists: true,
         partitions: Some(3),
+        ..TopicExistence::default()
     };
     fixture.auto_complete_log = false;
     fixture.send(
@@ -98,6 +99,7 @@ fn a_partition_has_no_partitions() {
         exists: true,
         namespace_exists: true,
         partitions: Some(3),
+        ..TopicExistence::default()
     };
     assert_eq!(find(&mut fixture, false), found(0));
 }

@@ -120,6 +120,7 @@ impl From<ResourceError> for ApiError {
             ResourceErrorKind::Conflict => 409,
             ResourceErrorKind::Precondition => 412,
             ResourceErrorKind::Unprocessable => 422,
+            ResourceErrorKind::Unavailable => 503,
             ResourceErrorKind::Storage => 500,
         };
         ApiError::new(status, error.message)

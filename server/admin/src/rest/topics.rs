@@ -2,7 +2,6 @@
 
 use super::prelude::*;
 use super::topic_properties::{change_properties, to_changes};
-use hulse_events::AdminOp;
 use hulse_model::Domain;
 use hulse_resources::TOPIC_EXISTS;
 use hulse_topic::{is_broker_property, validate_topic_properties};
@@ -48,18 +47,20 @@ async fn create(
     let mut changes = to_changes(properties);
     changes.retain(|(key, _)| !is_broker_property(key));
     validate_topic_properties(&changes).map_err(|reason| ApiError::new(412, reason))?;
+    let is_persistent = topic.domain() == Domain::Persistent;
+    // The metadata store does not know the non-persistent topics that only clients created.
+    if !is_persistent && topic.partition().is_none() {
+        match broker.partition_count(&topic, false).await {
+            Ok(_) => return Err(ApiError::new(409, TOPIC_EXISTS)),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error),
+        }
+    }
     let request = ResourceRequest::CreateTopic {
         topic: topic.clone(),
     };
     broker.update_metadata(request).await?;
-    if topic.domain() == Domain::NonPersistent {
-        // A non-persistent topic exists only in its shard's memory.
-        match broker.partition_count(&topic, false).await {
-            Ok(_) => return Err(ApiError::new(409, TOPIC_EXISTS)),
-            Err(error) if error.is_missing_topic() => {}
-            Err(error) => return Err(error),
-        }
-        broker.execute(&topic, AdminOp::CreateNonPersistent).await?;
+    if !is_persistent {
         return Ok(Empty::NoContent);
     }
     change_properties(&broker, topic, changes).await

@@ -28,7 +28,7 @@ impl MemoryLogs {
             R::Trim { .. } | R::TrimNow { .. } | R::Terminate | R::Delete | R::Close => {
                 self.serve_lifecycle(topic, request)
             }
-            R::Find { .. } | R::Open { .. } | R::DeleteUnopened => {}
+            R::Find { .. } | R::FindAndCount { .. } | R::Open { .. } | R::DeleteUnopened => {}
         }
     }
 

@@ -54,7 +54,7 @@ pub(super) fn find_reports_existence(fixture: &mut Fixture<'_>) {
     let existence = TopicExistence {
         exists: true,
         namespace_exists: true,
-        partitions: None,
+        ..TopicExistence::default()
     };
     assert_eq!(find(fixture), existence);
     fixture.topic = topic("persistent://public/default/wide topic");
