@@ -18,7 +18,7 @@ use hulse_model::Now;
 
 impl ManagedLedger {
     /// Another owner has taken over the log.
-    pub(crate) fn on_fenced(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub fn on_fenced(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let error = LogError::Fenced(self.topic.to_string());
         self.fail_log(now, error, effects);
     }

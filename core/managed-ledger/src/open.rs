@@ -311,6 +311,7 @@ impl ManagedLedger {
     }
 
     fn claim(&mut self, now: Now, expect: Option<i64>, effects: &mut Vec<Effect>) {
+        self.list.owner.clone_from(&self.owner);
         self.dropped.record_in(&mut self.list);
         let (path, value) = (self.path.clone(), self.list.encode());
         let only_if = match &mut self.phase {

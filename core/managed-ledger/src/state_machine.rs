@@ -32,6 +32,8 @@ use std::sync::Arc;
 pub struct ManagedLedger {
     pub(crate) topic: TopicName,
     pub(crate) path: String,
+    /// Identifies this owner in a cluster.
+    pub(crate) owner: Option<String>,
     pub(crate) settings: Arc<Settings>,
     pub(crate) calls: PendingCalls,
     pub(crate) phase: Phase,
@@ -133,6 +135,7 @@ impl ManagedLedger {
         ManagedLedger {
             topic: topic.clone(),
             path,
+            owner: None,
             settings,
             calls,
             phase: Phase::Opening(opening),
@@ -156,6 +159,14 @@ impl ManagedLedger {
             counters: Counters::default(),
             delete_requested: false,
         }
+    }
+
+    /// Names the owner in the ledger list, so that no other owner writes the same bytes. Call right
+    /// after [`ManagedLedger::open`].
+    #[must_use]
+    pub fn with_owner(self, owner: &str) -> ManagedLedger {
+        let owner = Some(owner.to_owned());
+        ManagedLedger { owner, ..self }
     }
 
     /// Whether the log is closed, deleted, lost or failed to open.

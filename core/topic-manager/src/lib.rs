@@ -10,10 +10,13 @@
 mod maintenance;
 mod policy_hierarchy;
 pub mod recording;
+mod release;
 mod shutdown;
 mod stats_registry;
 mod timers;
+mod traffic;
 
+pub use shutdown::rejection;
 pub use stats_registry::TopicStatsEntry;
 
 use hulse_collections::SegmentedMap;
@@ -22,7 +25,7 @@ use hulse_events::{
     TopicCommand,
 };
 use hulse_model::{Instant, Now, TopicName};
-use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings};
+use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings, Traffic};
 use maintenance::MaintenanceSchedule;
 use policy_hierarchy::PolicyHierarchy;
 use serde::{Deserialize, Serialize};
@@ -135,6 +138,9 @@ struct LoadedTopic {
     topic: Box<Topic>,
     /// The topic's key in the timer queue.
     deadline: Option<Instant>,
+    loaded_at: Instant,
+    /// The totals that the topic was loaded with.
+    traffic_before: Traffic,
 }
 
 /// All topics of one shard.
@@ -147,6 +153,7 @@ pub struct TopicManager {
     timers: TimerQueue,
     maintenance: MaintenanceSchedule,
     topic_effects: Vec<TopicEffect>,
+    unloaded_traffic: Vec<(TopicName, Traffic)>,
     disk_is_full: bool,
     unacked_share: Option<u64>,
     shutting_down: bool,
@@ -164,6 +171,7 @@ impl TopicManager {
             timers: TimerQueue::default(),
             maintenance: MaintenanceSchedule::default(),
             topic_effects: Vec::new(),
+            unloaded_traffic: Vec::new(),
             disk_is_full: false,
             unacked_share: None,
             shutting_down: false,
@@ -260,6 +268,12 @@ impl TopicManager {
         self.topics.get(name).map(|loaded| loaded.topic.as_ref())
     }
 
+    /// The settings of a topic, loaded or not.
+    #[must_use]
+    pub fn settings_for(&self, name: &TopicName) -> Arc<TopicSettings> {
+        self.hierarchy.settings_for(name)
+    }
+
     /// The number of loaded topics.
     #[must_use]
     pub fn loaded_count(&self) -> usize {
@@ -310,6 +324,8 @@ impl TopicManager {
             topic.limit_unacked(now, self.unacked_share, &mut self.topic_effects);
         }
         let loaded = LoadedTopic {
+            traffic_before: topic.traffic(),
+            loaded_at: now.instant,
             topic: Box::new(topic),
             deadline: None,
         };
@@ -325,7 +341,10 @@ impl TopicManager {
         action: impl FnOnce(&mut Topic, &mut Vec<TopicEffect>),
     ) {
         let loaded_count = self.topics.len();
-        let Some(LoadedTopic { topic, deadline }) = self.topics.get_mut(name) else {
+        let Some(LoadedTopic {
+            topic, deadline, ..
+        }) = self.topics.get_mut(name)
+        else {
             return;
         };
         topic.set_loaded_topic_count(loaded_count);
@@ -367,6 +386,10 @@ impl TopicManager {
     /// Unloads the topic until its next command, or until maintenance is `due`.
     fn unload(&mut self, name: &TopicName, due: Option<Instant>) {
         let loaded = self.topics.remove(name);
+        let traffic = loaded.as_ref().map(LoadedTopic::traffic);
+        if let Some(traffic) = traffic.filter(|traffic| *traffic != Traffic::default()) {
+            self.unloaded_traffic.push((name.clone(), traffic));
+        }
         let unloaded_stats = loaded.and_then(|mut loaded| loaded.topic.take_unloaded_stats());
         self.registry.mark_unloaded(name, unloaded_stats);
         if let Some(due) = due {

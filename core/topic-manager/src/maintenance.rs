@@ -29,6 +29,10 @@ impl MaintenanceSchedule {
         self.timers.cancel(topic)
     }
 
+    pub(crate) fn cancel_all(&mut self, predicate: impl Fn(&TopicName) -> bool) {
+        self.timers.cancel_all(predicate);
+    }
+
     /// Makes matching topics due now, because disk space is needed or policies changed.
     pub(crate) fn schedule_now(&mut self, predicate: impl Fn(&TopicName) -> bool, now: Instant) {
         self.timers.bring_forward(predicate, now);

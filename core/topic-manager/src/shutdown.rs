@@ -1,7 +1,7 @@
 //! Responses on behalf of unloaded topics during shutdown.
 
 use crate::ManagerEffect;
-use hulse_events::{SessionEvent, ToSession, TopicCommand};
+use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToSession, TopicCommand};
 use hulse_model::{SessionId, TopicName};
 
 /// Responds to a command during shutdown so that the client retries later or elsewhere.
@@ -11,38 +11,44 @@ pub(crate) fn reject_at_shutdown(
     message: &TopicCommand,
     effects: &mut Vec<ManagerEffect>,
 ) {
-    let error = || {
-        hulse_events::BrokerError::new(
-            hulse_events::ErrorCode::ServiceNotReady,
-            format!("{topic} is unavailable: the broker is shutting down"),
-        )
+    let code = match message {
+        // ServiceNotReady in a lookup response makes clients drop the whole connection.
+        TopicCommand::FindTopic { .. } | TopicCommand::DeleteTopic { .. } => {
+            ErrorCode::MetadataError
+        }
+        _ => ErrorCode::ServiceNotReady,
     };
-    let message = match *message {
+    let text = format!("{topic} is unavailable: the broker is shutting down");
+    let event = rejection(message, BrokerError::new(code, text));
+    effects.extend(event.map(|event| ManagerEffect::Event(ToSession { session, event })));
+}
+
+/// The response to a command whose topic is unavailable, if the command has one.
+#[must_use]
+pub fn rejection(command: &TopicCommand, error: BrokerError) -> Option<SessionEvent> {
+    Some(match *command {
         TopicCommand::FindTopic { request_id, .. }
         | TopicCommand::DeleteTopic { request_id, .. } => {
-            // ServiceNotReady in a lookup response makes clients drop the whole connection.
-            let code = hulse_events::ErrorCode::MetadataError;
-            let error = hulse_events::BrokerError { code, ..error() };
             SessionEvent::TopicRejected { request_id, error }
         }
         TopicCommand::Prepare { request_id, .. } => SessionEvent::Prepared {
             request_id,
-            is_unused: Err(error()),
             schema_updates_disabled: false,
+            is_unused: Err(error),
         },
         TopicCommand::Admin { request_id, .. } => SessionEvent::AdminDone {
             request_id,
-            result: Err(error()),
+            result: Err(error),
         },
         TopicCommand::AddProducer(ref add) => SessionEvent::ProducerRejected {
             request_id: add.request_id,
             producer_id: add.producer_id,
-            error: error(),
+            error,
         },
         TopicCommand::AddConsumer(ref add) => SessionEvent::SubscribeRejected {
             request_id: add.request_id,
             consumer_id: add.consumer_id,
-            error: error(),
+            error,
         },
         TopicCommand::Publish(ref publish) => SessionEvent::Dropped {
             producer_id: publish.producer_id,
@@ -68,12 +74,8 @@ pub(crate) fn reject_at_shutdown(
         } => SessionEvent::AckDone {
             request_id,
             consumer_id,
-            error: Some(error()),
+            error: Some(error),
         },
-        _ => return,
-    };
-    effects.push(ManagerEffect::Event(ToSession {
-        session,
-        event: message,
-    }));
+        _ => return None,
+    })
 }

@@ -56,6 +56,11 @@ impl StatsRegistry {
         }
     }
 
+    pub(crate) fn forget_unloaded(&mut self, predicate: impl Fn(&TopicName) -> bool) {
+        self.topics
+            .retain(|topic, entry| matches!(entry, Entry::Loaded) || !predicate(topic));
+    }
+
     /// Also replaces the key, so that it shares its allocation with the name's current users.
     fn put(&mut self, topic: &TopicName, entry: Entry) -> Option<Entry> {
         let before = self.topics.remove(topic);

@@ -59,6 +59,13 @@ impl TimerMap {
         before
     }
 
+    /// Removes the deadlines of matching topics.
+    pub(crate) fn cancel_all(&mut self, predicate: impl Fn(&TopicName) -> bool) {
+        for (_, topic) in self.queue.0.extract_if(.., |(_, topic)| predicate(topic)) {
+            self.by_topic.remove(&topic);
+        }
+    }
+
     /// Moves later deadlines of matching topics to `instant`.
     pub(crate) fn bring_forward(
         &mut self,

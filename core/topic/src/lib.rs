@@ -51,6 +51,7 @@ pub use stats::snapshot::{
     BacklogStats, ConsumerStats, DrainingHash, KeySharedStats, ProducerStats, SubscriptionStats,
     TopicStats,
 };
+pub use stats::traffic::Traffic;
 pub use stats::unloaded::UnloadedStats;
 pub use topic::prefetch::PrefetchScope;
 pub use topic::{Topic, TopicEffect, TopicInput};

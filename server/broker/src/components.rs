@@ -63,7 +63,12 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
 }
 
 /// Creates shard `index`. `instance` must be unique to this start.
-pub fn new_shard(settings: &BrokerSettings, index: usize, instance: u64) -> Shard {
+pub fn new_shard(
+    settings: &BrokerSettings,
+    index: usize,
+    instance: u64,
+    requires_leases: bool,
+) -> Shard {
     let shards = u64::from(settings.shards.max(1));
     let prefix = format!("{}-{instance}", settings.cluster);
     let shard_settings = ShardSettings {
@@ -80,6 +85,9 @@ pub fn new_shard(settings: &BrokerSettings, index: usize, instance: u64) -> Shar
             },
             cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),
         },
+        requires_leases,
+        cluster: settings.cluster.clone(),
+        topic_policies_enabled: settings.topic_policies_enabled,
     };
     Shard::new(shard_settings)
 }

@@ -218,7 +218,7 @@ fn start_shards(
     supervisor: &Supervisor,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
-        let shard = components::new_shard(&context.settings, index, storage.instance);
+        let shard = components::new_shard(&context.settings, index, storage.instance, false);
         let shard_context = ShardContext {
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),

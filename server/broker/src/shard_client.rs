@@ -53,6 +53,7 @@ impl ShardClient {
             | ShardResponse::LoadedTopics { id, .. }
             | ShardResponse::Topic { id, .. }
             | ShardResponse::NonPersistentTopics { id, .. }
+            | ShardResponse::BundleLoad { id, .. }
             | ShardResponse::Unacked { id, .. } => *id,
         };
         if let Some(sender) = self.lock().senders.remove(&id) {

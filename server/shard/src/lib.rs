@@ -9,32 +9,42 @@
 //!   events   ◀────────┘                └───────▶ metadata requests
 //! ```
 //!
-//! Replies take the reverse path.
+//! Replies take the reverse path. In a cluster, `bundles` admits only the topics whose lease this
+//! broker holds.
 
+mod bundle_load;
+mod bundles;
 mod dead_letters;
+mod leases;
+mod policies;
+mod policy_loader;
 mod prefetch;
 mod requests;
 mod retention_policies;
 mod schemas;
 mod topic_scan;
 
+pub use bundle_load::{BundleLoad, TopicLoad};
+pub use bundles::RELEASE_TIMEOUT;
 pub use hulse_dead_letter::BYTES_MAX as DEAD_LETTER_BYTES_MAX;
 pub use hulse_topic_manager::TopicStatsEntry;
 pub use requests::{DetailedTopicStats, ShardRequest, ShardResponse};
 
+use bundles::{Release, fence_log_write};
 use dead_letters::route_event;
 use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
-use hulse_events::{LogReply, Policies, Retention, SessionEvent, ToSession, ToTopic, TopicCommand};
+use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCommand};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
-use hulse_model::{Instant, NamespaceName, Now, RequestId, ShardId, TopicName};
+use hulse_model::{Bundle, Instant, NamespaceName, Now, RequestId, ShardId, TopicName};
 use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
-use hulse_topic_log::{
-    Effect as TopicLogEffect, RetentionScope, Settings as TopicLogSettings, TopicLogs,
-};
+use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
 use hulse_topic_manager::{ManagerEffect, ManagerInput, TopicManager};
+use leases::Leases;
+use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
+use schemas::SchemaDeletion;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use topic_scan::TopicScan;
@@ -68,6 +78,14 @@ pub enum ShardInput {
         topic: String,
         /// The new policies.
         policies: Box<Policies>,
+    },
+    /// This broker now owns a bundle. Sent to every shard.
+    BundleAcquired {
+        /// The bundle. Where it overlaps another owned bundle, the newer lease applies.
+        bundle: Bundle,
+        /// The path of a metadata key that is at version 0 for as long as this ownership lasts, and
+        /// is never used again.
+        lease: String,
     },
     /// The disk is approaching its usage limit: data that no subscription needs may be deleted.
     ReclaimSpace,
@@ -119,6 +137,13 @@ pub struct ShardSettings {
     pub names: Arc<ProducerNameGenerator>,
     /// Topic log settings.
     pub log: TopicLogSettings,
+    /// Set in a cluster: topics open only in acquired bundles, after their policies have been read.
+    /// A standalone broker owns all topics.
+    pub requires_leases: bool,
+    /// `clusterName`, which selects per-cluster policies.
+    pub cluster: String,
+    /// `topicLevelPoliciesEnabled`.
+    pub topic_policies_enabled: bool,
 }
 
 /// A topic manager with its topic logs.
@@ -127,7 +152,11 @@ pub struct Shard {
     logs: TopicLogs,
     schemas: Registry,
     /// Deleted topics whose schemas are being deleted, by request id.
-    schema_deletions: BTreeMap<RequestId, TopicName>,
+    schema_deletions: BTreeMap<RequestId, SchemaDeletion>,
+    requires_leases: bool,
+    leases: Leases,
+    releases: BTreeMap<Bundle, Release>,
+    policy_loader: PolicyLoader,
     dead_letters: DeadLetterProducer,
     shard_index: (ShardId, usize),
     scan: TopicScan,
@@ -158,7 +187,14 @@ impl Shard {
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             shard_index: settings.shard_index,
-            scan: TopicScan::new(settings.shard_index),
+            scan: match settings.requires_leases {
+                true => TopicScan::idle(settings.shard_index),
+                false => TopicScan::new(settings.shard_index),
+            },
+            requires_leases: settings.requires_leases,
+            leases: Leases::default(),
+            releases: BTreeMap::new(),
+            policy_loader: PolicyLoader::new(settings.cluster, settings.topic_policies_enabled),
             retention_policies: RetentionTracker::default(),
             logs_deadline: None,
             work: VecDeque::new(),
@@ -188,32 +224,16 @@ impl Shard {
                 ShardInput::PoliciesChanged {
                     namespace,
                     policies,
-                } => {
-                    if self
-                        .retention_policies
-                        .update(namespace.as_str(), &policies)
-                    {
-                        self.scan.rescan(now, &namespace, None);
-                    }
-                    let scope = RetentionScope::Namespace(&namespace);
-                    self.retention_changed(now, scope, policies.retention, outputs);
-                    let namespace = namespace.to_string();
-                    self.work
-                        .push_back(Work::Manager(ManagerInput::PoliciesChanged {
-                            namespace,
-                            policies,
-                        }));
-                }
+                } => self.on_policies_sent(
+                    now,
+                    PolicyChange::Namespace(namespace, policies),
+                    outputs,
+                ),
                 ShardInput::TopicPoliciesChanged { topic, policies } => {
-                    if self.retention_policies.update(&topic, &policies)
-                        && let Ok(name) = TopicName::parse(&topic)
-                    {
-                        self.scan.rescan(now, name.namespace(), Some(&topic));
-                    }
-                    let scope = RetentionScope::Topic(&topic);
-                    self.retention_changed(now, scope, policies.retention, outputs);
-                    let input = ManagerInput::TopicPoliciesChanged { topic, policies };
-                    self.work.push_back(Work::Manager(input));
+                    self.on_policies_sent(now, PolicyChange::Topic(topic, policies), outputs)
+                }
+                ShardInput::BundleAcquired { bundle, lease } => {
+                    self.acquire_bundle(now, bundle, lease, outputs)
                 }
                 ShardInput::ReclaimSpace => self
                     .work
@@ -241,8 +261,13 @@ impl Shard {
             }
             self.drain_work(now, outputs);
         }
+        self.count_unloaded_traffic();
+        self.finish_releases(now, outputs);
         self.scan.poll(now, &mut outputs.metadata);
+        self.policy_loader.poll(now, &mut outputs.metadata);
         let due = [
+            self.releases.values().map(|release| release.deadline).min(),
+            self.policy_loader.due(),
             self.manager.next_deadline(),
             self.logs_deadline,
             self.scan.due(),
@@ -292,6 +317,12 @@ impl Shard {
                         request,
                     },
             } => self.handle_schema_request(now, &topic, session, request_id, request, outputs),
+            command if self.requires_leases => {
+                if let Some(command) = self.admit_command(command, outputs) {
+                    let command = ManagerInput::Command(command);
+                    self.work.push_back(Work::Manager(command));
+                }
+            }
             command => {
                 let command = ManagerInput::Command(command);
                 self.work.push_back(Work::Manager(command));
@@ -299,26 +330,25 @@ impl Shard {
         }
     }
 
-    fn retention_changed(
-        &mut self,
-        now: Now,
-        scope: RetentionScope<'_>,
-        retention: Option<Retention>,
-        outputs: &mut ShardOutputs,
-    ) {
-        self.logs
-            .set_retention(now, scope, retention, &mut self.log_effects);
-        self.route_log_effects(outputs);
-    }
-
     fn handle_metadata_reply(
         &mut self,
         now: Now,
-        reply: MetadataReply,
+        mut reply: MetadataReply,
         outputs: &mut ShardOutputs,
     ) {
+        if self.requires_leases {
+            if let Some(bundle) = self.leases.expired_in(&reply) {
+                self.drop_bundle(now, &bundle, outputs);
+            }
+            match self.handle_policy_reply(now, reply, outputs) {
+                Some(other) => reply = other,
+                None => return,
+            }
+        }
         if TopicScan::owns(&reply) {
-            if let Some(topic) = self.scan.handle_reply(now, reply) {
+            if let Some(topic) = self.scan.handle_reply(now, reply)
+                && self.owns(&topic)
+            {
                 self.work
                     .push_back(Work::Manager(ManagerInput::LogFound { topic }));
             }
@@ -336,7 +366,13 @@ impl Shard {
                     self.manager.handle(now, input, &mut self.manager_effects);
                     self.route_manager_effects(outputs);
                 }
-                Work::Log(topic, request) => {
+                Work::Log(mut topic, mut request) => {
+                    if self.requires_leases {
+                        match self.admit_log_request(topic, request, outputs) {
+                            Some(admitted) => (topic, request) = admitted,
+                            None => continue,
+                        }
+                    }
                     self.logs
                         .handle_request(now, &topic, request, &mut self.log_effects);
                     self.route_log_effects(outputs);
@@ -375,6 +411,9 @@ impl Shard {
         for effect in self.log_effects.drain(..) {
             match effect {
                 TopicLogEffect::Ledger(request) => outputs.ledger.push(request),
+                TopicLogEffect::Metadata(write) if self.requires_leases && write.is_change() => {
+                    outputs.metadata.push(fence_log_write(&self.leases, write))
+                }
                 TopicLogEffect::Metadata(request) => outputs.metadata.push(request),
                 TopicLogEffect::Reply(topic, reply) => {
                     if matches!(reply, LogReply::Opened { .. }) {

@@ -1,8 +1,8 @@
 //! Requests to the shard itself: health, statistics and shutdown.
 
-use crate::{Shard, ShardOutputs, Work};
+use crate::{BundleLoad, Shard, ShardOutputs, Work};
 use hulse_managed_ledger::LogDetails;
-use hulse_model::{NamespaceName, Now, TopicName};
+use hulse_model::{Bundle, NamespaceName, Now, TopicName};
 use hulse_topic::{Topic, TopicDetails, TopicStats};
 use hulse_topic_log::Stats as TopicLogStats;
 use hulse_topic_manager::{ManagerInput, TopicStatsEntry};
@@ -39,6 +39,13 @@ pub enum ShardRequest {
     Unacked { id: u64 },
     /// Enforces backlog quotas now. Response: `Pong`, once the check has started.
     CheckBacklogs { id: u64 },
+    /// Gives up a bundle exactly as it was acquired; topics that another lease covers stay loaded.
+    /// Response: `Pong`, once its topics are closed and their clients told to reconnect. With
+    /// `save`, pending publishes complete and all state is stored first, for at most
+    /// [`crate::RELEASE_TIMEOUT`]. Without, the response is immediate and storage is not used.
+    ReleaseBundle { id: u64, bundle: Bundle, save: bool },
+    /// The load of each owned bundle. Response: `BundleLoad`.
+    BundleLoad { id: u64 },
     /// Disconnects clients and persists all state. No response; poll [`Shard::is_idle`].
     Shutdown,
 }
@@ -47,7 +54,7 @@ pub enum ShardRequest {
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "fields are documented on their variant")]
 pub enum ShardResponse {
-    /// Response to `Ping` and `CheckBacklogs`.
+    /// Response to `Ping`, `CheckBacklogs` and `ReleaseBundle`.
     Pong { id: u64 },
     /// Response to `Stats` (in name order) and `StatsOf`. `logs` is set only on the last page of
     /// `Stats`.
@@ -69,6 +76,8 @@ pub enum ShardResponse {
     NonPersistentTopics { id: u64, topics: Vec<String> },
     /// Response to `Unacked`.
     Unacked { id: u64, messages: u64 },
+    /// Response to `BundleLoad`.
+    BundleLoad { id: u64, bundles: Vec<BundleLoad> },
 }
 
 /// Detailed statistics of a loaded topic. Brokers exchange them as JSON, so a field that is added
@@ -164,6 +173,15 @@ impl Shard {
                 self.work
                     .push_back(Work::Manager(ManagerInput::CheckBacklogQuotas));
                 outputs.responses.push(ShardResponse::Pong { id });
+            }
+            ShardRequest::ReleaseBundle { id, bundle, save } => {
+                self.release_bundle(now, id, bundle, save, outputs)
+            }
+            ShardRequest::BundleLoad { id } => {
+                self.count_unloaded_traffic();
+                let bundles = self.bundle_load(now);
+                let response = ShardResponse::BundleLoad { id, bundles };
+                outputs.responses.push(response);
             }
             ShardRequest::Shutdown => self.work.push_back(Work::Manager(ManagerInput::Shutdown)),
         }

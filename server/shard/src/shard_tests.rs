@@ -38,6 +38,9 @@ fn shard() -> Shard {
         topic: Arc::new(TopicSettings::default()),
         names: Arc::new(ProducerNameGenerator::new("test-1", 0, 1)),
         log: hulse_topic_log::Settings::default(),
+        requires_leases: false,
+        cluster: "standalone".to_owned(),
+        topic_policies_enabled: true,
     };
     Shard::new(settings)
 }

@@ -6,13 +6,14 @@
 //! without ledgers costs one read. The scan holds one namespace's topic names in memory at a time.
 //!
 //! When retention policies change, the affected topics are scanned again, because those with
-//! nothing to expire have no timer.
+//! nothing to expire have no timer. In a cluster, each bundle is scanned when it is acquired.
 
 use bytes::Bytes;
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
+use hulse_model::bundle::topic_hash;
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::paths::{self, MANAGED_LEDGERS};
-use hulse_model::{Instant, NamespaceName, Now, ShardId, TopicName};
+use hulse_model::{Bundle, BundleRange, Instant, NamespaceName, Now, ShardId, TopicName};
 use std::time::Duration;
 
 #[cfg(test)]
@@ -59,11 +60,17 @@ struct Directory {
     path: String,
     /// Restricts the scan to this topic (full name without partition suffix).
     only: Option<String>,
+    /// Restricts the scan to the topics with these hashes.
+    ranges: Vec<BundleRange>,
 }
 
 impl Directory {
     fn whole(path: String) -> Directory {
-        Directory { path, only: None }
+        Directory {
+            path,
+            only: None,
+            ranges: vec![BundleRange::FULL],
+        }
     }
 }
 
@@ -80,19 +87,50 @@ impl TopicScan {
         }
     }
 
-    /// Rescans a namespace, or `only` one topic (full name without partition suffix) with all its
-    /// partitions.
-    pub(crate) fn rescan(&mut self, now: Now, namespace: &NamespaceName, only: Option<&str>) {
+    /// A scan with nothing to do until [`TopicScan::rescan`].
+    pub(crate) fn idle(shard_index: (ShardId, usize)) -> TopicScan {
+        TopicScan {
+            has_started: true,
+            directories: Vec::new(),
+            ..TopicScan::new(shard_index)
+        }
+    }
+
+    /// Stops scanning a bundle.
+    pub(crate) fn cancel(&mut self, bundle: &Bundle) {
+        let path = paths::logs_of(&bundle.namespace);
+        let all = self.directories.iter_mut().chain([&mut self.directory]);
+        for directory in all.filter(|directory| directory.path == path) {
+            directory.ranges.retain(|range| *range != bundle.range);
+        }
+        self.directories.retain(|to| !to.ranges.is_empty());
+    }
+
+    /// Rescans `ranges` of a namespace, or `only` one topic in them (full name without partition
+    /// suffix) with all its partitions.
+    pub(crate) fn rescan(
+        &mut self,
+        now: Now,
+        namespace: &NamespaceName,
+        only: Option<&str>,
+        ranges: &[BundleRange],
+    ) {
         let path = paths::logs_of(namespace);
         let covers = |to: &Directory| {
             to.path == MANAGED_LEDGERS
-                || to.path == path && (to.only.is_none() || to.only.as_deref() == only)
+                || to.path == path
+                    && (to.only.is_none() || to.only.as_deref() == only)
+                    && ranges.iter().all(|range| to.ranges.contains(range))
         };
-        if self.directories.iter().any(covers) {
+        if ranges.is_empty() || self.directories.iter().any(covers) {
             return;
         }
-        let only = only.map(str::to_owned);
-        self.directories.push(Directory { path, only });
+        let (only, ranges) = (only.map(str::to_owned), ranges.to_vec());
+        let mut queued = self.directories.iter_mut();
+        match queued.find(|to| to.path == path && to.only == only) {
+            Some(queued) => queued.ranges.extend(ranges),
+            None => self.directories.push(Directory { path, only, ranges }),
+        }
         if self.in_flight == 0 && self.due.is_none() {
             self.due = Some(now.instant.after(READ_BATCH_DELAY));
         }
@@ -138,6 +176,8 @@ impl TopicScan {
         let only = self.directory.only.as_deref();
         ShardId::for_topic(topic, self.shard_index.1) == self.shard_index.0
             && only.is_none_or(|only| topic.base() == only)
+            && (self.directory.ranges.iter())
+                .any(|range| range.contains(topic_hash(topic.as_str())))
     }
 
     fn submit(

@@ -2,7 +2,7 @@ use super::{NAME_BATCH_SIZE, READ_BATCH_DELAY, READ_BATCH_SIZE, SCAN_LOG_NUMBER,
 use bytes::Bytes;
 use hulse_managed_ledger::formats::ledger_list::{LedgerList, ListedLedger};
 use hulse_metadata_store::{MetadataReply, MetadataRequest, Stat};
-use hulse_model::{NamespaceName, Now, ShardId, TopicName};
+use hulse_model::{BundleRange, NamespaceName, Now, ShardId, TopicName};
 use std::collections::BTreeSet;
 
 const TOPICS: usize = 100;
@@ -90,18 +90,18 @@ fn namespace_or_topic_can_be_rescanned() {
     let mut scan = TopicScan::new((ShardId(0), 1));
     let mut now = Now::at_millis(5);
     // Already covered by the initial scan.
-    scan.rescan(now, &namespace, None);
+    scan.rescan(now, &namespace, None, &[BundleRange::FULL]);
     assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
     assert!(run_scan(&mut scan, &mut now).is_empty());
     let t7 = "persistent://public/default/t7";
-    scan.rescan(now, &namespace, Some(t7));
+    scan.rescan(now, &namespace, Some(t7), &[BundleRange::FULL]);
     let found = run_scan(&mut scan, &mut now);
     assert_eq!(
         found.iter().map(TopicName::as_str).collect::<Vec<_>>(),
         [t7]
     );
     for only in [None, Some(t7), None] {
-        scan.rescan(now, &namespace, only);
+        scan.rescan(now, &namespace, only, &[BundleRange::FULL]);
     }
     assert_eq!(run_scan(&mut scan, &mut now).len(), TOPICS / 2);
 }
@@ -113,7 +113,12 @@ fn names_are_examined_in_batches() {
     let mut scan = TopicScan::new((ShardId(0), 1));
     let mut now = Now::at_millis(5);
     run_scan(&mut scan, &mut now);
-    scan.rescan(now, &namespace, Some("persistent://public/default/t7"));
+    scan.rescan(
+        now,
+        &namespace,
+        Some("persistent://public/default/t7"),
+        &[BundleRange::FULL],
+    );
     let (mut requests, mut iterations) = (Vec::new(), 0);
     while let Some(due) = scan.due() {
         now.instant = due;

@@ -3,7 +3,8 @@
 use hulse_events::{LogError, LogReply, LogRequest};
 
 /// The reply to a failed request, or `None` if the request has no reply.
-pub(crate) fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
+#[must_use]
+pub fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
     let error = error.clone();
     Some(match request {
         LogRequest::Find { op_id } | LogRequest::FindAndCount { op_id } => LogReply::Found {

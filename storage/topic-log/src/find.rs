@@ -97,6 +97,12 @@ impl Find {
         })
     }
 
+    /// The reply if the nodes are not going to be read.
+    pub(crate) fn failed(&self, error: LogError) -> LogReply {
+        let (op_id, result) = (self.op_id, Err(error));
+        LogReply::Found { op_id, result }
+    }
+
     fn partitions(&mut self, path: &str, value: &[u8]) {
         match serde_json::from_slice::<Partitioned>(value) {
             // Partitions of a topic that is being deleted must not be recreated.

@@ -21,6 +21,7 @@ pub mod memory;
 
 pub mod suite;
 
+pub use error_reply::for_request as error_reply;
 pub use logs::{Effect, LOG_NUMBER_MAX, TopicLogs};
 pub use retention::RetentionScope;
 pub use settings::{Settings, Stats};

@@ -4,6 +4,7 @@
 //! reused, bit 63 clear) and the lower half the call id, in which bit 31 marks a read. Log number 0
 //! is reserved: its lower half identifies a `Find` and one of its three nodes.
 
+mod abandon;
 mod driver;
 mod existence;
 mod prefetch;
@@ -117,7 +118,7 @@ impl TopicLogs {
         match request {
             LogRequest::Find { op_id } => self.find(topic, op_id, false, effects),
             LogRequest::FindAndCount { op_id } => self.find(topic, op_id, true, effects),
-            LogRequest::Open { create } => self.open(now, topic, create, effects),
+            LogRequest::Open { create } => self.open(now, topic, create, None, effects),
             LogRequest::DeleteUnopened => self.delete_unopened(now, topic, effects),
             request => match self.numbers.get(topic).copied() {
                 Some(number) => self.handle_log_request(now, number, request, effects),
@@ -272,7 +273,27 @@ impl TopicLogs {
         Some(log.machine.details())
     }
 
-    fn open(&mut self, now: Now, topic: &TopicName, create: bool, effects: &mut Vec<Effect>) {
+    /// Like [`LogRequest::Open`], in a cluster. `owner` is unique to this broker's ownership of the
+    /// topic.
+    pub fn open_as(
+        &mut self,
+        now: Now,
+        topic: &TopicName,
+        create: bool,
+        owner: &str,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.open(now, topic, create, Some(owner), effects);
+    }
+
+    fn open(
+        &mut self,
+        now: Now,
+        topic: &TopicName,
+        create: bool,
+        owner: Option<&str>,
+        effects: &mut Vec<Effect>,
+    ) {
         if self.numbers.contains_key(topic) {
             let error = LogError::Io(format!("the log of {topic} is already open"));
             return effects.push(Effect::Reply(topic.clone(), LogReply::OpenFailed { error }));
@@ -280,7 +301,7 @@ impl TopicLogs {
         let settings = Arc::clone(self.retentions.for_topic(topic));
         let number = self.allocate_number();
         let first_op_id = pack_op_id(number, 0);
-        let machine = ManagedLedger::open(
+        let mut machine = ManagedLedger::open(
             now,
             topic,
             create,
@@ -288,6 +309,9 @@ impl TopicLogs {
             first_op_id,
             &mut self.ledger_effects,
         );
+        if let Some(owner) = owner {
+            machine = machine.with_owner(owner);
+        }
         self.register(number, topic, machine, effects);
     }
 

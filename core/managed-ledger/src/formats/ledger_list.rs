@@ -44,6 +44,10 @@ pub struct LedgerList {
     pub terminated: Option<Position>,
     /// Properties of the topic.
     pub properties: Vec<(String, String)>,
+    /// The owner that last opened the log in a cluster.
+    pub owner: Option<String>,
+    /// The highest id that a ledger of this log has had, if that ledger is no longer listed.
+    pub highest_removed: Option<i64>,
 }
 
 impl ListedLedger {
@@ -98,6 +102,8 @@ impl LedgerList {
             ledgers,
             terminated,
             properties,
+            owner: info.hulse_owner,
+            highest_removed: info.hulse_highest_ledger_id,
         })
     }
 
@@ -118,6 +124,8 @@ impl LedgerList {
                 entry_id: Some(position.entry),
             }),
             properties: self.properties.iter().map(write_property).collect(),
+            hulse_owner: self.owner.clone(),
+            hulse_highest_ledger_id: self.highest_removed,
         };
         info.encode_to_vec().into()
     }

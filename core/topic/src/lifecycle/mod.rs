@@ -31,7 +31,8 @@ use idle::IdleTimer;
 use lookup::Lookups;
 use migration::redirect_pending_producers;
 
-pub(crate) const SHUTTING_DOWN_MESSAGE: &str = "The broker is shutting down";
+pub(crate) const SHUTTING_DOWN_MESSAGE: &str =
+    "The broker is shutting down or handing the topic over";
 
 /// The state of a topic's log, and what outlives it.
 #[derive(Debug, Default)]

@@ -5,6 +5,7 @@ use crate::TopicStats;
 use crate::stats::Inspector;
 use crate::stats::details::TopicDetails;
 use crate::stats::leak_check::Leak;
+use crate::stats::traffic::{Traffic, traffic};
 use hulse_events::Explanation;
 use hulse_model::{Now, Position};
 use std::collections::BTreeSet;
@@ -47,6 +48,24 @@ impl Topic {
                 now,
             )
         })
+    }
+
+    /// The message and byte totals of [`Topic::stats`].
+    #[must_use]
+    pub fn traffic(&self) -> Traffic {
+        let loaded = self.lifecycle.loaded();
+        let inspector = loaded.map(|loaded| loaded.inspector(&self.config));
+        let retained = self.lifecycle.retained_stats();
+        traffic(&self.shared.totals, retained, inspector.as_ref())
+    }
+
+    /// The numbers of producers and consumers, or `None` if the topic is not loaded.
+    #[must_use]
+    pub fn client_counts(&self) -> Option<(usize, usize)> {
+        let loaded = self.lifecycle.loaded()?;
+        let subscriptions = loaded.subscriptions().iter();
+        let consumers = subscriptions.map(|one| one.dispatcher().consumers().len());
+        Some((loaded.publisher().producer_count(), consumers.sum()))
     }
 
     /// Returns the current internal statistics.

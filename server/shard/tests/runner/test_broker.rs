@@ -151,6 +151,9 @@ impl TestBroker {
                     self.shard_count as u64,
                 )),
                 log: hulse_topic_log::Settings::default(),
+                requires_leases: false,
+                cluster: "standalone".to_owned(),
+                topic_policies_enabled: true,
             };
             let mut ledgers = LocalLedgerStore::new("here:3181");
             let mut effects = Vec::new();

@@ -171,6 +171,9 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> Shard {
             managed_ledger,
             cache_bytes: plan.cache_bytes,
         },
+        requires_leases: false,
+        cluster: "standalone".to_owned(),
+        topic_policies_enabled: true,
     };
     Shard::new(settings)
 }

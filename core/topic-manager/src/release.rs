@@ -1,0 +1,31 @@
+//! Gives up topics whose bundle moves to another broker.
+
+use crate::{ManagerEffect, TopicManager};
+use hulse_model::{Now, TopicName};
+
+impl TopicManager {
+    /// Disconnects the clients of the matching topics, saves their state and unloads them. Returns
+    /// those that were loaded. The caller must keep requests from them until they have unloaded.
+    pub fn release(
+        &mut self,
+        now: Now,
+        predicate: impl Fn(&TopicName) -> bool,
+        effects: &mut Vec<ManagerEffect>,
+    ) -> Vec<TopicName> {
+        self.maintenance.cancel_all(&predicate);
+        let names = self.sorted_names(predicate);
+        for name in &names {
+            self.with_topic(name, effects, |topic, topic_effects| {
+                topic.begin_shutdown(now, topic_effects);
+            });
+        }
+        names
+    }
+
+    /// Drops the statistics and timers of the matching unloaded topics, which another broker is
+    /// about to change.
+    pub fn forget(&mut self, predicate: impl Fn(&TopicName) -> bool) {
+        self.maintenance.cancel_all(&predicate);
+        self.registry.forget_unloaded(predicate);
+    }
+}
