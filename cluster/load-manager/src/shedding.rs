@@ -29,9 +29,17 @@ pub struct Move {
 /// What earlier rounds saw and did.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    /// The consecutive unbalanced rounds of each pool.
-    hits: BTreeMap<Option<String>, u32>,
+    /// By the name of their isolation policy.
+    pools: BTreeMap<Option<String>, Pool>,
     moved_at: BTreeMap<Bundle, Instant>,
+}
+
+#[derive(Debug, Default)]
+struct Pool {
+    /// Consecutive unbalanced rounds.
+    hits: u32,
+    /// The last round that balanced a broker beyond the whole threshold.
+    skewed_at: Option<Instant>,
 }
 
 impl LoadManager {
@@ -47,21 +55,29 @@ impl LoadManager {
             .moved_at
             .retain(|_, at| now.since(*at) < grace);
         let threshold = self.settings.shedding_threshold_percent / 100.0;
-        let previous = std::mem::take(&mut self.shedding.hits);
+        let mut previous = std::mem::take(&mut self.shedding.pools);
         let isolated = self.policies.isolation().keys().cloned().map(Some);
-        for pool in isolated.chain([None]).collect::<Vec<_>>() {
-            let hits = previous.get(&pool).copied().unwrap_or(0);
-            let name = pool.as_deref();
-            if self
-                .next_move(name, threshold, &mut BTreeSet::new())
-                .is_none()
-            {
-                continue;
+        for name in isolated.chain([None]).collect::<Vec<_>>() {
+            let mut pool = previous.remove(&name).unwrap_or_default();
+            let exceeds = |tolerance: f64| {
+                let next = self.next_move(name.as_deref(), tolerance, &mut BTreeSet::new());
+                next.is_some()
+            };
+            let is_skewed = exceeds(threshold);
+            // Smoothed rates lag, so they keep drifting apart for a while after a skew.
+            let is_settling = pool.skewed_at.is_some_and(|at| now.since(at) < grace);
+            if is_skewed || (is_settling && exceeds(threshold / 2.0)) {
+                pool.hits = pool.hits.saturating_add(1);
+            } else {
+                pool.hits = 0;
             }
-            if hits >= self.settings.shedding_hits {
-                self.balance(now, name, threshold / 2.0, &mut moves);
+            if pool.hits > self.settings.shedding_hits {
+                self.balance(now, name.as_deref(), threshold / 2.0, &mut moves);
+                if is_skewed {
+                    pool.skewed_at = Some(now);
+                }
             }
-            self.shedding.hits.insert(pool, hits.saturating_add(1));
+            self.shedding.pools.insert(name, pool);
         }
         moves
     }

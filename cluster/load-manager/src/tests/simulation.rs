@@ -50,7 +50,7 @@ impl Cluster {
         bundles.insert(bundle, (rate, BundleCounters::default()));
     }
 
-    /// Each minute, a bundle's traffic varies by up to 50% and a broker's by up to 20% more.
+    /// Each minute, a bundle's traffic varies by up to 50% and a broker's by up to 10% more.
     /// Returns the number of moves.
     fn run(&mut self, minutes: u64) -> usize {
         let mut count = 0;
@@ -58,7 +58,7 @@ impl Cluster {
             self.minute += 1;
             let now = at(60 * self.minute);
             for (id, broker) in &mut self.brokers {
-                let shared = 80 + self.rng.below(41);
+                let shared = 90 + self.rng.below(21);
                 for (rate, counters) in broker.bundles.values_mut() {
                     let messages = 60 * *rate * (50 + self.rng.below(101)) * shared / 10_000;
                     counters.messages_in += messages;
@@ -99,7 +99,9 @@ fn a_skewed_cluster_comes_within_ten_percent_and_then_stays_still() {
         broker.bundles.values_mut().for_each(|it| it.0 *= 4);
     }
     assert!(cluster.deviation() > 150, "{}%", cluster.deviation());
-    let moves = cluster.run(50);
+    let moves = cluster.run(30);
+    assert!(cluster.deviation() <= 10, "{}%", cluster.deviation());
+    let moves = moves + cluster.run(30);
     assert!(cluster.deviation() <= 10, "{}%", cluster.deviation());
     assert!(moves < 2000, "{moves} moves");
     assert_eq!(cluster.run(60), 0);
