@@ -1,0 +1,165 @@
+//! Turns a change and its conditions into one etcd transaction.
+
+use super::proto::compare::{Relation, Target};
+use super::proto::request_op::Request;
+use super::proto::{
+    Compare, DeleteRangeRequest, KeyValue, PutRequest, RangeRequest, RequestOp, ResponseOp,
+    TxnRequest, TxnResponse,
+};
+use super::{Connection, first_key_below, key, stat, unavailable};
+use crate::change::{Change, Written};
+use crate::connection::Failure;
+use bytes::Bytes;
+use hulse_metadata_store::api::check_expect;
+use hulse_metadata_store::{Condition, Expect, MetadataError, Stat, path};
+
+impl Connection {
+    pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
+        let Change {
+            path,
+            expect,
+            conditions,
+            ..
+        } = change;
+        let Some((value, kind)) = &change.put else {
+            let own = [
+                Condition::Key(path.clone(), *expect),
+                Condition::NoChildren(path.clone()),
+            ];
+            let conditions = [conditions.as_slice(), &own].concat();
+            let mut transaction = guarded_by(&conditions);
+            let delete = DeleteRangeRequest { key: key(path) };
+            transaction.success = vec![operation(Request::DeleteRange(delete))];
+            let response: TxnResponse = self.call("KV/Txn", path, transaction).await?;
+            check(&conditions, &response)?;
+            return Ok(None);
+        };
+        let lease = if kind.is_ephemeral() { self.lease } else { 0 };
+        let value = Some(value);
+        if !kind.is_sequential() {
+            let stat = self.put(path, *expect, conditions, value, lease).await?;
+            return Ok(Some((path.clone(), stat)));
+        }
+        loop {
+            // As in Pulsar, the counter is the version of the parent key.
+            let parent = path::parent(path);
+            let counter = self.put(parent, Expect::Anything, &[], None, 0).await?;
+            let path = path::sequential(path, counter.version.unsigned_abs());
+            let put = self.put(&path, Expect::Absent, conditions, value, lease);
+            match put.await {
+                Err(Failure::Rejected(MetadataError::BadVersion(taken, _))) if taken == path => {}
+                result => return Ok(Some((path, result?))),
+            }
+        }
+    }
+
+    /// An existing key keeps its lease, and also its value if `value` is `None`.
+    async fn put(
+        &self,
+        path: &str,
+        expect: Expect,
+        conditions: &[Condition],
+        value: Option<&Bytes>,
+        lease: i64,
+    ) -> Result<Stat, Failure> {
+        let conditions = [conditions, &[Condition::Key(path.to_owned(), expect)]].concat();
+        // Creation and update are different requests, so without an expectation they are tried in
+        // turn. A nested transaction with both would hold the value twice and exceed etcd's limit.
+        let mut exists = expect != Expect::Absent;
+        loop {
+            let put = PutRequest {
+                key: key(path),
+                value: value.cloned().unwrap_or_default(),
+                lease: if exists { 0 } else { lease },
+                ignore_value: exists && value.is_none(),
+                ignore_lease: exists,
+            };
+            let mut transaction = guarded_by(&conditions);
+            let relation = match exists {
+                true => Relation::Greater,
+                false => Relation::Equal,
+            };
+            transaction
+                .compare
+                .push(compare(&lookup(path), relation, 0));
+            transaction.success = vec![
+                operation(Request::Put(put)),
+                operation(Request::Range(lookup(path))),
+            ];
+            let response: TxnResponse = self.call("KV/Txn", path, transaction).await?;
+            if response.succeeded {
+                let written = response.responses.last().and_then(found).map(stat);
+                return written.ok_or_else(|| unavailable("the response lacks the written key"));
+            }
+            check(&conditions, &response)?;
+            exists = !exists;
+        }
+    }
+}
+
+/// A transaction that compares the conditions and, if one is not met, reads what each refers to.
+fn guarded_by(conditions: &[Condition]) -> TxnRequest {
+    let mut transaction = TxnRequest::default();
+    for condition in conditions {
+        let (range, version) = match condition {
+            Condition::NoChildren(path) => (first_key_below(path), Some(0)),
+            Condition::Key(path, Expect::Anything) => (lookup(path), None),
+            Condition::Key(path, Expect::Absent) => (lookup(path), Some(0)),
+            // No key has a negative version.
+            Condition::Key(path, Expect::Version(..0)) => (lookup(path), Some(-1)),
+            Condition::Key(path, Expect::Version(version)) => {
+                (lookup(path), Some(version.saturating_add(1)))
+            }
+        };
+        let comparison = version.map(|version| compare(&range, Relation::Equal, version));
+        transaction.compare.extend(comparison);
+        transaction.failure.push(operation(Request::Range(range)));
+    }
+    transaction
+}
+
+/// Names the first unmet condition of a transaction that was built by [`guarded_by`].
+fn check(conditions: &[Condition], response: &TxnResponse) -> Result<(), MetadataError> {
+    if response.succeeded {
+        return Ok(());
+    }
+    for (condition, response) in conditions.iter().zip(&response.responses) {
+        match (condition, found(response)) {
+            (Condition::Key(path, expect), kv) => {
+                check_expect(path, *expect, kv.map(|kv| stat(kv).version))?;
+            }
+            (Condition::NoChildren(path), Some(_)) => {
+                return Err(MetadataError::NotEmpty(path.clone()));
+            }
+            (Condition::NoChildren(_), None) => {}
+        }
+    }
+    Ok(())
+}
+
+fn lookup(path: &str) -> RangeRequest {
+    RangeRequest {
+        key: key(path),
+        keys_only: true,
+        ..RangeRequest::default()
+    }
+}
+
+fn compare(range: &RangeRequest, relation: Relation, version: i64) -> Compare {
+    Compare {
+        relation: relation.into(),
+        key: range.key.clone(),
+        range_end: range.range_end.clone(),
+        target: Some(Target::Version(version)),
+    }
+}
+
+fn operation(request: Request) -> RequestOp {
+    RequestOp {
+        request: Some(request),
+    }
+}
+
+fn found(response: &ResponseOp) -> Option<&KeyValue> {
+    response.range.as_ref()?.kvs.first()
+}

@@ -1,0 +1,198 @@
+//! The public handle and the thread behind it.
+
+use crate::address::Address;
+use crate::connection::Failure;
+use crate::driver::{Command, Driver, Notification};
+use crate::routing::Router;
+use crate::session::Session;
+use futures_util::future::{OptionFuture, join};
+use hulse_metadata_store::{
+    MetadataError, MetadataRequest, MetadataStore, OnReplies, Watcher, path,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+
+/// ZooKeeper's protocol has 31 bits for a timeout in milliseconds.
+const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 24 * 3600);
+
+/// The timeouts of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Options {
+    /// `metadataStoreSessionTimeoutMillis`. The server may grant another value.
+    pub session_timeout: Duration,
+    /// `metadataStoreOperationTimeoutSeconds`: the limit for a request, including its time in the
+    /// queue, and for the first connection.
+    pub operation_timeout: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options {
+            session_timeout: Duration::from_secs(30),
+            operation_timeout: Duration::from_secs(30),
+        }
+    }
+}
+
+/// Why a store could not be opened.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants")]
+pub enum ConnectError {
+    #[error("{url:?} is not a valid metadata store URL: {reason}")]
+    BadUrl { url: String, reason: String },
+    #[error("a metadata store timeout must be between 1 ms and 24 days, not {0:?}")]
+    BadTimeout(Duration),
+    #[error("cannot connect to the metadata store at {0}")]
+    Unreachable(String),
+    #[error("cannot start the metadata store's thread: {0}")]
+    Thread(#[from] std::io::Error),
+}
+
+/// A metadata store on ZooKeeper or etcd. Dropping it closes it in the background.
+#[derive(Debug)]
+pub struct RemoteStore {
+    commands: mpsc::UnboundedSender<Command>,
+    /// Its sender is dropped when the sessions have ended.
+    stopped: watch::Receiver<()>,
+    session_timeout: Duration,
+}
+
+/// Connects to `zk:host:port,host:port/chroot`, the same without `zk:`, or
+/// `etcd:http://host:port,http://host:port`. A path after the last etcd endpoint is a key prefix.
+///
+/// # Errors
+/// The URL is invalid, or no server could be reached within the operation timeout.
+pub async fn connect(url: &str, options: &Options) -> Result<Arc<RemoteStore>, ConnectError> {
+    connect_with_configuration_store(url, "", options).await
+}
+
+/// Like [`connect`], but keeps clusters, tenants, namespaces, partitioned topics and resource groups
+/// in the store at `configuration_url`, unless that is empty. Only the local session is reported as
+/// lost. A condition on one store for a change in the other is not atomic: it is checked before and
+/// after the change, and a creation or deletion is undone if the second check fails.
+///
+/// # Errors
+/// As for [`connect`], for either URL.
+pub async fn connect_with_configuration_store(
+    url: &str,
+    configuration_url: &str,
+    options: &Options,
+) -> Result<Arc<RemoteStore>, ConnectError> {
+    let options = *options;
+    for timeout in [options.session_timeout, options.operation_timeout] {
+        if !(Duration::from_millis(1)..=MAX_TIMEOUT).contains(&timeout) {
+            return Err(ConnectError::BadTimeout(timeout));
+        }
+    }
+    let local = Address::parse(url)?;
+    let configuration = match configuration_url.trim() {
+        "" => None,
+        url => Some(Address::parse(url)?).filter(|address| *address != local),
+    };
+    let (commands, receiver) = mpsc::unbounded_channel();
+    let (on_connected, connected) = oneshot::channel();
+    let (running, stopped) = watch::channel(());
+    spawn_thread("metadata-store", async move || {
+        run(local, configuration, options, receiver, on_connected).await;
+        drop(running);
+    })?;
+    let session_timeout = connected.await.map_err(std::io::Error::other)??;
+    Ok(Arc::new(RemoteStore {
+        commands,
+        stopped,
+        session_timeout,
+    }))
+}
+
+/// Runs a task on a thread with its own runtime. The tasks that it spawns end with it.
+pub(crate) fn spawn_thread(
+    name: &str,
+    task: impl AsyncFnOnce() + Send + 'static,
+) -> std::io::Result<()> {
+    std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || {
+            let mut builder = tokio::runtime::Builder::new_current_thread();
+            match builder.enable_all().build() {
+                Ok(runtime) => runtime.block_on(task()),
+                Err(error) => tracing::error!("cannot start a metadata runtime: {error}"),
+            }
+        })
+        .map(drop)
+}
+
+async fn run(
+    local: Address,
+    configuration: Option<Address>,
+    options: Options,
+    commands: mpsc::UnboundedReceiver<Command>,
+    on_connected: oneshot::Sender<Result<Duration, ConnectError>>,
+) {
+    let prefixes = watch::Sender::default();
+    let new_session =
+        |address| Session::new(address, options.session_timeout, prefixes.subscribe());
+    let (local, configuration) = (new_session(local), configuration.map(new_session));
+    // The local session is opened last, so that it cannot time out while the other is opened.
+    let limit = options.operation_timeout;
+    let open = async {
+        let second = OptionFuture::from(configuration.as_ref().map(|s| s.open_within(limit)));
+        let second = second.await.transpose()?;
+        Ok::<_, Failure>((local.open_within(limit).await?, second))
+    };
+    match open.await {
+        Err(failure) => {
+            let _ = on_connected.send(Err(ConnectError::Unreachable(failure.to_string())));
+        }
+        Ok((first, second)) => {
+            let _ = on_connected.send(Ok(local.granted_timeout()));
+            let router = Router::new(local.client(), configuration.as_ref().map(Session::client));
+            let driver = Driver::new(router, options.operation_timeout, prefixes);
+            let (sender, notifications) = mpsc::unbounded_channel();
+            let from_local = |reply| drop(sender.send(Notification::Local(reply)));
+            let from_configuration = |reply| drop(sender.send(Notification::Configuration(reply)));
+            let second = configuration.as_ref().zip(second);
+            let second =
+                second.map(|(session, connection)| session.run(connection, &from_configuration));
+            tokio::select! {
+                biased;
+                _ = join(local.run(first, &from_local), OptionFuture::from(second)) => {}
+                () = driver.run(commands, notifications) => {}
+            }
+        }
+    }
+    let second = OptionFuture::from(configuration.as_ref().map(Session::end));
+    join(local.end(), second).await;
+}
+
+impl RemoteStore {
+    /// The session timeout that the local store granted for the first session.
+    #[must_use]
+    pub fn session_timeout(&self) -> Duration {
+        self.session_timeout
+    }
+
+    /// Fails pending requests with `Timeout` and ends the session, which deletes its ephemeral
+    /// keys. If no server answers, they remain until the session times out.
+    pub async fn close(&self) {
+        self.send(Command::Close);
+        let _ = self.stopped.clone().changed().await;
+    }
+
+    /// After the store has been closed, the command is dropped.
+    fn send(&self, command: Command) {
+        let _ = self.commands.send(command);
+    }
+}
+
+impl MetadataStore for RemoteStore {
+    fn submit(&self, requests: Vec<MetadataRequest>, on_replies: OnReplies) {
+        self.send(Command::Submit(requests, on_replies));
+    }
+
+    fn watch(&self, prefix: &str, watcher: Arc<dyn Watcher>) -> Result<(), MetadataError> {
+        path::check_parent(prefix)?;
+        self.send(Command::Watch(prefix.to_owned(), watcher));
+        Ok(())
+    }
+}

@@ -1,0 +1,226 @@
+//! A connection to one ZooKeeper server.
+//!
+//! ZooKeeper needs a node for every parent. Like Pulsar, the store creates missing parents as empty
+//! container nodes, which the server deletes up to a minute after their last child. A client cannot
+//! see a node's type, so every empty node at version 0 that has or had children counts as a
+//! *placeholder*: it is not a key, and is listed only while there is a key below it.
+
+mod transaction;
+
+use crate::connection::{Changes, Failure};
+use crate::store::spawn_thread;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use hulse_metadata_store::{MetadataError, Stat, path};
+use std::time::Duration;
+use tokio::sync::oneshot;
+use zookeeper_client::{self as zk, AddWatchMode, Client, Error, EventType, SessionInfo};
+
+/// Children that one listing examines at a time.
+const LISTING_CONCURRENCY: usize = 64;
+
+pub(crate) struct Connection {
+    client: Client,
+    /// Dropping it stops the client's thread.
+    _stop: oneshot::Sender<()>,
+}
+
+/// The client library reconnects by itself, but with unbounded backoff and without restoring
+/// persistent watches, and it has no call to stop it. Each client therefore runs on its own thread,
+/// which is stopped after a disconnect, and a new client resumes the session.
+async fn connect(connector: zk::Connector, server: &str) -> Result<Connection, Failure> {
+    let (on_connected, connected) = oneshot::channel();
+    let (stop, stopped) = oneshot::channel::<()>();
+    let server = server.to_owned();
+    spawn_thread("zookeeper", async move || {
+        let serve = async {
+            let _ = on_connected.send(connector.with_fail_eagerly().connect(&server).await);
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = serve => {}
+            _ = stopped => {}
+        }
+    })
+    .map_err(|error| Failure::Unavailable(error.to_string()))?;
+    match connected.await {
+        Ok(Ok(client)) => Ok(Connection {
+            client,
+            _stop: stop,
+        }),
+        Ok(Err(Error::SessionExpired)) => Err(Failure::Expired),
+        Ok(Err(Error::NoHosts)) => Err(Failure::Unavailable(
+            "no ZooKeeper server accepted the connection".to_owned(),
+        )),
+        Ok(Err(error)) => Err(Failure::Unavailable(error.to_string())),
+        Err(error) => Err(Failure::Unavailable(error.to_string())),
+    }
+}
+
+fn connector(session: Option<&SessionInfo>, timeout: Duration) -> zk::Connector {
+    let connector = Client::connector()
+        .with_session_timeout(timeout)
+        .with_connection_timeout(timeout / 2);
+    match session {
+        Some(session) => connector.with_session(session.clone()),
+        None => connector,
+    }
+}
+
+pub(crate) async fn end_session(
+    server: &str,
+    session: &SessionInfo,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let Connection { client, _stop } = connect(connector(Some(session), timeout), server).await?;
+    let mut state = client.state_watcher();
+    // A client that is not detached closes its session when it is dropped.
+    drop(client);
+    while !state.state().is_terminated() {
+        state.changed().await;
+    }
+    Ok(())
+}
+
+impl Connection {
+    pub async fn open(
+        server: &str,
+        session: Option<&SessionInfo>,
+        timeout: Duration,
+    ) -> Result<Connection, Failure> {
+        connect(connector(session, timeout).with_detached(), server).await
+    }
+
+    pub fn session(&self) -> SessionInfo {
+        self.client.session().clone()
+    }
+
+    pub fn session_timeout(&self) -> Duration {
+        self.client.session_timeout()
+    }
+
+    pub async fn heartbeat(&self) -> Result<(), Failure> {
+        self.client.sync("/").await.map_err(|e| failure("/", e))
+    }
+
+    pub async fn watch(&self, prefix: &str) -> Result<Changes, Failure> {
+        let watch = self.client.watch(prefix, AddWatchMode::PersistentRecursive);
+        let watcher = watch.await.map_err(|error| failure(prefix, error))?;
+        let changes = stream::unfold(watcher, async |mut watcher| {
+            let event = watcher.changed().await;
+            let change = match event.event_type {
+                EventType::Session => Err(Failure::Unavailable(format!(
+                    "the client's state is {}",
+                    event.session_state
+                ))),
+                _ => Ok(event.path),
+            };
+            Some((change, watcher))
+        });
+        Ok(changes.boxed_local())
+    }
+
+    pub async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, Failure> {
+        let found = self.after_sync(|| self.client.get_data(path)).await;
+        let key = found_or_none(path, found)?.filter(|(_, node)| !is_placeholder(node));
+        Ok(key.map(|(value, node)| (value.into(), stat(&node))))
+    }
+
+    pub async fn children(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let listed = self.after_sync(|| self.client.list_children(path)).await;
+        let prefix = &path::subtree_prefix(path);
+        let examine = async |name: String| {
+            let child = format!("{prefix}{name}");
+            let has_key = self.find_key(vec![child], &mut Vec::new()).await?;
+            Ok::<_, Failure>(has_key.then_some(name))
+        };
+        let names: Vec<Option<String>> =
+            stream::iter(found_or_none(path, listed)?.unwrap_or_default())
+                .map(examine)
+                .buffer_unordered(LISTING_CONCURRENCY)
+                .try_collect()
+                .await?;
+        let mut names: Vec<String> = names.into_iter().flatten().collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Makes a read wait until the server has caught up with the leader. The library sends a
+    /// request when its future is created, so both travel together.
+    async fn after_sync<T, F>(&self, read: impl FnOnce() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let (sync, read) = (self.client.sync("/"), read());
+        sync.await?;
+        read.await
+    }
+
+    async fn node(&self, path: &str) -> Result<Option<zk::Stat>, Failure> {
+        let node = self.client.check_stat(path).await;
+        node.map_err(|error| failure(path, error))
+    }
+
+    async fn child_paths(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let names = found_or_none(path, self.client.list_children(path).await)?;
+        let prefix = path::subtree_prefix(path);
+        let names = names.into_iter().flatten();
+        Ok(names.map(|name| format!("{prefix}{name}")).collect())
+    }
+
+    /// Whether there is a key at or below one of `paths`. If not, `placeholders` has received all
+    /// nodes of those subtrees, each before its children.
+    async fn find_key(
+        &self,
+        mut paths: Vec<String>,
+        placeholders: &mut Vec<String>,
+    ) -> Result<bool, Failure> {
+        while let Some(path) = paths.pop() {
+            let Some(node) = self.node(&path).await? else {
+                continue;
+            };
+            if !is_placeholder(&node) {
+                return Ok(true);
+            }
+            if node.num_children > 0 {
+                paths.extend(self.child_paths(&path).await?);
+            }
+            placeholders.push(path);
+        }
+        Ok(false)
+    }
+}
+
+fn is_placeholder(node: &zk::Stat) -> bool {
+    node.data_length == 0 && node.version == 0 && node.cversion != 0
+}
+
+fn stat(node: &zk::Stat) -> Stat {
+    Stat {
+        version: node.version.into(),
+        created_ms: node.ctime.try_into().unwrap_or(0),
+        modified_ms: node.mtime.try_into().unwrap_or(0),
+        ephemeral: node.ephemeral_owner != 0,
+    }
+}
+
+fn found_or_none<T>(path: &str, result: Result<T, Error>) -> Result<Option<T>, Failure> {
+    match result {
+        Ok(found) => Ok(Some(found)),
+        Err(Error::NoNode) => Ok(None),
+        Err(error) => Err(failure(path, error)),
+    }
+}
+
+fn failure(path: &str, error: Error) -> Failure {
+    match error {
+        // `SessionExpired` is not among these: the library also reports it when it gives up.
+        Error::BadArguments(_)
+        | Error::InvalidAcl
+        | Error::NoAuth
+        | Error::NoChildrenForEphemerals
+        | Error::QuotaExceeded
+        | Error::Unimplemented => MetadataError::Io(path.to_owned(), error.to_string()).into(),
+        _ => Failure::Unavailable(error.to_string()),
+    }
+}

@@ -1,0 +1,324 @@
+//! Turns a change and its conditions into one ZooKeeper multi request.
+//!
+//! A multi request can only check versions. Absence is checked by creating and deleting the node,
+//! and a placeholder is checked for children by deleting it. The request is planned from reads and
+//! fails if they are outdated; then it is planned again.
+
+use super::{Connection, failure, is_placeholder, stat};
+use crate::change::{Change, Written};
+use crate::connection::Failure;
+use bytes::Bytes;
+use hulse_metadata_store::api::check_expect;
+use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataError, Stat, path};
+use hulse_model::WallTime;
+use std::collections::BTreeSet;
+use zookeeper_client::{self as zk, Acls, CreateMode, Error, MultiWriteError, MultiWriteResult};
+
+/// Just below the default `jute.maxbuffer`. The server drops the connection on a larger request.
+const MAX_REQUEST_BYTES: usize = 0xf_ff00;
+/// An upper bound for one step's size without its path and value.
+const STEP_OVERHEAD_BYTES: usize = 64;
+
+enum Action {
+    Check(i32),
+    Create(Bytes, CreateMode),
+    Set(Bytes, i32),
+    Delete(i32),
+}
+
+type Step = (String, Action);
+
+impl Connection {
+    pub async fn apply(&self, change: &Change) -> Result<Written, Failure> {
+        let mut steps = match plan_without_reads(change) {
+            Some(steps) => steps,
+            None => Plan::make(self, change).await?,
+        };
+        let last = loop {
+            match self.commit(&change.path, &steps).await? {
+                Some(mut results) => break results.pop(),
+                None => steps = Plan::make(self, change).await?,
+            }
+        };
+        let Some((_, kind)) = &change.put else {
+            return Ok(None);
+        };
+        let path = match last {
+            Some(MultiWriteResult::SetData { stat: node }) => {
+                return Ok(Some((change.path.clone(), stat(&node))));
+            }
+            Some(MultiWriteResult::Create { path, stat: node }) if !node.is_invalid() => {
+                return Ok(Some((path, stat(&node))));
+            }
+            Some(MultiWriteResult::Create { path, .. }) => path,
+            _ => change.path.clone(),
+        };
+        // Most server versions return no stat for a creation in a multi request.
+        let node = self.node(&path).await.ok().flatten();
+        let created_ms = node.map_or(0, |node| stat(&node).created_ms);
+        let created = Stat::created(WallTime(created_ms), kind.is_ephemeral());
+        Ok(Some((path, created)))
+    }
+
+    /// `None` if a step found its node in another state than planned.
+    async fn commit(
+        &self,
+        target: &str,
+        steps: &[Step],
+    ) -> Result<Option<Vec<MultiWriteResult>>, Failure> {
+        let mut writer = self.client.new_multi_writer();
+        let mut size = 0;
+        for (path, action) in steps {
+            size += STEP_OVERHEAD_BYTES + path.len();
+            if let Action::Create(value, _) | Action::Set(value, _) = action {
+                size += value.len();
+            }
+            match action {
+                Action::Check(version) => writer.add_check_version(path, *version),
+                Action::Create(value, mode) => {
+                    writer.add_create(path, value, &mode.with_acls(Acls::anyone_all()))
+                }
+                Action::Set(value, version) => writer.add_set_data(path, value, Some(*version)),
+                Action::Delete(version) => writer.add_delete(path, Some(*version)),
+            }
+            .map_err(|error| failure(path, error))?;
+        }
+        if size > MAX_REQUEST_BYTES {
+            let reason =
+                format!("the request has {size} bytes, at most {MAX_REQUEST_BYTES} are allowed");
+            return Err(MetadataError::Io(target.to_owned(), reason).into());
+        }
+        match writer.commit().await {
+            Ok(results) => Ok(Some(results)),
+            Err(MultiWriteError::OperationFailed {
+                source: Error::NoNode | Error::NodeExists | Error::BadVersion | Error::NotEmpty,
+                ..
+            }) => Ok(None),
+            Err(error) => Err(failure(target, error.into())),
+        }
+    }
+}
+
+/// The steps for the common changes, assuming that they will succeed.
+fn plan_without_reads(change: &Change) -> Option<Vec<Step>> {
+    let version = |expect| match expect {
+        Expect::Version(version) if version >= 0 => i32::try_from(version).ok(),
+        _ => None,
+    };
+    let mut steps = Vec::new();
+    for condition in &change.conditions {
+        let Condition::Key(path, expect) = condition else {
+            return None;
+        };
+        steps.push((path.clone(), Action::Check(version(*expect)?)));
+    }
+    // At version 0 the node could be a placeholder.
+    let updated = version(change.expect).filter(|version| *version > 0);
+    let action = match &change.put {
+        Some((value, kind)) if change.expect == Expect::Absent || kind.is_sequential() => {
+            Action::Create(value.clone(), create_mode(*kind))
+        }
+        Some((value, _)) => Action::Set(value.clone(), updated?),
+        None => Action::Delete(updated?),
+    };
+    steps.push((change.path.clone(), action));
+    Some(steps)
+}
+
+fn create_mode(kind: KeyKind) -> CreateMode {
+    match kind {
+        KeyKind::Persistent => CreateMode::Persistent,
+        KeyKind::Ephemeral => CreateMode::Ephemeral,
+        KeyKind::Sequential => CreateMode::PersistentSequential,
+        KeyKind::EphemeralSequential => CreateMode::EphemeralSequential,
+    }
+}
+
+struct Plan<'a> {
+    connection: &'a Connection,
+    steps: Vec<Step>,
+    /// The placeholders that `steps` delete.
+    deleted: BTreeSet<String>,
+}
+
+impl Plan<'_> {
+    /// Fails if a condition or the change's expectation is not met.
+    async fn make(connection: &Connection, change: &Change) -> Result<Vec<Step>, Failure> {
+        let mut plan = Plan {
+            connection,
+            steps: Vec::new(),
+            deleted: BTreeSet::new(),
+        };
+        // Catches up with the leader, so that no outdated read rejects the change.
+        connection.heartbeat().await?;
+        for condition in &change.conditions {
+            match condition {
+                Condition::Key(path, expect) => plan.require_key(path, *expect).await?,
+                // The deletion itself checks this.
+                Condition::NoChildren(path) if change.put.is_none() && *path == change.path => {}
+                Condition::NoChildren(path) => plan.require_no_children(path).await?,
+            }
+        }
+        let path = &change.path;
+        match &change.put {
+            Some((value, kind)) if kind.is_sequential() => plan.create(path, value, *kind).await?,
+            Some((value, kind)) => plan.put(path, value, change.expect, *kind).await?,
+            None => plan.delete(path, change.expect).await?,
+        }
+        Ok(plan.steps)
+    }
+
+    fn push(&mut self, path: &str, action: Action) {
+        self.steps.push((path.to_owned(), action));
+    }
+
+    /// A node as it is after the steps so far.
+    async fn node(&self, path: &str) -> Result<Option<zk::Stat>, Failure> {
+        match self.deleted.contains(path) {
+            true => Ok(None),
+            false => self.connection.node(path).await,
+        }
+    }
+
+    async fn expected_node(&self, path: &str, expect: Expect) -> Result<Option<zk::Stat>, Failure> {
+        let node = self.node(path).await?;
+        let key = node.filter(|node| !is_placeholder(node));
+        check_expect(path, expect, key.map(|key| key.version.into()))?;
+        Ok(node)
+    }
+
+    /// The ancestors of a path that have no node, nearest first.
+    async fn missing_parents<'p>(&self, path: &'p str) -> Result<Vec<&'p str>, Failure> {
+        let mut missing = Vec::new();
+        let mut parent = path::parent(path);
+        while parent != "/" && self.node(parent).await?.is_none() {
+            missing.push(parent);
+            parent = path::parent(parent);
+        }
+        Ok(missing)
+    }
+
+    /// Deletes the subtrees at `paths` and returns true, unless they hold a key.
+    async fn delete_placeholders(&mut self, paths: Vec<String>) -> Result<bool, Failure> {
+        let mut placeholders = Vec::new();
+        if self.connection.find_key(paths, &mut placeholders).await? {
+            return Ok(false);
+        }
+        for path in placeholders.into_iter().rev() {
+            if self.deleted.insert(path.clone()) {
+                self.push(&path, Action::Delete(0));
+            }
+        }
+        Ok(true)
+    }
+
+    async fn require_no_node(&mut self, path: &str) -> Result<(), Failure> {
+        let highest = self.missing_parents(path).await?.pop().unwrap_or(path);
+        self.push(
+            highest,
+            Action::Create(Bytes::new(), CreateMode::Persistent),
+        );
+        self.push(highest, Action::Delete(0));
+        Ok(())
+    }
+
+    async fn require_key(&mut self, path: &str, expect: Expect) -> Result<(), Failure> {
+        if expect == Expect::Anything {
+            return Ok(());
+        }
+        let Some(node) = self.expected_node(path, expect).await? else {
+            return self.require_no_node(path).await;
+        };
+        if !(is_placeholder(&node) && self.delete_placeholders(vec![path.to_owned()]).await?) {
+            self.push(path, Action::Check(node.version));
+        }
+        Ok(())
+    }
+
+    async fn require_no_children(&mut self, path: &str) -> Result<(), Failure> {
+        let Some(node) = self.node(path).await? else {
+            return self.require_no_node(path).await;
+        };
+        if !is_placeholder(&node) {
+            self.delete_children(path, &node).await?;
+            let reason = "ZooKeeper cannot check atomically that a key has no children";
+            return Err(MetadataError::Io(path.to_owned(), reason.to_owned()).into());
+        }
+        match self.delete_placeholders(vec![path.to_owned()]).await? {
+            true => Ok(()),
+            false => Err(MetadataError::NotEmpty(path.to_owned()).into()),
+        }
+    }
+
+    /// Fails if there is a key below the node.
+    async fn delete_children(&mut self, path: &str, node: &zk::Stat) -> Result<(), Failure> {
+        if node.num_children > 0 {
+            let children = self.connection.child_paths(path).await?;
+            if !self.delete_placeholders(children).await? {
+                return Err(MetadataError::NotEmpty(path.to_owned()).into());
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete(&mut self, path: &str, expect: Expect) -> Result<(), Failure> {
+        match self.expected_node(path, expect).await? {
+            Some(node) => {
+                self.delete_children(path, &node).await?;
+                // A placeholder stays: it may hold a sequence counter or belong to a bookie.
+                if !is_placeholder(&node) {
+                    self.push(path, Action::Delete(node.version));
+                }
+            }
+            // The conditions must hold while the key is absent.
+            None if !self.steps.is_empty() => self.require_no_node(path).await?,
+            None => {}
+        }
+        Ok(())
+    }
+
+    async fn put(
+        &mut self,
+        path: &str,
+        value: &Bytes,
+        expect: Expect,
+        kind: KeyKind,
+    ) -> Result<(), Failure> {
+        let Some(node) = self.expected_node(path, expect).await? else {
+            return self.create(path, value, kind).await;
+        };
+        if is_placeholder(&node) {
+            // The node already is what the caller asks for. Replacing it would reset its counter.
+            if value.is_empty() && !kind.is_ephemeral() {
+                self.push(path, Action::Check(0));
+                return Ok(());
+            }
+            // The server would delete a container node together with the value.
+            if self.delete_placeholders(vec![path.to_owned()]).await? {
+                return self.create(path, value, kind).await;
+            }
+            if kind.is_ephemeral() {
+                return Err(MetadataError::NotEmpty(path.to_owned()).into());
+            }
+            tracing::warn!(
+                path,
+                "a key is written after its children; ZooKeeper may delete it with the last of them"
+            );
+        }
+        self.push(path, Action::Set(value.clone(), node.version));
+        Ok(())
+    }
+
+    async fn create(&mut self, path: &str, value: &Bytes, kind: KeyKind) -> Result<(), Failure> {
+        for parent in self.missing_parents(path).await?.into_iter().rev() {
+            // The parent of a sequential key holds the counter, so it must outlive its children.
+            let mode = match kind.is_sequential() && parent == path::parent(path) {
+                true => CreateMode::Persistent,
+                false => CreateMode::Container,
+            };
+            self.push(parent, Action::Create(Bytes::new(), mode));
+        }
+        self.push(path, Action::Create(value.clone(), create_mode(kind)));
+        Ok(())
+    }
+}
