@@ -1,5 +1,6 @@
 //! Every path in the metadata store. Those outside `/hulse` are Pulsar's and BookKeeper's.
 
+pub mod cluster;
 pub mod ledgers;
 
 use crate::name::{url_decode, url_encode};
