@@ -12,6 +12,7 @@ pub mod dead_letter;
 mod defaults;
 pub mod error;
 pub mod log;
+pub mod owner;
 pub mod policies;
 pub mod schema;
 pub mod to_session;
@@ -22,6 +23,7 @@ pub use admin::{AdminOp, AdminResult, BacklogAnalysis, EntrySelector, Expiry, Ex
 pub use dead_letter::{DEAD_LETTER_TOPIC, DeadLetterError, DeadLetterRequest, DeadLetterResponse};
 pub use error::{BrokerError, ErrorCode, TOO_MANY_TOPICS};
 pub use log::{LogError, LogReply, LogRequest, SavedCursor, StoredEntry};
+pub use owner::{OwnerRequest, TopicOwner};
 pub use policies::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
     InactiveTopicPolicy, Policies, Rate, Retention,

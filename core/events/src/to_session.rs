@@ -34,6 +34,13 @@ pub enum SessionEvent {
         /// The partition count, at least 1.
         partitions: u32,
     },
+    /// The response to an `OwnerRequest`.
+    OwnerFound {
+        /// The id of the request.
+        request_id: RequestId,
+        /// `None` if this broker owns the topic.
+        result: Result<Option<Box<crate::TopicOwner>>, BrokerError>,
+    },
     /// The topic does not exist, or the request failed.
     TopicRejected {
         /// The id of the request.

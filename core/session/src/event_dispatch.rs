@@ -20,6 +20,9 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             request_id,
             partitions,
         } => on_topic_needs_creation(session, ctx, request_id, partitions),
+        SessionEvent::OwnerFound { request_id, result } => {
+            lookup::on_owner_found(session, ctx, request_id, result)
+        }
         SessionEvent::TopicRejected { request_id, error } => {
             on_topic_found(session, ctx, request_id, Err(error))
         }

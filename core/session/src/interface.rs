@@ -1,7 +1,7 @@
 //! The inputs and effects of a session.
 
 use bytes::Bytes;
-use hulse_events::{SessionEvent, ToTopic, TopicListRequest};
+use hulse_events::{OwnerRequest, SessionEvent, ToTopic, TopicListRequest};
 use hulse_model::{ConsumerId, Instant, Position, RequestId, TopicName};
 use hulse_pulsar_wire::frame::{Frame, FrameError};
 use hulse_pulsar_wire::proto::BaseCommand;
@@ -51,6 +51,8 @@ pub enum SessionEffect {
     SendFrame(OutFrame),
     /// Send a command to its topic's shard.
     Command(ToTopic),
+    /// Ask the cluster for a topic's owner. Bounded by the limit on pending requests.
+    FindOwner(OwnerRequest),
     /// List a namespace's topics. Bounded by the limit on pending requests.
     ListTopics(TopicListRequest),
     /// Auto-create a partitioned topic. Response: `TopicFound` (with another partition count if it

@@ -61,18 +61,29 @@ impl Listeners {
     ///
     /// # Errors
     ///
-    /// The listener does not exist. The message is Pulsar's, because C++ clients match on it.
+    /// The listener does not exist.
     pub fn address(&self, requested: &str) -> Result<&Arc<ServiceAddress>, BrokerError> {
-        let requested = Some(requested).filter(|name| !name.trim().is_empty());
-        let Some(name) = requested.or(self.port_listener.as_deref()) else {
+        let Some(name) = self.selected(requested) else {
             return Ok(&self.main);
         };
-        self.named.get(name).ok_or_else(|| {
-            let name: String = name.chars().take(NAME_MAX).collect();
-            let text = format!("the broker do not have {name} listener");
-            BrokerError::new(ErrorCode::ServiceNotReady, text)
-        })
+        self.named.get(name).ok_or_else(|| no_such_listener(name))
     }
+
+    /// The listener that the request or else the port selects.
+    #[must_use]
+    pub fn selected<'a>(&'a self, requested: &'a str) -> Option<&'a str> {
+        let requested = Some(requested).filter(|name| !name.trim().is_empty());
+        requested.or(self.port_listener.as_deref())
+    }
+}
+
+/// The error for a listener that a broker does not have. The message is Pulsar's, because C++
+/// clients match on it.
+#[must_use]
+pub fn no_such_listener(name: &str) -> BrokerError {
+    let name: String = name.chars().take(NAME_MAX).collect();
+    let text = format!("the broker do not have {name} listener");
+    BrokerError::new(ErrorCode::ServiceNotReady, text)
 }
 
 fn is_loopback(url: &str) -> bool {

@@ -50,6 +50,8 @@ pub struct SessionSettings {
     pub topics_pattern_length_max: usize,
     /// The advertised addresses that LOOKUP returns.
     pub listeners: Listeners,
+    /// Whether LOOKUP asks a cluster for the owner. Otherwise this broker owns every topic.
+    pub is_clustered: bool,
     /// Whether unloading a topic sends clients the broker URL, which saves a lookup:
     /// `loadManagerClassName` and `loadBalancerMultiPhaseBundleUnload`.
     pub send_assigned_broker_url: bool,
@@ -89,6 +91,7 @@ impl SessionSettings {
                 url: Some(broker_service_url),
                 url_tls: broker_service_url_tls,
             }),
+            is_clustered: false,
             send_assigned_broker_url: false,
             schema_updates_allowed: true,
             schema_validation_enforced: false,

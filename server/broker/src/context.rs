@@ -1,5 +1,6 @@
 //! The shared broker context.
 
+use crate::cluster::ClusterHandle;
 use crate::connection::refusal_log::RefusalLog;
 use crate::memory_manager::MemoryManager;
 use crate::registry::SessionRegistry;
@@ -54,6 +55,8 @@ pub struct BrokerContext {
     pub inboxes: Vec<Arc<ShardInbox>>,
     /// Access to cluster, tenant and namespace metadata.
     pub resources: ResourcesClient,
+    /// Bundle ownership. `None` for a standalone broker, which owns every topic.
+    pub cluster: Option<ClusterHandle>,
     pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// Sends requests to shards.

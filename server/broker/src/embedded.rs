@@ -156,6 +156,7 @@ impl DataDirectory {
             metadata: metadata.clone(),
             ledgers: Arc::new(ledgers),
             instance,
+            is_shared: false,
             close: Box::new(move || {
                 journal.close();
                 metadata.close();

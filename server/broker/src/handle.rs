@@ -1,11 +1,15 @@
 //! Access to a running broker for the admin API.
 
+pub use crate::cluster::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
 pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
+pub use hulse_ownership::{
+    Assign, BrokerAddress, ClusterCounters, ClusterError, ListenerUrls, Route, Target,
+};
 use std::sync::Arc;
 use tokio::sync::watch;
 

@@ -21,6 +21,7 @@ mod connection;
 mod inline_poll;
 mod listener;
 
+mod cluster;
 mod embedded;
 mod metadata;
 mod threads;
@@ -40,6 +41,7 @@ mod supervisor;
 
 pub use addresses::{AdvertisedListener, BindAddress};
 pub use budget::{Budget, budgets, open_segments_max, per_entity_budgets};
+pub use cluster::{ClusterSettings, ClusterStores};
 pub use embedded::{DISK_BYTES_MIN, discard_orphan_ledgers};
 pub use metadata::cluster_init::{NewCluster, initialize_cluster};
 pub use metadata::compatibility::{IncompatibleCluster, check_cluster};

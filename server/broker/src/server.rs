@@ -1,5 +1,6 @@
 //! Broker startup and shutdown.
 
+use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
 use crate::context::{BrokerContext, Services};
 use crate::embedded::DataDirectory;
@@ -11,6 +12,7 @@ use crate::metadata::policy_notifier::PolicyNotifier;
 use crate::metadata::topic_watch::TopicWatchManager;
 use crate::registry::SessionRegistry;
 use crate::resources_client::ResourcesClient;
+use crate::shard_client::ShardClient;
 use crate::sockets::Sockets;
 use crate::start_error::StartError;
 use crate::supervisor::Supervisor;
@@ -29,10 +31,13 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long connections may take to detach from their topics, capped at half the shutdown timeout.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a broker may take to read the cluster's state and register.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The stores that a broker runs on.
 pub(crate) struct Storage {
@@ -40,6 +45,8 @@ pub(crate) struct Storage {
     pub ledgers: Arc<dyn LedgerStore>,
     /// A number that no other start on this metadata has had. Generated producer names contain it.
     pub instance: u64,
+    /// Whether other brokers use the same stores.
+    pub is_shared: bool,
     /// Completes queued requests and closes both stores. Blocks.
     pub close: Box<dyn FnOnce() + Send + Sync>,
 }
@@ -82,6 +89,24 @@ impl Broker {
         Broker::start_on(settings, open, start_http).await
     }
 
+    /// Joins the cluster on these stores, whose metadata must have been initialized. Uses no local
+    /// disk. `start_http` is as for [`Broker::start`].
+    pub async fn start_in_cluster<F: Future<Output = ()>>(
+        settings: BrokerSettings,
+        stores: ClusterStores,
+        start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
+    ) -> Result<Broker, StartError> {
+        let metadata = MetadataClient::new(Arc::clone(&stores.metadata));
+        let storage = Storage {
+            instance: cluster::next_instance(&metadata, &settings.cluster).await?,
+            metadata: stores.metadata,
+            ledgers: stores.ledgers,
+            is_shared: true,
+            close: stores.close,
+        };
+        Broker::start_on(settings, |_, _, _| Ok(storage), start_http).await
+    }
+
     /// Starts on the stores that `open_storage` returns. It is called once the ports are bound.
     pub(crate) async fn start_on<F: Future<Output = ()>>(
         settings: BrokerSettings,
@@ -101,23 +126,43 @@ impl Broker {
         let inboxes: Vec<Arc<ShardInbox>> = (0..settings.shards).map(|_| Arc::default()).collect();
         let storage = open_storage(&settings, &services, &inboxes)?;
         let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
-        let urls = ClusterUrls {
-            web: web_urls.0.clone(),
-            binary: advertised.main.url.clone().unwrap_or_default(),
-        };
-        initial::initialize(&metadata, &settings.cluster, &urls).await?;
+        if !storage.is_shared {
+            let urls = ClusterUrls {
+                web: web_urls.0.clone(),
+                binary: advertised.main.url.clone().unwrap_or_default(),
+            };
+            initial::initialize(&metadata, &settings.cluster, &urls).await?;
+        }
         let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;
         let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));
         let registry = Arc::new(SessionRegistry::new(Arc::clone(&memory)));
         let topic_watches = TopicWatchManager::start(&metadata, Arc::clone(&registry))?;
+        let shard_client: Arc<ShardClient> = Arc::default();
+        let mut session_settings = components::session_settings(&settings, advertised);
+        let mut cluster = None;
+        if storage.is_shared {
+            session_settings.is_clustered = true;
+            // The next owner is not known yet when a topic's clients are told to reconnect.
+            session_settings.send_assigned_broker_url = false;
+            let (port, binary) = (sockets.web_address.port(), &session_settings.listeners.main);
+            let address = cluster::own_address(&settings, port, binary, web_urls.clone());
+            cluster = Some(cluster::start(
+                &settings,
+                (address, storage.instance),
+                Arc::clone(&storage.metadata),
+                (Arc::clone(&shard_client), inboxes.clone()),
+                services.clone(),
+            )?);
+        }
         let context = Arc::new(BrokerContext {
-            session_settings: Arc::new(components::session_settings(&settings, advertised)),
+            session_settings: Arc::new(session_settings),
+            cluster,
             authorization: Arc::new(AllowAll),
             registry,
             resources: ResourcesClient::new(metadata, policies, topic_watches),
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
-            shard_client: Arc::default(),
+            shard_client,
             memory,
             inboxes,
             counters: services.counters,
@@ -125,6 +170,10 @@ impl Broker {
             settings,
         });
         let shard_threads = start_shards(&context, &storage, &services.supervisor)?;
+        if let Some(cluster) = &context.cluster {
+            let started = timeout(JOIN_TIMEOUT, cluster.started()).await;
+            started.map_err(|_| StartError::JoinTimeout(JOIN_TIMEOUT))?;
+        }
 
         let stage = watch::Sender::new(BrokerStage::Serving);
         let handle = BrokerHandle::new(Arc::clone(&context), web_urls, stage.subscribe());
@@ -177,14 +226,24 @@ impl Broker {
         self.supervisor.failed().await
     }
 
-    /// Stops accepting connections, notifies clients and saves all state.
+    /// Stops accepting connections, notifies clients and saves all state. In a cluster it first
+    /// hands its bundles to other brokers, in at most half the shutdown timeout.
     pub async fn stop(self) -> ShutdownOutcome {
         let timeout = self.context.settings.shutdown_timeout;
         let started = Instant::now();
+        if let Some(cluster) = &self.context.cluster
+            && (timeout_at(started + timeout / 2, cluster.drain()).await).is_err()
+        {
+            tracing::warn!("not every bundle was handed to another broker in time");
+        }
         self.stage.send_replace(BrokerStage::Draining);
-        let drain_deadline = started + (timeout / 2).min(DRAIN_TIMEOUT);
+        let remaining = timeout.saturating_sub(started.elapsed());
+        let drain_deadline = Instant::now() + (remaining / 2).min(DRAIN_TIMEOUT);
         drain_connections(&self.context.registry, drain_deadline).await;
         self.stage.send_replace(BrokerStage::Stopped);
+        if let Some(cluster) = &self.context.cluster {
+            cluster.stop();
+        }
         for inbox in &self.context.inboxes {
             inbox.push([hulse_shard::ShardInput::Request(ShardRequest::Shutdown)]);
         }
@@ -218,7 +277,12 @@ fn start_shards(
     supervisor: &Supervisor,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
-        let shard = components::new_shard(&context.settings, index, storage.instance, false);
+        let shard = components::new_shard(
+            &context.settings,
+            index,
+            storage.instance,
+            storage.is_shared,
+        );
         let shard_context = ShardContext {
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),

@@ -2,6 +2,7 @@
 //! comment names its configuration key.
 
 use crate::addresses::{AdvertisedListener, BindAddress};
+use crate::cluster::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
 use hulse_topic::TopicSettings;
@@ -29,6 +30,8 @@ pub struct BrokerSettings {
     pub bind_addresses: Vec<BindAddress>,
     /// Name of this cluster (`clusterName`).
     pub cluster: String,
+    /// Ownership and load balancing, which a standalone broker does not use.
+    pub cluster_settings: ClusterSettings,
     /// Connection limit; 0 means unlimited (`brokerMaxConnections`).
     pub connections_max: u32,
     /// Connection limit per IP address; 0 means unlimited (`brokerMaxConnectionsPerIp`).
@@ -176,6 +179,7 @@ impl Default for BrokerSettings {
             internal_listener: None,
             bind_addresses: Vec::new(),
             cluster: "standalone".to_owned(),
+            cluster_settings: ClusterSettings::default(),
             connections_max: 0,
             connections_per_address_max: 0,
             message_size_max: hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE,

@@ -23,6 +23,12 @@ struct PendingRequests {
     senders: BTreeMap<u64, oneshot::Sender<ShardResponse>>,
 }
 
+/// A request in a shard's inbox.
+pub(crate) struct SentRequest {
+    id: u64,
+    receiver: oneshot::Receiver<ShardResponse>,
+}
+
 impl ShardClient {
     /// Sends a request to a shard and awaits the response. Returns `None` on timeout.
     pub async fn request(
@@ -30,6 +36,15 @@ impl ShardClient {
         inbox: &ShardInbox,
         make_request: impl FnOnce(u64) -> ShardRequest,
     ) -> Option<ShardResponse> {
+        self.receive(self.send(inbox, make_request)).await
+    }
+
+    /// Queues a request. Pass the result to [`ShardClient::receive`].
+    pub(crate) fn send(
+        &self,
+        inbox: &ShardInbox,
+        make_request: impl FnOnce(u64) -> ShardRequest,
+    ) -> SentRequest {
         let (sender, receiver) = oneshot::channel();
         let id = {
             let mut pending = self.lock();
@@ -39,6 +54,12 @@ impl ShardClient {
             id
         };
         inbox.push([ShardInput::Request(make_request(id))]);
+        SentRequest { id, receiver }
+    }
+
+    /// Awaits the response to a request. Returns `None` on timeout.
+    pub(crate) async fn receive(&self, request: SentRequest) -> Option<ShardResponse> {
+        let SentRequest { id, receiver } = request;
         let response = timeout(RESPONSE_TIMEOUT, receiver).await;
         self.lock().senders.remove(&id);
         response.ok()?.ok()

@@ -55,6 +55,15 @@ pub enum StartError {
     /// The metadata store cannot be read or written.
     #[error("cannot initialize the metadata store: {0}")]
     Metadata(#[from] hulse_metadata_store::MetadataError),
+    /// The metadata store has no record of the cluster.
+    #[error(
+        "the metadata store has no cluster named {0:?}; check clusterName and metadataStoreUrl, or \
+         run `hulse initialize-cluster-metadata` first"
+    )]
+    UnknownCluster(String),
+    /// The broker could not read the cluster's state or register.
+    #[error("cannot join the cluster: the metadata store did not respond within {0:?}")]
+    JoinTimeout(std::time::Duration),
     /// The entry log cannot be opened.
     #[error("cannot open the entry log: {0}")]
     Log(#[from] hulse_disk_log::LogError),

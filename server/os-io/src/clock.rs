@@ -11,6 +11,13 @@ pub fn thread_cpu_time() -> Duration {
     Duration::try_from(time).unwrap_or_default()
 }
 
+/// CPU time used by all threads of this process.
+#[must_use]
+pub fn process_cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    Duration::try_from(time).unwrap_or_default()
+}
+
 /// The monotonic and wall clocks. Monotonic time counts from construction.
 #[derive(Clone, Debug)]
 pub struct OsClock {

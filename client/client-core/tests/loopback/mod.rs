@@ -164,6 +164,7 @@ impl Fixture {
                 | SessionEffect::ResumeReading
                 | SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
+                | SessionEffect::FindOwner(_)
                 | SessionEffect::EndWatch { .. } => {}
             }
         }

@@ -1,6 +1,7 @@
 //! Execution of session effects.
 
 use super::Connection;
+use crate::cluster::answer_lookup;
 use hulse_events::{SessionEvent, ToSession};
 use hulse_session::SessionEffect;
 use std::sync::Arc;
@@ -16,6 +17,16 @@ impl Connection {
                     self.outbox.push(frame);
                 }
                 SessionEffect::Command(message) => self.commands.add(&self.broker, message),
+                SessionEffect::FindOwner(request) => {
+                    let (broker, session) = (Arc::clone(&self.broker), self.id);
+                    tokio::spawn(async move {
+                        let cluster = broker.cluster.as_ref();
+                        let cluster = cluster.expect("Invariant: only a cluster's sessions ask");
+                        let event = answer_lookup(cluster, request).await;
+                        let message = ToSession { session, event };
+                        broker.registry.dispatch(std::iter::once(message));
+                    });
+                }
                 SessionEffect::ListTopics(list_request) => {
                     // The response arrives through the mailbox.
                     let (broker, id) = (Arc::clone(&self.broker), self.id);

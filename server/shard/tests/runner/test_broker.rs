@@ -604,7 +604,8 @@ impl TestBroker {
                     };
                     self.handle_session_input(id, SessionInput::Event(message));
                 }
-                SessionEffect::EndWatch { .. }
+                SessionEffect::FindOwner(_)
+                | SessionEffect::EndWatch { .. }
                 | SessionEffect::WakeAt(_)
                 | SessionEffect::PauseReading
                 | SessionEffect::ResumeReading => {}

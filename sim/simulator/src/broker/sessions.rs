@@ -176,6 +176,7 @@ impl SimBroker {
                 // Simulated clients never list topics.
                 SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
+                | SessionEffect::FindOwner(_)
                 | SessionEffect::EndWatch { .. } => {}
                 SessionEffect::WakeAt(instant) => {
                     self.effects.push(BrokerEffect::SessionWake(id, instant))

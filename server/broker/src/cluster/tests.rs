@@ -1,0 +1,1 @@
+//! Brokers in one process on shared in-memory stores.
