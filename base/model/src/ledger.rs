@@ -159,3 +159,33 @@ pub enum LedgerError {
     #[error("ledger storage failed: {0}")]
     Io(String),
 }
+
+/// The counters of a store on a cluster of bookies, since its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReplicationStats {
+    /// Ensemble changes written to the metadata store.
+    pub ensemble_changes: u64,
+    /// Appends that failed.
+    pub add_errors: u64,
+    /// Reads that failed.
+    pub read_errors: u64,
+    /// Reads sent to another replica because the first was slow.
+    pub speculative_reads: u64,
+    /// Confirmed appends per latency bucket, not cumulative. The last bucket is the overflow.
+    pub add_latency_buckets: [u64; ReplicationStats::ADD_LATENCY_BOUNDS_MICROS.len() + 1],
+    /// The total latency of the confirmed appends.
+    pub add_latency_sum_micros: u64,
+    /// Bookies now registered as writable.
+    pub writable_bookies: u64,
+    /// Bookies now registered as read-only.
+    pub read_only_bookies: u64,
+    /// Bookies now avoided after repeated errors.
+    pub quarantined_bookies: u64,
+}
+
+impl ReplicationStats {
+    /// The inclusive upper bounds of the latency buckets, as in Pulsar's managed ledger metrics.
+    pub const ADD_LATENCY_BOUNDS_MICROS: [u64; 9] = [
+        500, 1_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 1_000_000,
+    ];
+}

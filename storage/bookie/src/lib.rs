@@ -10,7 +10,7 @@ pub mod bookie;
 pub mod compaction;
 pub mod index;
 pub mod local;
-pub mod metadata;
+pub use hulse_bookkeeper_wire::metadata;
 pub use hulse_model::paths::ledgers as paths;
 pub mod read;
 mod read_ahead;
@@ -28,4 +28,4 @@ mod amplification_tests;
 #[cfg(test)]
 mod bookie_tests;
 #[cfg(test)]
-mod metadata_tests;
+mod paths_tests;

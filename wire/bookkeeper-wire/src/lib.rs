@@ -1,5 +1,22 @@
-//! BookKeeper's wire protocol, entry format and ledger metadata.
+//! BookKeeper's formats: the frames of its protocol version 2, entries, ledger metadata and bookie
+//! registrations. Does no I/O.
+//!
+//! Start with [`entry`], then [`frame`].
 
 pub mod entry;
+pub mod frame;
+pub mod metadata;
+pub mod registration;
 
-pub use entry::DigestType;
+#[expect(missing_docs, reason = "generated; the names are BookKeeper's")]
+mod proto {
+    include!(concat!(env!("OUT_DIR"), "/bookkeeper.rs"));
+}
+
+pub use entry::{DigestType, Digester, EncodedEntry, EntryHeader, MasterKey};
+pub use frame::{FrameError, Request, Response, Status};
+
+#[cfg(test)]
+mod metadata_tests;
+#[cfg(test)]
+mod tests;

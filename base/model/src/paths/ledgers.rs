@@ -6,14 +6,50 @@
 /// The root of all ledger metadata.
 pub const ROOT: &str = "/ledgers";
 
-/// The metadata path of a ledger.
+/// The racks of the bookies, as `pulsar-admin bookies set-bookie-rack` writes them.
+pub const RACKS: &str = "/bookies";
+
+/// The name of the parent of the read-only bookies, among the writable ones.
+pub const READ_ONLY_NAME: &str = "readonly";
+
+/// The key that names the layout of the ledger keys under `root`.
+pub fn layout(root: &str) -> String {
+    format!("{root}/LAYOUT")
+}
+
+/// The parent of the writable bookies' registrations.
+pub fn writable_bookies(root: &str) -> String {
+    format!("{root}/available")
+}
+
+/// The parent of the read-only bookies' registrations.
+pub fn read_only_bookies(root: &str) -> String {
+    format!("{root}/available/{READ_ONLY_NAME}")
+}
+
+/// The parent of the sequential keys that give 31-bit ledger ids.
+pub fn short_ids(root: &str) -> String {
+    format!("{root}/idgen")
+}
+
+/// The parent of the generators of 63-bit ledger ids, one for each value of the high 32 bits.
+pub fn long_ids(root: &str) -> String {
+    format!("{root}/idgen-long")
+}
+
+/// The metadata path of a ledger under [`ROOT`].
 pub fn ledger_path(ledger: i64) -> String {
+    ledger_path_under(ROOT, ledger)
+}
+
+/// The metadata path of a ledger under `root`.
+pub fn ledger_path_under(root: &str, ledger: i64) -> String {
     let (digits, head) = if ledger < i64::from(i32::MAX) {
         (format!("{ledger:010}"), 2)
     } else {
         (format!("{ledger:019}"), 3)
     };
-    let mut path = format!("{ROOT}/{}", &digits[..head]);
+    let mut path = format!("{root}/{}", &digits[..head]);
     let mut rest = &digits[head..];
     while rest.len() > 4 {
         path.push('/');

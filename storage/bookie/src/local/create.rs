@@ -7,16 +7,24 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use hulse_bookkeeper_wire::DigestType;
 use hulse_ledger_store::{LedgerError, LedgerReply, OpId};
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataRequest, Stat};
 
 use super::{LocalEffect, LocalLedgerStore, PendingOp, Writer, ledger_error};
 use crate::metadata;
 use crate::paths::ledger_path;
+use hulse_model::ledger::Quorum;
 use hulse_model::paths::NEXT_LEDGER_ID;
 
 /// Number of ids reserved at a time.
 const ID_BLOCK_SIZE: i64 = 1000;
+
+const ONE_COPY: Quorum = Quorum {
+    ensemble: 1,
+    write: 1,
+    ack: 1,
+};
 
 type CustomMetadata = Vec<(String, Vec<u8>)>;
 
@@ -108,7 +116,9 @@ impl LocalLedgerStore {
             };
             let ledger = self.ids.next;
             self.ids.next += 1;
-            let key = metadata::encode(&metadata::open_ledger(&self.bookie_id, custom));
+            let ensemble = vec![self.bookie_id.clone()];
+            let open = metadata::open_ledger(ONE_COPY, ensemble, DigestType::Crc32c, &[], custom);
+            let key = metadata::encode(&open);
             let op_id = self.register_op(PendingOp::WriteKey {
                 caller,
                 ledger,

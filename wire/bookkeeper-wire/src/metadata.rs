@@ -2,41 +2,73 @@
 //! varint length and a `LedgerMetadataFormat`.
 
 use bytes::Bytes;
+use hulse_model::ledger::Quorum;
 use prost::Message;
 
-#[expect(missing_docs, reason = "generated; the names are BookKeeper's")]
-mod proto {
-    include!(concat!(env!("OUT_DIR"), "/bookkeeper.rs"));
-}
-
-pub use proto::LedgerMetadataFormat;
-use proto::ledger_metadata_format::{CMetadataMapEntry, DigestType, Segment, State};
+use crate::entry::DigestType;
+pub use crate::proto::LedgerMetadataFormat;
+use crate::proto::ledger_metadata_format::{CMetadataMapEntry, DigestType as StoredDigestType};
+pub use crate::proto::ledger_metadata_format::{Segment, State};
 
 const VERSION_LINE: &[u8] = b"BookieMetadataFormatVersion\t3\n";
 
-/// The metadata of a new, open ledger that lives on one bookie.
-pub fn open_ledger(bookie_id: &str, custom: Vec<(String, Vec<u8>)>) -> LedgerMetadataFormat {
+/// The metadata of a new, open ledger.
+pub fn open_ledger(
+    quorum: Quorum,
+    ensemble: Vec<String>,
+    digest_type: DigestType,
+    password: &[u8],
+    custom: Vec<(String, Vec<u8>)>,
+) -> LedgerMetadataFormat {
     let entry = |(key, value)| CMetadataMapEntry {
         key: Some(key),
         value: Some(value),
     };
+    let digest_type = match digest_type {
+        DigestType::Crc32 => StoredDigestType::Crc32,
+        DigestType::Mac => StoredDigestType::Hmac,
+        DigestType::Crc32c => StoredDigestType::Crc32c,
+        DigestType::Dummy => StoredDigestType::Dummy,
+    };
     LedgerMetadataFormat {
-        quorum_size: 1,
-        ensemble_size: 1,
+        quorum_size: quorum.write.cast_signed(),
+        ensemble_size: quorum.ensemble.cast_signed(),
         length: 0,
         last_entry_id: Some(-1),
         state: State::Open as i32,
         segment: vec![Segment {
-            ensemble_member: vec![bookie_id.to_owned()],
+            ensemble_member: ensemble,
             first_entry_id: 0,
         }],
-        digest_type: Some(DigestType::Crc32c as i32),
-        password: Some(Vec::new()),
-        ack_quorum_size: Some(1),
+        digest_type: Some(digest_type as i32),
+        password: Some(password.to_vec()),
+        ack_quorum_size: Some(quorum.ack.cast_signed()),
         ctime: None,
         custom_metadata: custom.into_iter().map(entry).collect(),
         c_token: None,
     }
+}
+
+/// The replication of a ledger. It is not validated.
+pub fn quorum(metadata: &LedgerMetadataFormat) -> Quorum {
+    let ack = metadata.ack_quorum_size.unwrap_or(metadata.quorum_size);
+    Quorum {
+        ensemble: metadata.ensemble_size.cast_unsigned(),
+        write: metadata.quorum_size.cast_unsigned(),
+        ack: ack.cast_unsigned(),
+    }
+}
+
+/// The digest type of a ledger, or `None` if it is missing or unknown.
+pub fn digest_type(metadata: &LedgerMetadataFormat) -> Option<DigestType> {
+    Some(
+        match StoredDigestType::try_from(metadata.digest_type?).ok()? {
+            StoredDigestType::Crc32 => DigestType::Crc32,
+            StoredDigestType::Hmac => DigestType::Mac,
+            StoredDigestType::Crc32c => DigestType::Crc32c,
+            StoredDigestType::Dummy => DigestType::Dummy,
+        },
+    )
 }
 
 /// Marks the ledger as sealed (BookKeeper's `CLOSED` state).
