@@ -66,7 +66,7 @@ final class Together {
 
     /** Until the topic has so many consumers. */
     static void awaitGuests(Guest.Place place, int guests, String topic) throws Exception {
-        HttpClient web = HttpClient.newHttpClient();
+        HttpClient web = HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build();
         URI uri = URI.create(place.http + "/admin/v2/" + topic.replace("://", "/") + "/stats");
         for (long begun = System.nanoTime();; Thread.sleep(50)) {
             String stats = web.send(HttpRequest.newBuilder(uri).build(), HttpResponse.BodyHandlers.ofString()).body();

@@ -466,7 +466,8 @@ final class Wider {
         String local = topic.substring(topic.lastIndexOf('/') + 1);
         URI uri = URI.create(place.http + "/admin/v2/persistent/public/default/" + local + "/stats");
         HttpRequest request = HttpRequest.newBuilder(uri).build();
-        String stats = HttpClient.newHttpClient().send(request, HttpResponse.BodyHandlers.ofString()).body();
+        HttpClient web = HttpClient.newBuilder().followRedirects(HttpClient.Redirect.NORMAL).build();
+        String stats = web.send(request, HttpResponse.BodyHandlers.ofString()).body();
         return Pattern.compile("\"address\":\"[^\"]+\"").matcher(stats).results().map(found -> found.group())
                 .distinct().count();
     }

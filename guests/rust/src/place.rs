@@ -141,17 +141,29 @@ impl Place {
 
     /// Asks a page of the HTTP admin; the whole answer.
     async fn ask(&self, method: &str, page: &str, body: &str) -> Result<String, Problem> {
-        let address = self.http.strip_prefix("http://").unwrap_or(&self.http);
-        let request = format!(
-            "{method} /admin/v2/{page} HTTP/1.1\r\nHost: {address}\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        );
-        let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer)
+        let mut url = format!("{}/admin/v2/{page}", self.http);
+        // A broker of a cluster redirects to the owner of the topic.
+        for _ in 0..10 {
+            let rest = url.trim_start_matches("http://");
+            let (address, path) = rest.split_once('/').unwrap_or((rest, ""));
+            let request = format!(
+                "{method} /{path} HTTP/1.1\r\nHost: {address}\r\n\
+                 Content-Type: application/json\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+                body.len()
+            );
+            let mut stream = TcpStream::connect(address).await?;
+            stream.write_all(request.as_bytes()).await?;
+            let mut answer = String::new();
+            stream.read_to_string(&mut answer).await?;
+            match answer.lines().find_map(|l| {
+                l.strip_prefix("Location: ")
+                    .or(l.strip_prefix("location: "))
+            }) {
+                Some(location) if answer.starts_with("HTTP/1.1 307") => url = location.to_owned(),
+                _ => return Ok(answer),
+            }
+        }
+        Err(format!("{method} {page} was redirected too often").into())
     }
 }
 
