@@ -90,6 +90,30 @@ pub fn run(workspace: &Workspace, only: &[String], write: bool, report: &mut Rep
     Ok(())
 }
 
+/// Runs the clients concurrently against a running broker or proxy, given by its service URL and web
+/// URL. That leaves out the scenarios that kill their own broker.
+pub fn run_against(
+    workspace: &Workspace,
+    only: &[String],
+    urls: [String; 2],
+    label: &str,
+    report: &mut Report,
+) {
+    let started = Instant::now();
+    let mut ready = Vec::new();
+    for (name, prepared) in prepare_all(workspace, only) {
+        match prepared {
+            Some(Ok(client)) => ready.push(client),
+            Some(Err(reason)) => report.skip(&format!("{label}: {name}"), &format!("{reason:#}")),
+            None => {}
+        }
+    }
+    for (name, outcome) in run_concurrently(workspace, &ready, &urls) {
+        record_outcome(&format!("{label}: {name}"), outcome, report);
+    }
+    report.record_time(label, started);
+}
+
 /// Prepares the clients in parallel, so that downloads and builds overlap.
 pub fn prepare_all(
     workspace: &Workspace,

@@ -5,6 +5,7 @@ use crate::workspace::{Workspace, cargo};
 use anyhow::{Context, Result, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 /// The names of all tested clients.
 pub const CLIENTS: [&str; 6] = ["python-new", "python-3.5.0", "java", "go", "rust", "node"];
@@ -31,7 +32,13 @@ pub fn prepare(workspace: &Workspace, name: &'static str) -> Result<TestClient> 
     };
     match name {
         "java" => {
-            let leading_args = vec!["-cp".into(), java(workspace)?, "Guest".into()];
+            let leading_args = vec![
+                // The optimizing compiler costs more than it saves in so short a run.
+                "-XX:TieredStopAtLevel=1".into(),
+                "-cp".into(),
+                java(workspace)?,
+                "Guest".into(),
+            ];
             Ok(client("java".into(), leading_args))
         }
         "go" => Ok(client(go(workspace)?, Vec::new())),
@@ -72,8 +79,17 @@ pub fn python(workspace: &Workspace, name: &str) -> Result<PathBuf> {
     Ok(python)
 }
 
-/// The class path of the Java client and our scenarios.
+/// The class path of the Java client and our scenarios, which are compiled once per run.
 pub fn java(workspace: &Workspace) -> Result<String> {
+    static CLASS_PATH: Mutex<Option<String>> = Mutex::new(None);
+    let mut built = CLASS_PATH.lock().unwrap_or_else(PoisonError::into_inner);
+    match &*built {
+        Some(class_path) => Ok(class_path.clone()),
+        None => Ok(built.insert(build_java(workspace)?).clone()),
+    }
+}
+
+fn build_java(workspace: &Workspace) -> Result<String> {
     for program in ["java", "javac", "mvn"] {
         ensure!(
             is_installed(program),

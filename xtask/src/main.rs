@@ -8,6 +8,7 @@ mod check;
 mod client_compat;
 mod client_setup;
 mod clients;
+mod cluster;
 mod configuration;
 mod dist;
 mod mutants;
@@ -49,11 +50,11 @@ struct Arguments {
 enum Task {
     /// Checks formatting, lints, documentation, layers and crate packaging.
     Check,
-    /// Runs the checks, Rust tests, power cuts, simulator, client tests, kill tests and README
-    /// examples.
+    /// Runs the checks, Rust tests, power cuts, simulator, client tests, kill tests, cluster tests
+    /// and README examples.
     Test {
-        /// Runs the full counts (200 kills, 2,000 seeds, 20,000 power cuts), tests `cargo package`
-        /// and `cargo install`, and runs the mutation tests.
+        /// Runs the full counts (200 kills, 200 cluster faults, 2,000 seeds, 20,000 power cuts),
+        /// tests `cargo package` and `cargo install`, and runs the mutation tests.
         #[arg(long)]
         long: bool,
     },
@@ -90,6 +91,12 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
+    /// Runs a local cluster of brokers, bookies and a metadata store until Ctrl-C.
+    Cluster(cluster::Options),
+    /// Tests a cluster on real ZooKeeper, etcd and bookies: clients, moves and faults under load.
+    ClusterTest(cluster::tests::Options),
+    /// Benchmarks Apache Pulsar's and Hulse's brokers alternately on the same bookies.
+    ClusterBench(cluster::bench::Options),
     /// Tests recovery from simulated power cuts.
     Cuts {
         /// Number of power cuts.
@@ -168,6 +175,9 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Oracle(options) => pulsar_compare::run(&workspace, options, report)?,
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
+        Task::Cluster(options) => cluster::run(&workspace, &options)?,
+        Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
+        Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
             seed: Some(seed), ..

@@ -3,6 +3,7 @@
 use crate::run::{BUILD_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;
 use crate::{client_compat, pulsar};
+use anyhow::{Context, Result};
 use std::process::Command;
 
 /// Small programs that the stages run. Each is in the Debian package of the same name.
@@ -29,6 +30,27 @@ pub fn install_system_tools() {
     }
 }
 
+/// Makes sure that `oracle/cluster` finds etcd. Debian's package is only unpacked into the script's
+/// cache, because installing it would start a system service.
+pub fn etcd() -> Result<()> {
+    let unpacked = pulsar::cache()?.join("etcd-server");
+    if is_installed("etcd") || is_installed(unpacked.join("usr/bin/etcd")) {
+        return Ok(());
+    }
+    let download = tempfile::tempdir()?;
+    let run = |script: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-ec", script]).arg(&unpacked);
+        run_checked(command.current_dir(download.path()), BUILD_TIMEOUT)
+    };
+    let fetch = "apt-get -qq download etcd-server";
+    run(fetch)
+        .or_else(|_| run(&format!("apt-get -qq update; {fetch}")))
+        .and_then(|_| run(r#"mkdir -p "$0"; dpkg-deb --extract etcd-server_*.deb "$0""#))
+        .context("etcd is not on the PATH, and Debian's etcd-server could not be downloaded")?;
+    Ok(())
+}
+
 /// Runs `work` while fetching the client libraries and Apache Pulsar. Failures are ignored; the
 /// stage that needs a download retries it and reports the error.
 pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
@@ -37,6 +59,8 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             client_compat::prepare_all(workspace, &[]);
             // Not in parallel: two Maven processes would write to the same local repository.
             pulsar::fetch(workspace).ok();
+            hulse_test_servers::fetch().ok();
+            etcd().ok();
         });
         work()
     })

@@ -125,13 +125,19 @@ pub fn fetch(workspace: &Workspace) -> Result<()> {
 /// Fetches the jars and returns the directory in which the script keeps them.
 pub fn jars(workspace: &Workspace) -> Result<PathBuf> {
     fetch(workspace)?;
-    let cache = match std::env::var_os("ORACLE_CACHE").filter(|path| !path.is_empty()) {
-        Some(cache) => PathBuf::from(cache),
-        None => std::env::home_dir()
-            .context("there is no home directory")?
-            .join(".cache/pulsar-oracle"),
-    };
-    Ok(cache.join("lib-4.0.8"))
+    Ok(cache()?.join("lib-4.0.8"))
+}
+
+/// The directory in which the scripts in `oracle/` keep their downloads.
+pub fn cache() -> Result<PathBuf> {
+    Ok(
+        match std::env::var_os("ORACLE_CACHE").filter(|path| !path.is_empty()) {
+            Some(cache) => PathBuf::from(cache),
+            None => std::env::home_dir()
+                .context("there is no home directory")?
+                .join(".cache/pulsar-oracle"),
+        },
+    )
 }
 
 fn script(script: &Path, task: &str, directory: &Path) -> Command {

@@ -6,8 +6,8 @@
 //! warm-up; the median of the others is reported. While one broker is measured, the other is
 //! suspended and its writes are synced, so that neither its wakeups nor its writeback interfere.
 
-mod monitor;
-mod results;
+pub mod monitor;
+pub mod results;
 
 use crate::broker::Broker;
 use crate::pulsar::{self, Pulsar};
@@ -98,13 +98,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
     if !pulsar::can_run("beside", report) {
         return Ok(());
     }
-    let tool = match &options.hulse {
-        Some(program) => program.clone(),
-        None => {
-            workspace.build_binaries()?;
-            workspace.binary("hulse")
-        }
-    };
+    let tool = workspace.hulse(options.hulse.as_deref())?;
     report.step("Apache Pulsar and Hulse under the same clients", || {
         let settings = [
             "journalSyncData=true",
@@ -150,7 +144,7 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
 }
 
 /// A name, its value and its unit.
-type Measurement = (String, f64, String);
+pub type Measurement = (String, f64, String);
 
 /// `pulsar-perf` publishes a backlog and consumes it, with four producers and four consumers, each on a connection of its own:
 /// one alone cannot fill two cores.

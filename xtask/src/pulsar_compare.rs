@@ -52,13 +52,7 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
     if !pulsar::can_run("oracle", report) {
         return Ok(());
     }
-    let tool = match options.hulse {
-        Some(program) => program,
-        None => {
-            workspace.build_binaries()?;
-            workspace.binary("hulse")
-        }
-    };
+    let tool = workspace.hulse(options.hulse.as_deref())?;
     let mut started = None;
     let mut reference = match &options.reference[..] {
         [url, web] => Some(Endpoints::new(url, web)),

@@ -69,6 +69,14 @@ impl Report {
         }
     }
 
+    /// Adds the results of steps that ran on another thread.
+    pub fn merge(&mut self, other: Report) {
+        self.passed += other.passed;
+        self.failed.extend(other.failed);
+        self.skipped.extend(other.skipped);
+        self.times.extend(other.times);
+    }
+
     /// Prints the summary and returns the exit code.
     pub fn finish(self) -> ExitCode {
         println!("\n== times");

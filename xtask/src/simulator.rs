@@ -69,8 +69,11 @@ pub fn seed(workspace: &Workspace, seed: u64, report: &mut Report) -> Result<()>
     Ok(())
 }
 
+/// Runs at the lowest priority, because tests with timeouts may run at the same time.
 fn run_simulator(workspace: &Workspace, arguments: &[&str]) -> Result<()> {
-    let status = Command::new(workspace.binary("hulse-simulator"))
+    let status = Command::new("nice")
+        .args(["-n", "19"])
+        .arg(workspace.binary("hulse-simulator"))
         .args(arguments)
         .status()?;
     if !status.success() {

@@ -4,9 +4,10 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
-    check, client_compat, dist, mutants, prepare, pulsar_compare, readme, simulator, strace,
+    check, client_compat, cluster, dist, mutants, prepare, pulsar_compare, readme, simulator,
+    strace,
 };
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use std::time::Instant;
 
 /// The repetitions of a test run.
@@ -17,6 +18,10 @@ pub struct Tier {
     seeds: u64,
     /// Kills under load.
     kills: u32,
+    /// Faults under load in a cluster, on each metadata store.
+    cluster_faults: u32,
+    /// Whether all clients run against the cluster, not only Java's.
+    all_clients_on_cluster: bool,
     /// Whether to run the stages that compile the workspace once more.
     rebuilds: bool,
 }
@@ -26,6 +31,8 @@ pub const SHORT: Tier = Tier {
     cuts: 4000,
     seeds: 300,
     kills: 30,
+    cluster_faults: cluster::EACH_FAULT_ONCE,
+    all_clients_on_cluster: false,
     rebuilds: false,
 };
 
@@ -34,6 +41,8 @@ pub const LONG: Tier = Tier {
     cuts: 20_000,
     seeds: 2000,
     kills: 200,
+    cluster_faults: 200,
+    all_clients_on_cluster: true,
     rebuilds: true,
 };
 
@@ -50,13 +59,17 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
         Instant::now()
     });
     report.record_time("waiting for downloads", finished);
-    simulator::power_cuts(workspace, tier.cuts, report)?;
-    simulator::run_seeds(workspace, &simulator::SeedRange::first(tier.seeds), report)?;
-    strace::receipts_after_syncs(workspace, report)?;
-    client_compat::run(workspace, &[], false, report)?;
-    pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
-    client_compat::kills(workspace, tier.kills, 1, report)?;
-    readme::tour(workspace, report)?;
+    workspace.build_binaries()?;
+    // The simulator only computes. At its low priority it gets the time that the other stages wait.
+    std::thread::scope(|scope| {
+        let simulations = scope.spawn(|| simulate(workspace, tier));
+        let result = with_real_processes(workspace, tier, report);
+        let finished = Instant::now();
+        let simulated = simulations.join();
+        report.merge(simulated.map_err(|_| anyhow!("the simulations panicked"))??);
+        report.record_time("waiting for the simulator", finished);
+        result
+    })?;
     let started = Instant::now();
     let packages = dist::build(
         workspace,
@@ -79,4 +92,23 @@ pub fn all(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()
         report.record_time("mutants", started);
     }
     Ok(())
+}
+
+fn simulate(workspace: &Workspace, tier: &Tier) -> Result<Report> {
+    let mut report = Report::default();
+    simulator::power_cuts(workspace, tier.cuts, &mut report)?;
+    let seeds = simulator::SeedRange::first(tier.seeds);
+    simulator::run_seeds(workspace, &seeds, &mut report)?;
+    Ok(report)
+}
+
+fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) -> Result<()> {
+    strace::receipts_after_syncs(workspace, report)?;
+    client_compat::run(workspace, &[], false, report)?;
+    pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
+    client_compat::kills(workspace, tier.kills, 1, report)?;
+    readme::tour(workspace, report)?;
+    let options =
+        cluster::tests::Options::of_tier(tier.cluster_faults, tier.all_clients_on_cluster);
+    cluster::tests::run(workspace, &options, report)
 }

@@ -51,6 +51,14 @@ impl Workspace {
         run_cargo(self, arguments, &[])
     }
 
+    /// The `hulse` binary that the user gave, or else a newly built one.
+    pub fn hulse(&self, given: Option<&Path>) -> Result<PathBuf> {
+        match given {
+            Some(binary) => Ok(binary.to_owned()),
+            None => self.build_binaries().map(|()| self.binary("hulse")),
+        }
+    }
+
     /// The directory of the programs that [`Workspace::build_binaries`] builds.
     pub fn binaries(&self) -> PathBuf {
         self.target.join(if self.uses_test_build {

@@ -26,17 +26,28 @@ impl Results {
         self.0[at].values[side].push(value);
     }
 
+    /// Like [`Results::add`], for a measurement whose sum is reported instead of its median.
+    pub fn add_to_total(&mut self, side: usize, (name, value, unit): Measurement) {
+        let series = self.0.iter_mut().find(|series| series.name == name);
+        let total = series.and_then(|series| series.values[side].pop());
+        self.add(side, (name, total.unwrap_or(0.0) + value, unit));
+    }
+
     /// Formats a Markdown table of the medians and the ratio of Hulse to Pulsar.
     pub fn table(&self) -> String {
         let mut text =
             "\n| what | Apache Pulsar | Hulse | ratio |\n| --- | --- | --- | --- |\n".to_owned();
         for series in &self.0 {
             let [pulsar, hulse] = series.values.each_ref().map(|values| median(values));
-            let (name, unit, ratio) = (&series.name, &series.unit, hulse / pulsar);
+            let (name, unit) = (&series.name, &series.unit);
+            let ratio = match hulse / pulsar {
+                ratio if ratio.is_finite() => format!("{ratio:.2}"),
+                _ => "-".to_owned(),
+            };
             let (pulsar, hulse) = (format_value(pulsar), format_value(hulse));
             writeln!(
                 text,
-                "| {name} | {pulsar} {unit} | {hulse} {unit} | {ratio:.2} |"
+                "| {name} | {pulsar} {unit} | {hulse} {unit} | {ratio} |"
             )
             .ok();
         }
@@ -52,7 +63,7 @@ fn median(values: &[f64]) -> f64 {
 
 fn format_value(value: f64) -> String {
     match value {
-        large if large >= 1000.0 => format!("{:.0} 000", large / 1000.0),
+        large if large >= 10_000.0 => format!("{:.0} 000", large / 1000.0),
         large if large >= 10.0 => format!("{large:.0}"),
         small => format!("{small:.2}"),
     }

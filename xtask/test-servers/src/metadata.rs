@@ -117,9 +117,30 @@ impl Metadata {
 
     /// Creates cluster [`CLUSTER_NAME`] with Apache's `initialize-cluster-metadata`.
     pub fn initialize(&self) -> Result<()> {
+        self.initialize_with(&[])
+    }
+
+    /// Creates a second cluster in a chroot of this initialized ZooKeeper. Returns its store, and the
+    /// broker setting that makes it use the first cluster's bookies.
+    pub fn initialize_chroot(&self, name: &str) -> Result<(Metadata, String)> {
+        let chroot = Metadata {
+            url: format!("{}/{name}", self.url),
+            servers: Vec::new(),
+            ..*self
+        };
+        let ledgers = format!("zk+null://{}/ledgers", self.addresses().join(";"));
+        chroot.initialize_with(&["--existing-bk-metadata-service-uri", &ledgers])?;
+        Ok((chroot, format!("bookkeeperMetadataServiceUri={ledgers}")))
+    }
+
+    fn initialize_with(&self, flags: &[&str]) -> Result<()> {
         // The URLs are only stored, for peer clusters and replication.
         let urls = ["-uw", "http://127.0.0.1:1", "-ub", "pulsar://127.0.0.1:1"];
-        script::run("init", &[&[self.url(), CLUSTER_NAME], &urls[..]].concat()).map(drop)
+        script::run(
+            "init",
+            &[&[self.url(), CLUSTER_NAME], &urls[..], flags].concat(),
+        )
+        .map(drop)
     }
 
     pub(crate) fn options(&self) -> Options {

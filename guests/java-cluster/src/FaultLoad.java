@@ -1,0 +1,77 @@
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ScheduledExecutorService;
+import java.util.concurrent.TimeUnit;
+import org.apache.pulsar.client.api.PulsarClient;
+
+/**
+ * {@code FaultLoad SERVICE_URL TOPIC...}: publishes and consumes on each topic while a cluster has faults.
+ *
+ * <ul>
+ *   <li>{@code progress}: waits until a message sent from now on is confirmed and received on every topic.
+ *   <li>{@code check}: also reconnects the consumers, to find lost acknowledgements and lost unacknowledged messages.
+ *   <li>{@code finish}: stops publishing, and reads each topic again from its beginning.
+ * </ul>
+ */
+public final class FaultLoad {
+    private static final int BURST_INTERVAL_MS = 25;
+
+    private final List<CheckedTopic> topics = new ArrayList<>();
+    private final ScheduledExecutorService sender = Executors.newSingleThreadScheduledExecutor();
+
+    public static void main(String[] arguments) throws Exception {
+        // The short timeouts make the client leave a paused broker.
+        PulsarClient client = PulsarClient.builder().serviceUrl(arguments[0])
+                .startingBackoffInterval(20, TimeUnit.MILLISECONDS).maxBackoffInterval(200, TimeUnit.MILLISECONDS)
+                .keepAliveInterval(2, TimeUnit.SECONDS).lookupTimeout(60, TimeUnit.SECONDS)
+                .operationTimeout(60, TimeUnit.SECONDS).build();
+        FaultLoad load = new FaultLoad();
+        for (String name : List.of(arguments).subList(1, arguments.length)) {
+            CheckedTopic topic = new CheckedTopic(client, name);
+            load.topics.add(topic);
+            load.sender.scheduleWithFixedDelay(topic::sendBurst, 0, BURST_INTERVAL_MS, TimeUnit.MILLISECONDS);
+        }
+        Commands.serve(words -> load.run(words[0]));
+    }
+
+    private String run(String command) throws Exception {
+        switch (command) {
+            case "progress" -> awaitProgress();
+            case "check" -> check();
+            case "finish" -> finish();
+            default -> throw new IllegalArgumentException("unknown command " + command);
+        }
+        return topics.stream().mapToInt(CheckedTopic::confirmedSends).sum() + " confirmed messages, "
+                + topics.stream().mapToInt(CheckedTopic::confirmedAcks).sum() + " confirmed acknowledgements";
+    }
+
+    private void awaitProgress() throws Exception {
+        List<Integer> marks = topics.stream().map(CheckedTopic::nextNumber).toList();
+        for (int i = 0; i < topics.size(); i++) {
+            topics.get(i).awaitDelivery(marks.get(i));
+        }
+    }
+
+    private void check() throws Exception {
+        awaitProgress();
+        for (CheckedTopic topic : topics) {
+            topic.replaceConsumer();
+        }
+        awaitProgress();
+        for (CheckedTopic topic : topics) {
+            topic.checkRedelivery();
+        }
+    }
+
+    private void finish() throws Exception {
+        check();
+        sender.shutdown();
+        sender.awaitTermination(Commands.WAIT_SECONDS, TimeUnit.SECONDS);
+        for (CheckedTopic topic : topics) {
+            topic.checkStoredMessages();
+        }
+    }
+
+    private FaultLoad() {}
+}

@@ -1,0 +1,70 @@
+//! Builds and drives the programs in `guests/java-cluster`, which use the real Java client.
+//!
+//! A program reads one command per line and answers each with one line: `ok RESULT` or `FAILED
+//! REASON`. It sets its own timeouts, and exits at the end of its input.
+
+use crate::client_setup;
+use crate::run::{LONG_TIMEOUT, run_checked};
+use crate::workspace::Workspace;
+use anyhow::{Context, Result, bail};
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, ChildStdout, Command, Stdio};
+
+/// Makes a JVM cheaper to start and slower at its peak.
+pub const FAST_START: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+
+/// Compiles the programs with all lints as errors and returns their class path.
+pub fn build(workspace: &Workspace) -> Result<String> {
+    let client = client_setup::java(workspace)?;
+    let classes = workspace.client_cache().join("java-cluster");
+    let mut javac = Command::new("javac");
+    javac.args(FAST_START.map(|option| format!("-J{option}")));
+    javac.args(["-Xlint:all", "-Werror", "-proc:none"]);
+    javac.args(["-cp", &client, "-d"]).arg(&classes);
+    for source in std::fs::read_dir(workspace.root.join("guests/java-cluster/src"))? {
+        javac.arg(source?.path());
+    }
+    run_checked(&mut javac, LONG_TIMEOUT)?;
+    Ok(format!("{client}:{}", classes.display()))
+}
+
+/// A running program; killed on drop.
+pub struct Program {
+    child: Child,
+    output: BufReader<ChildStdout>,
+}
+
+impl Program {
+    /// `arguments` are the JVM's options, the class name and the program's arguments.
+    pub fn start(class_path: &str, arguments: &[&str]) -> Result<Program> {
+        let mut child = Command::new("java")
+            .args(["-cp", class_path])
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("java could not be started")?;
+        let output = BufReader::new(child.stdout.take().context("no standard output")?);
+        Ok(Program { child, output })
+    }
+
+    /// Sends a command and returns its result.
+    pub fn request(&mut self, command: &str) -> Result<String> {
+        let input = self.child.stdin.as_mut().context("no standard input")?;
+        writeln!(input, "{command}").context("the Java client has exited")?;
+        let mut line = String::new();
+        self.output.read_line(&mut line)?;
+        match line.trim_end_matches('\n').split_once(' ') {
+            Some(("ok", result)) => Ok(result.to_owned()),
+            Some(("FAILED", reason)) => bail!("{command}: {reason}"),
+            _ => bail!("{command}: the Java client answered {line:?}"),
+        }
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}

@@ -1,0 +1,302 @@
+//! `cargo xtask cluster-test`: the tests that need real metadata stores and bookies.
+//!
+//! Each store gets three metadata servers and four bookies, behind proxies that inject network
+//! faults. All parts use these servers, and the two stores are tested at the same time.
+
+use super::{Cluster, Store, eventually, faults, initialize, java, moves};
+use crate::client_compat;
+use crate::report::Report;
+use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
+use crate::workspace::Workspace;
+use anyhow::{Result, anyhow, bail, ensure};
+use hulse_test_servers::{Broker, Metadata, Server};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Instant;
+
+/// Options of `cargo xtask cluster-test`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Only this metadata store.
+    #[arg(long, value_enum)]
+    metadata: Option<Store>,
+    /// Only these parts, on each store.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Fault rounds on each store.
+    #[arg(long, default_value_t = faults::EACH_FAULT_ONCE)]
+    rounds: u32,
+    /// Seed for the order, targets and timing of the faults.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Runs the scenarios of all clients on each store, not only Java's on one.
+    #[arg(long)]
+    all_clients: bool,
+    /// Use this binary instead of a release build.
+    #[arg(long)]
+    hulse: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Part {
+    /// The client scenarios against three brokers.
+    Clients,
+    /// The Java client's scenarios through Apache Pulsar's proxy.
+    Proxy,
+    /// Topic state across an unload, a split and a drain.
+    Moves,
+    /// Faults under load.
+    Faults,
+    /// The crates' `servers` test targets.
+    Servers,
+    /// A start beside Apache's brokers or on their topics is refused.
+    JavaBrokers,
+}
+
+impl Options {
+    /// The options of `cargo xtask test`.
+    pub fn of_tier(rounds: u32, all_clients: bool) -> Options {
+        Options {
+            metadata: None,
+            only: Vec::new(),
+            rounds,
+            seed: 1,
+            all_clients,
+            hulse: None,
+        }
+    }
+
+    fn includes(&self, store: Store, part: Part) -> bool {
+        match part {
+            _ if !self.only.is_empty() => self.only.contains(&part),
+            Part::Clients => store == Store::Zookeeper || self.all_clients,
+            Part::Proxy => store == Store::Etcd,
+            Part::JavaBrokers => store == Store::Zookeeper,
+            Part::Moves | Part::Faults | Part::Servers => true,
+        }
+    }
+}
+
+/// Runs the selected parts.
+pub fn run(workspace: &Workspace, options: &Options, report: &mut Report) -> Result<()> {
+    let started = Instant::now();
+    let hulse = workspace.hulse(options.hulse.as_deref())?;
+    let mut stores = Vec::new();
+    for store in [Store::Zookeeper, Store::Etcd] {
+        match store.check_programs() {
+            _ if options.metadata.is_some_and(|wanted| wanted != store) => {}
+            Ok(()) => stores.push(store),
+            Err(reason) => report.skip(&step_name(store, "all tests"), &format!("{reason:#}")),
+        }
+    }
+    let class_path = match java::build(workspace) {
+        _ if stores.is_empty() => return Ok(()),
+        Ok(class_path) => class_path,
+        Err(error) => {
+            report.fail("cluster: the Java programs", &format!("{error:#}"));
+            return Ok(());
+        }
+    };
+    let suite = Suite {
+        workspace,
+        options,
+        hulse: &hulse,
+        class_path: &class_path,
+        logs: workspace.scratch("cluster-logs")?,
+    };
+    let mut clusters = Vec::new();
+    std::thread::scope(|scope| {
+        let suite = &suite;
+        let run = |store| scope.spawn(move || (store, suite.run_with_brokers(store)));
+        for thread in stores.into_iter().map(run).collect::<Vec<_>>() {
+            let (store, (cluster, results)) =
+                thread.join().map_err(|_| anyhow!("a test panicked"))?;
+            report.merge(results);
+            clusters.extend(cluster.map(|cluster| (store, cluster)));
+        }
+        anyhow::Ok(())
+    })?;
+    if !clusters.is_empty() && options.includes(Store::Zookeeper, Part::Servers) {
+        report.step("cluster: the crates' tests with real servers", || {
+            run_server_targets(workspace, &clusters)
+        });
+    }
+    // Last, because no Hulse broker starts afterwards.
+    for (store, cluster) in &clusters {
+        if options.includes(*store, Part::JavaBrokers) {
+            let name = step_name(*store, "a start beside Java brokers is refused");
+            report.step(&name, || refuses_java_brokers(cluster));
+        }
+    }
+    report.record_time("cluster: all tests", started);
+    Ok(())
+}
+
+fn step_name(store: Store, what: &str) -> String {
+    format!("cluster on {}: {what}", store.name())
+}
+
+struct Suite<'a> {
+    workspace: &'a Workspace,
+    options: &'a Options,
+    hulse: &'a Path,
+    class_path: &'a str,
+    /// Gets the servers' logs after each group of parts.
+    logs: PathBuf,
+}
+
+impl Suite<'_> {
+    /// Starts the servers of a store and runs the parts that need Hulse brokers. Returns the servers
+    /// if they are fit for more tests.
+    fn run_with_brokers(&self, store: Store) -> (Option<Cluster>, Report) {
+        let mut report = Report::default();
+        let mut started = None;
+        report.step(&step_name(store, "the servers start"), || {
+            started = Some(self.start(store)?);
+            Ok(())
+        });
+        let Some(mut cluster) = started else {
+            return (None, report);
+        };
+        let includes = |part| self.options.includes(store, part);
+        if [Part::Clients, Part::Proxy, Part::Moves].map(includes) != [false; 3] {
+            report.step(&step_name(store, "three brokers start"), || {
+                cluster.start_brokers(3, &[])
+            });
+            if cluster.brokers.len() == 3 {
+                self.run_scenarios(store, &mut cluster, &mut report);
+            }
+            self.stop_brokers(store, "scenarios", &mut cluster, &mut report);
+        }
+        let mut is_fit = true;
+        if includes(Part::Faults) {
+            let Options { rounds, seed, .. } = *self.options;
+            let name = step_name(store, &format!("{rounds} faults under load"));
+            report.step(&name, || {
+                cluster.start_brokers(3, &faults::BROKER_SETTINGS)?;
+                let result = faults::run(&mut cluster, self.class_path, store.name(), rounds, seed);
+                is_fit = result.is_ok();
+                result
+            });
+            match is_fit {
+                true => self.stop_brokers(store, "faults", &mut cluster, &mut report),
+                false => self.save_logs(store, "faults", &cluster),
+            }
+        }
+        (is_fit.then_some(cluster), report)
+    }
+
+    fn start(&self, store: Store) -> Result<Cluster> {
+        let options = hulse_test_servers::Options {
+            proxied: true,
+            for_benchmark: false,
+        };
+        let metadata = Metadata::start_with(store.kind(), 3, options)?;
+        // One store for each of the two tools.
+        match store {
+            Store::Zookeeper => metadata.initialize()?,
+            Store::Etcd => initialize(self.hulse, &metadata)?,
+        }
+        let bookies = metadata.start_bookies(4, &["zkTimeout=6000"])?;
+        Ok(Cluster::new(self.hulse.to_owned(), metadata, bookies))
+    }
+
+    fn run_scenarios(&self, store: Store, cluster: &mut Cluster, report: &mut Report) {
+        let java_only = ["java".to_owned()];
+        let run_clients = |only: &[String], what: &str, broker: &Broker, report: &mut Report| {
+            let (label, urls) = (step_name(store, what), [&broker.url, &broker.http]);
+            client_compat::run_against(
+                self.workspace,
+                only,
+                urls.map(String::clone),
+                &label,
+                report,
+            );
+        };
+        if self.options.includes(store, Part::Clients) {
+            let only = if self.options.all_clients {
+                &[][..]
+            } else {
+                &java_only
+            };
+            run_clients(only, "clients", &cluster.brokers[0], report);
+        }
+        if self.options.includes(store, Part::Proxy) {
+            match cluster.metadata.start_apache_proxy(&[]) {
+                Ok(proxy) => run_clients(&java_only, "through Apache's proxy", &proxy, report),
+                Err(error) => report.fail(&step_name(store, "proxy"), &format!("{error:#}")),
+            }
+        }
+        if self.options.includes(store, Part::Moves) {
+            let name = step_name(store, "topic state survives unload, split and drain");
+            report.step(&name, || moves::run(cluster, self.class_path));
+        }
+    }
+
+    fn stop_brokers(&self, store: Store, after: &str, cluster: &mut Cluster, report: &mut Report) {
+        self.save_logs(store, after, cluster);
+        let name = step_name(
+            store,
+            &format!("the brokers stop cleanly after the {after}"),
+        );
+        report.step(&name, || cluster.stop_brokers());
+        cluster.brokers.clear();
+    }
+
+    fn save_logs(&self, store: Store, after: &str, cluster: &Cluster) {
+        let prefix = format!("{}-{after}", store.name()).to_lowercase();
+        for (name, server) in cluster.servers() {
+            let copy = self.logs.join(format!("{prefix}-{name}.log"));
+            std::fs::copy(server.log_path(), copy).ok();
+        }
+        println!("server logs: {}/{prefix}-*", self.logs.display());
+    }
+}
+
+/// Runs the ignored tests of all `servers` targets, with the variables that name the running servers.
+fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> Result<()> {
+    let mut variables = Vec::new();
+    for (store, cluster) in clusters {
+        let name = store.kind().variable();
+        let bookies: Vec<&str> = cluster.bookies.iter().map(Server::address).collect();
+        variables.push((name.to_owned(), cluster.metadata.url().to_owned()));
+        variables.push((format!("{name}_BOOKIES"), bookies.join(",")));
+    }
+    let variables: Vec<(&str, &str)> = variables.iter().map(|(k, v)| (&k[..], &v[..])).collect();
+    let test = ["test", "--locked", "--workspace", "--no-fail-fast"];
+    let targets = ["--test", "servers", "--", "--ignored"];
+    run_cargo(workspace, &[test, targets].concat(), &variables)
+}
+
+fn refuses_java_brokers(cluster: &Cluster) -> Result<()> {
+    let expect_refusal = |cause: &str| {
+        let Err(error) = cluster.metadata.start_hulse_broker(&cluster.hulse, &[]) else {
+            bail!("the broker started in spite of {cause}");
+        };
+        let message = format!("{error:#}");
+        ensure!(
+            message.contains(cause) && message.contains("cursor"),
+            "the refusal does not name {cause} and the cursor format: {message}"
+        );
+        Ok(())
+    };
+    // With system topics, the first topic that the refusal names would be one of those.
+    let settings = [
+        "systemTopicEnabled=false",
+        "topicLevelPoliciesEnabled=false",
+    ];
+    let mut apache = cluster.metadata.start_apache_broker(&settings)?;
+    expect_refusal(apache.http.trim_start_matches("http://"))?;
+    let mut produce = Command::new(&cluster.hulse);
+    produce.args([
+        "produce",
+        "written-by-java",
+        "-m",
+        "m",
+        "--url",
+        &apache.url,
+    ]);
+    eventually(|| run_checked(&mut produce, LONG_TIMEOUT))?;
+    apache.server.terminate()?;
+    expect_refusal("written-by-java")
+}
