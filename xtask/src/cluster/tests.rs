@@ -271,22 +271,17 @@ fn run_server_targets(workspace: &Workspace, clusters: &[(Store, Cluster)]) -> R
 fn refuses_java_brokers(cluster: &Cluster) -> Result<()> {
     let expect_refusal = |cause: &str| {
         let Err(error) = cluster.metadata.start_hulse_broker(&cluster.hulse, &[]) else {
-            bail!("the broker started in spite of {cause}");
+            bail!("the broker started although {cause}");
         };
         let message = format!("{error:#}");
         ensure!(
             message.contains(cause) && message.contains("cursor"),
-            "the refusal does not name {cause} and the cursor format: {message}"
+            "the refusal does not say that {cause}, and why that matters: {message}"
         );
         Ok(())
     };
-    // With system topics, the first topic that the refusal names would be one of those.
-    let settings = [
-        "systemTopicEnabled=false",
-        "topicLevelPoliciesEnabled=false",
-    ];
-    let mut apache = cluster.metadata.start_apache_broker(&settings)?;
-    expect_refusal(apache.http.trim_start_matches("http://"))?;
+    let mut apache = cluster.metadata.start_apache_broker(&[])?;
+    expect_refusal("a Java broker is registered")?;
     let mut produce = Command::new(&cluster.hulse);
     produce.args([
         "produce",
@@ -298,5 +293,5 @@ fn refuses_java_brokers(cluster: &Cluster) -> Result<()> {
     ]);
     eventually(|| run_checked(&mut produce, LONG_TIMEOUT))?;
     apache.server.terminate()?;
-    expect_refusal("written-by-java")
+    expect_refusal("a Java broker has written")
 }
