@@ -7,10 +7,12 @@
 //! To support a key, give it the class `works` (or `partly` with a note) and its bounds in
 //! `keys.tsv`, add it to `setters.rs`, and remove it from `guards_tests.rs` if present. Then run
 //! `cargo xtask status` and, for the snapshots in `tests/data/config`, `HULSE_WRITE_GOLDEN=1 cargo
-//! test -p hulse config`.
+//! test -p hulse config`. A key that only `hulse broker` supports goes into `broker-keys.tsv` and
+//! `cluster.rs`.
 
 mod addresses;
 mod check;
+mod cluster;
 mod error;
 mod kind;
 mod layers;
@@ -22,12 +24,16 @@ mod spelling;
 mod table;
 
 pub use check::{ValidConfig, check};
+pub use cluster::StoreSettings;
 pub use error::{ConfigError, ConfigErrors};
 pub use layers::{Origin, RawConfig};
 pub use listing::{KeySelection, Row, as_json, as_text, rows, values};
+pub use table::Deployment;
 
 #[cfg(test)]
 mod check_tests;
+#[cfg(test)]
+mod cluster_tests;
 #[cfg(test)]
 mod guards_tests;
 #[cfg(test)]

@@ -1,16 +1,22 @@
 //! `hulse config`: shows the effective configuration without starting a broker.
 
-use crate::config::{ConfigErrors, KeySelection, RawConfig, Row, as_json, as_text, check, rows};
+use crate::config::{
+    ConfigErrors, Deployment, KeySelection, RawConfig, Row, as_json, as_text, check, rows,
+};
 use crate::{ConfigArguments, ConfigurationArguments, exit};
 use hulse_broker::Budget;
 use serde_json::json;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 
-/// Prints the keys. Exits with 2 if `hulse standalone` would reject the configuration.
+/// Prints the keys. Exits with 2 if the broker would reject the configuration.
 pub fn run(arguments: &ConfigArguments) -> ExitCode {
-    let config = match load_config(&arguments.configuration) {
+    let deployment = match arguments.broker {
+        true => Deployment::Cluster,
+        false => Deployment::Standalone,
+    };
+    let config = match load_config(&arguments.configuration, deployment) {
         Ok(config) => config,
         Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };
@@ -110,17 +116,34 @@ fn format_open_files() -> String {
     )
 }
 
-/// Reads all layers in increasing precedence: file, environment, `--set`, other options.
-pub fn load_config(arguments: &ConfigurationArguments) -> Result<RawConfig, ConfigErrors> {
-    let mut config = RawConfig::default();
-    let named = std::env::var_os("PULSAR_STANDALONE_CONF").filter(|path| !path.is_empty());
-    if let Some(path) = arguments.config.clone().or(named.map(PathBuf::from)) {
-        config.read_file(&path)?;
+/// Reads the file, the environment and `--set`, in increasing precedence.
+pub fn read_layers(
+    file: Option<&Path>,
+    sets: &[String],
+    deployment: Deployment,
+) -> Result<RawConfig, ConfigErrors> {
+    let mut config = RawConfig::new(deployment);
+    let named = std::env::var_os(match deployment {
+        Deployment::Standalone => "PULSAR_STANDALONE_CONF",
+        Deployment::Cluster => "PULSAR_BROKER_CONF",
+    });
+    let named = named.as_ref().filter(|path| !path.is_empty());
+    if let Some(path) = file.or(named.map(Path::new)) {
+        config.read_file(path)?;
     }
     config.read_environment(std::env::vars_os())?;
-    for set in &arguments.sets {
+    for set in sets {
         config.read_set(set)?;
     }
+    Ok(config)
+}
+
+/// Reads all layers, then the options that stand for keys.
+pub fn load_config(
+    arguments: &ConfigurationArguments,
+    deployment: Deployment,
+) -> Result<RawConfig, ConfigErrors> {
+    let mut config = read_layers(arguments.config.as_deref(), &arguments.sets, deployment)?;
     arguments.pulsar.apply(&mut config)?;
     if let Some(directory) = &arguments.data_dir {
         config.put_data_directory(directory, "--data-dir")?;

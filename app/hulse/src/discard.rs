@@ -1,12 +1,13 @@
 //! `hulse discard-orphan-ledgers`: ends the protection that follows a start on older metadata.
 
-use crate::config::check;
+use crate::config::{Deployment, check};
 use crate::{ConfigurationArguments, config_command, exit};
 use std::process::ExitCode;
 
 /// Runs the command. The broker must be stopped.
 pub fn run(arguments: &ConfigurationArguments) -> ExitCode {
-    let settings = match config_command::load_config(arguments).and_then(|config| check(&config)) {
+    let config = config_command::load_config(arguments, Deployment::Standalone);
+    let settings = match config.and_then(|config| check(&config)) {
         Ok(checked) => checked.settings,
         Err(errors) => return exit::with_errors(exit::USAGE, &errors.0),
     };

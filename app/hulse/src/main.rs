@@ -1,15 +1,19 @@
-//! The `hulse` binary: the standalone broker and the command-line tools.
+//! The `hulse` binary: the broker and the command-line tools.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod broker;
 mod config;
 mod config_command;
 mod discard;
 mod escape;
 mod exit;
+mod initialize;
 mod log;
 mod pulsar_flags;
+mod server;
 mod standalone;
+mod stores;
 mod wipe;
 
 mod consume;
@@ -41,6 +45,10 @@ struct CommandLine {
 enum Command {
     /// Run broker, storage and metadata in this process
     Standalone(StandaloneArguments),
+    /// Run one broker of a cluster on ZooKeeper or etcd and BookKeeper
+    Broker(broker::BrokerArguments),
+    /// Create the metadata of a new cluster, before its bookies and brokers first start
+    InitializeClusterMetadata(Box<initialize::InitializeArguments>),
     /// Show each setting with its value, origin, default and support status
     Config(ConfigArguments),
     /// After a start on older metadata: confirm the metadata in the data directory, so that the
@@ -102,6 +110,9 @@ pub struct ConfigArguments {
     /// Show only values that differ from the default
     #[arg(long)]
     changed: bool,
+    /// Show the settings of hulse broker, not those of hulse standalone
+    #[arg(long)]
+    broker: bool,
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -247,6 +258,8 @@ fn run(command: Option<Command>) -> ExitCode {
             ExitCode::SUCCESS
         }
         Some(Command::Standalone(arguments)) => standalone::run(&arguments),
+        Some(Command::Broker(arguments)) => broker::run(&arguments),
+        Some(Command::InitializeClusterMetadata(arguments)) => initialize::run(&arguments),
         Some(Command::Config(arguments)) => config_command::run(&arguments),
         Some(Command::DiscardOrphanLedgers(arguments)) => discard::run(&arguments),
         Some(Command::Produce(arguments)) => produce::run(&arguments),

@@ -6,10 +6,25 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 /// Pulsar's options with one dash and several letters, which clap cannot parse.
-const LONG_FORMS: [(&str, &str); 3] = [
-    ("-nfw", "--no-functions-worker"),
-    ("-nss", "--no-stream-storage"),
-    ("-fwc", "--functions-worker-conf"),
+const LONG_FORMS: [(&str, &str); 18] = [
+    ("-nfw", "no-functions-worker"),
+    ("-nss", "no-stream-storage"),
+    ("-fwc", "functions-worker-conf"),
+    ("-md", "metadata-store"),
+    ("-mscp", "metadata-store-config-path"),
+    ("-cms", "configuration-metadata-store"),
+    ("-cmscp", "configuration-metadata-store-config-path"),
+    ("-zk", "zookeeper"),
+    ("-cs", "configuration-store"),
+    ("-gzk", "global-zookeeper"),
+    ("-uw", "web-service-url"),
+    ("-tw", "web-service-url-tls"),
+    ("-ub", "broker-service-url"),
+    ("-tb", "broker-service-url-tls"),
+    ("-te", "tls-enable"),
+    ("-bn", "default-namespace-bundle-number"),
+    ("-pp", "proxy-protocol"),
+    ("-pu", "proxy-url"),
 ];
 
 /// Options for the components of Pulsar's standalone server.
@@ -137,13 +152,14 @@ pub fn with_long_forms(program: &Command, mut arguments: Vec<OsString>) -> Vec<O
         .iter()
         .skip(1)
         .find_map(|word| program.find_subcommand(word));
-    let has_flags = subcommand.is_some_and(|it| {
-        it.get_arguments()
-            .any(|option| option.get_id() == "no_functions_worker")
-    });
-    for argument in arguments.iter_mut().filter(|_| has_flags) {
-        if let Some((_, long)) = LONG_FORMS.iter().find(|(short, _)| argument == short) {
-            *argument = long.into();
+    let options = subcommand.into_iter().flat_map(Command::get_arguments);
+    let longs: Vec<&str> = options.filter_map(|option| option.get_long()).collect();
+    for argument in &mut arguments {
+        let text = argument.to_str().unwrap_or_default();
+        let (option, value) = text.split_at(text.find('=').unwrap_or(text.len()));
+        let is_match = |(short, long): &&(&str, &str)| *short == option && longs.contains(long);
+        if let Some((_, long)) = LONG_FORMS.iter().find(is_match) {
+            *argument = format!("--{long}{value}").into();
         }
     }
     arguments

@@ -32,6 +32,8 @@ pub struct BrokerSettings {
     pub cluster: String,
     /// Ownership and load balancing, which a standalone broker does not use.
     pub cluster_settings: ClusterSettings,
+    /// The bundles of a new namespace (`defaultNumberOfNamespaceBundles`).
+    pub namespace_bundles: u32,
     /// Connection limit; 0 means unlimited (`brokerMaxConnections`).
     pub connections_max: u32,
     /// Connection limit per IP address; 0 means unlimited (`brokerMaxConnectionsPerIp`).
@@ -180,6 +182,7 @@ impl Default for BrokerSettings {
             bind_addresses: Vec::new(),
             cluster: "standalone".to_owned(),
             cluster_settings: ClusterSettings::default(),
+            namespace_bundles: 4,
             connections_max: 0,
             connections_per_address_max: 0,
             message_size_max: hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE,

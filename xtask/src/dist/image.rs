@@ -81,11 +81,9 @@ fn file_system(workspace: &Workspace, hulse: &Path) -> Result<Archive> {
         let path = format!("pulsar/bin/{}", script.replace(".sh", ".py"));
         files.copy(path, EXECUTABLE, &scripts.join(script))?;
     }
-    files.file(
-        "pulsar/conf/standalone.conf",
-        REGULAR,
-        configuration::template(workspace)?,
-    );
+    for path in ["pulsar/conf/standalone.conf", "pulsar/conf/broker.conf"] {
+        files.file(path, REGULAR, configuration::template(workspace)?);
+    }
     files.directory("pulsar/data", EXECUTABLE);
     files.give_to("pulsar", USER);
     let users = format!("root:x:0:0::/:/bin/bash\npulsar:x:{USER}:0::/pulsar:/bin/bash\n");

@@ -1,13 +1,14 @@
 //! Validates the raw configuration and produces broker settings and warnings.
 
 use super::addresses;
+use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
 use super::kind::Kind;
 use super::layers::{RawConfig, Value};
 use super::secrets::{printable, redact};
 use super::setters;
 use super::spelling::nearest;
-use super::table::{self, Class, Key};
+use super::table::{self, Class, Deployment, Key};
 use hulse_broker::{BrokerSettings, DISK_BYTES_MIN};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const ENTRY_OVERHEAD_BYTES: u32 = 16 * 1024;
 pub struct ValidConfig {
     /// The broker settings.
     pub settings: BrokerSettings,
+    /// The stores of `hulse broker`.
+    pub stores: StoreSettings,
     /// Warnings for the operator, one line each.
     pub warnings: Vec<String>,
 }
@@ -36,8 +39,12 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
         repeated: config.repeated().cloned().collect(),
         ..Validator::default()
     };
+    let deployment = config.deployment();
+    if deployment == Deployment::Cluster {
+        cluster::apply_defaults(&mut validator.settings);
+    }
     for (name, value) in config.iter() {
-        match table::find(name) {
+        match deployment.find(name) {
             Some(key) => validator.known(key, value),
             None => validator.unknown(name, value),
         }
@@ -47,9 +54,14 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
+        match deployment {
+            Deployment::Standalone => check_disk(&validator.settings)?,
+            Deployment::Cluster => cluster::check(&validator.settings, &validator.stores)?,
+        }
         Ok(ValidConfig {
             warnings: validator.warnings(),
             settings: validator.settings,
+            stores: validator.stores,
         })
     } else {
         Err(ConfigErrors(validator.errors))
@@ -60,6 +72,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
 #[derive(Default)]
 struct Validator {
     settings: BrokerSettings,
+    stores: StoreSettings,
     errors: Vec<ConfigError>,
     /// Warnings about values that would weaken durability.
     weakening: Vec<String>,
@@ -87,7 +100,11 @@ impl Validator {
         let is_satisfied = key.is_satisfied(&value.text);
         match key.class {
             Class::Works | Class::Partly => {
-                if setters::apply(key.name, typed, &mut self.settings).is_none() {
+                let applied = match cluster::setter(key.name) {
+                    Some(set) => set(&mut self.settings.cluster_settings, &mut self.stores, typed),
+                    None => setters::apply(key.name, typed, &mut self.settings),
+                };
+                if applied.is_none() {
                     self.reject_value(key, value);
                 }
             }
@@ -154,7 +171,9 @@ impl Validator {
     /// Checks an environment variable without the prefix, which Pulsar's container scripts would
     /// have applied.
     fn unprefixed(&mut self, name: &str, value: &Value, config: &RawConfig) {
-        let Some(key) = table::find(name) else { return };
+        let Some(key) = config.deployment().find(name) else {
+            return;
+        };
         let is_allowed = key.parse(&value.text).is_some();
         if key.class == Class::Guards && !(is_allowed && key.is_satisfied(&value.text)) {
             self.errors.push(unsupported_error(key, value));
@@ -246,6 +265,11 @@ fn check_consistency(settings: &BrokerSettings) -> Result<(), ConfigError> {
              internalListenerName empty"
         )));
     }
+    Ok(())
+}
+
+/// Checks constraints between the settings of the embedded storage.
+fn check_disk(settings: &BrokerSettings) -> Result<(), ConfigError> {
     let segments = settings.disk_bytes_max / settings.segment_bytes.max(1);
     let is_limited = settings.disk_bytes_max > 0;
     // The broker scales the default segment size to the disk.

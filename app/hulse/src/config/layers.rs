@@ -1,8 +1,9 @@
 //! Raw configuration values and their origins.
 
 use super::error::ConfigError;
+use super::properties;
 use super::secrets::printable;
-use super::{properties, table};
+use super::table::{self, Deployment};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt;
@@ -45,6 +46,7 @@ pub struct Value {
 /// All explicitly set values by key. The last value wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RawConfig {
+    deployment: Deployment,
     values: BTreeMap<String, Value>,
     /// Environment variables that are named like a key but lack the prefix.
     unprefixed: BTreeMap<String, Value>,
@@ -53,6 +55,19 @@ pub struct RawConfig {
 }
 
 impl RawConfig {
+    /// An empty configuration.
+    pub fn new(deployment: Deployment) -> RawConfig {
+        RawConfig {
+            deployment,
+            ..RawConfig::default()
+        }
+    }
+
+    /// The command that this configuration is for.
+    pub fn deployment(&self) -> Deployment {
+        self.deployment
+    }
+
     /// Adds the values of a properties file.
     pub fn read_file(&mut self, path: &Path) -> Result<(), ConfigError> {
         let bytes = read_limited(path)?;

@@ -28,7 +28,7 @@ pub struct Row {
 
 /// The keys in the order of the table, unknown ones last.
 pub fn rows(config: &RawConfig, selection: KeySelection) -> Vec<Row> {
-    let known = table::keys()
+    let known = (config.deployment().keys())
         .iter()
         .filter(|key| is_wanted(key, config.get(key.name), selection))
         .map(|key| known_row(key, config.get(key.name)));

@@ -48,6 +48,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
         set(&mut s.topics.skip_unreadable_entries, boolean(v))
     }),
     ("clusterName", |s, v| set(&mut s.cluster, name(v))),
+    ("defaultNumberOfNamespaceBundles", |s, v| {
+        set(&mut s.namespace_bundles, number(v))
+    }),
     ("brokerShutdownTimeoutMs", |s, v| {
         set(&mut s.shutdown_timeout, millis(v))
     }),
@@ -369,33 +372,33 @@ pub fn expected(key: &Key, given: &str) -> String {
     }
 }
 
-fn set<T>(target: &mut T, value: Option<T>) -> Option<()> {
+pub(super) fn set<T>(target: &mut T, value: Option<T>) -> Option<()> {
     *target = value?;
     Some(())
 }
 
-fn boolean(value: TypedValue<'_>) -> Option<bool> {
+pub(super) fn boolean(value: TypedValue<'_>) -> Option<bool> {
     match value {
         TypedValue::Bool(on) => Some(on),
         _ => None,
     }
 }
 
-fn number<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
+pub(super) fn number<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
     match value {
         TypedValue::Integer(number) => T::try_from(number).ok(),
         _ => None,
     }
 }
 
-fn text(value: TypedValue<'_>) -> Option<&str> {
+pub(super) fn text(value: TypedValue<'_>) -> Option<&str> {
     match value {
         TypedValue::Text(text) => Some(text),
         _ => None,
     }
 }
 
-fn decimal(value: TypedValue<'_>) -> Option<f64> {
+pub(super) fn decimal(value: TypedValue<'_>) -> Option<f64> {
     match value {
         TypedValue::Decimal(number) => Some(number),
         _ => None,
@@ -424,7 +427,7 @@ fn subscription_types(value: TypedValue<'_>) -> Option<Vec<SubscriptionType>> {
 }
 
 /// A limit where 0 or a negative number means unlimited, as in Pulsar.
-fn limit<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
+pub(super) fn limit<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
     let number: i64 = number(value)?;
     T::try_from(number.max(0)).ok()
 }
@@ -454,17 +457,17 @@ fn megabytes(value: TypedValue<'_>) -> Option<u64> {
     number::<u64>(value)?.checked_mul(MIB)
 }
 
-fn minutes(value: TypedValue<'_>) -> Option<Duration> {
+pub(super) fn minutes(value: TypedValue<'_>) -> Option<Duration> {
     let seconds = number::<u64>(value)?.checked_mul(60)?;
     Some(Duration::from_secs(seconds))
 }
 
-fn seconds(value: TypedValue<'_>) -> Option<Duration> {
+pub(super) fn seconds(value: TypedValue<'_>) -> Option<Duration> {
     number(value).map(Duration::from_secs)
 }
 
 /// Negative values become zero, since Pulsar treats both as disabled.
-fn millis(value: TypedValue<'_>) -> Option<Duration> {
+pub(super) fn millis(value: TypedValue<'_>) -> Option<Duration> {
     limit(value).map(Duration::from_millis)
 }
 

@@ -1,16 +1,51 @@
 //! The table of all keys, `keys.tsv`, with each key's type, default and support class.
-//! `docs/configuration.md` and `docs/status.md` are generated from the same file.
+//! `docs/configuration.md` and `docs/status.md` are generated from the same file. `broker-keys.tsv`
+//! holds the rows that differ for `hulse broker`.
 
 use super::kind::{Kind, TypedValue};
 use std::sync::OnceLock;
 
 const TABLE: &str = include_str!("keys.tsv");
+const BROKER_TABLE: &str = include_str!("broker-keys.tsv");
+
+/// The reasons why a key does not apply to `hulse standalone` that do not hold in a cluster.
+const STANDALONE_REASONS: [&str; 3] = [
+    "one broker",
+    "the bookie is embedded",
+    "the metadata store is embedded",
+];
 
 /// Prefixes of settings that Pulsar passes through to libraries that Hulse does not have.
 const PASSTHROUGH_PREFIXES: [(&str, &str); 2] = [
     ("bookkeeper_", "bookie inside"),
     ("brokerClient_", "no inner client"),
 ];
+
+/// The command that a configuration is for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Deployment {
+    /// `hulse standalone`.
+    #[default]
+    Standalone,
+    /// `hulse broker`.
+    Cluster,
+}
+
+impl Deployment {
+    /// All keys as this deployment treats them.
+    pub fn keys(self) -> &'static [Key] {
+        static CLUSTER_KEYS: OnceLock<Vec<Key>> = OnceLock::new();
+        match self {
+            Deployment::Standalone => keys(),
+            Deployment::Cluster => CLUSTER_KEYS.get_or_init(cluster_keys),
+        }
+    }
+
+    /// Looks up a key by name.
+    pub fn find(self, name: &str) -> Option<&'static Key> {
+        self.keys().iter().find(|key| key.name == name)
+    }
+}
 
 /// How Hulse treats a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +66,7 @@ pub enum Class {
 }
 
 /// One line of the table.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Key {
     /// Pulsar's name for the key, or a name starting with `hulse.`.
     pub name: &'static str,
@@ -93,7 +128,26 @@ pub fn keys() -> &'static [Key] {
 
 /// Looks up a key by name.
 pub fn find(name: &str) -> Option<&'static Key> {
-    keys().iter().find(|key| key.name == name)
+    Deployment::Standalone.find(name)
+}
+
+/// The rows of `broker-keys.tsv`.
+pub fn broker_rows() -> impl Iterator<Item = Key> {
+    BROKER_TABLE.lines().skip(1).map(key)
+}
+
+fn cluster_keys() -> Vec<Key> {
+    let rows: Vec<Key> = broker_rows().collect();
+    let in_cluster = |key: &Key| match rows.iter().find(|row| row.name == key.name) {
+        Some(row) => row.clone(),
+        None if STANDALONE_REASONS.contains(&key.note) => Key {
+            class: Class::NotYet,
+            note: "",
+            ..key.clone()
+        },
+        None => key.clone(),
+    };
+    keys().iter().map(in_cluster).collect()
 }
 
 /// If `name` has a passthrough prefix, the reason why it does not apply to Hulse.

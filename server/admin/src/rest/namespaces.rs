@@ -18,9 +18,6 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/migration", Superuser, AnyBroker, set_migrated);
 }
 
-/// Pulsar's `defaultNumberOfNamespaceBundles`.
-const DEFAULT_BUNDLES: u32 = 4;
-
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct TopicsQuery {
@@ -56,7 +53,7 @@ async fn create(
         namespace,
         policies: Some(policies),
         default_cluster: settings.cluster.clone(),
-        bundles: DEFAULT_BUNDLES,
+        bundles: settings.namespace_bundles,
     };
     Ok(Warned(broker.update_metadata(request).await?, warning))
 }

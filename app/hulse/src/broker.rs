@@ -1,0 +1,63 @@
+//! `hulse broker`: runs one stateless broker of a cluster.
+
+use crate::config::{Deployment, StoreSettings};
+use crate::escape::escape;
+use crate::stores::MetadataStores;
+use crate::{config_command, server};
+use clap::Args;
+use hulse_broker::{Broker, BrokerSettings, ClusterStores, check_cluster};
+use std::error::Error;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Arguments of `hulse broker`.
+#[derive(Args)]
+pub struct BrokerArguments {
+    /// A configuration file with Pulsar's keys, such as its broker.conf [default:
+    /// $PULSAR_BROKER_CONF]
+    #[arg(short, long, alias = "broker-conf", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Override a setting from the file or the environment (`PULSAR_PREFIX_KEY`); may be repeated
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    sets: Vec<String>,
+}
+
+/// Runs until a signal or a fatal error.
+pub fn run(arguments: &BrokerArguments) -> ExitCode {
+    let started = Instant::now();
+    let file = arguments.config.as_deref();
+    let config = config_command::read_layers(file, &arguments.sets, Deployment::Cluster);
+    let config = match server::validate(config) {
+        Ok(config) => config,
+        Err(code) => return code,
+    };
+    let url = escape(&config.stores.metadata_url);
+    let storage = format!("cluster {} on {url}", config.settings.cluster);
+    server::run(config.settings, &storage, started, |settings| {
+        start(settings, config.stores)
+    })
+}
+
+async fn start(
+    mut settings: BrokerSettings,
+    stores: StoreSettings,
+) -> Result<Broker, Box<dyn Error + Send + Sync>> {
+    let connected = MetadataStores::connect(&stores).await?;
+    let cluster = &mut settings.cluster_settings;
+    cluster.session_timeout = connected.session_timeout();
+    cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
+    let (metadata, bookkeeper) = (connected.pulsar(), connected.bookkeeper());
+    let root = &stores.bookkeeper.ledgers_root;
+    let ledgers =
+        hulse_bookkeeper_client::start(Arc::clone(&bookkeeper), stores.bookkeeper.clone()).await?;
+    check_cluster(Arc::clone(&metadata), bookkeeper, root).await?;
+    let runtime = tokio::runtime::Handle::current();
+    let stores = ClusterStores {
+        metadata,
+        ledgers,
+        close: Box::new(move || runtime.block_on(connected.close())),
+    };
+    Ok(Broker::start_in_cluster(settings, stores, hulse_admin::start).await?)
+}
