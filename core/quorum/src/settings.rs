@@ -6,6 +6,8 @@ use hulse_bookkeeper_wire::DigestType;
 use hulse_model::ledger::Quorum;
 use hulse_model::paths::ledgers;
 
+use crate::schedule::check_quorum;
+
 /// The configuration of a BookKeeper client. The defaults are Pulsar's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -36,6 +38,9 @@ pub struct Settings {
     pub health_check_error_threshold: u64,
     /// `bookkeeperClientHealthCheckQuarantineTimeInSeconds`.
     pub quarantine_time: Duration,
+    /// The largest frame that the bookies accept (their `nettyMaxFrameSizeBytes`). Pulsar takes
+    /// `maxMessageSize` plus 10 KiB.
+    pub frame_bytes_max: usize,
     /// The bytes of unconfirmed appends at which a shard stops accepting publishes.
     pub unconfirmed_bytes_max: usize,
     /// The bytes of confirmed entries that a bookie may lag behind before it counts as failed.
@@ -62,8 +67,32 @@ impl Default for Settings {
             health_check_interval: Duration::from_secs(60),
             health_check_error_threshold: 5,
             quarantine_time: Duration::from_secs(1800),
+            frame_bytes_max: 5 * 1024 * 1024 + 10 * 1024,
             unconfirmed_bytes_max: 32 * 1024 * 1024,
             bookie_lag_bytes_max: 64 * 1024 * 1024,
         }
+    }
+}
+
+impl Settings {
+    /// Checks the settings.
+    ///
+    /// # Errors
+    /// The default quorum is invalid or the request timeout is zero.
+    pub fn check(&self) -> Result<(), String> {
+        check_quorum(self.default_quorum).map_err(|text| {
+            format!("managedLedgerDefault{{EnsembleSize,WriteQuorum,AckQuorum}}: {text}")
+        })?;
+        if self.request_timeout.is_zero() {
+            return Err("bookkeeperClientTimeoutInSeconds must be at least 1".to_owned());
+        }
+        Ok(())
+    }
+
+    /// The metadata prefixes whose changes the client must be told about.
+    #[must_use]
+    pub fn watched_prefixes(&self) -> [String; 2] {
+        let registrations = ledgers::writable_bookies(&self.ledgers_root);
+        [registrations, ledgers::RACKS.to_owned()]
     }
 }

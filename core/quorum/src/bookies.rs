@@ -1,0 +1,194 @@
+//! What is known about each bookie: registration, address, rack and recent failures.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hulse_bookkeeper_wire::registration::Address;
+use hulse_model::Instant;
+
+use crate::Settings;
+
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// How long reads prefer other replicas after a bookie was slow or failed.
+const SLOW_PERIOD: Duration = Duration::from_secs(60);
+
+/// Identifies a bookie within one client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BookieIndex(usize);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    Writable,
+    ReadOnly,
+    #[default]
+    Unregistered,
+}
+
+/// How suitable a writable bookie is for an ensemble, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Health {
+    Good,
+    Quarantined,
+    /// It has just failed and is not retried yet.
+    BackingOff,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Bookie {
+    id: String,
+    /// Kept after the registration is gone, because the bookie may still serve.
+    address: Option<Address>,
+    mode: Mode,
+    rack: Option<String>,
+    last_error: String,
+    backoff: Duration,
+    retry_at: Instant,
+    slow_until: Instant,
+    quarantined_until: Instant,
+    errors: u64,
+    errors_counted_until: Instant,
+}
+
+impl Bookie {
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
+    pub(crate) fn address(&self) -> Option<&Address> {
+        self.address.as_ref()
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        self.mode
+    }
+
+    pub(crate) fn rack(&self) -> Option<&str> {
+        self.rack.as_deref()
+    }
+
+    pub(crate) fn is_quarantined(&self, now: Instant) -> bool {
+        now < self.quarantined_until
+    }
+
+    pub(crate) fn health(&self, now: Instant) -> Health {
+        match (now < self.retry_at, self.is_quarantined(now)) {
+            (true, _) => Health::BackingOff,
+            (false, true) => Health::Quarantined,
+            (false, false) => Health::Good,
+        }
+    }
+
+    /// Whether reads should try the other replicas first.
+    pub(crate) fn is_slow(&self, now: Instant) -> bool {
+        self.mode == Mode::Unregistered || now < self.slow_until
+    }
+
+    pub(crate) fn mark_slow(&mut self, now: Instant) {
+        self.slow_until = now.after(SLOW_PERIOD);
+    }
+
+    /// Records a new registration, which means that the bookie has started or changed its mode.
+    pub(crate) fn register(&mut self, value: &[u8]) {
+        let address = Address::from_registration(value);
+        self.address = address.or_else(|| Address::from_bookie_id(&self.id));
+        self.retry_at = Instant::default();
+    }
+
+    pub(crate) fn on_add_succeeded(&mut self) {
+        self.backoff = Duration::ZERO;
+    }
+
+    /// Records an error that does not count against the bookie's health.
+    pub(crate) fn set_last_error(&mut self, error: String) {
+        self.last_error = error;
+    }
+
+    /// Records a failure. Those within one backoff period count as one.
+    pub(crate) fn on_failed(&mut self, now: Instant, settings: &Settings, error: String) {
+        self.last_error = error;
+        if now < self.retry_at {
+            return;
+        }
+        tracing::warn!("bookie {} failed: {}", self.id, self.last_error);
+        self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        self.retry_at = now.after(self.backoff);
+        self.mark_slow(now);
+        if now >= self.errors_counted_until {
+            self.errors = 0;
+            self.errors_counted_until = now.after(settings.health_check_interval);
+        }
+        self.errors += 1;
+        if settings.health_check && self.errors >= settings.health_check_error_threshold {
+            tracing::warn!("bookie {} is quarantined", self.id);
+            self.quarantined_until = now.after(settings.quarantine_time);
+        }
+    }
+}
+
+/// Every bookie that was ever registered or named by a ledger.
+#[derive(Debug, Default)]
+pub(crate) struct Bookies {
+    bookies: Vec<Bookie>,
+    by_id: BTreeMap<String, BookieIndex>,
+}
+
+impl Bookies {
+    /// Finds a bookie, or adds it as unregistered.
+    pub(crate) fn intern(&mut self, id: &str) -> BookieIndex {
+        if let Some(index) = self.by_id.get(id) {
+            return *index;
+        }
+        let index = BookieIndex(self.bookies.len());
+        self.by_id.insert(id.to_owned(), index);
+        self.bookies.push(Bookie {
+            id: id.to_owned(),
+            address: Address::from_bookie_id(id),
+            ..Bookie::default()
+        });
+        index
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (BookieIndex, &Bookie)> {
+        (0..).map(BookieIndex).zip(&self.bookies)
+    }
+
+    /// Replaces all modes and racks. A rack is given for a bookie's id or its address.
+    pub(crate) fn update(
+        &mut self,
+        modes: &BTreeMap<BookieIndex, Mode>,
+        racks: &BTreeMap<String, String>,
+    ) {
+        for (index, bookie) in (0..).map(BookieIndex).zip(&mut self.bookies) {
+            bookie.mode = modes.get(&index).copied().unwrap_or_default();
+            let by_address = || racks.get(&bookie.address.as_ref()?.to_string());
+            bookie.rack = racks.get(&bookie.id).or_else(by_address).cloned();
+        }
+    }
+
+    pub(crate) fn ids(&self, ensemble: &[BookieIndex]) -> Vec<String> {
+        let id = |index: &BookieIndex| self[*index].id.clone();
+        ensemble.iter().map(id).collect()
+    }
+
+    /// Names bookies with their last errors.
+    pub(crate) fn describe_errors(&self, failed: impl Iterator<Item = BookieIndex>) -> String {
+        let describe = |index| format!("{}: {}", self[index].id, self[index].last_error);
+        failed.map(describe).collect::<Vec<_>>().join("; ")
+    }
+}
+
+impl std::ops::Index<BookieIndex> for Bookies {
+    type Output = Bookie;
+
+    fn index(&self, index: BookieIndex) -> &Bookie {
+        &self.bookies[index.0]
+    }
+}
+
+impl std::ops::IndexMut<BookieIndex> for Bookies {
+    fn index_mut(&mut self, index: BookieIndex) -> &mut Bookie {
+        &mut self.bookies[index.0]
+    }
+}

@@ -1,0 +1,308 @@
+//! Connections to bookies and the requests in flight on them.
+//!
+//! A response is identified only by its operation, ledger and entry. So a request that is already
+//! in flight is not sent again, and a timeout closes the whole connection: no response can be
+//! taken for that of a later request.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use hulse_bookkeeper_wire::{EncodedEntry, MasterKey, Request, Response, Status};
+use hulse_model::{Instant, OpId};
+
+use crate::bookies::BookieIndex;
+use crate::context::Context;
+use crate::{ConnectionId, Effect, append_cost};
+
+/// A client has one connection to a bookie per channel. Large reads then do not delay adds, and a
+/// recovery sees only responses to requests that fence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Channel {
+    Write,
+    Read,
+    Recovery,
+}
+
+/// Why a request did not succeed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// The bookie definitely does not have the entry.
+    Absent,
+    Fenced,
+    /// Any other error, a timeout or a lost connection.
+    Unknown,
+}
+
+/// The end of a request.
+#[derive(Debug)]
+pub(crate) struct Completion {
+    pub(crate) channel: Channel,
+    pub(crate) bookie: BookieIndex,
+    pub(crate) ledger: i64,
+    pub(crate) entry: i64,
+    pub(crate) outcome: Outcome,
+}
+
+#[derive(Debug)]
+pub(crate) enum Outcome {
+    Added(Result<(), Failure>),
+    /// The caller's reads that wait for the entry (none in a recovery), and its stored bytes.
+    Read(Vec<OpId>, Result<Bytes, Failure>),
+}
+
+#[derive(Debug)]
+struct Connection {
+    bookie: BookieIndex,
+    channel: Channel,
+    /// The send time and cost of each add, by ledger and entry.
+    adds: BTreeMap<(i64, i64), (Instant, usize)>,
+    add_bytes: usize,
+    reads: BTreeMap<(i64, i64), (Instant, Vec<OpId>)>,
+    /// No request in flight is older.
+    oldest: Instant,
+}
+
+impl Connection {
+    fn is_idle(&self) -> bool {
+        self.adds.is_empty() && self.reads.is_empty()
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Connections {
+    connections: BTreeMap<ConnectionId, Connection>,
+    ids: BTreeMap<(BookieIndex, Channel), ConnectionId>,
+    last_id: u64,
+    /// Queued, so that sending never calls back into the sender.
+    completions: VecDeque<Completion>,
+}
+
+impl Connections {
+    pub(crate) fn next_completion(&mut self) -> Option<Completion> {
+        self.completions.pop_front()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.connections.values().all(Connection::is_idle)
+    }
+
+    pub(crate) fn add(
+        &mut self,
+        ctx: &mut Context,
+        channel: Channel,
+        bookie: BookieIndex,
+        master_key: MasterKey,
+        entry: &EncodedEntry,
+    ) {
+        let (id, connection) = self.open(ctx, bookie, channel);
+        let header = entry.header();
+        let Entry::Vacant(slot) = connection.adds.entry((header.ledger, header.entry)) else {
+            return;
+        };
+        let cost = append_cost(entry.tail().len());
+        slot.insert((ctx.now.instant, cost));
+        connection.add_bytes += cost;
+        // Whatever exceeds the unconfirmed appends was confirmed without this bookie.
+        let lag = connection.add_bytes.saturating_sub(ctx.unconfirmed_bytes);
+        if channel == Channel::Write && lag > ctx.settings.bookie_lag_bytes_max {
+            return self.disconnect(ctx, id, format!("it lags by {lag} bytes"));
+        }
+        let recovery = channel == Channel::Recovery;
+        let request = Request::Add {
+            master_key,
+            entry: entry.clone(),
+            recovery,
+            high_priority: recovery,
+        };
+        self.send(ctx, id, bookie, request);
+    }
+
+    /// Reads an entry for the caller's read `op_id`.
+    pub(crate) fn read(
+        &mut self,
+        ctx: &mut Context,
+        bookie: BookieIndex,
+        key: (i64, i64),
+        op_id: OpId,
+    ) {
+        self.send_read(ctx, bookie, key, None, Some(op_id));
+    }
+
+    /// Fences a ledger and reads an entry for its recovery.
+    pub(crate) fn fence_and_read(
+        &mut self,
+        ctx: &mut Context,
+        bookie: BookieIndex,
+        key: (i64, i64),
+        master_key: MasterKey,
+    ) {
+        self.send_read(ctx, bookie, key, Some(master_key), None);
+    }
+
+    fn send_read(
+        &mut self,
+        ctx: &mut Context,
+        bookie: BookieIndex,
+        (ledger, entry): (i64, i64),
+        fence: Option<MasterKey>,
+        op_id: Option<OpId>,
+    ) {
+        let channel = fence.map_or(Channel::Read, |_| Channel::Recovery);
+        let (id, connection) = self.open(ctx, bookie, channel);
+        match connection.reads.entry((ledger, entry)) {
+            Entry::Occupied(mut slot) => slot.get_mut().1.extend(op_id),
+            Entry::Vacant(slot) => {
+                slot.insert((ctx.now.instant, Vec::from_iter(op_id)));
+                let high_priority = fence.is_some();
+                let request = Request::Read {
+                    ledger,
+                    entry,
+                    fence,
+                    high_priority,
+                };
+                self.send(ctx, id, bookie, request);
+            }
+        }
+    }
+
+    fn open(
+        &mut self,
+        ctx: &mut Context,
+        bookie: BookieIndex,
+        channel: Channel,
+    ) -> (ConnectionId, &mut Connection) {
+        let id = *self.ids.entry((bookie, channel)).or_insert_with(|| {
+            self.last_id += 1;
+            ConnectionId(self.last_id)
+        });
+        let connection = self.connections.entry(id).or_insert_with(|| {
+            let address = ctx.bookies[bookie].address().cloned();
+            ctx.effects
+                .extend(address.map(|address| Effect::Connect(id, address)));
+            Connection {
+                bookie,
+                channel,
+                adds: BTreeMap::new(),
+                add_bytes: 0,
+                reads: BTreeMap::new(),
+                oldest: ctx.now.instant,
+            }
+        });
+        (id, connection)
+    }
+
+    fn send(&mut self, ctx: &mut Context, id: ConnectionId, bookie: BookieIndex, request: Request) {
+        match ctx.bookies[bookie].address() {
+            Some(_) => ctx.effects.push(Effect::Send(id, request)),
+            None => self.on_disconnected(ctx, id, "it has not registered an address".to_owned()),
+        }
+    }
+
+    pub(crate) fn on_response(&mut self, ctx: &mut Context, id: ConnectionId, response: Response) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        let (channel, bookie, now) = (connection.channel, connection.bookie, ctx.now.instant);
+        let state = &mut ctx.bookies[bookie];
+        let (ledger, entry, outcome) = match response {
+            Response::Add {
+                ledger,
+                entry,
+                result,
+            } => {
+                let Some((_, cost)) = connection.adds.remove(&(ledger, entry)) else {
+                    return;
+                };
+                connection.add_bytes -= cost;
+                let result = match result {
+                    Ok(()) => {
+                        state.on_add_succeeded();
+                        Ok(())
+                    }
+                    Err(Status::FENCED) if channel == Channel::Write => Err(Failure::Fenced),
+                    Err(status) => {
+                        state.on_failed(now, &ctx.settings, status.to_string());
+                        Err(Failure::Unknown)
+                    }
+                };
+                (ledger, entry, Outcome::Added(result))
+            }
+            Response::Read {
+                ledger,
+                entry,
+                result,
+            } => {
+                let Some((_, readers)) = connection.reads.remove(&(ledger, entry)) else {
+                    return;
+                };
+                let result = result.map_err(|status| {
+                    state.set_last_error(status.to_string());
+                    match status {
+                        Status::NO_ENTRY | Status::NO_LEDGER => Failure::Absent,
+                        _ => Failure::Unknown,
+                    }
+                });
+                (ledger, entry, Outcome::Read(readers, result))
+            }
+        };
+        self.completions.push_back(Completion {
+            channel,
+            bookie,
+            ledger,
+            entry,
+            outcome,
+        });
+    }
+
+    /// Fails the requests in flight. The end of an idle connection is no failure.
+    pub(crate) fn on_disconnected(&mut self, ctx: &mut Context, id: ConnectionId, reason: String) {
+        let Some(connection) = self.connections.remove(&id) else {
+            return;
+        };
+        let (bookie, channel) = (connection.bookie, connection.channel);
+        self.ids.remove(&(bookie, channel));
+        if !connection.is_idle() {
+            ctx.bookies[bookie].on_failed(ctx.now.instant, &ctx.settings, reason);
+        }
+        let adds = connection.adds.into_keys();
+        let adds = adds.map(|key| (key, Outcome::Added(Err(Failure::Unknown))));
+        let reads = connection.reads.into_iter();
+        let reads =
+            reads.map(|(key, (_, readers))| (key, Outcome::Read(readers, Err(Failure::Unknown))));
+        for ((ledger, entry), outcome) in adds.chain(reads) {
+            self.completions.push_back(Completion {
+                channel,
+                bookie,
+                ledger,
+                entry,
+                outcome,
+            });
+        }
+    }
+
+    /// Closes the connections on which a request has timed out.
+    pub(crate) fn expire(&mut self, ctx: &mut Context) {
+        let (now, timeout) = (ctx.now.instant, ctx.settings.request_timeout);
+        let mut expired = Vec::new();
+        for (id, connection) in &mut self.connections {
+            if now.since(connection.oldest) < timeout {
+                continue;
+            }
+            let adds = connection.adds.values().map(|(sent_at, _)| *sent_at);
+            let reads = connection.reads.values().map(|(sent_at, _)| *sent_at);
+            connection.oldest = adds.chain(reads).min().unwrap_or(now);
+            if now.since(connection.oldest) >= timeout {
+                expired.push(*id);
+            }
+        }
+        for id in expired {
+            self.disconnect(ctx, id, format!("no response within {timeout:?}"));
+        }
+    }
+
+    fn disconnect(&mut self, ctx: &mut Context, id: ConnectionId, reason: String) {
+        ctx.effects.push(Effect::Disconnect(id));
+        self.on_disconnected(ctx, id, reason);
+    }
+}

@@ -1,0 +1,161 @@
+//! Follows the bookies' registrations and racks in the metadata store.
+//!
+//! A refresh lists both kinds of registrations, reads the racks and the registrations that have
+//! changed, and then applies the result as a whole. If it fails, the last result stays in use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hulse_model::metadata::MetadataReply;
+use hulse_model::paths::ledgers::{RACKS, READ_ONLY_NAME, read_only_bookies, writable_bookies};
+
+use crate::bookies::{BookieIndex, Mode};
+use crate::context::{Caller, Context};
+
+#[derive(Debug, Default)]
+pub(crate) struct Discovery {
+    /// Whether a refresh has ended, even with an error.
+    has_run: bool,
+    is_current: bool,
+    replies_pending: usize,
+    /// Why the last or the running refresh failed.
+    error: Option<String>,
+    modes: BTreeMap<BookieIndex, Mode>,
+    racks: BTreeMap<String, String>,
+    /// The paths of the registrations that were read since their last change.
+    known: BTreeSet<String>,
+}
+
+impl Discovery {
+    pub(crate) fn has_run(&self) -> bool {
+        self.has_run
+    }
+
+    pub(crate) fn needs_refresh(&self) -> bool {
+        !self.is_current && self.replies_pending == 0
+    }
+
+    pub(crate) fn error(&self) -> Option<&str> {
+        self.error.as_deref()
+    }
+
+    /// Handles a change of one path, or with `None` possible changes of any.
+    pub(crate) fn on_changed(&mut self, ctx: &mut Context, path: Option<&str>) {
+        match path {
+            Some(path) => _ = self.known.remove(path),
+            None => self.known.clear(),
+        }
+        self.is_current = false;
+        self.refresh(ctx);
+    }
+
+    pub(crate) fn refresh(&mut self, ctx: &mut Context) {
+        if !self.needs_refresh() {
+            return;
+        }
+        self.is_current = true;
+        self.error = None;
+        self.modes.clear();
+        self.replies_pending = 3;
+        ctx.children(
+            Caller::Discovery,
+            writable_bookies(&ctx.settings.ledgers_root),
+        );
+        ctx.children(
+            Caller::Discovery,
+            read_only_bookies(&ctx.settings.ledgers_root),
+        );
+        ctx.get(Caller::Discovery, RACKS.to_owned());
+    }
+
+    pub(crate) fn on_reply(&mut self, ctx: &mut Context, reply: MetadataReply) {
+        self.replies_pending -= 1;
+        match reply {
+            MetadataReply::Children {
+                path,
+                result: Ok(names),
+                ..
+            } => {
+                self.on_listed(ctx, &path, &names);
+            }
+            MetadataReply::Got {
+                path,
+                result: Ok(found),
+                ..
+            } if path == RACKS => {
+                match found.map_or(Ok(BTreeMap::new()), |(value, _)| parse_racks(&value)) {
+                    Ok(racks) => self.racks = racks,
+                    Err(error) => {
+                        tracing::warn!("{RACKS} is invalid, racks are unchanged: {error}")
+                    }
+                }
+            }
+            MetadataReply::Got {
+                path,
+                result: Ok(Some((value, _))),
+                ..
+            } => {
+                let bookie = ctx
+                    .bookies
+                    .intern(path.rsplit('/').next().unwrap_or_default());
+                ctx.bookies[bookie].register(&value);
+            }
+            MetadataReply::Got {
+                result: Err(error), ..
+            }
+            | MetadataReply::Children {
+                result: Err(error), ..
+            } => {
+                self.error = Some(error.to_string());
+            }
+            _ => {}
+        }
+        if self.replies_pending > 0 {
+            return;
+        }
+        self.has_run = true;
+        if self.error.is_some() {
+            // The timer starts the next attempt.
+            self.is_current = false;
+            self.known.clear();
+        } else {
+            ctx.bookies.update(&self.modes, &self.racks);
+            self.refresh(ctx);
+        }
+    }
+
+    fn on_listed(&mut self, ctx: &mut Context, parent: &str, names: &[String]) {
+        let is_writable = parent == writable_bookies(&ctx.settings.ledgers_root);
+        for name in names.iter().filter(|name| *name != READ_ONLY_NAME) {
+            // A bookie that turns read-only is briefly in both lists.
+            let mode = self
+                .modes
+                .entry(ctx.bookies.intern(name))
+                .or_insert(Mode::Writable);
+            if !is_writable {
+                *mode = Mode::ReadOnly;
+            }
+            let path = format!("{parent}/{name}");
+            if self.known.insert(path.clone()) {
+                self.replies_pending += 1;
+                ctx.get(Caller::Discovery, path);
+            }
+        }
+    }
+}
+
+/// Parses `{"<group>": {"<bookie>": {"rack": "<rack>"}}}` into the rack of each bookie.
+fn parse_racks(value: &[u8]) -> serde_json::Result<BTreeMap<String, String>> {
+    let groups: BTreeMap<String, BTreeMap<String, serde_json::Value>> = match value {
+        [] => BTreeMap::new(),
+        _ => serde_json::from_slice(value)?,
+    };
+    let with_rack = |(bookie, info): (String, serde_json::Value)| {
+        let rack = info["rack"].as_str()?.trim().trim_start_matches('/');
+        (!rack.is_empty()).then(|| (bookie, rack.to_owned()))
+    };
+    Ok(groups
+        .into_values()
+        .flatten()
+        .filter_map(with_rack)
+        .collect())
+}

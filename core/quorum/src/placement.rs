@@ -1,0 +1,122 @@
+//! Chooses bookies: writable ones, healthy before quarantined, spread over racks, otherwise at
+//! random.
+
+use std::collections::BTreeSet;
+
+use hulse_model::ledger::Quorum;
+
+use crate::bookies::{BookieIndex, Bookies, Health, Mode};
+use crate::context::Context;
+use crate::schedule::{Positions, write_sets};
+
+/// Positions are filled greedily, which can miss a valid assignment of racks in one attempt.
+const ATTEMPTS: usize = 16;
+
+/// The ensemble of a new ledger, or why there is none.
+pub(crate) fn new_ensemble(ctx: &mut Context, quorum: Quorum) -> Result<Vec<BookieIndex>, String> {
+    let size = quorum.ensemble as usize;
+    let candidates = candidates(ctx);
+    let (available, racks) = (candidates.len(), racks_needed(ctx, quorum));
+    if available < size {
+        let kind = match enforces_racks(ctx) {
+            true => "writable bookies with a rack",
+            false => "writable bookies",
+        };
+        return Err(format!(
+            "not enough bookies: ensemble size {size} needs {size} {kind}, found {available}"
+        ));
+    }
+    let mut ensemble = Vec::new();
+    for _ in 0..ATTEMPTS {
+        let mut slots = vec![None; size];
+        for position in 0..size {
+            slots[position] = choose(ctx, quorum, &slots, position, &candidates);
+        }
+        ensemble = slots.iter().flatten().copied().collect();
+        let spans_racks = |set: Positions| {
+            count_racks(&ctx.bookies, set.iter().filter_map(|at| slots[at])) >= racks
+        };
+        if ensemble.len() == size && write_sets(quorum).all(spans_racks) {
+            return Ok(ensemble);
+        }
+        if count_racks(&ctx.bookies, candidates.iter().copied()) < racks {
+            break;
+        }
+    }
+    match enforces_racks(ctx) {
+        false => Ok(ensemble),
+        true => Err(format!(
+            "not enough bookies: no ensemble of {size} has {racks} racks in every write quorum \
+             (bookkeeperClientEnforceMinNumRacksPerWriteQuorum)"
+        )),
+    }
+}
+
+/// A bookie outside the ensemble to take over `position`.
+pub(crate) fn replacement(
+    ctx: &mut Context,
+    quorum: Quorum,
+    ensemble: &[BookieIndex],
+    position: usize,
+) -> Option<BookieIndex> {
+    let mut candidates = candidates(ctx);
+    candidates.retain(|bookie| ctx.bookies[*bookie].health(ctx.now.instant) < Health::BackingOff);
+    let slots: Vec<_> = ensemble.iter().copied().map(Some).collect();
+    choose(ctx, quorum, &slots, position, &candidates)
+}
+
+fn candidates(ctx: &Context) -> Vec<BookieIndex> {
+    let usable = ctx.bookies.iter().filter(|(_, bookie)| {
+        bookie.mode() == Mode::Writable && (bookie.rack().is_some() || !enforces_racks(ctx))
+    });
+    usable.map(|(index, _)| index).collect()
+}
+
+fn enforces_racks(ctx: &Context) -> bool {
+    ctx.settings.rack_aware && ctx.settings.enforce_min_racks
+}
+
+fn racks_needed(ctx: &Context, quorum: Quorum) -> usize {
+    match ctx.settings.rack_aware {
+        true => ctx
+            .settings
+            .min_racks_per_write_quorum
+            .min(quorum.write as usize),
+        false => 0,
+    }
+}
+
+/// Bookies without a rack count as one rack.
+fn count_racks(bookies: &Bookies, members: impl Iterator<Item = BookieIndex>) -> usize {
+    let racks: BTreeSet<_> = members.map(|member| bookies[member].rack()).collect();
+    racks.len()
+}
+
+/// The best candidate for `position` that is not in `slots` yet.
+fn choose(
+    ctx: &mut Context,
+    quorum: Quorum,
+    slots: &[Option<BookieIndex>],
+    position: usize,
+    candidates: &[BookieIndex],
+) -> Option<BookieIndex> {
+    let (needed, is_enforced) = (racks_needed(ctx, quorum), enforces_racks(ctx));
+    let mut ranked = Vec::new();
+    for &candidate in candidates
+        .iter()
+        .filter(|bookie| !slots.contains(&Some(**bookie)))
+    {
+        let mut racks_missing = 0;
+        for set in write_sets(quorum).filter(|set| set.contains(position)) {
+            let others = || set.iter().filter(|at| *at != position).map(|at| slots[at]);
+            let racks = count_racks(&ctx.bookies, others().flatten().chain([candidate]));
+            let unfilled = others().filter(Option::is_none).count();
+            racks_missing += needed.saturating_sub(racks + unfilled);
+        }
+        if racks_missing == 0 || !is_enforced {
+            let health = ctx.bookies[candidate].health(ctx.now.instant);
+            ranked.push((health, racks_missing, ctx.rng.next_u64(), candidate));
+        }
+    }
+    ranked.into_iter().min().map(|(.., candidate)| candidate)
+}

@@ -1,0 +1,225 @@
+//! Writes consecutive entries to their write sets, confirms them in order and replaces failed
+//! bookies. A ledger's writer and its recovery both use it.
+//!
+//! A replacement starts a fragment at the first unconfirmed entry. The new bookie gets the entries
+//! at once, but its acks count only after the fragment is committed to the metadata. Until then an
+//! entry is confirmed only by bookies that are in both ensembles, which is safe whether or not the
+//! commit succeeds, and lets appends continue while the metadata store is unavailable.
+//!
+//! A failed bookie without a replacement is skipped for as long as the ack quorum can be met.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use hulse_bookkeeper_wire::{EncodedEntry, MasterKey};
+use hulse_model::Instant;
+use hulse_model::ledger::{LedgerError, Quorum};
+
+use crate::bookies::{BookieIndex, Health, Mode};
+use crate::connections::{Channel, Connections};
+use crate::context::Context;
+use crate::ledger::{Fragment, Ledger};
+use crate::placement;
+use crate::schedule::{Positions, prevents_ack, write_set};
+
+/// The time between searches for a replacement.
+const REPAIR_INTERVAL: Duration = Duration::from_millis(250);
+
+/// An entry fails after this many request timeouts, which allows for two unresponsive bookies.
+const ENTRY_TIMEOUTS: u32 = 3;
+
+#[derive(Debug)]
+pub(crate) struct PendingEntry {
+    pub(crate) entry: EncodedEntry,
+    pub(crate) queued_at: Instant,
+    acks: Positions,
+}
+
+#[derive(Debug)]
+pub(crate) struct Replication {
+    ledger: i64,
+    quorum: Quorum,
+    master_key: MasterKey,
+    channel: Channel,
+    fragment: Fragment,
+    confirmed: i64,
+    /// The entries after `confirmed`.
+    pending: VecDeque<PendingEntry>,
+    failed: Positions,
+    /// The replaced positions of a fragment that is not in the metadata yet.
+    uncommitted: Positions,
+    repair_at: Instant,
+}
+
+impl Replication {
+    /// Continues the last fragment after entry `confirmed`.
+    pub(crate) fn new(ledger: &Ledger, channel: Channel, confirmed: i64) -> Replication {
+        Replication {
+            ledger: ledger.id,
+            quorum: ledger.quorum,
+            master_key: ledger.master_key,
+            channel,
+            fragment: ledger.last_fragment().clone(),
+            confirmed,
+            pending: VecDeque::new(),
+            failed: Positions::default(),
+            uncommitted: Positions::default(),
+            repair_at: Instant::default(),
+        }
+    }
+
+    pub(crate) fn confirmed(&self) -> i64 {
+        self.confirmed
+    }
+
+    pub(crate) fn next_entry(&self) -> i64 {
+        self.confirmed + 1 + self.pending.len() as i64
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    pub(crate) fn uncommitted_fragment(&self) -> Option<&Fragment> {
+        (!self.uncommitted.is_empty()).then_some(&self.fragment)
+    }
+
+    pub(crate) fn commit_fragment(&mut self) {
+        self.uncommitted = Positions::default();
+    }
+
+    /// Sends the next entry.
+    pub(crate) fn push(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+        entry: EncodedEntry,
+    ) {
+        let targets = write_set(self.quorum, self.next_entry()).without(self.failed);
+        for position in targets.iter() {
+            let bookie = self.fragment.ensemble[position];
+            connections.add(ctx, self.channel, bookie, self.master_key, &entry);
+        }
+        self.pending.push_back(PendingEntry {
+            entry,
+            queued_at: ctx.now.instant,
+            acks: Positions::default(),
+        });
+    }
+
+    /// Records the end of an add. Bookies that have been replaced are ignored.
+    pub(crate) fn on_added(&mut self, bookie: BookieIndex, entry: i64, succeeded: bool) {
+        let Some(position) = self.fragment.position(bookie) else {
+            return;
+        };
+        if !succeeded {
+            if !self.failed.contains(position) {
+                self.failed.insert(position);
+                self.repair_at = Instant::default();
+            }
+        } else if let Ok(offset) = usize::try_from(entry - self.confirmed - 1)
+            && let Some(pending) = self.pending.get_mut(offset)
+            && write_set(self.quorum, entry).contains(position)
+        {
+            pending.acks.insert(position);
+        }
+    }
+
+    /// Takes the next entry if it has its ack quorum.
+    pub(crate) fn pop_confirmed(&mut self) -> Option<PendingEntry> {
+        if self.pending.front()?.acks.without(self.uncommitted).len() < self.quorum.ack {
+            return None;
+        }
+        self.confirmed += 1;
+        self.pending.pop_front()
+    }
+
+    /// Gives up the unconfirmed entries.
+    pub(crate) fn abort(&mut self) -> VecDeque<PendingEntry> {
+        std::mem::take(&mut self.pending)
+    }
+
+    /// Replaces or retries failed bookies. An idle ledger is left alone, so a bookie's failure
+    /// causes metadata writes only for the ledgers in use.
+    ///
+    /// # Errors
+    /// The next entry cannot be confirmed.
+    pub(crate) fn repair(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+    ) -> Result<(), LedgerError> {
+        if self.failed.is_empty() && self.uncommitted.is_empty() {
+            return Ok(());
+        }
+        let Some(next) = self.pending.front() else {
+            return Ok(());
+        };
+        let (ledger, entry, now) = (self.ledger, self.confirmed + 1, ctx.now.instant);
+        let limit = ctx.settings.request_timeout.saturating_mul(ENTRY_TIMEOUTS);
+        if now.since(next.queued_at) >= limit {
+            return Err(LedgerError::Timeout(format!(
+                "entry {ledger}:{entry} was not confirmed within {limit:?} of ensemble changes"
+            )));
+        }
+        if !self.uncommitted.is_empty() || (now < self.repair_at && !self.is_stuck()) {
+            return Ok(());
+        }
+        self.repair_at = now.after(REPAIR_INTERVAL);
+        for position in self.failed.iter() {
+            self.repair_position(ctx, connections, position);
+        }
+        if self.uncommitted.is_empty() && self.is_stuck() {
+            let failed = self.failed.iter().map(|at| self.fragment.ensemble[at]);
+            return Err(LedgerError::Io(format!(
+                "not enough bookies: entry {ledger}:{entry} cannot reach its ack quorum of {}, and \
+                 no other writable bookie is available ({})",
+                self.quorum.ack,
+                ctx.bookies.describe_errors(failed)
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether the next entry needs an ack from a failed bookie.
+    fn is_stuck(&self) -> bool {
+        self.pending.front().is_some_and(|next| {
+            let targets = write_set(self.quorum, self.confirmed + 1);
+            prevents_ack(self.quorum, targets, self.failed.without(next.acks))
+        })
+    }
+
+    fn repair_position(
+        &mut self,
+        ctx: &mut Context,
+        connections: &mut Connections,
+        position: usize,
+    ) {
+        let ensemble = &mut self.fragment.ensemble;
+        if let Some(bookie) = placement::replacement(ctx, self.quorum, ensemble, position) {
+            ensemble[position] = bookie;
+            self.fragment.first = self.confirmed + 1;
+            self.uncommitted.insert(position);
+            for pending in &mut self.pending {
+                pending.acks.remove(position);
+            }
+        } else {
+            let bookie = &ctx.bookies[ensemble[position]];
+            if bookie.mode() != Mode::Writable
+                || bookie.health(ctx.now.instant) == Health::BackingOff
+            {
+                return;
+            }
+        }
+        self.failed.remove(position);
+        let bookie = ensemble[position];
+        for (entry, pending) in (self.confirmed + 1..).zip(&self.pending) {
+            if write_set(self.quorum, entry)
+                .without(pending.acks)
+                .contains(position)
+            {
+                connections.add(ctx, self.channel, bookie, self.master_key, &pending.entry);
+            }
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! A connection to a bookie, with its buffers.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use hulse_bookkeeper_wire::registration::Address;
+use hulse_bookkeeper_wire::{Request, Response};
+use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::net::TcpStream;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Smaller payloads are copied next to their headers, which is cheaper than a slice of their own.
+const SHARED_PAYLOAD_BYTES_MIN: usize = 4096;
+
+const SLICES_PER_WRITE: usize = 64;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
+const READ_BYTES_MIN: usize = 4096;
+
+/// The reads after which the other connections get their turn.
+const READS_PER_POLL: usize = 8;
+
+enum Stream {
+    Connecting(Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>),
+    Open(TcpStream),
+}
+
+impl Stream {
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut TcpStream>> {
+        match self {
+            Stream::Open(stream) => Poll::Ready(Ok(stream)),
+            Stream::Connecting(connecting) => {
+                *self = Stream::Open(ready!(connecting.as_mut().poll(cx))?);
+                // The driver may already have looked for responses in this poll.
+                cx.waker().wake_by_ref();
+                self.poll_open(cx)
+            }
+        }
+    }
+}
+
+pub(crate) struct Socket {
+    stream: Stream,
+    input: BytesMut,
+    /// The unsent bytes are `chunks`, then `tail`.
+    chunks: VecDeque<Bytes>,
+    tail: BytesMut,
+}
+
+impl Socket {
+    pub(crate) fn connect(Address { host, port }: Address) -> Socket {
+        let connecting = async move {
+            let connect = TcpStream::connect((host, port));
+            let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
+            stream.set_nodelay(true)?;
+            Ok(stream)
+        };
+        Socket {
+            stream: Stream::Connecting(Box::pin(connecting)),
+            input: BytesMut::new(),
+            chunks: VecDeque::new(),
+            tail: BytesMut::new(),
+        }
+    }
+
+    pub(crate) fn queue(&mut self, request: &Request) {
+        match request.encode(&mut self.tail) {
+            None => {}
+            Some(rest) if rest.len() < SHARED_PAYLOAD_BYTES_MIN => {
+                self.tail.extend_from_slice(rest)
+            }
+            Some(rest) => self
+                .chunks
+                .extend([self.tail.split().freeze(), rest.clone()]),
+        }
+    }
+
+    /// Writes as much as the socket takes. After an error the socket must be dropped.
+    pub(crate) fn flush(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        while !self.chunks.is_empty() || !self.tail.is_empty() {
+            let Poll::Ready(stream) = self.stream.poll_open(cx)? else {
+                break;
+            };
+            let mut slices = [IoSlice::new(&[]); SLICES_PER_WRITE];
+            let parts = self
+                .chunks
+                .iter()
+                .map(|chunk| &chunk[..])
+                .chain([&self.tail[..]]);
+            let count = SLICES_PER_WRITE.min(self.chunks.len() + 1);
+            for (slice, part) in slices.iter_mut().zip(parts) {
+                *slice = IoSlice::new(part);
+            }
+            match Pin::new(stream).poll_write_vectored(cx, &slices[..count])? {
+                Poll::Pending => break,
+                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(written) => self.consume(written),
+            }
+        }
+        Ok(())
+    }
+
+    fn consume(&mut self, mut written: usize) {
+        while let Some(chunk) = self.chunks.front_mut() {
+            if written < chunk.len() {
+                return chunk.advance(written);
+            }
+            written -= chunk.len();
+            self.chunks.pop_front();
+        }
+        self.tail.advance(written);
+    }
+
+    /// Passes on the responses that have arrived. After an error the socket must be dropped.
+    pub(crate) fn receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        frame_bytes_max: usize,
+        mut on_response: impl FnMut(Response),
+    ) -> io::Result<()> {
+        let Poll::Ready(stream) = self.stream.poll_open(cx)? else {
+            return Ok(());
+        };
+        for _ in 0..READS_PER_POLL {
+            // The decoder has made room for the rest of a frame whose length it has seen.
+            if self.input.len() < READ_BYTES_MIN
+                && self.input.capacity() - self.input.len() < READ_BYTES_MIN
+            {
+                self.input.reserve(READ_BUFFER_BYTES);
+            }
+            match pin!(stream.read_buf(&mut self.input)).poll(cx)? {
+                Poll::Pending => return Ok(()),
+                Poll::Ready(0) => return Err(io::Error::other("it closed the connection")),
+                Poll::Ready(_) => {}
+            }
+            while let Some(response) =
+                Response::decode(&mut self.input, frame_bytes_max).map_err(io::Error::other)?
+            {
+                on_response(response);
+            }
+        }
+        cx.waker().wake_by_ref();
+        Ok(())
+    }
+}
