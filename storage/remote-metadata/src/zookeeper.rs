@@ -3,8 +3,10 @@
 //! ZooKeeper needs a node for every parent. Like Pulsar, the store creates missing parents as empty
 //! container nodes, which the server deletes up to a minute after their last child. A client cannot
 //! see a node's type, so every empty node at version 0 that has or had children counts as a
-//! *placeholder*: it is not a key, and is listed only while there is a key below it.
+//! *placeholder*: it is not a key, and is listed only while there is a key below it. The store marks
+//! its own empty keys with [`EMPTY_KEY_ACL`], so that they remain keys when they get children.
 
+mod names;
 mod transaction;
 
 use crate::connection::{Changes, Failure};
@@ -14,10 +16,24 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_metadata_store::{MetadataError, Stat, path};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use zookeeper_client::{self as zk, AddWatchMode, Client, Error, EventType, SessionInfo};
+use zookeeper_client::{
+    self as zk, Acl, AddWatchMode, Client, Error, EventType, Permission, SessionInfo,
+};
 
 /// Children that one listing examines at a time.
 const LISTING_CONCURRENCY: usize = 64;
+
+/// Grants the same as Pulsar's open ACL; the second entry is only a mark.
+static EMPTY_KEY_ACL: [Acl; 2] = [
+    Acl::new_const(Permission::ALL, "world", "anyone"),
+    Acl::new_const(Permission::READ, "world", "anyone"),
+];
+
+#[derive(Clone, Copy)]
+struct Node {
+    stat: zk::Stat,
+    is_placeholder: bool,
+}
 
 pub(crate) struct Connection {
     client: Client,
@@ -104,7 +120,10 @@ impl Connection {
     }
 
     pub async fn watch(&self, prefix: &str) -> Result<Changes, Failure> {
-        let watch = self.client.watch(prefix, AddWatchMode::PersistentRecursive);
+        let encoded = names::encode(prefix);
+        let watch = self
+            .client
+            .watch(&encoded, AddWatchMode::PersistentRecursive);
         let watcher = watch.await.map_err(|error| failure(prefix, error))?;
         let changes = stream::unfold(watcher, async |mut watcher| {
             let event = watcher.changed().await;
@@ -113,7 +132,7 @@ impl Connection {
                     "the client's state is {}",
                     event.session_state
                 ))),
-                _ => Ok(event.path),
+                _ => Ok(names::decode(&event.path)),
             };
             Some((change, watcher))
         });
@@ -121,15 +140,32 @@ impl Connection {
     }
 
     pub async fn get(&self, path: &str) -> Result<Option<(Bytes, Stat)>, Failure> {
-        let found = self.after_sync(|| self.client.get_data(path)).await;
-        let key = found_or_none(path, found)?.filter(|(_, node)| !is_placeholder(node));
-        Ok(key.map(|(value, node)| (value.into(), stat(&node))))
+        let encoded = names::encode(path);
+        loop {
+            let found = self.after_sync(|| self.client.get_data(&encoded)).await;
+            let Some((value, found)) = found_or_none(path, found)? else {
+                return Ok(None);
+            };
+            if may_be_placeholder(&found) {
+                match self.node(path).await? {
+                    Some(node) if node.is_placeholder => return Ok(None),
+                    Some(node) if node.stat.czxid == found.czxid => {}
+                    // The node was replaced between the two reads.
+                    _ => continue,
+                }
+            }
+            return Ok(Some((value.into(), stat(&found))));
+        }
     }
 
     pub async fn children(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let listed = self.after_sync(|| self.client.list_children(path)).await;
+        let encoded = names::encode(path);
+        let listed = self
+            .after_sync(|| self.client.list_children(&encoded))
+            .await;
         let prefix = &path::subtree_prefix(path);
         let examine = async |name: String| {
+            let name = names::decode(&name);
             let child = format!("{prefix}{name}");
             let has_key = self.find_key(vec![child], &mut Vec::new()).await?;
             Ok::<_, Failure>(has_key.then_some(name))
@@ -156,15 +192,18 @@ impl Connection {
         read.await
     }
 
-    async fn node(&self, path: &str) -> Result<Option<zk::Stat>, Failure> {
-        let node = self.client.check_stat(path).await;
-        node.map_err(|error| failure(path, error))
+    async fn node(&self, path: &str) -> Result<Option<Node>, Failure> {
+        let found = found_or_none(path, self.client.get_acl(&names::encode(path)).await)?;
+        Ok(found.map(|(acl, stat)| Node {
+            stat,
+            is_placeholder: may_be_placeholder(&stat) && acl != EMPTY_KEY_ACL,
+        }))
     }
 
     async fn child_paths(&self, path: &str) -> Result<Vec<String>, Failure> {
-        let names = found_or_none(path, self.client.list_children(path).await)?;
+        let names = found_or_none(path, self.client.list_children(&names::encode(path)).await)?;
         let prefix = path::subtree_prefix(path);
-        let names = names.into_iter().flatten();
+        let names = names.iter().flatten().map(|name| names::decode(name));
         Ok(names.map(|name| format!("{prefix}{name}")).collect())
     }
 
@@ -179,10 +218,10 @@ impl Connection {
             let Some(node) = self.node(&path).await? else {
                 continue;
             };
-            if !is_placeholder(&node) {
+            if !node.is_placeholder {
                 return Ok(true);
             }
-            if node.num_children > 0 {
+            if node.stat.num_children > 0 {
                 paths.extend(self.child_paths(&path).await?);
             }
             placeholders.push(path);
@@ -191,7 +230,7 @@ impl Connection {
     }
 }
 
-fn is_placeholder(node: &zk::Stat) -> bool {
+fn may_be_placeholder(node: &zk::Stat) -> bool {
     node.data_length == 0 && node.version == 0 && node.cversion != 0
 }
 

@@ -4,7 +4,7 @@
 //! and a placeholder is checked for children by deleting it. The request is planned from reads and
 //! fails if they are outdated; then it is planned again.
 
-use super::{Connection, failure, is_placeholder, stat};
+use super::{Connection, EMPTY_KEY_ACL, Node, failure, names, stat};
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
@@ -12,12 +12,12 @@ use hulse_metadata_store::api::check_expect;
 use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataError, Stat, path};
 use hulse_model::WallTime;
 use std::collections::BTreeSet;
-use zookeeper_client::{self as zk, Acls, CreateMode, Error, MultiWriteError, MultiWriteResult};
+use zookeeper_client::{Acls, CreateMode, Error, MultiWriteError, MultiWriteResult};
 
 /// Just below the default `jute.maxbuffer`. The server drops the connection on a larger request.
 const MAX_REQUEST_BYTES: usize = 0xf_ff00;
 /// An upper bound for one step's size without its path and value.
-const STEP_OVERHEAD_BYTES: usize = 64;
+const STEP_OVERHEAD_BYTES: usize = 96;
 
 enum Action {
     Check(i32),
@@ -48,14 +48,14 @@ impl Connection {
                 return Ok(Some((change.path.clone(), stat(&node))));
             }
             Some(MultiWriteResult::Create { path, stat: node }) if !node.is_invalid() => {
-                return Ok(Some((path, stat(&node))));
+                return Ok(Some((names::decode(&path), stat(&node))));
             }
-            Some(MultiWriteResult::Create { path, .. }) => path,
-            _ => change.path.clone(),
+            Some(MultiWriteResult::Create { path, .. }) => names::decode(&path),
+            _ => return Err(Failure::Unavailable("unexpected multi response".to_owned())),
         };
         // Most server versions return no stat for a creation in a multi request.
         let node = self.node(&path).await.ok().flatten();
-        let created_ms = node.map_or(0, |node| stat(&node).created_ms);
+        let created_ms = node.map_or(0, |node| stat(&node.stat).created_ms);
         let created = Stat::created(WallTime(created_ms), kind.is_ephemeral());
         Ok(Some((path, created)))
     }
@@ -69,6 +69,7 @@ impl Connection {
         let mut writer = self.client.new_multi_writer();
         let mut size = 0;
         for (path, action) in steps {
+            let path = &names::encode(path);
             size += STEP_OVERHEAD_BYTES + path.len();
             if let Action::Create(value, _) | Action::Set(value, _) = action {
                 size += value.len();
@@ -76,7 +77,15 @@ impl Connection {
             match action {
                 Action::Check(version) => writer.add_check_version(path, *version),
                 Action::Create(value, mode) => {
-                    writer.add_create(path, value, &mode.with_acls(Acls::anyone_all()))
+                    let is_persistent = matches!(
+                        mode,
+                        CreateMode::Persistent | CreateMode::PersistentSequential
+                    );
+                    let acl = match is_persistent && value.is_empty() {
+                        true => Acls::new(&EMPTY_KEY_ACL),
+                        false => Acls::anyone_all(),
+                    };
+                    writer.add_create(path, value, &mode.with_acls(acl))
                 }
                 Action::Set(value, version) => writer.add_set_data(path, value, Some(*version)),
                 Action::Delete(version) => writer.add_delete(path, Some(*version)),
@@ -173,17 +182,17 @@ impl Plan<'_> {
     }
 
     /// A node as it is after the steps so far.
-    async fn node(&self, path: &str) -> Result<Option<zk::Stat>, Failure> {
+    async fn node(&self, path: &str) -> Result<Option<Node>, Failure> {
         match self.deleted.contains(path) {
             true => Ok(None),
             false => self.connection.node(path).await,
         }
     }
 
-    async fn expected_node(&self, path: &str, expect: Expect) -> Result<Option<zk::Stat>, Failure> {
+    async fn expected_node(&self, path: &str, expect: Expect) -> Result<Option<Node>, Failure> {
         let node = self.node(path).await?;
-        let key = node.filter(|node| !is_placeholder(node));
-        check_expect(path, expect, key.map(|key| key.version.into()))?;
+        let key = node.filter(|node| !node.is_placeholder);
+        check_expect(path, expect, key.map(|key| key.stat.version.into()))?;
         Ok(node)
     }
 
@@ -229,8 +238,8 @@ impl Plan<'_> {
         let Some(node) = self.expected_node(path, expect).await? else {
             return self.require_no_node(path).await;
         };
-        if !(is_placeholder(&node) && self.delete_placeholders(vec![path.to_owned()]).await?) {
-            self.push(path, Action::Check(node.version));
+        if !(node.is_placeholder && self.delete_placeholders(vec![path.to_owned()]).await?) {
+            self.push(path, Action::Check(node.stat.version));
         }
         Ok(())
     }
@@ -239,7 +248,7 @@ impl Plan<'_> {
         let Some(node) = self.node(path).await? else {
             return self.require_no_node(path).await;
         };
-        if !is_placeholder(&node) {
+        if !node.is_placeholder {
             self.delete_children(path, &node).await?;
             let reason = "ZooKeeper cannot check atomically that a key has no children";
             return Err(MetadataError::Io(path.to_owned(), reason.to_owned()).into());
@@ -251,8 +260,8 @@ impl Plan<'_> {
     }
 
     /// Fails if there is a key below the node.
-    async fn delete_children(&mut self, path: &str, node: &zk::Stat) -> Result<(), Failure> {
-        if node.num_children > 0 {
+    async fn delete_children(&mut self, path: &str, node: &Node) -> Result<(), Failure> {
+        if node.stat.num_children > 0 {
             let children = self.connection.child_paths(path).await?;
             if !self.delete_placeholders(children).await? {
                 return Err(MetadataError::NotEmpty(path.to_owned()).into());
@@ -266,8 +275,8 @@ impl Plan<'_> {
             Some(node) => {
                 self.delete_children(path, &node).await?;
                 // A placeholder stays: it may hold a sequence counter or belong to a bookie.
-                if !is_placeholder(&node) {
-                    self.push(path, Action::Delete(node.version));
+                if !node.is_placeholder {
+                    self.push(path, Action::Delete(node.stat.version));
                 }
             }
             // The conditions must hold while the key is absent.
@@ -287,12 +296,7 @@ impl Plan<'_> {
         let Some(node) = self.expected_node(path, expect).await? else {
             return self.create(path, value, kind).await;
         };
-        if is_placeholder(&node) {
-            // The node already is what the caller asks for. Replacing it would reset its counter.
-            if value.is_empty() && !kind.is_ephemeral() {
-                self.push(path, Action::Check(0));
-                return Ok(());
-            }
+        if node.is_placeholder {
             // The server would delete a container node together with the value.
             if self.delete_placeholders(vec![path.to_owned()]).await? {
                 return self.create(path, value, kind).await;
@@ -305,7 +309,7 @@ impl Plan<'_> {
                 "a key is written after its children; ZooKeeper may delete it with the last of them"
             );
         }
-        self.push(path, Action::Set(value.clone(), node.version));
+        self.push(path, Action::Set(value.clone(), node.stat.version));
         Ok(())
     }
 
