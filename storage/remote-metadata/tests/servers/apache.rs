@@ -1,0 +1,47 @@
+//! Keys that Apache's programs wrote.
+
+use crate::support::*;
+use hulse_metadata_store::{Expect, KeyKind, MetadataReply};
+use hulse_remote_metadata::Options;
+use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Storage};
+
+pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
+    let storage = Storage::shared(kind).unwrap();
+    let client = Client::connect(storage.metadata.url(), "", &Options::default());
+    let (cluster, stat) = client
+        .get(&format!("/admin/clusters/{CLUSTER_NAME}"))
+        .unwrap();
+    assert!(cluster.starts_with(b"{\"serviceUrl\":"));
+    assert!(!stat.ephemeral);
+    assert_eq!(client.get("/admin/clusters/global").unwrap().1.version, 0);
+    let namespaces = client.children("/admin/policies/public");
+    assert!(namespaces.contains(&"default".to_owned()));
+    assert_eq!(client.get("/admin/policies"), None, "a parent is no key");
+    assert!(client.get("/ledgers/LAYOUT").unwrap().0.starts_with(b"2\n"));
+    for bookie in storage.bookie_addresses() {
+        let registration = client.get(&format!("/ledgers/available/{bookie}"));
+        assert!(registration.unwrap().1.ephemeral);
+    }
+
+    // Apache's client takes its ledger ids from the same counter.
+    let next_id = || {
+        let kind = KeyKind::EphemeralSequential;
+        let reply = client.execute(write("/ledgers/idgen/ID-", "", Expect::Absent, kind));
+        let MetadataReply::Put { result, .. } = reply else {
+            panic!("Put returned {reply:?}");
+        };
+        let (path, _) = result.unwrap();
+        client.change(delete(&path, Expect::Anything)).unwrap();
+        path.rsplit('-').next().unwrap().parse::<u64>().unwrap()
+    };
+    let before = next_id();
+    let command = ["simpletest", "-e", "1", "-w", "1", "-a", "1", "-n", "1"];
+    let output = storage.metadata.bookkeeper_shell(&command).unwrap();
+    let (_, rest) = output.split_once("Ledger ID: ").expect(&output);
+    let ledger: u64 = rest.split_whitespace().next().unwrap().parse().unwrap();
+    let after = next_id();
+    assert!(
+        before < ledger && ledger < after,
+        "{before} {ledger} {after}"
+    );
+}
