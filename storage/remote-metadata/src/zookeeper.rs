@@ -4,7 +4,8 @@
 //! container nodes, which the server deletes up to a minute after their last child. A client cannot
 //! see a node's type, so every empty node at version 0 that has or had children counts as a
 //! *placeholder*: it is not a key, and is listed only while there is a key below it. The store marks
-//! its own empty keys with [`EMPTY_KEY_ACL`], so that they remain keys when they get children.
+//! its own empty keys with [`EMPTY_KEY_ACL`], so that they remain keys when they get children, and
+//! its own containers with [`CONTAINER_ACL`].
 
 mod names;
 mod transaction;
@@ -29,10 +30,17 @@ static EMPTY_KEY_ACL: [Acl; 2] = [
     Acl::new_const(Permission::READ, "world", "anyone"),
 ];
 
+/// Likewise only a mark.
+static CONTAINER_ACL: [Acl; 2] = [
+    Acl::new_const(Permission::ALL, "world", "anyone"),
+    Acl::new_const(Permission::CREATE, "world", "anyone"),
+];
+
 #[derive(Clone, Copy)]
 struct Node {
     stat: zk::Stat,
     is_placeholder: bool,
+    is_own_container: bool,
 }
 
 pub(crate) struct Connection {
@@ -197,6 +205,7 @@ impl Connection {
         Ok(found.map(|(acl, stat)| Node {
             stat,
             is_placeholder: may_be_placeholder(&stat) && acl != EMPTY_KEY_ACL,
+            is_own_container: acl == CONTAINER_ACL,
         }))
     }
 

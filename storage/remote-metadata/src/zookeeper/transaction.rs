@@ -4,7 +4,7 @@
 //! and a placeholder is checked for children by deleting it. The request is planned from reads and
 //! fails if they are outdated; then it is planned again.
 
-use super::{Connection, EMPTY_KEY_ACL, Node, failure, names, stat};
+use super::{CONTAINER_ACL, Connection, EMPTY_KEY_ACL, Node, failure, names, stat};
 use crate::change::{Change, Written};
 use crate::connection::Failure;
 use bytes::Bytes;
@@ -77,13 +77,14 @@ impl Connection {
             match action {
                 Action::Check(version) => writer.add_check_version(path, *version),
                 Action::Create(value, mode) => {
-                    let is_persistent = matches!(
-                        mode,
+                    let acl = match mode {
+                        CreateMode::Container => Acls::new(&CONTAINER_ACL),
                         CreateMode::Persistent | CreateMode::PersistentSequential
-                    );
-                    let acl = match is_persistent && value.is_empty() {
-                        true => Acls::new(&EMPTY_KEY_ACL),
-                        false => Acls::anyone_all(),
+                            if value.is_empty() =>
+                        {
+                            Acls::new(&EMPTY_KEY_ACL)
+                        }
+                        _ => Acls::anyone_all(),
                     };
                     writer.add_create(path, value, &mode.with_acls(acl))
                 }
@@ -296,7 +297,11 @@ impl Plan<'_> {
         let Some(node) = self.expected_node(path, expect).await? else {
             return self.create(path, value, kind).await;
         };
-        if node.is_placeholder {
+        if node.is_placeholder && !node.is_own_container && value.is_empty() {
+            // Another program's node may be an empty key, such as BookKeeper's `idgen`. Replacing it
+            // would reset its counter.
+            check_expect(path, expect, Some(0))?;
+        } else if node.is_placeholder {
             // The server would delete a container node together with the value.
             if self.delete_placeholders(vec![path.to_owned()]).await? {
                 return self.create(path, value, kind).await;

@@ -1,9 +1,10 @@
 //! Keys that Apache's programs wrote.
 
 use crate::support::*;
-use hulse_metadata_store::{Expect, KeyKind, MetadataReply};
+use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply};
 use hulse_remote_metadata::Options;
 use hulse_test_servers::{CLUSTER_NAME, MetadataKind, Storage};
+use zookeeper_client::{Acls, CreateMode};
 
 pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
     let storage = Storage::shared(kind).unwrap();
@@ -17,7 +18,10 @@ pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
     let namespaces = client.children("/admin/policies/public");
     assert!(namespaces.contains(&"default".to_owned()));
     assert_eq!(client.get("/admin/policies"), None, "a parent is no key");
-    assert!(client.get("/ledgers/LAYOUT").unwrap().0.starts_with(b"2\n"));
+    // Bookies reach etcd through Pulsar's driver, which writes no layout.
+    if kind == MetadataKind::ZooKeeper {
+        assert!(client.get("/ledgers/LAYOUT").unwrap().0.starts_with(b"2\n"));
+    }
     for bookie in storage.bookie_addresses() {
         let registration = client.get(&format!("/ledgers/available/{bookie}"));
         assert!(registration.unwrap().1.ephemeral);
@@ -44,4 +48,25 @@ pub fn reads_the_keys_of_apaches_tool(kind: MetadataKind) {
         before < ledger && ledger < after,
         "{before} {ledger} {after}"
     );
+}
+
+#[test]
+#[ignore = "needs ZooKeeper"]
+fn creating_an_id_generator_again_keeps_its_counter() {
+    let root = Root::new(MetadataKind::ZooKeeper);
+    // The nodes as BookKeeper's client leaves them after its first ledger.
+    block_on(async {
+        let address = &server(root.kind).addresses()[0];
+        let other = zookeeper_client::Client::connect(address).await.unwrap();
+        let options = CreateMode::Persistent.with_acls(Acls::anyone_all());
+        let id = format!("{}/idgen/ID-0000000000", root.path);
+        other.mkdir(&id, &options).await.unwrap();
+        other.delete(&id, None).await.unwrap();
+    });
+    let client = root.client();
+    let created = client.change(write("/idgen", "", Expect::Absent, KeyKind::Persistent));
+    assert!(matches!(created, Err(MetadataError::BadVersion(..))));
+    let next = write("/idgen/ID-", "", Expect::Absent, KeyKind::Sequential);
+    client.change(next).unwrap();
+    assert_eq!(client.children("/idgen"), ["ID-0000000001"]);
 }
