@@ -1,17 +1,27 @@
-//! The handlers' only access to the broker: its settings here, and `metadata`, `topics` and
-//! `shards` in the submodules. Every failure is an `ApiError` with Pulsar's status.
+//! The handlers' only access to the broker: its settings here, and `metadata`, `topics`, `shards`
+//! and `cluster` in the submodules. Every failure is an `ApiError` with Pulsar's status.
+//!
+//! The methods in `topics` work on any broker of a cluster: `forwarding` takes them to the owner.
 
+mod broker_client;
+mod cluster;
+mod forwarding;
+mod keyed_limiter;
 mod metadata;
 mod shards;
+mod topic_requests;
 mod topics;
 
+pub(crate) use forwarding::{Answer, FORWARDED_PATH, Forwarded};
 pub(crate) use metadata::PartitionedTopicMetadata;
 pub(crate) use topics::Partitions;
 
 use crate::http::error::{ApiError, ApiResult};
+use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient};
 use hulse_model::Now;
+use keyed_limiter::KeyedLimiter;
 use std::sync::Arc;
 
 /// A running broker. Cheap to clone.
@@ -22,6 +32,9 @@ struct Inner {
     context: Arc<BrokerContext>,
     topic_admin: Arc<TopicAdminClient>,
     web_urls: (String, Option<String>),
+    brokers: BrokerClient,
+    /// Runs the steps of workflows one at a time per topic.
+    leased_calls: KeyedLimiter,
 }
 
 impl BrokerFacade {
@@ -30,7 +43,24 @@ impl BrokerFacade {
             topic_admin: TopicAdminClient::start(Arc::clone(&handle.context)),
             context: handle.context,
             web_urls: handle.web_urls,
+            brokers: BrokerClient::new(),
+            leased_calls: KeyedLimiter::new(1),
         }))
+    }
+
+    /// Lets the binary protocol's topic lists include the non-persistent topics of other brokers.
+    pub fn share_non_persistent_topics(&self) {
+        let broker = self.clone();
+        self.0
+            .context
+            .resources
+            .set_non_persistent_source(Box::new(move |namespace| {
+                let broker = broker.clone();
+                Box::pin(async move {
+                    let names = broker.non_persistent_topics(&namespace).await;
+                    names.map_err(|error| error.to_string())
+                })
+            }));
     }
 
     pub fn settings(&self) -> &BrokerSettings {
@@ -69,6 +99,9 @@ impl BrokerFacade {
 
     /// The broker id in Pulsar's format: the HTTP host and port.
     pub fn id(&self) -> &str {
+        if let Some(cluster) = self.cluster() {
+            return cluster.broker_id();
+        }
         let url = self.web_url();
         url.strip_prefix("http://").unwrap_or(url)
     }

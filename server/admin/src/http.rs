@@ -8,6 +8,7 @@ pub(crate) mod header_case;
 pub(crate) mod json;
 pub(crate) mod limiter;
 mod origin;
+pub(crate) mod redirect;
 mod request_log;
 pub(crate) mod response;
 pub(crate) mod route;

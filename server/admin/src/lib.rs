@@ -4,22 +4,23 @@
 //! | --- | --- |
 //! | `rest` | one file per REST resource: its routes, bodies and handlers |
 //! | `http` | connections, routing, extractors, responses and errors |
-//! | [`authorization`], [`ownership`] | the two checks that every request passes |
-//! | `facade` | the handlers' only access to topics, shards and metadata |
+//! | [`authorization`], `ownership` | the two checks that every request passes |
+//! | `facade` | the handlers' only access to topics, shards, metadata and other brokers |
 //! | `workflows` | topic deletion and partition expansion, which resume after a crash |
-//! | `policies`, `stats`, `metrics`, `bundles` | Pulsar's formats and rules |
+//! | `policies`, `stats`, `metrics` | Pulsar's formats and rules |
 
 pub mod authorization;
-mod bundles;
 mod facade;
 mod http;
 mod metrics;
-pub mod ownership;
+mod ownership;
 mod policies;
 mod rest;
 mod stats;
 mod workflows;
 
+#[cfg(test)]
+mod cluster_tests;
 #[cfg(test)]
 mod recovery_tests;
 #[cfg(test)]
@@ -31,7 +32,7 @@ use http::limiter::RequestLimiter;
 use hulse_broker::Budget;
 use hulse_broker::handle::BrokerHandle;
 use metrics::MetricsManager;
-use ownership::{Ownership, Standalone};
+use ownership::Ownership;
 use rest::messages::{MESSAGES_BYTES_MAX, MESSAGES_MAX};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,30 +73,36 @@ struct Api {
 
 /// Resumes interrupted admin operations, then serves HTTP in the background until the broker stops.
 pub async fn start(broker: BrokerHandle, listener: TcpListener) {
-    start_api(broker, listener, Arc::new(AllowAll), Arc::new(Standalone)).await;
+    start_api(broker, listener, Arc::new(AllowAll), None).await;
 }
 
+/// `ownership` replaces the lookup of owners in tests.
 async fn start_api(
     broker: BrokerHandle,
     listener: TcpListener,
     authorizer: Arc<dyn Authorizer>,
-    ownership: Arc<dyn Ownership>,
+    ownership: Option<Arc<dyn Ownership>>,
 ) -> Api {
     let stage = broker.stage.clone();
     let broker = BrokerFacade::new(broker);
     let api = Api {
         workflows: Arc::new(Workflows::new(broker.clone())),
+        ownership: ownership.unwrap_or_else(|| Arc::new(broker.clone())),
         broker,
         metrics: Arc::default(),
         message_limiter: RequestLimiter::new(MESSAGES_MAX, "reading messages"),
         authorizer,
-        ownership,
     };
     let workflows = Arc::clone(&api.workflows);
-    let recovery = tokio::spawn(async move { workflows.resume_interrupted().await });
-    // Recover first, or reconnecting clients could recreate a topic that is being deleted.
-    // After the timeout, recovery continues in the background.
-    drop(timeout(RECOVERY_TIMEOUT, recovery).await);
+    api.broker.share_non_persistent_topics();
+    if api.broker.cluster().is_some() {
+        tokio::spawn(async move { workflows.resume_continuously().await });
+    } else {
+        let recovery = tokio::spawn(async move { workflows.resume_interrupted().await });
+        // Recover first, or reconnecting clients could recreate a topic that is being deleted.
+        // After the timeout, recovery continues in the background.
+        drop(timeout(RECOVERY_TIMEOUT, recovery).await);
+    }
     let router = http::router::build(rest::routes(), &api);
     tokio::spawn(http::server::serve(
         router,

@@ -1,5 +1,8 @@
 //! Which broker must handle a route, and the lookup of that broker.
 
+use crate::facade::BrokerFacade;
+use crate::http::error::{ApiError, ApiResult};
+use hulse_broker::handle::{Assign, ClusterError, Route, Target};
 use hulse_model::{NamespaceName, TopicName};
 use std::pin::Pin;
 
@@ -8,6 +11,8 @@ use std::pin::Pin;
 pub enum RunsOn {
     /// The broker that received the request.
     AnyBroker,
+    /// Any broker of the cluster that serves the topic in the path.
+    ServingCluster,
     /// The owner of the topic in the path.
     TopicOwner,
     /// The owner of the bundle in the path.
@@ -19,6 +24,8 @@ pub enum RunsOn {
 pub enum ServiceUnit<'a> {
     /// A topic, owned through its bundle.
     Topic(&'a TopicName),
+    /// The cluster that serves a topic.
+    ClusterOf(&'a TopicName),
     /// A bundle of a namespace, by its range.
     Bundle(&'a NamespaceName, &'a str),
 }
@@ -28,24 +35,76 @@ pub enum ServiceUnit<'a> {
 pub enum Owner {
     /// This broker handles the request.
     Local,
-    /// The request is redirected (307) to the broker with this HTTP URL.
-    Remote(String),
+    /// The request is redirected (307).
+    Remote {
+        /// The HTTP URL of the owner, of the broker that assigns one, or of a peer cluster.
+        url: String,
+        /// Tells that broker to acquire the bundle.
+        authoritative: bool,
+    },
 }
 
-/// The result of an owner lookup. An error is the reason of a 503.
-pub type OwnerLookup<'a> = Pin<Box<dyn Future<Output = Result<Owner, String>> + Send + 'a>>;
+impl Owner {
+    /// Where a lookup's result sends an HTTP request.
+    pub fn of(route: Route) -> ApiResult<Owner> {
+        let (broker, authoritative) = match route {
+            Route::Local | Route::Unowned => return Ok(Owner::Local),
+            Route::Owner(broker) | Route::PeerCluster(broker) => (broker, false),
+            Route::Redirect {
+                broker,
+                authoritative,
+            } => (broker, authoritative),
+        };
+        match broker
+            .web_url
+            .clone()
+            .or_else(|| broker.web_url_tls.clone())
+        {
+            Some(url) => Ok(Owner::Remote { url, authoritative }),
+            None => Err(ApiError::new(412, format!("{} has no HTTP URL", broker.id))),
+        }
+    }
+}
+
+/// The result of an owner lookup.
+pub type OwnerLookup<'a> = Pin<Box<dyn Future<Output = ApiResult<Owner>> + Send + 'a>>;
 
 /// Finds the owner for every route that needs one, before its handler runs.
 pub trait Ownership: Send + Sync {
-    /// Looks up the owner of a topic or bundle.
-    fn owner_of<'a>(&'a self, unit: ServiceUnit<'a>) -> OwnerLookup<'a>;
+    /// Looks up the owner. `authoritative` is the request's query parameter.
+    fn owner_of<'a>(&'a self, unit: ServiceUnit<'a>, authoritative: bool) -> OwnerLookup<'a>;
 }
 
-/// A standalone broker owns every bundle.
-pub struct Standalone;
-
-impl Ownership for Standalone {
-    fn owner_of<'a>(&'a self, _: ServiceUnit<'a>) -> OwnerLookup<'a> {
-        Box::pin(async { Ok(Owner::Local) })
+impl Ownership for BrokerFacade {
+    fn owner_of<'a>(&'a self, unit: ServiceUnit<'a>, authoritative: bool) -> OwnerLookup<'a> {
+        Box::pin(async move {
+            let Some(cluster) = self.cluster() else {
+                return Ok(Owner::Local);
+            };
+            let route = match unit {
+                ServiceUnit::Topic(topic) => {
+                    self.route(Target::Topic(topic.clone()), authoritative)
+                        .await
+                }
+                ServiceUnit::ClusterOf(topic) => {
+                    let route = cluster
+                        .lookup(Target::Topic(topic.clone()), Assign::No)
+                        .await;
+                    route.map(|route| match route {
+                        Route::PeerCluster(_) => route,
+                        _ => Route::Local,
+                    })
+                }
+                ServiceUnit::Bundle(namespace, range) => {
+                    let bundle = self.bundle(namespace, range).await?;
+                    self.route(Target::Bundle(bundle), authoritative).await
+                }
+            };
+            match route {
+                // Pulsar's answer for a missing namespace differs by route, so the handler gives it.
+                Err(ClusterError::NotFound(_)) => Ok(Owner::Local),
+                route => Owner::of(route?),
+            }
+        })
     }
 }

@@ -1,5 +1,5 @@
 use crate::authorization::AllowAll;
-use crate::ownership::Standalone;
+use crate::workflows::LeasedTopic;
 use bytes::{Bytes, BytesMut};
 use hulse_broker::{Broker, BrokerSettings, ShutdownOutcome};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
@@ -33,7 +33,7 @@ async fn start_with_api(folder: &Path) -> (Broker, crate::Api) {
             ..BrokerSettings::default()
         },
         async |broker, listener| {
-            let api = crate::start_api(broker, listener, Arc::new(AllowAll), Arc::new(Standalone));
+            let api = crate::start_api(broker, listener, Arc::new(AllowAll), None);
             drop(sender.send(api.await));
         },
     );
@@ -274,10 +274,8 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
     // Simulate the delayed cleanup of a deletion that found no topic.
     let topic = TopicName::parse("public/default/anew").unwrap();
-    api.workflows
-        .delete_policies_and_schemas(&topic)
-        .await
-        .unwrap();
+    let leased = LeasedTopic::acquire(&api.broker, &topic).await.unwrap();
+    leased.delete_policies_and_schemas().await.unwrap();
     let response = call_admin(&broker, "GET", path, "").await;
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     let response = call(&broker, "GET", "anew/maxConsumers", "").await;

@@ -4,6 +4,7 @@
 mod broker_stats;
 mod brokers;
 mod clusters;
+mod forwarded;
 mod lag;
 mod lookup;
 pub(crate) mod messages;
@@ -38,6 +39,7 @@ pub fn routes() -> Vec<Route> {
         broker_stats::declare,
         brokers::declare,
         clusters::declare,
+        forwarded::declare,
         lag::declare,
         lookup::declare,
         messages::declare,

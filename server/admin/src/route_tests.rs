@@ -3,7 +3,7 @@
 use crate::Target;
 use crate::authorization::{AllowAll, Authorizer, Permission};
 use crate::http::route::Route;
-use crate::ownership::{Owner, OwnerLookup, Ownership, RunsOn, ServiceUnit, Standalone};
+use crate::ownership::{Owner, OwnerLookup, Ownership, RunsOn, ServiceUnit};
 use crate::rest::routes;
 use hulse_broker::{Broker, BrokerSettings};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ fn status_table_lists_exactly_the_declared_routes() {
 async fn start(
     folder: &Path,
     authorizer: Arc<dyn Authorizer>,
-    ownership: Arc<dyn Ownership>,
+    ownership: Option<Arc<dyn Ownership>>,
 ) -> Broker {
     let settings = BrokerSettings {
         data_directory: folder.to_owned(),
@@ -113,7 +113,7 @@ impl Authorizer for DenyAll {
 #[tokio::test]
 async fn every_route_is_authorized_with_its_permission_and_target() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = start(folder.path(), Arc::new(DenyAll), Arc::new(Standalone)).await;
+    let broker = start(folder.path(), Arc::new(DenyAll), None).await;
     for route in routes() {
         let (path, response) = call(&broker, &route).await;
         let reason = format!("{:?} true", route.permission).replace('"', "");
@@ -128,18 +128,24 @@ async fn every_route_is_authorized_with_its_permission_and_target() {
 struct OwnedElsewhere;
 
 impl Ownership for OwnedElsewhere {
-    fn owner_of<'a>(&'a self, _: ServiceUnit<'a>) -> OwnerLookup<'a> {
-        Box::pin(async { Ok(Owner::Remote("http://owner.invalid".to_owned())) })
+    fn owner_of<'a>(&'a self, _: ServiceUnit<'a>, authoritative: bool) -> OwnerLookup<'a> {
+        let url = "http://owner.invalid".to_owned();
+        Box::pin(async move { Ok(Owner::Remote { url, authoritative }) })
     }
 }
 
 #[tokio::test]
 async fn routes_that_need_the_owner_are_redirected_to_it() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = start(folder.path(), Arc::new(AllowAll), Arc::new(OwnedElsewhere)).await;
+    let broker = start(
+        folder.path(),
+        Arc::new(AllowAll),
+        Some(Arc::new(OwnedElsewhere)),
+    )
+    .await;
     for route in routes() {
         let (path, response) = call(&broker, &route).await;
-        let location = format!("location: http://owner.invalid{path}?a=b\r\n");
+        let location = format!("location: http://owner.invalid{path}?a=b&authoritative=false\r\n");
         let is_redirected = response.starts_with("HTTP/1.0 307") && response.contains(&location);
         let needs_owner = route.runs_on != RunsOn::AnyBroker;
         assert_eq!(is_redirected, needs_owner, "{path}: {response}");
@@ -151,7 +157,7 @@ async fn routes_that_need_the_owner_are_redirected_to_it() {
 #[tokio::test]
 async fn missing_routes_are_not_reported_as_a_wrong_method() {
     let folder = tempfile::tempdir().unwrap();
-    let broker = start(folder.path(), Arc::new(AllowAll), Arc::new(Standalone)).await;
+    let broker = start(folder.path(), Arc::new(AllowAll), None).await;
     for ((method, path), (status, _)) in documented() {
         if status == "not yet" {
             let response = send(&broker, &method, &fill(&path, |_| "1")).await;

@@ -1,23 +1,22 @@
-//! Topic operations that take several metadata updates. Each stores an intent record while it runs,
-//! so that the next start can complete it.
+//! Topic operations that take several metadata updates. Each holds the topic's lease and stores an
+//! intent record while it runs. Any broker completes an intent that has no lease.
 
 mod deletion;
 mod expansion;
+mod lease;
 mod recovery;
-mod topic_locks;
+
+pub(crate) use lease::LeasedTopic;
 
 use crate::facade::BrokerFacade;
-use topic_locks::TopicLocks;
 
 /// Deletes topics and adds partitions.
 pub struct Workflows {
     broker: BrokerFacade,
-    locks: TopicLocks,
 }
 
 impl Workflows {
     pub fn new(broker: BrokerFacade) -> Workflows {
-        let locks = TopicLocks::default();
-        Workflows { broker, locks }
+        Workflows { broker }
     }
 }

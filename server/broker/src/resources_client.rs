@@ -7,12 +7,13 @@ use crate::metadata::topic_watch::TopicWatchManager;
 use hulse_events::{
     BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
 };
-use hulse_metadata_store::{MetadataReply, MetadataRequest};
-use hulse_model::{SessionId, TopicName};
+use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
+use hulse_model::{NamespaceName, SessionId, TopicName};
 use hulse_resources::pattern::TopicPattern;
 use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
 use serde_json::Value;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -23,11 +24,17 @@ const CONCURRENT_OPS_MAX: usize = 64;
 /// Timeout for one round trip to the metadata store.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Lists a namespace's non-persistent topics on all brokers.
+pub type NonPersistentSource = Box<dyn Fn(NamespaceName) -> TopicListFuture + Send + Sync>;
+
+type TopicListFuture = Pin<Box<dyn Future<Output = Result<Vec<String>, String>> + Send>>;
+
 /// Async access to clusters, tenants, namespaces and topic lists.
 pub struct ResourcesClient {
     metadata: MetadataClient,
     policies: Arc<ChangeFeed>,
     permits: Semaphore,
+    non_persistent: OnceLock<NonPersistentSource>,
     /// The topic list watchers.
     pub watchers: Arc<TopicWatchManager>,
 }
@@ -48,8 +55,22 @@ impl ResourcesClient {
             metadata,
             policies,
             permits: Semaphore::new(CONCURRENT_OPS_MAX),
+            non_persistent: OnceLock::new(),
             watchers,
         }
+    }
+
+    /// Replaces the listing of non-persistent topics, which by default has only those in use on this
+    /// broker. Later calls have no effect.
+    pub fn set_non_persistent_source(&self, source: NonPersistentSource) {
+        self.non_persistent.get_or_init(|| source);
+    }
+
+    /// Reports the changes at and below `prefix` for the life of the broker.
+    pub fn watch(&self, prefix: &str) -> Result<Arc<ChangeFeed>, MetadataError> {
+        let feed = Arc::new(ChangeFeed::default());
+        self.metadata.watch(prefix, feed.clone())?;
+        Ok(feed)
     }
 
     /// Runs a request to completion. Policies that it changed are queued for every shard before it
@@ -84,7 +105,8 @@ impl ResourcesClient {
             Ok(Ok(replies)) => Ok(replies),
             _ => Err(ResourceError {
                 kind: ResourceErrorKind::Storage,
-                message: "the metadata store timed out; check whether the disk is stalled"
+                message: "the metadata store timed out; check whether the disk is stalled or the store is \
+                          unreachable"
                     .to_owned(),
             }),
         }
@@ -209,9 +231,12 @@ impl ResourcesClient {
         let metadata_error = |text: String| BrokerError::new(ErrorCode::MetadataError, text);
         let mut names = Vec::new();
         if request.non_persistent {
-            let text = "a shard did not respond in time; try again";
-            let non_persistent = broker.non_persistent_topics(&request.namespace).await;
-            names = non_persistent.ok_or_else(|| metadata_error(text.to_owned()))?;
+            let listed = match self.non_persistent.get() {
+                Some(source) => source(request.namespace.clone()).await,
+                None => (broker.non_persistent_topics(&request.namespace).await)
+                    .ok_or_else(|| "a shard did not respond in time; try again".to_owned()),
+            };
+            names = listed.map_err(metadata_error)?;
         }
         if request.persistent {
             let listed = self.request(ResourceRequest::Topics {

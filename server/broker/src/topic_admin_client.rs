@@ -10,6 +10,7 @@ use hulse_events::{
 };
 use hulse_model::{Position, RequestId, SessionId, TopicName};
 use hulse_shard::ShardInput;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -30,7 +31,7 @@ enum TopicResponse {
 }
 
 /// The last message of a topic.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct LastMessage {
     /// The entry's position, or (-1, -1) if the topic is empty.
     pub position: Position,

@@ -1,14 +1,15 @@
 //! Reads and changes clusters, tenants, namespaces, policies and topic records.
 
 use super::BrokerFacade;
-use crate::bundles::Bundles;
 use crate::http::error::{ApiError, ApiResult};
 use crate::http::response::Empty;
-use hulse_model::{NamespaceName, TopicName};
+use hulse_broker::handle::ChangeFeed;
+use hulse_model::{Bundles, NamespaceName, TopicName};
 use hulse_resources::ResourceRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use std::sync::Arc;
 
 /// Pulsar's `PartitionedTopicMetadata`.
 #[derive(Serialize)]
@@ -31,6 +32,12 @@ impl BrokerFacade {
     pub async fn update_metadata(&self, request: ResourceRequest) -> ApiResult<Empty> {
         self.0.context.resources.request(request).await?;
         Ok(Empty::NoContent)
+    }
+
+    /// Reports the changes at and below a metadata path.
+    pub fn watch_metadata(&self, prefix: &str) -> ApiResult<Arc<ChangeFeed>> {
+        let feed = self.0.context.resources.watch(prefix);
+        feed.map_err(|error| ApiError::new(500, error.to_string()))
     }
 
     /// All policies of a namespace.
@@ -78,6 +85,21 @@ impl BrokerFacade {
             must_exist: true,
         };
         self.metadata(request).await
+    }
+
+    /// The names of a namespace's non-persistent topics that were created explicitly or are in use
+    /// on any broker, sorted.
+    pub async fn non_persistent_topics(&self, namespace: &NamespaceName) -> ApiResult<Vec<String>> {
+        let mut names = match self.cluster() {
+            Some(cluster) => self.non_persistent_in_cluster(cluster, namespace).await?,
+            None => self.local_non_persistent_topics(namespace).await?,
+        };
+        let namespace = namespace.clone();
+        let request = ResourceRequest::NonPersistentTopics { namespace };
+        names.extend(self.metadata::<Vec<String>>(request).await?);
+        names.sort();
+        names.dedup();
+        Ok(names)
     }
 
     /// The partition count of a topic together with its properties.

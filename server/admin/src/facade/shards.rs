@@ -18,7 +18,19 @@ impl BrokerFacade {
             self.ask(shard, |id| ShardRequest::Ping { id }).await?;
         }
         if !self.0.context.ping_ledger_store().await {
-            let reason = "the journal did not respond; check whether the disk is stalled";
+            let reason = match self.cluster() {
+                Some(_) => "the BookKeeper client did not respond",
+                None => "the journal did not respond; check whether the disk is stalled",
+            };
+            return Err(ApiError::new(503, reason));
+        }
+        self.check_joined()
+    }
+
+    /// Fails while a broker of a cluster cannot own bundles.
+    pub fn check_joined(&self) -> ApiResult<()> {
+        if self.cluster().is_some_and(|cluster| !cluster.is_joined()) {
+            let reason = "the broker is not registered; check its connection to the metadata store";
             return Err(ApiError::new(503, reason));
         }
         Ok(())
@@ -69,8 +81,11 @@ impl BrokerFacade {
         Ok(all)
     }
 
-    /// The names of a namespace's non-persistent topics that are in use, sorted.
-    pub async fn non_persistent_topics(&self, namespace: &NamespaceName) -> ApiResult<Vec<String>> {
+    /// The names of a namespace's non-persistent topics that are in use on this broker.
+    pub(super) async fn local_non_persistent_topics(
+        &self,
+        namespace: &NamespaceName,
+    ) -> ApiResult<Vec<String>> {
         let names = self.0.context.non_persistent_topics(namespace).await;
         names.ok_or_else(|| ApiError::new(503, "a shard did not respond in time"))
     }

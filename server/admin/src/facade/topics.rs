@@ -1,18 +1,14 @@
 //! Runs operations on one topic, its partitions or its schemas.
 
 use super::BrokerFacade;
+use super::topic_requests::{TopicCall, TopicReply, TopicRequest};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::handle::LastMessage;
 use hulse_events::{
     AdminOp, AdminResult, EntrySelector, ErrorCode, SchemaRequest, StoredEntry, VersionedSchema,
 };
-use hulse_model::{Position, TopicName};
-use hulse_pulsar_wire::entry::EntryHeaders;
-use hulse_pulsar_wire::peek::peek;
+use hulse_model::{Domain, Position, TopicName};
 use hulse_shard::DetailedTopicStats;
-
-/// A topic can be unloaded again before its stats are read, so loading is retried.
-const LOAD_ATTEMPTS_MAX: u32 = 3;
 
 /// The partitions of a topic, or the topic itself if it is not partitioned.
 pub struct Partitions {
@@ -34,14 +30,25 @@ impl BrokerFacade {
     /// The partition count, or 0 if the topic is not partitioned. `may_create` allows
     /// auto-creation.
     pub async fn partition_count(&self, topic: &TopicName, may_create: bool) -> ApiResult<u32> {
-        let found = self.0.topic_admin.find(topic.clone(), may_create).await;
-        found.map_err(|error| ApiError::of_topic(topic, error))
+        self.find(topic, TopicRequest::Find { may_create }).await
     }
 
     /// Fails unless the topic exists or could be auto-created. Does not create it.
     pub async fn lookup(&self, topic: &TopicName) -> ApiResult<()> {
-        let found = self.0.topic_admin.lookup(topic.clone()).await.map(drop);
-        found.map_err(|error| ApiError::of_topic(topic, error))
+        self.find(topic, TopicRequest::Lookup).await.map(drop)
+    }
+
+    async fn find(&self, topic: &TopicName, request: TopicRequest) -> ApiResult<u32> {
+        let call = TopicCall::new(topic, request);
+        let reply = match topic.domain() {
+            Domain::Persistent => self.call_locally(&call).await,
+            // Only its owner knows whether clients have created it.
+            Domain::NonPersistent => self.call_owner(call).await,
+        };
+        match reply.map_err(|error| ApiError::of_topic(topic, error))? {
+            TopicReply::Partitions(count) => Ok(count),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// The partitions of an existing topic.
@@ -64,11 +71,43 @@ impl BrokerFacade {
         }
     }
 
-    /// Runs an admin operation on one topic. A missing namespace takes precedence over a missing
-    /// topic.
+    /// Runs an admin operation on one topic.
     pub async fn execute(&self, topic: &TopicName, op: AdminOp) -> ApiResult<AdminResult> {
-        let error = match self.0.topic_admin.execute(topic, op).await {
-            Ok(result) => return Ok(result),
+        match self.call(topic, TopicRequest::Execute(op)).await? {
+            TopicReply::Result(result) => Ok(result),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Runs an admin operation unless a workflow's lease has ended.
+    pub async fn execute_leased(
+        &self,
+        topic: &TopicName,
+        op: AdminOp,
+        lease: &str,
+    ) -> ApiResult<()> {
+        self.call_leased(topic, TopicRequest::Execute(op), lease)
+            .await
+    }
+
+    async fn call_leased(
+        &self,
+        topic: &TopicName,
+        request: TopicRequest,
+        lease: &str,
+    ) -> ApiResult<()> {
+        let call = TopicCall {
+            lease: Some(lease.to_owned()),
+            ..TopicCall::new(topic, request)
+        };
+        self.call_owner(call).await?;
+        Ok(())
+    }
+
+    /// A missing namespace takes precedence over a missing topic.
+    async fn call(&self, topic: &TopicName, request: TopicRequest) -> ApiResult<TopicReply> {
+        let error = match self.call_owner(TopicCall::new(topic, request)).await {
+            Ok(reply) => return Ok(reply),
             Err(error) => ApiError::of_topic(topic, error),
         };
         if error.is_missing_topic() {
@@ -89,8 +128,10 @@ impl BrokerFacade {
     ) -> ApiResult<Vec<(TopicName, AdminResult)>> {
         let partitions = self.partitions(topic).await?;
         let (mut results, mut first_error) = (Vec::new(), None);
-        for partition in &partitions.names {
-            match partitions.unless_deleted(self.execute(partition, op.clone()).await) {
+        let execute = |partition| self.execute(partition, op.clone());
+        let executed = self.each(&partitions.names, execute).await;
+        for (partition, result) in partitions.names.iter().zip(executed) {
+            match partitions.unless_deleted(result) {
                 Ok(result) => results.extend(result.map(|result| (partition.clone(), result))),
                 Err(error) => {
                     first_error = first_error.or(Some(error.for_parent_of(partition, topic)))
@@ -118,28 +159,56 @@ impl BrokerFacade {
 
     /// Reads the publish time of an entry, in Unix milliseconds.
     pub async fn publish_time(&self, topic: &TopicName, at: Position) -> ApiResult<Option<u64>> {
-        let entry = self.read(topic, EntrySelector::At(at)).await?;
-        Ok(entry.and_then(|entry| {
-            let headers = EntryHeaders::parse(&entry.body).ok()?;
-            Some(peek(headers.metadata).ok()?.publish_time_ms)
-        }))
+        match self.call(topic, TopicRequest::PublishTime(at)).await? {
+            TopicReply::PublishTime(time) => Ok(time),
+            other => Err(unexpected(&other)),
+        }
     }
 
     pub async fn last_message(&self, topic: &TopicName) -> ApiResult<LastMessage> {
-        let last = self.0.topic_admin.last_message(topic).await;
-        last.map_err(|error| ApiError::of_topic(topic, error))
+        match self.call(topic, TopicRequest::LastMessage).await? {
+            TopicReply::LastMessage(last) => Ok(last),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Loads a topic and returns its detailed stats.
     pub async fn stats(&self, topic: &TopicName) -> ApiResult<Box<DetailedTopicStats>> {
-        for _ in 0..LOAD_ATTEMPTS_MAX {
-            self.execute(topic, AdminOp::Open).await?;
-            if let Some(stats) = self.stats_if_loaded(topic).await? {
-                return Ok(stats);
-            }
+        Ok(self.stats_and_owner(topic).await?.0)
+    }
+
+    /// Like `stats`, with the id of the topic's broker.
+    pub async fn stats_and_owner(
+        &self,
+        topic: &TopicName,
+    ) -> ApiResult<(Box<DetailedTopicStats>, String)> {
+        match self.call(topic, TopicRequest::Stats).await? {
+            TopicReply::Stats { stats, owner } => Ok((stats, owner)),
+            other => Err(unexpected(&other)),
         }
-        let text = format!("{topic} was unloaded while its stats were read; try again");
-        Err(ApiError::new(503, text))
+    }
+
+    /// Converts the stats of each partition that exists.
+    pub async fn map_stats<'a, T>(
+        &self,
+        partitions: &'a Partitions,
+        convert: impl Fn(Box<DetailedTopicStats>) -> T,
+    ) -> ApiResult<Vec<(&'a TopicName, T)>> {
+        let convert = &convert;
+        let read = |name| async move {
+            let stats = partitions.unless_deleted(self.stats(name).await)?;
+            Ok(stats.map(|stats| (name, convert(stats))))
+        };
+        let all = self.try_each(&partitions.names, read).await?;
+        Ok(all.into_iter().flatten().collect())
+    }
+
+    /// Whether a topic has producers or consumers. Does not load it.
+    pub async fn is_in_use(&self, topic: &TopicName) -> ApiResult<bool> {
+        match self.call(topic, TopicRequest::IsInUse).await? {
+            TopicReply::IsInUse(is_in_use) => Ok(is_in_use),
+            other => Err(unexpected(&other)),
+        }
     }
 
     /// Clears the backlog of all subscriptions, or of `only` if it exists.
@@ -163,7 +232,10 @@ impl BrokerFacade {
 
     /// Runs an operation, unless its topic or subscription does not exist.
     pub async fn execute_if_exists(&self, topic: &TopicName, op: AdminOp) -> ApiResult<()> {
-        match self.0.topic_admin.execute(topic, op).await {
+        match self
+            .call_owner(TopicCall::new(topic, TopicRequest::Execute(op)))
+            .await
+        {
             Err(error) => match error.code {
                 ErrorCode::TopicNotFound | ErrorCode::SubscriptionNotFound => Ok(()),
                 _ => Err(error.into()),
@@ -172,9 +244,11 @@ impl BrokerFacade {
         }
     }
 
-    /// Deletes one topic or partition with its data. Needs `force` if it has clients.
-    pub async fn delete_topic(&self, topic: &TopicName, force: bool) -> ApiResult<()> {
-        Ok(self.0.topic_admin.delete(topic.clone(), force).await?)
+    /// Deletes one topic or partition with its data, unless the workflow's lease has ended. Needs
+    /// `force` if it has clients.
+    pub async fn delete_topic(&self, topic: &TopicName, force: bool, lease: &str) -> ApiResult<()> {
+        self.call_leased(topic, TopicRequest::Delete { force }, lease)
+            .await
     }
 
     /// Sends a request to the schema registry.
@@ -192,4 +266,11 @@ impl BrokerFacade {
         let all = self.0.topic_admin.schemas(topic).await;
         all.map_err(|error| ApiError::of_topic(topic, error))
     }
+}
+
+fn unexpected(reply: &TopicReply) -> ApiError {
+    ApiError::new(
+        500,
+        format!("unexpected reply from the topic's broker: {reply:?}"),
+    )
 }

@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use hulse_broker::handle::ClusterError;
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::TopicName;
 use hulse_resources::{ResourceError, ResourceErrorKind};
@@ -124,6 +125,17 @@ impl From<ResourceError> for ApiError {
             ResourceErrorKind::Storage => 500,
         };
         ApiError::new(status, error.message)
+    }
+}
+
+impl From<ClusterError> for ApiError {
+    fn from(error: ClusterError) -> ApiError {
+        match error {
+            ClusterError::NotFound(reason) => ApiError::new(404, reason),
+            ClusterError::Precondition(reason) => ApiError::new(412, reason),
+            ClusterError::TooManyRequests(reason) => ApiError::new(429, reason),
+            ClusterError::Unavailable(reason) => ApiError::new(503, reason),
+        }
     }
 }
 

@@ -28,6 +28,9 @@ pub struct Subscription(pub String);
 /// The query parameters. Of a repeated parameter the first counts, as in Pulsar.
 pub struct Query<T>(pub T);
 
+/// All query parameters, in order.
+pub struct QueryPairs(pub Vec<(String, String)>);
+
 /// The JSON body, whatever its `Content-Type`. An empty body is null.
 pub struct JsonBody<T>(pub T);
 
@@ -86,6 +89,7 @@ extractor!(Topic, |parts, _| {
 extractor!(Subscription, |parts, _| {
     from_target(parts, |target| target.subscription().map(str::to_owned)).map(Subscription)
 });
+extractor!(QueryPairs, |parts, _| query_pairs(parts).map(QueryPairs));
 extractor!(PersistentTopic, |parts, _| {
     let topic = from_target(parts, |target| target.topic().cloned())?;
     let refusal = "This operation is not supported on a non-persistent topic";
@@ -105,14 +109,15 @@ impl<T: DeserializeOwned> FromRequestParts<Api> for Query<T> {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &Api) -> ApiResult<Self> {
-        json::convert(query_object(parts)?, "query").map(Query)
+        let object = query_pairs(parts)?.into_iter().rev().collect();
+        json::convert(object, "query").map(Query)
     }
 }
 
-fn query_object(parts: &Parts) -> ApiResult<Value> {
+fn query_pairs(parts: &Parts) -> ApiResult<Vec<(String, String)>> {
     let pairs = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri);
     let pairs = pairs.map_err(|error| ApiError::new(400, error.body_text()))?;
-    Ok(pairs.0.into_iter().rev().collect())
+    Ok(pairs.0)
 }
 
 impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {

@@ -2,7 +2,7 @@
 
 use super::connections::ActiveRequests;
 use super::error::{ApiError, shorten};
-use crate::facade::BrokerFacade;
+use crate::facade::{BrokerFacade, FORWARDED_PATH};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
@@ -58,6 +58,8 @@ pub async fn log_request(
                 let line = format!("refused {} with {}: {reason}", call(), status.as_u16());
                 log.write(&log.refusals, line, |line| tracing::warn!("{line}"));
             }
+            // The broker that forwarded it logs the change.
+            None if uri.path() == FORWARDED_PATH => {}
             None if !method.is_safe() && status.is_success() => {
                 let line = format!("admin change: {}", call());
                 log.write(&log.changes, line, |line| tracing::info!("{line}"));

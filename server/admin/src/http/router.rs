@@ -2,6 +2,7 @@
 //! ownership here, before its handler runs.
 
 use super::error::{ApiError, ApiResult};
+use super::redirect;
 use super::route::Route;
 use super::target::Target;
 use crate::Api;
@@ -10,7 +11,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::header::ALLOW;
 use axum::http::{Method, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,18 +43,24 @@ async fn dispatch(route: Arc<Route>, api: Api, mut request: Request) -> ApiResul
     let target = Target::parse(&route.path, request.uri().path())?;
     let authorized = api.authorizer.authorize(route.permission, &target);
     authorized.map_err(|reason| ApiError::new(403, reason))?;
-    if let Owner::Remote(url) = owner(&api, route.runs_on, &target).await? {
-        let path = request.uri().path_and_query();
-        let location = format!("{url}{}", path.map_or("", |path| path.as_str()));
-        return Ok(Redirect::temporary(&location).into_response());
+    let authoritative = redirect::is_authoritative(request.uri());
+    let owner = owner(&api, route.runs_on, &target, authoritative).await?;
+    if let Owner::Remote { url, authoritative } = owner {
+        return Ok(redirect::to(&url, request.uri(), authoritative));
     }
     request.extensions_mut().insert(target);
     Ok((route.handler)(request, api).await)
 }
 
-async fn owner(api: &Api, runs_on: RunsOn, target: &Target) -> ApiResult<Owner> {
+async fn owner(
+    api: &Api,
+    runs_on: RunsOn,
+    target: &Target,
+    authoritative: bool,
+) -> ApiResult<Owner> {
     let unit = match runs_on {
         RunsOn::AnyBroker => return Ok(Owner::Local),
+        RunsOn::ServingCluster => target.topic().map(ServiceUnit::ClusterOf),
         RunsOn::TopicOwner => target.topic().map(ServiceUnit::Topic),
         RunsOn::BundleOwner => {
             let bundle = target.namespace().zip(target.bundle());
@@ -61,8 +68,7 @@ async fn owner(api: &Api, runs_on: RunsOn, target: &Target) -> ApiResult<Owner> 
         }
     };
     let unit = unit.ok_or_else(|| ApiError::new(500, "the path names no topic or bundle"))?;
-    let owner = api.ownership.owner_of(unit).await;
-    owner.map_err(|reason| ApiError::new(503, reason))
+    api.ownership.owner_of(unit, authoritative).await
 }
 
 /// Answers 405 if the path is served with other methods.

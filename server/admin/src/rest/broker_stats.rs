@@ -5,12 +5,11 @@
 //! are shared with the shards, are held throughout.
 
 use super::prelude::*;
-use crate::bundles::Bundles;
 use crate::http::response::JSON_CONTENT_TYPE;
 use crate::http::streaming_body::{BodyWriter, StreamError, StreamingBody};
 use crate::stats::summary::TopicSummaryJson;
 use axum::body::Body;
-use hulse_model::{Domain, TopicName};
+use hulse_model::{BundleRange, Bundles, Domain, TopicName};
 use serde_json::json;
 use std::io::ErrorKind::TimedOut;
 
@@ -27,7 +26,7 @@ const TOPICS_PER_REQUEST: usize = 200;
 const TOPICS_PER_YIELD: usize = 1000;
 
 /// A topic's bundle, whether it is non-persistent, and its name.
-type SortKey = (usize, bool, TopicName);
+type SortKey = (BundleRange, bool, TopicName);
 
 async fn topics(api: Api) -> ApiResult<Response> {
     let permit = api.metrics.acquire().await?;
@@ -49,8 +48,8 @@ async fn write_all(broker: &BrokerFacade, writer: &mut BodyWriter) -> Result<(),
         begin_object(writer, index == 0, namespace.as_str()).await?;
         let keys = sorted(topics, &bundles).await;
         for (index, keys) in keys.chunk_by(|a, b| a.0 == b.0).enumerate() {
-            let bundle = keys.first().map_or(0, |key| key.0);
-            begin_object(writer, index == 0, &bundles.name(bundle)).await?;
+            let bundle = keys.first().map_or(BundleRange::FULL, |key| key.0);
+            begin_object(writer, index == 0, &bundle.to_string()).await?;
             let persistent = keys.partition_point(|(_, is_non_persistent, _)| !is_non_persistent);
             let (persistent, non_persistent) = keys.split_at(persistent);
             begin_object(writer, true, "persistent").await?;
@@ -81,7 +80,7 @@ async fn sorted(topics: Vec<TopicName>, bundles: &Bundles) -> Vec<SortKey> {
         keys.extend(chunk.iter().map(|topic| {
             let is_non_persistent = topic.domain() == Domain::NonPersistent;
             (
-                bundles.index_of(topic.as_str()),
+                bundles.bundle_of(topic).range,
                 is_non_persistent,
                 topic.clone(),
             )

@@ -1,22 +1,25 @@
-//! Brokers: health, configuration and owned bundles. The single broker is the leader and owns every
-//! bundle.
+//! Brokers: the list, the leader, health, configuration and owned bundles. A standalone broker is
+//! the leader and owns every bundle.
 
 use super::prelude::*;
+use crate::http::redirect;
+use axum::http::Uri;
+use hulse_model::Bundle;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/brokers")
         .route(GET, "/health", Superuser, AnyBroker, health)
-        .route(GET, "/ready", Authenticated, AnyBroker, async || "ok");
+        .route(GET, "/ready", Authenticated, AnyBroker, ready);
     routes.under("/admin/v2/brokers")
         .route(GET, "", Superuser, AnyBroker, list)
-        .route(GET, "/{cluster}", Superuser, AnyBroker, list)
+        .route(GET, "/{cluster}", Superuser, AnyBroker, list_of_cluster)
         .route(GET, "/leaderBroker", Superuser, AnyBroker, leader)
         .route(GET, "/{clusterName}/{brokerId}/ownedNamespaces", Superuser, AnyBroker, owned_bundles)
         .route(GET, "/health", Superuser, AnyBroker, health)
         .route(GET, "/healthcheck", Superuser, AnyBroker, health)
-        .route(GET, "/ready", Authenticated, AnyBroker, async || "ok")
+        .route(GET, "/ready", Authenticated, AnyBroker, ready)
         .route(GET, "/version", Authenticated, AnyBroker, async || env!("CARGO_PKG_VERSION"))
         .route(GET, "/backlog-quota-check", Superuser, AnyBroker, check_backlog_quotas)
         .route(GET, "/internal-configuration", Superuser, AnyBroker, internal_configuration)
@@ -51,40 +54,115 @@ struct InternalConfigurationData {
     zookeeper_servers: String,
 }
 
-/// The cluster name is ignored, as in Pulsar.
-async fn list(broker: BrokerFacade) -> Json<[String; 1]> {
-    Json([broker.id().to_owned()])
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct HealthQuery {
+    broker_id: Option<String>,
 }
 
-async fn leader(broker: BrokerFacade) -> Json<BrokerInfo> {
-    Json(BrokerInfo {
-        broker_id: broker.id().to_owned(),
-        service_url: broker.web_url().to_owned(),
-    })
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ClusterData {
+    service_url: Option<String>,
 }
 
-/// The bundles that contain known topics. Pulsar's endpoint calls them namespaces.
+async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
+    let Some(cluster) = broker.cluster() else {
+        return Ok(Json(vec![broker.id().to_owned()]));
+    };
+    let brokers = cluster.snapshot().await?.brokers;
+    Ok(Json(brokers.iter().map(|found| found.id.clone()).collect()))
+}
+
+/// Another cluster answers for itself. A standalone broker ignores the name, as in Pulsar.
+async fn list_of_cluster(broker: BrokerFacade, target: Target, uri: Uri) -> ApiResult<Response> {
+    let cluster = target.parameter("cluster").to_owned();
+    if broker.cluster().is_none() || cluster == broker.settings().cluster {
+        return Ok(list(broker).await?.into_response());
+    }
+    let no_url = ApiError::new(412, format!("Cluster {cluster} has no serviceUrl"));
+    let data: ClusterData = broker
+        .metadata(ResourceRequest::Cluster { cluster })
+        .await?;
+    let url = data.service_url.filter(|url| !url.is_empty());
+    Ok(redirect::to(&url.ok_or(no_url)?, &uri, false))
+}
+
+async fn leader(broker: BrokerFacade) -> ApiResult<Json<BrokerInfo>> {
+    let Some(cluster) = broker.cluster() else {
+        return Ok(Json(BrokerInfo {
+            broker_id: broker.id().to_owned(),
+            service_url: broker.web_url().to_owned(),
+        }));
+    };
+    let leader = cluster.snapshot().await?.leader;
+    let leader = leader.ok_or_else(|| ApiError::new(404, "Couldn't find leader broker"))?;
+    Ok(Json(BrokerInfo {
+        broker_id: leader.id.clone(),
+        service_url: leader.web_url.clone().unwrap_or_default(),
+    }))
+}
+
+/// A broker's bundles, which Pulsar's endpoint calls namespaces. For a standalone broker, those that
+/// contain known topics.
 async fn owned_bundles(
     broker: BrokerFacade,
+    target: Target,
 ) -> ApiResult<Json<BTreeMap<String, NamespaceOwnershipStatus>>> {
-    let mut all = BTreeMap::new();
-    for (namespace, topics) in broker.known_topics().await? {
-        let bundles = broker.bundles(&namespace).await.unwrap_or_default();
-        let owned = topics.iter().map(|topic| bundles.index_of(topic.as_str()));
-        for bundle in owned.collect::<BTreeSet<usize>>() {
-            let status = NamespaceOwnershipStatus {
-                broker_assignment: "shared",
-                is_active: true,
-                is_controlled: false,
-            };
-            all.insert(format!("{namespace}/{}", bundles.name(bundle)), status);
+    let mut owned: BTreeSet<Bundle> = BTreeSet::new();
+    match (broker.cluster(), target.parameter("brokerId")) {
+        (Some(cluster), id) if id == broker.id() => owned.extend(cluster.owned_bundles()),
+        (Some(cluster), id) => {
+            broker.find_broker(id).await?.ok_or_else(|| unknown(id))?;
+            let owners = cluster.snapshot().await?.owners.into_iter();
+            owned.extend(owners.filter_map(|(bundle, owner)| (owner == id).then_some(bundle)));
+        }
+        (None, _) => {
+            for (namespace, topics) in broker.known_topics().await? {
+                let bundles = broker.bundles(&namespace).await.unwrap_or_default();
+                owned.extend(topics.iter().map(|topic| bundles.bundle_of(topic)));
+            }
         }
     }
-    Ok(Json(all))
+    let status = || NamespaceOwnershipStatus {
+        broker_assignment: "shared",
+        is_active: true,
+        is_controlled: false,
+    };
+    Ok(Json(
+        owned
+            .iter()
+            .map(|bundle| (bundle.to_string(), status()))
+            .collect(),
+    ))
 }
 
-async fn health(broker: BrokerFacade) -> ApiResult<&'static str> {
-    broker.check_health().await.map(|()| "ok")
+fn unknown(id: &str) -> ApiError {
+    ApiError::new(
+        404,
+        format!("Broker id '{id}' not found in available brokers."),
+    )
+}
+
+async fn health(
+    broker: BrokerFacade,
+    Query(query): Query<HealthQuery>,
+    uri: Uri,
+) -> ApiResult<Response> {
+    let is_other = |id: &String| broker.cluster().is_some() && !id.is_empty() && id != broker.id();
+    if let Some(id) = query.broker_id.filter(is_other) {
+        let url = broker
+            .find_broker(&id)
+            .await?
+            .and_then(|other| other.web_url.clone());
+        return Ok(redirect::to(&url.ok_or_else(|| unknown(&id))?, &uri, false));
+    }
+    broker.check_health().await?;
+    Ok("ok".into_response())
+}
+
+async fn ready(broker: BrokerFacade) -> ApiResult<&'static str> {
+    broker.check_joined().map(|()| "ok")
 }
 
 async fn check_backlog_quotas(broker: BrokerFacade) -> Empty {
@@ -93,10 +171,23 @@ async fn check_backlog_quotas(broker: BrokerFacade) -> Empty {
 }
 
 async fn internal_configuration(broker: BrokerFacade) -> Json<InternalConfigurationData> {
-    let store = format!("hulse://{}", broker.settings().data_directory.display());
+    let first_set = |keys: &[&str], default: &str| {
+        let keys = keys.iter().filter(|_| broker.cluster().is_some());
+        let mut values = keys.map(|key| broker.configuration(key));
+        values
+            .find(|value| !value.is_empty())
+            .unwrap_or(default)
+            .to_owned()
+    };
+    let embedded = format!("hulse://{}", broker.settings().data_directory.display());
+    let store = first_set(&["metadataStoreUrl", "zookeeperServers"], &embedded);
+    let configuration = first_set(
+        &["configurationMetadataStoreUrl", "configurationStoreServers"],
+        &store,
+    );
     Json(InternalConfigurationData {
-        configuration_metadata_store_url: store.clone(),
-        configuration_store_servers: store.clone(),
+        configuration_metadata_store_url: configuration.clone(),
+        configuration_store_servers: configuration,
         ledgers_root_path: "/ledgers",
         metadata_store_url: store.clone(),
         zookeeper_servers: store,

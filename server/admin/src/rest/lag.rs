@@ -6,6 +6,7 @@
 //! if stored messages have to be counted first.
 
 use super::prelude::*;
+use futures_util::FutureExt;
 use hulse_events::AdminOp;
 use hulse_model::{Instant, TopicName, WallTime};
 use hulse_topic::{Lag, TopicStats};
@@ -19,7 +20,7 @@ pub fn declare(routes: &mut Routes) {
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Total time allowed for counting messages, one partition after another.
+/// Total time allowed for counting messages.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A topic's stats at one instant.
@@ -60,19 +61,21 @@ async fn lag(
     Query(LagQuery { subscription }): Query<LagQuery>,
 ) -> ApiResult<Json<Vec<SubscriptionLag>>> {
     let partitions = broker.partitions(&topic).await?;
-    // Best effort: missing counts are estimated, and errors surface when sampling.
-    let _ = tokio::time::timeout(COUNT_TIMEOUT, count_messages(&broker, &partitions.names)).await;
-    let (mut before, mut after) = (Vec::new(), Vec::new());
-    for partition in &partitions.names {
-        before.extend(partitions.unless_deleted(sample(&broker, partition).await)?);
-    }
+    // Counting makes the lag exact. Missing counts are estimated, and errors surface when sampling.
+    let count = |partition| broker.execute(partition, AdminOp::ComputeLag);
+    drop(tokio::time::timeout(COUNT_TIMEOUT, broker.each(&partitions.names, count)).await);
+    let sample = |partition| sample(&broker, partition).map(|it| partitions.unless_deleted(it));
+    let before = broker.try_each(&partitions.names, sample).await?;
     tokio::time::sleep(SAMPLE_INTERVAL).await;
-    for earlier in &before {
-        after.push(sample(&broker, &earlier.topic).await?);
-    }
+    let after = broker.try_each(&partitions.names, sample).await?;
+    let samples: Vec<(LagSample, LagSample)> = before
+        .into_iter()
+        .zip(after)
+        .filter_map(|(before, after)| before.zip(after))
+        .collect();
     let wanted = |name: &str| subscription.as_deref().is_none_or(|wanted| wanted == name);
     let mut all = Vec::new();
-    for samples @ (_, after) in before.iter().zip(&after) {
+    for (before, after) in &samples {
         let found = after.stats.subscriptions.iter();
         for found in found.filter(|found| wanted(&found.name)) {
             let mut lag = found.lag;
@@ -81,7 +84,12 @@ async fn lag(
                 let since_ms = broker.publish_time(&after.topic, position).await?;
                 lag.oldest = Some((position, since_ms));
             }
-            all.push(summarize(&found.name, lag, samples, broker.now().wall));
+            all.push(summarize(
+                &found.name,
+                lag,
+                (before, after),
+                broker.now().wall,
+            ));
         }
     }
     match (all.is_empty(), subscription) {
@@ -90,13 +98,6 @@ async fn lag(
             Err(ApiError::new(404, text))
         }
         _ => Ok(Json(all)),
-    }
-}
-
-/// Counts stored messages so that the lag is exact instead of estimated.
-async fn count_messages(broker: &BrokerFacade, partitions: &[TopicName]) {
-    for topic in partitions {
-        let _ = broker.execute(topic, AdminOp::ComputeLag).await;
     }
 }
 

@@ -1,7 +1,11 @@
-//! Topic lookup over HTTP, which always resolves to this broker.
+//! Topic lookup over HTTP.
 
 use super::prelude::*;
-use axum::http::HeaderMap;
+use crate::http::redirect;
+use crate::ownership::Owner;
+use axum::http::{HeaderMap, Uri};
+use hulse_broker::handle::{BrokerAddress, Route, Target as LookupTarget};
+use hulse_model::name::url_encode;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -34,13 +38,40 @@ async fn lookup(
     Topic(topic): Topic,
     Query(query): Query<LookupQuery>,
     headers: HeaderMap,
+    mut uri: Uri,
 ) -> ApiResult<Response> {
     let header = headers.get("X-Pulsar-ListenerName");
     let listener = match query.listener_name.as_str() {
         "" => header.and_then(|name| name.to_str().ok()).unwrap_or(""),
         name => name,
     };
-    let (url, url_tls) = broker.service_urls(listener)?;
+    let own_urls = broker.service_urls(listener)?;
+    let target = LookupTarget::Topic(topic.clone());
+    let route = broker
+        .route(target, redirect::is_authoritative(&uri))
+        .await?;
+    let (urls, web_urls) = match &route {
+        Route::Local => (own_urls, (Some(broker.web_url()), broker.web_url_tls())),
+        Route::Owner(owner) => {
+            let web_urls = (owner.web_url.as_deref(), owner.web_url_tls.as_deref());
+            (service_urls(owner, listener)?, web_urls)
+        }
+        _ => {
+            let Owner::Remote { url, authoritative } = Owner::of(route)? else {
+                return Err(ApiError::new(
+                    503,
+                    format!("{topic} has no owner; try again"),
+                ));
+            };
+            // Not every client repeats its headers after a redirect.
+            if listener != query.listener_name {
+                let (path, query) = (uri.path(), uri.query().unwrap_or_default());
+                let with_listener = format!("{path}?listenerName={}&{query}", url_encode(listener));
+                uri = with_listener.parse().unwrap_or(uri);
+            }
+            return Ok(redirect::to(&url, &uri, authoritative));
+        }
+    };
     match broker.lookup(&topic).await {
         Err(error) if error.is_missing_topic() => {
             return Err(ApiError::new(404, format!("Topic not found {topic}")));
@@ -48,18 +79,41 @@ async fn lookup(
         found => found?,
     }
     let data = LookupData {
-        broker_url: url.unwrap_or_default(),
+        broker_url: urls.0.unwrap_or_default(),
         broker_url_ssl: "",
-        broker_url_tls: url_tls.unwrap_or_default(),
-        http_url: broker.web_url(),
-        http_url_tls: broker.web_url_tls().unwrap_or_default(),
-        native_url: url.unwrap_or_default(),
+        broker_url_tls: urls.1.unwrap_or_default(),
+        http_url: web_urls.0.unwrap_or_default(),
+        http_url_tls: web_urls.1.unwrap_or_default(),
+        native_url: urls.0.unwrap_or_default(),
     };
     Ok(Json(data).into_response())
 }
 
+/// Another broker's plain and TLS service URLs on a listener, or on its default one for "".
+fn service_urls<'a>(
+    owner: &'a BrokerAddress,
+    listener: &str,
+) -> ApiResult<(Option<&'a str>, Option<&'a str>)> {
+    match owner.listeners.get(listener) {
+        Some(urls) => Ok((urls.binary.as_deref(), urls.binary_tls.as_deref())),
+        None if listener.is_empty() => {
+            Ok((owner.binary_url.as_deref(), owner.binary_url_tls.as_deref()))
+        }
+        None => Err(ApiError::new(
+            500,
+            format!(
+                "the broker {} does not have the listener {listener}",
+                owner.id
+            ),
+        )),
+    }
+}
+
 /// A topic's bundle. For a missing namespace this is the full range, as in Pulsar.
-async fn bundle(broker: BrokerFacade, Topic(topic): Topic) -> String {
-    let bundles = broker.bundles(topic.namespace()).await.unwrap_or_default();
-    bundles.name(bundles.index_of(topic.as_str()))
+async fn bundle(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<String> {
+    let bundles = match broker.bundles(topic.namespace()).await {
+        Err(error) if error.is_not_found() => Default::default(),
+        bundles => bundles?,
+    };
+    Ok(bundles.bundle_of(&topic).range.to_string())
 }

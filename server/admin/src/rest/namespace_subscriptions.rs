@@ -3,6 +3,7 @@
 
 use super::prelude::*;
 use hulse_events::AdminOp;
+use hulse_model::bundle::topic_hash;
 use hulse_model::{NamespaceName, TopicName};
 
 #[rustfmt::skip]
@@ -23,11 +24,11 @@ async fn clear_backlog(
     Namespace(namespace): Namespace,
     target: Target,
 ) -> ApiResult<Empty> {
-    let mut result = Ok(());
-    for topic in topics(&broker, &namespace, target.bundle()).await? {
-        result = result.and(broker.clear_backlog(&topic, target.subscription()).await);
-    }
-    result.and(Ok(Empty::NoContent))
+    let topics = topics(&broker, &namespace, target.bundle()).await?;
+    let clear = |topic| broker.clear_backlog(topic, target.subscription());
+    let results = broker.each(&topics, clear).await;
+    results.into_iter().collect::<ApiResult<()>>()?;
+    Ok(Empty::NoContent)
 }
 
 async fn unsubscribe(
@@ -40,11 +41,11 @@ async fn unsubscribe(
         subscription,
         force: false,
     };
-    let mut result = Ok(());
-    for topic in topics(&broker, &namespace, target.bundle()).await? {
-        result = result.and(broker.execute_if_exists(&topic, op.clone()).await);
-    }
-    result.and(Ok(Empty::NoContent))
+    let topics = topics(&broker, &namespace, target.bundle()).await?;
+    let unsubscribe = |topic| broker.execute_if_exists(topic, op.clone());
+    let results = broker.each(&topics, unsubscribe).await;
+    results.into_iter().collect::<ApiResult<()>>()?;
+    Ok(Empty::NoContent)
 }
 
 async fn topics(
@@ -54,8 +55,8 @@ async fn topics(
 ) -> ApiResult<Vec<TopicName>> {
     let mut names = broker.persistent_topics(namespace, false).await?;
     if let Some(bundle) = bundle {
-        let range = broker.bundles(namespace).await?.find(namespace, bundle)?;
-        names.retain(|name| range.contains_topic(name));
+        let range = broker.bundle(namespace, bundle).await?.range;
+        names.retain(|name| range.contains(topic_hash(name)));
     }
     let topics = names.iter().filter_map(|name| TopicName::parse(name).ok());
     Ok(topics.collect())

@@ -10,6 +10,5 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/brokers/shutdown", Superuser, AnyBroker, not_served)
         .route(POST, "/clusters/{cluster}/peers", Superuser, AnyBroker, not_served)
         .route(POST, "/namespaces/grantPermissionsOnTopics", Superuser, AnyBroker, not_served)
-        .route(POST, "/namespaces/revokePermissionsOnTopics", Superuser, AnyBroker, not_served)
-        .route(GET, "/non-persistent/{tenant}/{namespace}/{bundle}", OnNamespace(NamespaceOp::GetBundle), BundleOwner, not_served);
+        .route(POST, "/namespaces/revokePermissionsOnTopics", Superuser, AnyBroker, not_served);
 }

@@ -13,10 +13,10 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "/partitioned", OnNamespace(NamespaceOp::GetTopics), AnyBroker, list);
     routes.under(TOPIC)
         .route(GET, "/partitions", OnTopic(TopicOp::Lookup), AnyBroker, get)
-        .route(PUT, "/partitions", OnNamespace(NamespaceOp::CreateTopic), AnyBroker, create)
-        .route(POST, "/partitions", WritePolicy("PARTITION"), AnyBroker, expand)
-        .route(POST, "/createMissedPartitions", OnNamespace(NamespaceOp::CreateTopic), AnyBroker, create_missed)
-        .route(DELETE, "/partitions", OnNamespace(NamespaceOp::DeleteTopic), TopicOwner, delete);
+        .route(PUT, "/partitions", OnNamespace(NamespaceOp::CreateTopic), ServingCluster, create)
+        .route(POST, "/partitions", WritePolicy("PARTITION"), ServingCluster, expand)
+        .route(POST, "/createMissedPartitions", OnNamespace(NamespaceOp::CreateTopic), ServingCluster, create_missed)
+        .route(DELETE, "/partitions", OnNamespace(NamespaceOp::DeleteTopic), ServingCluster, delete);
 }
 
 #[derive(Default, Deserialize)]

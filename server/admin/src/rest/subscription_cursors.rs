@@ -123,8 +123,9 @@ async fn expire_by_age(
     let seconds = target.number("expireTimeInSeconds")?;
     let partitions = broker.partitions(&topic).await?;
     let mut result = Ok(None);
-    for partition in &partitions.names {
-        let expired = expire(&broker, partition, &name, seconds).await;
+    let expire = |partition| expire(&broker, partition, &name, seconds);
+    let expired = broker.each(&partitions.names, expire).await;
+    for (partition, expired) in partitions.names.iter().zip(expired) {
         let expired = expired.map_err(|error| error.for_parent_of(partition, &topic));
         result = result.and(partitions.unless_deleted(expired));
     }
@@ -139,17 +140,21 @@ async fn expire_all(
 ) -> ApiResult<Empty> {
     let seconds = target.number("expireTimeInSeconds")?;
     let partitions = broker.partitions(&topic).await?;
-    let mut result = Ok(());
-    for partition in &partitions.names {
-        let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? else {
-            continue;
-        };
-        let subscriptions = snapshot.stats.subscriptions;
-        for subscription in subscriptions.iter().filter(|found| found.is_durable) {
-            result = result.and(expire(&broker, partition, &subscription.name, seconds).await);
-        }
+    let mut durable = Vec::new();
+    for (partition, all) in broker
+        .map_stats(&partitions, |found| found.stats.subscriptions)
+        .await?
+    {
+        let all = all.into_iter().filter(|found| found.is_durable);
+        durable.extend(all.map(|found| (partition.clone(), found.name)));
     }
-    result.and(Ok(Empty::NoContent))
+    let results = broker
+        .each(&durable, |(partition, name)| {
+            expire(&broker, partition, name, seconds)
+        })
+        .await;
+    results.into_iter().collect::<ApiResult<()>>()?;
+    Ok(Empty::NoContent)
 }
 
 async fn expire(

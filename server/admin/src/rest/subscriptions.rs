@@ -39,13 +39,11 @@ struct PartitionSubscription {
 
 async fn list(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<BTreeSet<String>>> {
     let partitions = broker.partitions(&topic).await?;
-    let mut names = BTreeSet::new();
-    for partition in &partitions.names {
-        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
-            names.extend(snapshot.stats.subscriptions.into_iter().map(|one| one.name));
-        }
-    }
-    Ok(Json(names))
+    let all = broker
+        .map_stats(&partitions, |found| found.stats.subscriptions)
+        .await?;
+    let subscriptions = all.into_iter().flat_map(|(_, subscriptions)| subscriptions);
+    Ok(Json(subscriptions.map(|one| one.name).collect()))
 }
 
 async fn create(
@@ -78,16 +76,19 @@ async fn create(
         Err(error) => return Err(error),
     };
     // A failure on one partition does not stop the others.
-    let mut results = Vec::new();
-    for partition in &partitions {
-        results.push(match broker.execute(partition, op.clone()).await {
-            Err(error) if error.reason().starts_with("Exceed the maximum number") => {
-                Err(error.with_status(409))
-            }
-            result => result,
-        });
-    }
-    let results: Vec<AdminResult> = results.into_iter().collect::<ApiResult<_>>()?;
+    let results = broker
+        .each(&partitions, |partition| {
+            broker.execute(partition, op.clone())
+        })
+        .await;
+    let results: ApiResult<Vec<AdminResult>> = results.into_iter().collect();
+    let results =
+        results.map_err(
+            |error| match error.reason().starts_with("Exceed the maximum number") {
+                true => error.with_status(409),
+                false => error,
+            },
+        )?;
     if !results.contains(&AdminResult::Done) {
         return Err(ApiError::new(409, "Subscription already exists for topic"));
     }
@@ -109,8 +110,9 @@ async fn delete(
     let (mut is_deleted, mut is_missing, mut first_error) = (false, false, None);
     // Continue after a partition fails or lacks the subscription, or the remaining ones could
     // never be deleted.
-    for partition in &partitions.names {
-        match partitions.unless_deleted(broker.execute(partition, op.clone()).await) {
+    let unsubscribe = |partition| broker.execute(partition, op.clone());
+    for result in broker.each(&partitions.names, unsubscribe).await {
+        match partitions.unless_deleted(result) {
             Ok(done) => is_deleted |= done.is_some(),
             Err(error)
                 if partitions.is_partitioned && error.has_code(ErrorCode::SubscriptionNotFound) =>

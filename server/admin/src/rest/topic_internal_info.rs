@@ -64,16 +64,16 @@ async fn internal_info(
     if !partitions.is_partitioned {
         return Ok(Json(describe(&*broker.stats(&topic).await?)).into_response());
     }
-    let mut all = PartitionedManagedLedgerInfo {
+    let described = broker
+        .map_stats(&partitions, |stats| describe(&stats))
+        .await?;
+    let all = PartitionedManagedLedgerInfo {
         version: 0,
-        partitions: BTreeMap::new(),
+        partitions: described
+            .into_iter()
+            .map(|(name, info)| (name.clone(), info))
+            .collect(),
     };
-    for partition in &partitions.names {
-        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
-            all.partitions
-                .insert(partition.clone(), describe(&snapshot));
-        }
-    }
     Ok(Json(all).into_response())
 }
 

@@ -12,7 +12,7 @@ pub fn declare(routes: &mut Routes) {
     routes.under(TOPIC)
         .route(PUT, "/unload", OnTopic(TopicOp::Unload), TopicOwner, unload)
         .route(POST, "/terminate", OnTopic(TopicOp::Terminate), TopicOwner, terminate)
-        .route(POST, "/terminate/partitions", OnTopic(TopicOp::Terminate), AnyBroker, terminate_partitions)
+        .route(POST, "/terminate/partitions", OnTopic(TopicOp::Terminate), ServingCluster, terminate_partitions)
         .route(POST, "/trim", OnTopic(TopicOp::TrimTopic), TopicOwner, trim)
         .route(DELETE, "/truncate", TenantAdmin, TopicOwner, truncate)
         .route(GET, "/compaction", OnTopic(TopicOp::Compact), TopicOwner, compaction_status)
@@ -59,8 +59,13 @@ async fn terminate_partitions(
         }
     };
     let mut last_ids = BTreeMap::new();
-    for (index, partition) in partitions.names.iter().enumerate() {
-        let last = partitions.unless_deleted(terminate_one(&broker, partition).await)?;
+    let terminated = broker
+        .each(&partitions.names, |partition| {
+            terminate_one(&broker, partition)
+        })
+        .await;
+    for (index, last) in terminated.into_iter().enumerate() {
+        let last = partitions.unless_deleted(last)?;
         last_ids.extend(last.map(|last| (index, last)));
     }
     Ok(Json(last_ids))
@@ -94,11 +99,15 @@ async fn trim(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
 async fn truncate(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
     require_persistent(&topic, 412, "unsupport truncate")?;
     let partitions = broker.partitions(&topic).await?;
-    let mut result = Ok(None);
-    for partition in &partitions.names {
-        result = result.and(partitions.unless_deleted(truncate_one(&broker, partition).await));
+    for result in broker
+        .each(&partitions.names, |partition| {
+            truncate_one(&broker, partition)
+        })
+        .await
+    {
+        partitions.unless_deleted(result)?;
     }
-    result.and(Ok(Empty::NoContent))
+    Ok(Empty::NoContent)
 }
 
 async fn truncate_one(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<AdminResult> {

@@ -7,6 +7,7 @@ use crate::stats::bytes_after;
 use crate::stats::internal::InternalStatsJson;
 use crate::stats::partitioned::AggregatedStats;
 use crate::stats::topic_stats::TopicStatsJson;
+use futures_util::FutureExt;
 use hulse_model::{Domain, TopicName};
 use hulse_topic::SubscriptionStats;
 use serde_json::{Map, Value, json};
@@ -18,8 +19,8 @@ pub fn declare(routes: &mut Routes) {
     routes.under(TOPIC)
         .route(GET, "/stats", may_read, TopicOwner, stats)
         .route(GET, "/internalStats", may_read, TopicOwner, internal_stats)
-        .route(GET, "/partitioned-stats", may_read, AnyBroker, partitioned_stats)
-        .route(GET, "/partitioned-internalStats", may_read, AnyBroker, partitioned_internal_stats)
+        .route(GET, "/partitioned-stats", may_read, ServingCluster, partitioned_stats)
+        .route(GET, "/partitioned-internalStats", may_read, ServingCluster, partitioned_internal_stats)
         .route(PUT, "/backlogSize", OnTopic(TopicOp::GetBacklogSize), TopicOwner, backlog_size);
 }
 
@@ -62,11 +63,10 @@ async fn partitioned_stats(
     let partitions = require_partitioned(&broker, &topic).await?;
     let mut sum = AggregatedStats::default();
     let mut per_partition = Map::new();
-    for partition in &partitions.names {
-        let stats = stats_of(&broker, partition, &query).await;
-        let Some(stats) = partitions.unless_deleted(stats)? else {
-            continue;
-        };
+    let read = |name| stats_of(&broker, name, &query).map(|it| partitions.unless_deleted(it));
+    let all = broker.try_each(&partitions.names, read).await?;
+    for (partition, stats) in partitions.names.iter().zip(all) {
+        let Some(stats) = stats else { continue };
         let stats = json!(stats);
         sum.add(&stats);
         if query.per_partition.is_none_or(Flag::is_true) {
@@ -83,16 +83,16 @@ async fn partitioned_internal_stats(
     Topic(topic): Topic,
 ) -> ApiResult<Json<PartitionedInternalStats>> {
     let partitions = require_partitioned(&broker, &topic).await?;
-    let mut per_partition = BTreeMap::new();
-    for partition in &partitions.names {
-        if let Some(snapshot) = partitions.unless_deleted(broker.stats(partition).await)? {
-            per_partition.insert(partition.clone(), InternalStatsJson::new(&snapshot));
-        }
-    }
+    let all = broker
+        .map_stats(&partitions, |stats| InternalStatsJson::new(&stats))
+        .await?;
     let count = partitions.names.len();
     Ok(Json(PartitionedInternalStats {
         metadata: broker.partitioned_metadata(&topic, count).await,
-        partitions: per_partition,
+        partitions: all
+            .into_iter()
+            .map(|(name, stats)| (name.clone(), stats))
+            .collect(),
     }))
 }
 
@@ -124,8 +124,8 @@ async fn stats_of(
     topic: &TopicName,
     query: &StatsQuery,
 ) -> ApiResult<TopicStatsJson> {
-    let snapshot = broker.stats(topic).await?;
-    let mut json = TopicStatsJson::new(&snapshot, topic.domain(), broker.now().wall, broker.id());
+    let (snapshot, owner) = broker.stats_and_owner(topic).await?;
+    let mut json = TopicStatsJson::new(&snapshot, topic.domain(), broker.now().wall, &owner);
     if topic.domain() == Domain::Persistent && query.get_earliest_time_in_backlog.is_true() {
         for subscription in &snapshot.stats.subscriptions {
             let time = earliest_publish_time(broker, topic, subscription).await?;

@@ -2,7 +2,8 @@
 
 use super::prelude::*;
 use super::topic_properties::{change_properties, to_changes};
-use hulse_model::Domain;
+use hulse_model::bundle::topic_hash;
+use hulse_model::{BundleRange, Domain};
 use hulse_resources::TOPIC_EXISTS;
 use hulse_topic::{is_broker_property, validate_topic_properties};
 
@@ -29,14 +30,18 @@ async fn list(
     Query(query): Query<ListQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
     let with_system = query.include_system_topic.is_true();
-    let names = match target.domain() {
+    let mut names = match target.domain() {
         Some(Domain::NonPersistent) => broker.non_persistent_topics(&namespace).await?,
         _ => broker.persistent_topics(&namespace, with_system).await?,
     };
-    Ok(Json(match query.bundle.as_str() {
-        "" => names,
-        bundle => broker.bundles(&namespace).await?.filter(bundle, names),
-    }))
+    if !query.bundle.is_empty() {
+        // An unknown bundle matches nothing, as in Pulsar.
+        let bundles = broker.bundles(&namespace).await?;
+        let wanted = BundleRange::parse(&query.bundle);
+        let range = bundles.ranges().find(|range| Some(*range) == wanted);
+        names.retain(|name| range.is_some_and(|range| range.contains(topic_hash(name))));
+    }
+    Ok(Json(names))
 }
 
 async fn create(

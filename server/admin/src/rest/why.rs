@@ -54,12 +54,18 @@ async fn why(
         Ok(Err(_)) | Err(_) => 0,
     };
     let (mut all, mut missing) = (Vec::new(), None);
-    for partition in select_partitions(&topic, count, message)? {
-        let op = AdminOp::Explain {
-            subscription: query.subscription.clone(),
-            message: message.map(|requested| (requested.position, requested.index)),
-        };
-        match broker.execute(&partition, op).await {
+    let partitions = select_partitions(&topic, count, message)?;
+    let op = AdminOp::Explain {
+        subscription: query.subscription,
+        message: message.map(|requested| (requested.position, requested.index)),
+    };
+    let results = broker
+        .each(&partitions, |partition| {
+            broker.execute(partition, op.clone())
+        })
+        .await;
+    for (partition, result) in partitions.iter().zip(results) {
+        match result {
             Ok(AdminResult::Explanations(found)) => {
                 all.extend(found.into_iter().map(|explanation| Reason {
                     about: explanation.about,

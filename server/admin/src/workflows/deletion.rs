@@ -1,12 +1,12 @@
-//! Topic deletion. A deletion interrupted by a crash is completed at the next start
-//! (`recovery.rs`).
+//! Topic deletion. An interrupted deletion is completed by `recovery.rs`.
 
-use super::Workflows;
+use super::{LeasedTopic, Workflows};
 use crate::http::error::{ApiError, ApiResult};
 use hulse_events::{ErrorCode, SchemaRequest, schema_owner};
-use hulse_model::{Domain, TopicName};
+use hulse_model::{Domain, TopicName, paths};
 use hulse_resources::ResourceRequest;
 use serde::Deserialize;
+use serde_json::Value;
 use std::fmt::Display;
 
 /// The result of marking a partitioned topic as deleted.
@@ -26,30 +26,39 @@ impl Workflows {
         with_partitions: bool,
         force: bool,
     ) -> ApiResult<()> {
-        let _guard = self.locks.try_acquire(topic)?;
-        // A topic with no stored state needs no crash recovery.
-        let is_stored = with_partitions || topic.domain() == Domain::Persistent;
-        let is_first = is_stored && self.record_intent(topic).await?;
+        let leased = LeasedTopic::acquire(&self.broker, topic).await?;
+        let result = leased.delete(with_partitions, force).await;
+        leased.release().await;
+        result
+    }
+}
+
+impl LeasedTopic {
+    pub(crate) async fn delete(&self, with_partitions: bool, force: bool) -> ApiResult<()> {
+        let is_first = self.record_intent().await?;
         let result = match with_partitions {
             true => {
-                let deleted = self.delete_partitioned(topic, force).await;
+                let deleted = self.delete_partitioned(force).await;
                 // Policies and schemas were deleted before the partitioned topic metadata.
                 deleted.map(|()| PendingCleanup::Nothing)
             }
-            false => self.delete_non_partitioned(topic, force).await,
+            false => self.delete_non_partitioned(force).await,
         };
         match result {
             Ok(cleanup) => {
-                self.complete_deletion(topic, cleanup).await;
+                self.complete_deletion(cleanup).await;
                 Ok(())
             }
             Err(DeleteError::NotStarted(error)) => {
-                self.clear_own_intent(topic, is_first).await;
+                // An earlier intent belongs to another unfinished operation and is kept.
+                if is_first {
+                    self.clear_intent().await;
+                }
                 Err(error)
             }
             // A missing topic may still have schemas. Delete them, as Pulsar does.
             Err(DeleteError::NotFound(error)) => {
-                self.complete_deletion(topic, PendingCleanup::PoliciesAndSchemas)
+                self.complete_deletion(PendingCleanup::PoliciesAndSchemas)
                     .await;
                 Err(error)
             }
@@ -57,33 +66,46 @@ impl Workflows {
         }
     }
 
-    async fn delete_non_partitioned(
-        &self,
-        topic: &TopicName,
-        force: bool,
-    ) -> Result<PendingCleanup, DeleteError> {
-        let expected = ResourceRequest::CheckNonPartitioned {
-            topic: topic.clone(),
-        };
+    async fn delete_non_partitioned(&self, force: bool) -> Result<PendingCleanup, DeleteError> {
+        let topic = || self.topic.clone();
+        let expected = ResourceRequest::CheckNonPartitioned { topic: topic() };
         let expected = self.broker.update_metadata(expected).await;
         expected.map_err(DeleteError::NotStarted)?;
-        // The shard deletes the schemas right after the log, before a client can register new ones.
-        match self.broker.delete_topic(topic, force).await {
-            Ok(()) if topic.domain() == Domain::Persistent => Ok(PendingCleanup::Policies),
-            Ok(()) => Ok(PendingCleanup::PoliciesAndSchemas),
-            Err(error) if error.is_missing_topic() => Err(DeleteError::NotFound(error)),
-            Err(error) => Err(to_delete_error(error)),
+        // Unreadable policies must not prevent the deletion.
+        let policies = self
+            .broker
+            .topic_policies(&self.topic)
+            .await
+            .unwrap_or_default();
+        let not_found = match self
+            .broker
+            .delete_topic(&self.topic, force, &self.lease)
+            .await
+        {
+            Ok(()) => None,
+            Err(error) if error.is_missing_topic() => Some(DeleteError::NotFound(error)),
+            Err(error) => return Err(to_delete_error(error)),
+        };
+        if self.topic.domain() == Domain::Persistent {
+            // The shard deletes the schemas right after the log, before a client can register new
+            // ones.
+            return not_found.map_or(Ok(PendingCleanup::Policies(policies)), Err);
+        }
+        let was_created = self.metadata(ResourceRequest::DeleteNonPersistent { topic: topic() });
+        match (
+            was_created.await.map_err(DeleteError::Incomplete)?,
+            not_found,
+        ) {
+            (false, Some(error)) => Err(error),
+            _ => Ok(PendingCleanup::PoliciesAndSchemas),
         }
     }
 
     /// Deletes in two phases. The topic is first marked as deleted, so that reconnecting clients
     /// cannot recreate partitions. The marker is rolled back only if no partition was deleted;
-    /// otherwise a retry or the next start continues.
-    pub(super) async fn delete_partitioned(
-        &self,
-        topic: &TopicName,
-        force: bool,
-    ) -> Result<(), DeleteError> {
+    /// otherwise a retry or the recovery continues.
+    pub(super) async fn delete_partitioned(&self, force: bool) -> Result<(), DeleteError> {
+        let topic = &self.topic;
         if !force {
             // Also check before marking: after a crash, recovery would see the marker and no
             // clients, and delete the topic.
@@ -100,7 +122,7 @@ impl Workflows {
             topic: topic.clone(),
             deleted,
         };
-        let marked = self.broker.metadata(mark(true)).await;
+        let marked = self.metadata(mark(true)).await;
         let marked: Marked = marked.map_err(DeleteError::NotStarted)?;
         // Non-persistent partitions disappear with their last client.
         let stored = topic.partitions(match topic.domain() {
@@ -110,7 +132,7 @@ impl Workflows {
         match self.delete_partitions(stored.collect(), force).await {
             Ok(()) => {}
             Err(DeleteError::NotStarted(error)) if !marked.was_marked => {
-                if let Err(failure) = self.broker.update_metadata(mark(false)).await {
+                if let Err(failure) = self.update_metadata(mark(false)).await {
                     tracing::warn!(
                         "cannot clear the deletion marker of {topic}, which is still in use: \
                          {failure}. New clients cannot find the topic until it is deleted and \
@@ -129,9 +151,12 @@ impl Workflows {
         }
         // Clean up while the marker still rejects new clients, so that their schemas and policies
         // cannot be deleted by mistake.
-        let result = match (topic.domain(), self.delete_policies(topic).await) {
-            (Domain::Persistent, Ok(())) => self.delete_schemas(topic).await,
-            (Domain::NonPersistent, Ok(())) => self.delete_unused_schemas(topic).await,
+        let policies = ResourceRequest::DeleteTopicPolicies {
+            topic: topic.clone(),
+        };
+        let result = match (topic.domain(), self.delete_policies(policies).await) {
+            (Domain::Persistent, Ok(())) => self.delete_schemas(Vec::new()).await,
+            (Domain::NonPersistent, Ok(())) => self.delete_unused_schemas().await,
             (_, failure) => failure,
         };
         if let Err(failure) = result {
@@ -140,9 +165,9 @@ impl Workflows {
         let request = ResourceRequest::DeletePartitioned {
             topic: topic.clone(),
         };
-        let result = self.broker.update_metadata(request).await;
-        result.map_err(DeleteError::Incomplete)?;
-        Ok(())
+        self.update_metadata(request)
+            .await
+            .map_err(DeleteError::Incomplete)
     }
 
     /// Deletes the partitions. Without `force`, deletes none if any is in use.
@@ -156,7 +181,11 @@ impl Workflows {
         }
         let mut any_deleted = false;
         for partition in partitions {
-            match self.broker.delete_topic(&partition, force).await {
+            match self
+                .broker
+                .delete_topic(&partition, force, &self.lease)
+                .await
+            {
                 Ok(()) => any_deleted = true,
                 Err(error) if error.is_missing_topic() => {}
                 Err(error) if any_deleted => return Err(DeleteError::Incomplete(error)),
@@ -166,106 +195,89 @@ impl Workflows {
         Ok(())
     }
 
+    /// Fails with the topic's usual error if a partition has clients.
     async fn ensure_all_unused(&self, partitions: &[TopicName]) -> Result<(), DeleteError> {
-        for partition in partitions {
-            let unused = self.ensure_unused(partition).await;
-            unused.map_err(DeleteError::NotStarted)?;
-        }
-        Ok(())
-    }
-
-    /// Fails with the topic's usual error if it has clients. An unloaded topic has none and is not
-    /// loaded for this check.
-    async fn ensure_unused(&self, topic: &TopicName) -> ApiResult<()> {
-        let snapshot = self.broker.stats_if_loaded(topic).await?;
-        let is_used = snapshot.is_some_and(|snapshot| {
-            let stats = &snapshot.stats;
-            let mut subscriptions = stats.subscriptions.iter();
-            !stats.producers.is_empty()
-                || stats.pending_admissions > 0
-                || subscriptions.any(|subscription| !subscription.consumers.is_empty())
-        });
-        match is_used {
-            true => {
-                let text = "Topic has active producers/subscriptions";
-                Err(ApiError::new(412, text))
+        let ensure_unused = |partition| async move {
+            match self.broker.is_in_use(partition).await? {
+                true => Err(ApiError::new(
+                    412,
+                    "Topic has active producers/subscriptions",
+                )),
+                false => Ok(()),
             }
-            false => Ok(()),
-        }
+        };
+        let unused = self.broker.try_each(partitions, ensure_unused).await;
+        unused.map(drop).map_err(DeleteError::NotStarted)
     }
 
-    /// Cleans up after a deleted topic. On failure the intent record stays and the next start
-    /// retries.
-    async fn complete_deletion(&self, topic: &TopicName, cleanup: PendingCleanup) {
+    /// Cleans up after a deleted topic. On failure the intent record stays for the recovery.
+    async fn complete_deletion(&self, cleanup: PendingCleanup) {
         let result = match cleanup {
             PendingCleanup::Nothing => Ok(()),
-            PendingCleanup::Policies => self.delete_policies(topic).await,
-            PendingCleanup::PoliciesAndSchemas => self.delete_policies_and_schemas(topic).await,
+            PendingCleanup::Policies(previous) => self.delete_orphan_policies(previous).await,
+            PendingCleanup::PoliciesAndSchemas => self.delete_policies_and_schemas().await,
         };
         match result {
-            Ok(()) => self.clear_intent(topic).await,
+            Ok(()) => self.clear_intent().await,
             Err(failure) => tracing::warn!("{failure}"),
         }
     }
 
-    async fn delete_policies(&self, topic: &TopicName) -> Result<(), String> {
-        let request = ResourceRequest::DeleteTopicPolicies {
-            topic: topic.clone(),
-        };
-        let result = self.broker.update_metadata(request).await;
-        let describe =
-            |error| format!("{topic} was deleted, but deleting its policies failed: {error}");
-        result.map(drop).map_err(describe)
+    async fn delete_policies(&self, request: ResourceRequest) -> Result<(), String> {
+        let result = self.update_metadata(request).await;
+        result.map_err(|error| self.cleanup_error("policies", error))
+    }
+
+    /// Keeps policies that differ from `previous` if the topic has been recreated.
+    async fn delete_orphan_policies(&self, previous: Value) -> Result<(), String> {
+        let topic = self.topic.clone();
+        let request = ResourceRequest::DeleteOrphanPolicies { topic, previous };
+        self.delete_policies(request).await
     }
 
     /// Deletes a deleted topic's policies and schema history. Skips partitions, which share both,
     /// and topics that have been recreated.
-    pub async fn delete_policies_and_schemas(&self, topic: &TopicName) -> Result<(), String> {
-        if topic.partition().is_some() {
+    pub async fn delete_policies_and_schemas(&self) -> Result<(), String> {
+        if self.topic.partition().is_some() {
             return Ok(());
         }
-        if topic.domain() == Domain::Persistent && self.is_stored(topic).await? {
-            return Ok(());
+        self.delete_orphan_policies(Value::Null).await?;
+        self.delete_unused_schemas().await
+    }
+
+    /// Keeps the schemas if the topic was recreated, or a persistent topic of its name shares them.
+    async fn delete_unused_schemas(&self) -> Result<(), String> {
+        let persistent = schema_owner(&self.topic);
+        let persistent = persistent.map_err(|error| self.cleanup_error("schemas", error))?;
+        let mut absent = vec![paths::log(&persistent), paths::partitioned(&persistent)];
+        if persistent != self.topic {
+            absent.push(paths::log(&self.topic));
         }
-        self.delete_policies(topic).await?;
-        self.delete_unused_schemas(topic).await
+        self.delete_schemas(absent).await
     }
 
-    /// Keeps the schemas if a persistent topic of this name exists: it shares them with the
-    /// non-persistent one, or was recreated.
-    async fn delete_unused_schemas(&self, topic: &TopicName) -> Result<(), String> {
-        let schema_topic =
-            schema_owner(topic).map_err(|error| schema_cleanup_error(topic, error))?;
-        match self.is_stored(&schema_topic).await? {
-            true => Ok(()),
-            false => self.delete_schemas(topic).await,
-        }
+    async fn delete_schemas(&self, absent: Vec<String>) -> Result<(), String> {
+        let lease = self.lease.clone();
+        let purged = self
+            .broker
+            .schema(&self.topic, SchemaRequest::Purge { lease, absent });
+        let purged = purged.await.map(drop);
+        purged.map_err(|error| self.cleanup_error("schemas", error))
     }
 
-    async fn is_stored(&self, topic: &TopicName) -> Result<bool, String> {
-        let request = ResourceRequest::TopicExists {
-            topic: topic.clone(),
-        };
-        let stored = self.broker.metadata(request).await;
-        stored.map_err(|error| schema_cleanup_error(topic, error))
+    fn cleanup_error(&self, subject: &str, failure: impl Display) -> String {
+        format!(
+            "{} was deleted, but deleting its {subject} failed: {failure}",
+            self.topic
+        )
     }
-
-    async fn delete_schemas(&self, topic: &TopicName) -> Result<(), String> {
-        let request = SchemaRequest::Delete { force: true };
-        let result = self.broker.schema(topic, request).await;
-        result.map_err(|error| schema_cleanup_error(topic, error))?;
-        Ok(())
-    }
-}
-
-fn schema_cleanup_error(topic: &TopicName, failure: impl Display) -> String {
-    format!("{topic} was deleted, but deleting its schemas failed: {failure}")
 }
 
 /// What remains to be deleted after the topic itself.
 enum PendingCleanup {
     Nothing,
-    Policies,
+    /// The policies, as they were before the deletion.
+    Policies(Value),
     PoliciesAndSchemas,
 }
 

@@ -1,12 +1,23 @@
-//! Intent records, and the completion at startup of the operations that left one.
+//! Intent records, and the completion of the operations that left one without a lease.
 
-use super::Workflows;
 use super::deletion::DeleteError;
+use super::{LeasedTopic, Workflows};
 use crate::http::error::ApiResult;
+use hulse_broker::handle::Changes;
 use hulse_events::AdminOp;
-use hulse_model::TopicName;
+use hulse_model::{TopicName, paths};
 use hulse_resources::ResourceRequest;
 use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long a broker of a cluster leaves an operation alone that it could not complete. Its own
+/// attempt releases a lease, which would otherwise start the next one at once.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// The pause between listings of the intents while many leases change.
+const LISTING_DELAY: Duration = Duration::from_millis(200);
 
 /// An unfinished deletion or partition expansion.
 #[derive(Deserialize)]
@@ -21,107 +32,120 @@ struct Intent {
 impl Workflows {
     /// Completes the operations that a previous process left unfinished.
     pub async fn resume_interrupted(&self) {
-        for Intent { topic, .. } in self.list_intents().await {
-            // An admin request may already be working on this topic.
-            let Ok(_guard) = self.locks.try_acquire(&topic) else {
-                continue;
-            };
-            // Re-read under the lock: a request may have completed the operation, and the topic may
-            // have been recreated.
-            let intents = self.list_intents().await;
-            let Some(intent) = intents.iter().find(|intent| intent.topic == topic) else {
-                continue;
-            };
-            let is_complete = match intent.is_marked {
-                Some(true) => self.finish_deleting_partitioned(&topic).await,
-                Some(false) => {
-                    let partitions = intent.partitions.unwrap_or_default();
-                    self.finish_expansion(&topic, partitions).await
-                }
-                None => self.finish_deleting_non_partitioned(&topic).await,
-            };
-            // Otherwise the next start tries again.
-            if is_complete {
-                self.clear_intent(&topic).await;
-            }
+        self.resume_except(&mut BTreeMap::new()).await;
+    }
+
+    /// Completes unfinished operations now and whenever a lease disappears.
+    pub async fn resume_continuously(&self) {
+        let leases = match self.broker.watch_metadata(paths::TOPIC_LEASES) {
+            Ok(leases) => leases,
+            Err(error) => return tracing::error!("cannot resume topic deletions: {error}"),
+        };
+        let mut failed = BTreeMap::new();
+        loop {
+            failed.retain(|_, at: &mut Instant| at.elapsed() < RETRY_DELAY);
+            self.resume_except(&mut failed).await;
+            sleep(LISTING_DELAY).await;
+            drop(timeout(RETRY_DELAY, leases.next(Changes::default())).await);
         }
     }
 
-    async fn list_intents(&self) -> Vec<Intent> {
+    /// Skips the topics in `failed`, and adds those that stay unfinished.
+    async fn resume_except(&self, failed: &mut BTreeMap<TopicName, Instant>) {
         let intents = self.broker.metadata(ResourceRequest::Intents).await;
-        intents.unwrap_or_else(|error| {
+        let intents: Vec<Intent> = intents.unwrap_or_else(|error| {
             tracing::warn!("cannot resume interrupted topic deletions: {error}");
             Vec::new()
-        })
-    }
-
-    async fn finish_deleting_partitioned(&self, topic: &TopicName) -> bool {
-        match self.delete_partitioned(topic, false).await {
-            Ok(()) => tracing::info!("completed the interrupted deletion of {topic}"),
-            Err(DeleteError::Incomplete(_)) => {
-                tracing::warn!(
-                    "cannot complete the deletion of {topic}; it will be retried at the next start"
-                );
-                return false;
+        });
+        for Intent { topic, .. } in intents {
+            if failed.contains_key(&topic) {
+                continue;
             }
-            Err(DeleteError::NotStarted(_) | DeleteError::NotFound(_)) => {}
-        }
-        true
-    }
-
-    /// Resumes a possible expansion, so that all partitions have the first partition's
-    /// subscriptions.
-    async fn finish_expansion(&self, topic: &TopicName, partitions: u32) -> bool {
-        let expanded = self
-            .expand_partitions_locked(topic, partitions, 0)
-            .await
-            .is_ok();
-        if !expanded {
-            tracing::warn!(
-                "cannot create all partitions and subscriptions of {topic}; this will be retried \
-                 at the next start"
-            );
-        }
-        expanded
-    }
-
-    async fn finish_deleting_non_partitioned(&self, topic: &TopicName) -> bool {
-        let failure = match self.broker.execute(topic, AdminOp::Open).await {
-            // The log was not yet marked as deleted, so the topic is intact and is kept.
-            Ok(_) => return true,
-            // Opening a log that is marked as deleted completes its deletion.
-            Err(error) if error.is_not_found() => {
-                tracing::info!("completed the interrupted deletion of {topic}");
-                self.delete_policies_and_schemas(topic).await.err()
+            // An admin request or another broker may be faster.
+            let Ok(leased) = LeasedTopic::acquire(&self.broker, &topic).await else {
+                continue;
+            };
+            match leased.resume().await {
+                Ok(()) => leased.clear_intent().await,
+                Err(failure) => {
+                    tracing::warn!("{failure}; this will be retried");
+                    failed.insert(topic, Instant::now());
+                }
             }
-            Err(error) => Some(format!("cannot complete the deletion of {topic}: {error}")),
+            leased.release().await;
+        }
+    }
+}
+
+impl LeasedTopic {
+    async fn resume(&self) -> Result<(), String> {
+        let topic = &self.topic;
+        // Read again under the lease: the operation may have completed, and the topic may have been
+        // recreated.
+        let intent = self
+            .metadata(ResourceRequest::Intent {
+                topic: topic.clone(),
+            })
+            .await;
+        let intent =
+            intent.map_err(|error| format!("cannot read the intent of {topic}: {error}"))?;
+        let Some(Intent {
+            is_marked,
+            partitions,
+            ..
+        }) = intent
+        else {
+            return Ok(());
         };
-        failure.is_none_or(|failure| {
-            tracing::warn!("{failure}");
-            false
-        })
+        let not_deleted = |error| format!("cannot complete the deletion of {topic}: {error}");
+        match is_marked {
+            // Completing a possible expansion gives all partitions the first one's subscriptions.
+            Some(false) => {
+                return self
+                    .expand(partitions.unwrap_or_default(), 0)
+                    .await
+                    .map_err(|error| {
+                        format!(
+                            "cannot create all partitions and subscriptions of {topic}: {error}"
+                        )
+                    });
+            }
+            Some(true) => match self.delete_partitioned(false).await {
+                Ok(()) | Err(DeleteError::NotFound(_)) => {}
+                // The topic is still marked, so its intent must stay.
+                Err(DeleteError::NotStarted(error) | DeleteError::Incomplete(error)) => {
+                    return Err(not_deleted(error));
+                }
+            },
+            None => match self
+                .broker
+                .execute_leased(topic, AdminOp::Open, &self.lease)
+                .await
+            {
+                // The log was not yet marked as deleted, so the topic is intact and is kept.
+                Ok(()) => return Ok(()),
+                // Opening a log that is marked as deleted completes its deletion.
+                Err(error) if error.is_not_found() => self.delete_policies_and_schemas().await?,
+                Err(error) => return Err(not_deleted(error)),
+            },
+        }
+        tracing::info!("completed the interrupted deletion of {topic}");
+        Ok(())
     }
 
     /// Stores an intent record. Returns true if the topic had none.
-    pub(super) async fn record_intent(&self, topic: &TopicName) -> ApiResult<bool> {
-        let topic = topic.clone();
-        let request = ResourceRequest::RecordIntent { topic };
-        self.broker.metadata(request).await
-    }
-
-    /// Clears the record of an operation that did not start. A pre-existing record belongs to
-    /// another unfinished operation and is kept.
-    pub(super) async fn clear_own_intent(&self, topic: &TopicName, is_first: bool) {
-        if is_first {
-            self.clear_intent(topic).await;
-        }
+    pub(super) async fn record_intent(&self) -> ApiResult<bool> {
+        let topic = self.topic.clone();
+        self.metadata(ResourceRequest::RecordIntent { topic }).await
     }
 
     /// Clears the record of a completed operation.
-    pub(super) async fn clear_intent(&self, topic: &TopicName) {
-        let topic = topic.clone();
-        let request = ResourceRequest::ClearIntent { topic };
-        // A leftover record only costs one check at the next start.
-        drop(self.broker.update_metadata(request).await);
+    pub(super) async fn clear_intent(&self) {
+        let topic = self.topic.clone();
+        // A leftover record only costs one check by the recovery.
+        drop(
+            self.update_metadata(ResourceRequest::ClearIntent { topic })
+                .await,
+        );
     }
 }

@@ -1,0 +1,1 @@
+//! The admin API of two brokers on shared in-memory stores.

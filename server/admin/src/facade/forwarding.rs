@@ -1,0 +1,312 @@
+//! Sends a request to the broker that can execute it, and repeats it while its bundle moves.
+//!
+//! A broker never forwards a request that it received this way. It names the broker to ask instead,
+//! so requests cannot loop.
+
+use super::BrokerFacade;
+use super::broker_client::SendError;
+use super::topic_requests::{TopicCall, TopicReply, not_ready};
+use crate::http::error::{ApiError, ApiResult};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesOrdered;
+use hulse_broker::handle::{Assign, BrokerAddress, ClusterError, ClusterHandle, Route, Target};
+use hulse_events::{BrokerError, ErrorCode};
+use hulse_model::{Bundle, NamespaceName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// The route that receives forwarded requests.
+pub const FORWARDED_PATH: &str = "/hulse/forwarded";
+
+/// The time limit of a request with all its attempts. It outlasts the default metadata session of
+/// a failed owner, and ends before the admin clients' 60 seconds.
+const TIMEOUT: Duration = Duration::from_secs(45);
+
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(10);
+const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
+
+/// Redirects per attempt: to the leader, to its choice, and to a broker that was faster.
+const REDIRECTS_MAX: u32 = 3;
+
+/// How many topics or brokers one request works on at a time in a cluster.
+const CONCURRENCY: usize = 16;
+
+/// A request from another broker.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Forwarded {
+    /// `authoritative` tells the broker to acquire the topic's bundle if it has no owner.
+    Topic {
+        call: TopicCall,
+        authoritative: bool,
+    },
+    /// A namespace's non-persistent topics that are in use on the broker.
+    NonPersistentTopics(String),
+    /// Acquires a bundle, by name, if it has no owner.
+    Acquire(String),
+}
+
+/// The response to a forwarded request.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Answer {
+    Topic(TopicReply),
+    Topics(Vec<String>),
+    Done,
+    /// The request was not executed; it is for the broker at this URL.
+    Redirect {
+        url: String,
+        authoritative: bool,
+    },
+    /// The request was not executed and may be repeated.
+    NotStarted(String),
+    Failed(BrokerError),
+}
+
+impl BrokerFacade {
+    /// Executes a request on the topic's owner.
+    pub(super) async fn call_owner(&self, call: TopicCall) -> Result<TopicReply, BrokerError> {
+        if self.cluster().is_none() {
+            return self.call_locally(&call).await;
+        }
+        // Boxed, so that the futures of a standalone broker's handlers stay small.
+        let answer = Box::pin(retry(call.is_idempotent(), || self.follow_redirects(&call)));
+        match answer.await? {
+            Answer::Topic(reply) => Ok(reply),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    async fn follow_redirects(&self, call: &TopicCall) -> Answer {
+        let mut answer = self.answer_topic(call, false).await;
+        for _ in 0..REDIRECTS_MAX {
+            let Answer::Redirect { url, authoritative } = answer else {
+                break;
+            };
+            let call = call.clone();
+            answer = self
+                .send(
+                    &url,
+                    Forwarded::Topic {
+                        call,
+                        authoritative,
+                    },
+                )
+                .await;
+        }
+        answer
+    }
+
+    /// The non-persistent topics of a namespace that are in use on any of its owners.
+    pub(super) async fn non_persistent_in_cluster(
+        &self,
+        cluster: &ClusterHandle,
+        namespace: &NamespaceName,
+    ) -> ApiResult<Vec<String>> {
+        let attempt = || async {
+            let snapshot = match cluster.snapshot().await {
+                Ok(snapshot) => snapshot,
+                Err(error) => return refusal(error),
+            };
+            let owned = snapshot
+                .owners
+                .iter()
+                .filter(|(bundle, _)| bundle.namespace == *namespace);
+            let ids: BTreeSet<&String> = owned.map(|(_, id)| id).collect();
+            let mut owners = snapshot.brokers.clone();
+            owners.retain(|broker| ids.contains(&broker.id));
+            let request = || Forwarded::NonPersistentTopics(namespace.to_string());
+            let mut names = Vec::new();
+            for answer in self
+                .each(&owners, |owner| self.send_to(owner, request()))
+                .await
+            {
+                match answer {
+                    Answer::Topics(found) => names.extend(found),
+                    failure => return failure,
+                }
+            }
+            Answer::Topics(names)
+        };
+        match retry(true, attempt).await? {
+            Answer::Topics(names) => Ok(names),
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
+    /// Makes a broker the owner of a bundle that has none.
+    pub(super) async fn assign(&self, bundle: &Bundle, broker: &BrokerAddress) -> ApiResult<()> {
+        retry(true, || {
+            self.send_to(broker, Forwarded::Acquire(bundle.to_string()))
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Executes a forwarded request on this broker.
+    pub async fn answer(&self, request: Forwarded) -> Answer {
+        match request {
+            Forwarded::Topic {
+                call,
+                authoritative,
+            } => self.answer_topic(&call, authoritative).await,
+            Forwarded::NonPersistentTopics(name) => {
+                let Ok(namespace) = NamespaceName::parse(&name) else {
+                    return refusal(ClusterError::NotFound(name));
+                };
+                let names = self.local_non_persistent_topics(&namespace).await;
+                names.map_or_else(
+                    |error| Answer::NotStarted(error.to_string()),
+                    Answer::Topics,
+                )
+            }
+            Forwarded::Acquire(name) => match self.cluster().zip(Bundle::parse(&name)) {
+                Some((cluster, bundle)) => {
+                    let acquired = cluster.lookup(Target::Bundle(bundle), Assign::Authoritative);
+                    acquired.await.map_or_else(refusal, |_| Answer::Done)
+                }
+                None => refusal(ClusterError::Precondition(format!("cannot acquire {name}"))),
+            },
+        }
+    }
+
+    async fn answer_topic(&self, call: &TopicCall, authoritative: bool) -> Answer {
+        let route = self.route(Target::Topic(call.topic.clone()), authoritative);
+        match route.await {
+            Ok(Route::Local) => {
+                (self.call_locally(call).await).map_or_else(Answer::Failed, Answer::Topic)
+            }
+            Ok(Route::Owner(broker)) => redirect(&broker, false),
+            Ok(Route::Redirect {
+                broker,
+                authoritative,
+            }) => redirect(&broker, authoritative),
+            Ok(Route::PeerCluster(peer)) => {
+                let text = format!("{} is served by the peer cluster {}", call.topic, peer.id);
+                refusal(ClusterError::Precondition(text))
+            }
+            Ok(Route::Unowned) => Answer::NotStarted(format!("{} has no owner", call.topic)),
+            Err(error) => refusal(error),
+        }
+    }
+
+    async fn send_to(&self, broker: &BrokerAddress, request: Forwarded) -> Answer {
+        if broker.id == self.id() {
+            return self.answer(request).await;
+        }
+        match redirect(broker, false) {
+            Answer::Redirect { url, .. } => self.send(&url, request).await,
+            failure => failure,
+        }
+    }
+
+    async fn send(&self, url: &str, request: Forwarded) -> Answer {
+        let failed = |reason| Answer::Failed(BrokerError::new(ErrorCode::UnknownError, reason));
+        let json = match serde_json::to_vec(&request) {
+            Ok(json) => json,
+            Err(error) => return failed(format!("cannot encode the request: {error}")),
+        };
+        match self.0.brokers.post(url, FORWARDED_PATH, json).await {
+            Ok(body) => serde_json::from_slice(&body)
+                .unwrap_or_else(|error| failed(format!("invalid response from {url}: {error}"))),
+            Err(SendError::NotSent(reason)) => Answer::NotStarted(reason),
+            Err(SendError::NoResponse(reason)) => Answer::Failed(not_ready(reason)),
+            Err(SendError::Failed(reason)) => failed(reason),
+        }
+    }
+
+    /// Runs `run` for every item, concurrently in a cluster, and returns the results in order.
+    pub async fn each<'a, I, F: Future>(
+        &self,
+        items: &'a [I],
+        run: impl Fn(&'a I) -> F,
+    ) -> Vec<F::Output> {
+        self.each_while(items, run, |_| true).await
+    }
+
+    /// Like `each`, but starts no further item after an error.
+    pub async fn try_each<'a, I, T, F: Future<Output = Result<T, ApiError>>>(
+        &self,
+        items: &'a [I],
+        run: impl Fn(&'a I) -> F,
+    ) -> ApiResult<Vec<T>> {
+        let results = self.each_while(items, run, Result::is_ok).await;
+        results.into_iter().collect()
+    }
+
+    async fn each_while<'a, I, F: Future>(
+        &self,
+        items: &'a [I],
+        run: impl Fn(&'a I) -> F,
+        may_continue: impl Fn(&F::Output) -> bool,
+    ) -> Vec<F::Output> {
+        let concurrency = self.cluster().map_or(1, |_| CONCURRENCY);
+        let (mut waiting, mut running) = (items.iter(), FuturesOrdered::new());
+        let mut results = Vec::new();
+        loop {
+            let free = concurrency - running.len();
+            running.extend(waiting.by_ref().take(free).map(&run));
+            let Some(result) = running.next().await else {
+                return results;
+            };
+            if !may_continue(&result) {
+                waiting = [].iter();
+            }
+            results.push(result);
+        }
+    }
+}
+
+/// Repeats an attempt until it has a final answer or the time is up.
+async fn retry<F: Future<Output = Answer>>(
+    is_idempotent: bool,
+    attempt: impl Fn() -> F,
+) -> Result<Answer, BrokerError> {
+    let (deadline, mut delay) = (Instant::now() + TIMEOUT, RETRY_DELAY_MIN);
+    loop {
+        let timed_out = |_| not_ready("the topic's broker did not respond in time; try again");
+        let error = match timeout_at(deadline, attempt()).await.map_err(timed_out)? {
+            Answer::NotStarted(reason) => not_ready(reason),
+            Answer::Redirect { .. } => not_ready("the brokers disagree on the owner; try again"),
+            Answer::Failed(error) if is_idempotent && error.code == ErrorCode::ServiceNotReady => {
+                error
+            }
+            Answer::Failed(error) => return Err(error),
+            answer => return Ok(answer),
+        };
+        let next = Instant::now() + delay;
+        if next >= deadline {
+            return Err(error);
+        }
+        sleep_until(next).await;
+        delay = (delay * 2).min(RETRY_DELAY_MAX);
+    }
+}
+
+fn redirect(broker: &BrokerAddress, authoritative: bool) -> Answer {
+    match broker.web_url.clone() {
+        Some(url) => Answer::Redirect { url, authoritative },
+        None => refusal(ClusterError::Precondition(format!(
+            "broker {} has no HTTP URL",
+            broker.id
+        ))),
+    }
+}
+
+fn refusal(error: ClusterError) -> Answer {
+    let (code, reason) = match error {
+        ClusterError::NotFound(_) => (ErrorCode::TopicNotFound, "Namespace not found".to_owned()),
+        ClusterError::Precondition(reason) => (ErrorCode::NotAllowedError, reason),
+        ClusterError::Unavailable(reason) | ClusterError::TooManyRequests(reason) => {
+            return Answer::NotStarted(reason);
+        }
+    };
+    Answer::Failed(BrokerError::new(code, reason))
+}
+
+fn unexpected(answer: &Answer) -> BrokerError {
+    BrokerError::new(
+        ErrorCode::UnknownError,
+        format!("unexpected answer from a broker: {answer:?}"),
+    )
+}
