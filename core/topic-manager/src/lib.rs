@@ -9,6 +9,7 @@
 
 mod maintenance;
 mod policy_hierarchy;
+mod publish_latency;
 pub mod recording;
 mod release;
 mod shutdown;
@@ -16,6 +17,7 @@ mod stats_registry;
 mod timers;
 mod traffic;
 
+pub use publish_latency::PublishLatency;
 pub use shutdown::rejection;
 pub use stats_registry::TopicStatsEntry;
 
@@ -28,6 +30,7 @@ use hulse_model::{Instant, Now, TopicName};
 use hulse_topic::{ProducerNameGenerator, Topic, TopicEffect, TopicInput, TopicSettings, Traffic};
 use maintenance::MaintenanceSchedule;
 use policy_hierarchy::PolicyHierarchy;
+use publish_latency::LatencyRecorder;
 use serde::{Deserialize, Serialize};
 use shutdown::reject_at_shutdown;
 use stats_registry::StatsRegistry;
@@ -124,6 +127,11 @@ pub enum ManagerEffect {
         /// The source topic.
         topic: TopicName,
     },
+    /// Delete the policies of a topic that was deleted for inactivity.
+    DeleteTopicPolicies {
+        /// The deleted topic. Never a partition, whose policies are those of its parent.
+        topic: TopicName,
+    },
     /// Write a message for the operator to the broker log.
     Report {
         /// The topic concerned.
@@ -149,6 +157,7 @@ pub struct TopicManager {
     names: Arc<ProducerNameGenerator>,
     topics: SegmentedMap<TopicName, LoadedTopic>,
     registry: StatsRegistry,
+    publish_latency: LatencyRecorder,
     /// Timers of loaded topics.
     timers: TimerQueue,
     maintenance: MaintenanceSchedule,
@@ -168,6 +177,7 @@ impl TopicManager {
             names,
             topics: SegmentedMap::default(),
             registry: StatsRegistry::default(),
+            publish_latency: LatencyRecorder::default(),
             timers: TimerQueue::default(),
             maintenance: MaintenanceSchedule::default(),
             topic_effects: Vec::new(),
@@ -183,10 +193,17 @@ impl TopicManager {
         match input {
             ManagerInput::Command(command) => self.handle_command(now, command, effects),
             ManagerInput::LogReply { topic, reply } => {
+                let mut stored_since = None;
                 // Replies for an unloaded topic are dropped.
                 self.with_topic(&topic, effects, |topic, topic_effects| {
+                    if matches!(reply, LogReply::Stored { .. }) {
+                        stored_since = topic.oldest_append_since();
+                    }
                     topic.handle(now, TopicInput::Log(reply), topic_effects);
                 });
+                if let Some(since) = stored_since {
+                    self.publish_latency.record(since, now.instant);
+                }
             }
             ManagerInput::DeadLetterResponse { topic, response } => {
                 self.with_topic(&topic, effects, |topic, topic_effects| {
@@ -272,6 +289,12 @@ impl TopicManager {
     #[must_use]
     pub fn settings_for(&self, name: &TopicName) -> Arc<TopicSettings> {
         self.hierarchy.settings_for(name)
+    }
+
+    /// The publish latency of all topics.
+    #[must_use]
+    pub fn publish_latency(&self, now: Now) -> PublishLatency {
+        self.publish_latency.snapshot(now.instant)
     }
 
     /// The number of loaded topics.
@@ -375,6 +398,12 @@ impl TopicManager {
                     topic: name.clone(),
                     text,
                 }),
+                TopicEffect::DeletedAsInactive if name.partition().is_some() => {}
+                TopicEffect::DeletedAsInactive => {
+                    effects.push(ManagerEffect::DeleteTopicPolicies {
+                        topic: name.clone(),
+                    })
+                }
                 TopicEffect::Unloaded { due } => unloaded = Some(due),
             }
         }

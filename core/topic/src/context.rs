@@ -5,6 +5,7 @@ use crate::backlog::age_search::AgeSearch;
 use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
+use crate::stats::storage::{PerMinute, StorageStats};
 use crate::stats::unloaded::TopicTotals;
 use crate::subscription::admin::AdminTimeSearch;
 use crate::subscription::analysis::Analysis;
@@ -69,6 +70,8 @@ pub(crate) struct SharedState {
     pub totals: TopicTotals,
     /// Number of backlog evictions by size and by age.
     pub evictions: (u64, u64),
+    /// Allocated by the first append or read.
+    pub storage: Option<Box<PerMinute<StorageStats>>>,
     pub publish_limiter: RateLimiter,
     pub subscribe_limiter: SubscribeRateLimiter,
     /// The dispatch rate limiter of all subscriptions together.
@@ -187,6 +190,14 @@ impl Context<'_> {
 
     pub fn send_log_request(&mut self, request: LogRequest) {
         self.effects.push(TopicEffect::Log(request));
+    }
+
+    /// The storage statistics of the current minute.
+    pub fn storage_stats(&mut self) -> &mut StorageStats {
+        self.shared
+            .storage
+            .get_or_insert_default()
+            .current(self.now.instant)
     }
 
     /// Logs a message for the operator.

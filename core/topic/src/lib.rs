@@ -49,8 +49,9 @@ pub use stats::details::{SubscriptionDetails, TopicDetails};
 pub use stats::lag::Lag;
 pub use stats::snapshot::{
     BacklogStats, ConsumerStats, DrainingHash, KeySharedStats, ProducerStats, SubscriptionStats,
-    TopicStats,
+    ThrottleEvents, TopicStats,
 };
+pub use stats::storage::{PerMinute, StorageStats};
 pub use stats::traffic::Traffic;
 pub use stats::unloaded::UnloadedStats;
 pub use topic::prefetch::PrefetchScope;

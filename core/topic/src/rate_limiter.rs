@@ -3,6 +3,7 @@
 //! Each limit is a single instant: when all usage so far is repaid. After an idle time, a burst of
 //! one period's quota is allowed. An idle limiter costs nothing and needs no timer.
 
+use crate::ThrottleEvents;
 use hulse_events::Rate;
 use hulse_model::Instant;
 use std::time::Duration;
@@ -60,6 +61,12 @@ impl RateLimiter {
     pub fn blocked_until(&self, now: Instant) -> Option<Instant> {
         let until = self.messages.available_at.max(self.bytes.available_at);
         (until > now).then_some(until)
+    }
+
+    /// Counts an event for each limit that blocks work now.
+    pub fn count_blocking(&self, now: Instant, events: &mut ThrottleEvents) {
+        events.messages += u64::from(self.messages.available_at > now);
+        events.bytes += u64::from(self.bytes.available_at > now);
     }
 
     /// Whether the full burst is available again.

@@ -88,7 +88,7 @@ pub struct TopicSettings {
     /// time; zero disables this.
     pub subscription_expiry: Duration,
     /// `subscriptionExpiryCheckIntervalInMinutes`: how long consumers have to return to a
-    /// subscription that expired before this broker first loaded it.
+    /// subscription that expired before this broker first loaded it. Zero disables expiry.
     pub subscription_expiry_grace: Duration,
     /// The largest entry that is not a chunk; 0: only the broker's limit applies. Set only by
     /// policies.
@@ -408,6 +408,12 @@ impl TopicSettings {
             settings.migrated_to.clone_from(&policies.migrated_to);
         }
         settings
+    }
+
+    /// Whether a topic or its subscriptions are deleted after a time without clients.
+    #[must_use]
+    pub fn limits_inactivity(&self) -> bool {
+        self.inactive_topics.is_enabled || !self.subscription_expiry.is_zero()
     }
 
     /// The dispatch rate limit of one subscription.

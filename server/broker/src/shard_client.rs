@@ -71,6 +71,7 @@ impl ShardClient {
             ShardResponse::Pong { id }
             | ShardResponse::Stats { id, .. }
             | ShardResponse::KnownTopics { id, .. }
+            | ShardResponse::PublishLatency { id, .. }
             | ShardResponse::LoadedTopics { id, .. }
             | ShardResponse::Topic { id, .. }
             | ShardResponse::NonPersistentTopics { id, .. }

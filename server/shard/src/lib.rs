@@ -27,7 +27,7 @@ mod topic_scan;
 pub use bundle_load::{BundleLoad, TopicLoad};
 pub use bundles::RELEASE_TIMEOUT;
 pub use hulse_dead_letter::BYTES_MAX as DEAD_LETTER_BYTES_MAX;
-pub use hulse_topic_manager::TopicStatsEntry;
+pub use hulse_topic_manager::{PublishLatency, TopicStatsEntry};
 pub use requests::{DetailedTopicStats, ShardRequest, ShardResponse};
 
 use bundles::{Release, fence_log_write};
@@ -42,6 +42,7 @@ use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
 use hulse_topic_manager::{ManagerEffect, ManagerInput, TopicManager};
 use leases::Leases;
+use policies::delete_topic_policies;
 use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
 use schemas::SchemaDeletion;
@@ -346,7 +347,9 @@ impl Shard {
             }
         }
         if TopicScan::owns(&reply) {
-            if let Some(topic) = self.scan.handle_reply(now, reply)
+            let may_expire =
+                |topic: &TopicName| self.manager.settings_for(topic).limits_inactivity();
+            if let Some(topic) = self.scan.handle_reply(now, reply, may_expire)
                 && self.owns(&topic)
             {
                 self.work
@@ -401,6 +404,9 @@ impl Shard {
                 }
                 ManagerEffect::Log { topic, request } => {
                     self.work.push_back(Work::Log(topic, request))
+                }
+                ManagerEffect::DeleteTopicPolicies { topic } => {
+                    outputs.metadata.push(delete_topic_policies(&topic))
                 }
                 ManagerEffect::Report { topic, text } => outputs.reports.push((topic, text)),
             }

@@ -2,10 +2,23 @@
 
 use crate::policy_loader::{Load, PolicyChange, PolicyLoader, refresh};
 use crate::{Shard, ShardOutputs, Work};
-use hulse_model::metadata::MetadataReply;
+use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
 use hulse_model::{BundleRange, NamespaceName, Now, TopicName, paths};
 use hulse_topic_log::RetentionScope;
 use hulse_topic_manager::ManagerInput;
+
+/// The upper 32 bits of the op id of a request whose reply is ignored. No log has this number.
+const UNANSWERED_LOG_NUMBER: u64 = 0x7FFF_FFF0;
+const _: () = assert!(UNANSWERED_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
+
+/// Keeps the policies of a deleted topic from applying to a new one of the same name.
+pub(crate) fn delete_topic_policies(topic: &TopicName) -> MetadataRequest {
+    MetadataRequest::Delete {
+        op_id: UNANSWERED_LOG_NUMBER << 32,
+        path: paths::topic_policies(topic),
+        expect: Expect::Anything,
+    }
+}
 
 impl Shard {
     /// Handles policies that the broker has sent. In a cluster they may be older than those that a

@@ -5,7 +5,7 @@ use hulse_managed_ledger::LogDetails;
 use hulse_model::{Bundle, NamespaceName, Now, TopicName};
 use hulse_topic::{Topic, TopicDetails, TopicStats};
 use hulse_topic_log::Stats as TopicLogStats;
-use hulse_topic_manager::{ManagerInput, TopicStatsEntry};
+use hulse_topic_manager::{ManagerInput, PublishLatency, TopicStatsEntry};
 use serde::{Deserialize, Serialize};
 
 /// Topics, subscriptions, producers and consumers per statistics page. Each blocks the shard for 1
@@ -28,6 +28,8 @@ pub enum ShardRequest {
     StatsOf { id: u64, topics: Vec<TopicName> },
     /// A page of the names after `last` of topics that have statistics. Response: `KnownTopics`.
     KnownTopics { id: u64, last: Option<TopicName> },
+    /// The publish latency of all topics. Response: `PublishLatency`.
+    PublishLatency { id: u64 },
     /// The names of all loaded topics. Response: `LoadedTopics`.
     LoadedTopics { id: u64 },
     /// Detailed statistics of one topic. Response: `Topic`.
@@ -65,6 +67,8 @@ pub enum ShardResponse {
     },
     /// Response to `KnownTopics`, sorted. Empty after the last page.
     KnownTopics { id: u64, topics: Vec<TopicName> },
+    /// Response to `PublishLatency`.
+    PublishLatency { id: u64, latency: PublishLatency },
     /// Response to `LoadedTopics`, sorted.
     LoadedTopics { id: u64, topics: Vec<TopicName> },
     /// Response to `Topic`; `None` if the topic is not loaded.
@@ -131,6 +135,12 @@ impl Shard {
                 outputs
                     .responses
                     .push(ShardResponse::KnownTopics { id, topics });
+            }
+            ShardRequest::PublishLatency { id } => {
+                let latency = self.manager.publish_latency(now);
+                outputs
+                    .responses
+                    .push(ShardResponse::PublishLatency { id, latency });
             }
             ShardRequest::LoadedTopics { id } => {
                 let names = self.manager.topics().map(|topic| topic.name().clone());

@@ -1,7 +1,7 @@
-//! Detects changes to retention, TTL and backlog quotas, after which unloaded topics must be
-//! rescanned.
+//! Detects changes to retention, TTL, backlog quotas and limits on inactivity, after which unloaded
+//! topics must be rescanned.
 
-use hulse_events::{BacklogQuota, Policies, Retention};
+use hulse_events::{BacklogQuota, InactiveTopicPolicy, Policies, Retention};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ struct RetentionPolicies {
     retention: Option<Retention>,
     backlog_bytes: Option<BacklogQuota>,
     backlog_age: Option<BacklogQuota>,
+    inactive_topics: Option<InactiveTopicPolicy>,
+    subscription_expiry: Option<Duration>,
 }
 
 impl RetentionTracker {
@@ -25,6 +27,8 @@ impl RetentionTracker {
             retention: policies.retention,
             backlog_bytes: policies.backlog_bytes,
             backlog_age: policies.backlog_age,
+            inactive_topics: policies.inactive_topics,
+            subscription_expiry: policies.subscription_expiry,
         };
         if current == RetentionPolicies::default() {
             return self.0.remove(scope).is_some();

@@ -17,6 +17,7 @@ use std::sync::Arc;
 mod schemas;
 mod stats;
 mod unloaded;
+mod unloaded_policies;
 
 /// A shard with its disks, in one thread.
 struct Fixture {

@@ -3,7 +3,8 @@
 //! An unloaded topic is loaded when its data expires, but those deadlines are lost on restart.
 //! Persisting them would cost a write per unload. Instead, the ledger lists are read once in small
 //! batches, and each topic with ledgers is loaded to trim and compute its next deadline. A topic
-//! without ledgers costs one read. The scan holds one namespace's topic names in memory at a time.
+//! without ledgers costs one read, unless inactivity can delete it or its subscriptions. The scan
+//! holds one namespace's topic names in memory at a time.
 //!
 //! When retention policies change, the affected topics are scanned again, because those with
 //! nothing to expire have no timer. In a cluster, each bundle is scanned when it is acquired.
@@ -196,9 +197,14 @@ impl TopicScan {
             .is_some_and(|op_id| op_id >> 32 == SCAN_LOG_NUMBER)
     }
 
-    /// Returns the topic if the reply shows that it has ledgers. Read errors are ignored; they
-    /// surface when the topic is opened.
-    pub(crate) fn handle_reply(&mut self, now: Now, reply: MetadataReply) -> Option<TopicName> {
+    /// Returns the topic if the reply shows that it has ledgers, or if it or its subscriptions
+    /// `may_expire`. Read errors are ignored; they surface when the topic is opened.
+    pub(crate) fn handle_reply(
+        &mut self,
+        now: Now,
+        reply: MetadataReply,
+        may_expire: impl Fn(&TopicName) -> bool,
+    ) -> Option<TopicName> {
         self.in_flight = self.in_flight.saturating_sub(1);
         if self.in_flight == 0 {
             self.due = Some(now.instant.after(READ_BATCH_DELAY));
@@ -222,7 +228,9 @@ impl TopicScan {
                 path,
                 result: Ok(Some((value, _))),
                 ..
-            } => paths::topic_of_log(&path).filter(|_| has_ledgers(&value)),
+            } => {
+                paths::topic_of_log(&path).filter(|topic| has_ledgers(&value) || may_expire(topic))
+            }
             _ => None,
         }
     }

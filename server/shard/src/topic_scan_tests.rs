@@ -78,7 +78,7 @@ fn run_scan(scan: &mut TopicScan, now: &mut Now) -> Vec<TopicName> {
         for request in requests.drain(..) {
             let reply = reply_to(request);
             assert!(TopicScan::owns(&reply), "{SCAN_LOG_NUMBER:x}");
-            found.extend(scan.handle_reply(*now, reply));
+            found.extend(scan.handle_reply(*now, reply, |_| false));
         }
     }
     found
@@ -132,7 +132,7 @@ fn names_are_examined_in_batches() {
                 path,
                 result,
             };
-            scan.handle_reply(now, reply);
+            scan.handle_reply(now, reply, |_| false);
         }
     }
     // One listing, then five batches. The last one reads the topic.

@@ -7,6 +7,7 @@ mod disk_space;
 pub(crate) mod quota;
 pub(crate) mod trimming;
 mod ttl;
+mod unloaded;
 
 use crate::config::TopicConfig;
 use crate::ledgers::Ledgers;
@@ -49,10 +50,9 @@ pub(crate) struct BacklogManager<'a> {
 }
 
 impl Backlog {
-    /// `quota_check_due` is set if the quota changed before the log was open.
-    pub fn new(topic: &TopicName, quota_check_due: Option<Instant>) -> Backlog {
+    pub fn new(topic: &TopicName) -> Backlog {
         Backlog {
-            quota: BacklogCheck::due_at(quota_check_due),
+            quota: BacklogCheck::default(),
             expiry_due: None,
             is_dead_letter_topic: is_dead_letter_or_retry_topic(topic),
             dead_letters_released_to: Position::EARLIEST,

@@ -1,8 +1,8 @@
 //! Enforces the backlog quota on the slowest durable subscription.
 //!
-//! New producers are checked at admission. Disconnecting producers and evicting entries happen
-//! every `backlogQuotaCheckIntervalInSeconds`, but only while the result can change, so an idle
-//! topic needs no timer.
+//! New producers are checked at admission. Disconnecting producers and evicting entries happen when
+//! the topic is loaded and then every `backlogQuotaCheckIntervalInSeconds`, but only while the
+//! result can change, so an idle topic needs no timer.
 
 use super::age_search::AgeLimit;
 use super::{BacklogManager, BacklogView};
@@ -27,15 +27,6 @@ pub(super) struct BacklogCheck {
     is_reading: bool,
     /// The periodic check is waiting for that read.
     is_checking: bool,
-}
-
-impl BacklogCheck {
-    pub fn due_at(due: Option<Instant>) -> BacklogCheck {
-        BacklogCheck {
-            due,
-            ..BacklogCheck::default()
-        }
-    }
 }
 
 /// Whether the backlog is within the quota.

@@ -283,8 +283,16 @@ impl Dispatcher {
         let before = self.cursor.backlog(view.entry_ranges);
         self.ack_to(up_to, view)?;
         let after = self.cursor.backlog(view.entry_ranges);
-        self.totals.expired += before.saturating_sub(after);
-        self.totals.expired_at = now;
+        let (totals, expired) = (&mut self.totals, before.saturating_sub(after));
+        if expired > 0 {
+            totals.mark_delete_advanced_at = now;
+        }
+        if now.0 / 60_000 != totals.expired_at.0 / 60_000 {
+            totals.recently_expired = 0;
+        }
+        totals.expired += expired;
+        totals.recently_expired += expired;
+        totals.expired_at = now;
         Ok(())
     }
 }

@@ -77,6 +77,7 @@ pub(crate) struct ConsumerTotals {
     /// Messages of the entries delivered, acknowledged or not, as Pulsar counts them.
     pub messages_out: u64,
     pub entries_out: u64,
+    pub chunks_out: u64,
     pub bytes_out: u64,
     pub redelivered: u64,
     /// Acknowledged messages, or entries where the batch size is unknown.

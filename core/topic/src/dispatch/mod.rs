@@ -188,8 +188,17 @@ impl Dispatcher {
     fn check_throttled(&mut self, ctx: &Context<'_>) -> bool {
         let now = ctx.now.instant;
         let own = self.throttle.blocked_until(now);
-        self.throttled_until = own.max(ctx.shared.dispatch_limiter.blocked_until(now));
-        self.throttled_until.is_some()
+        let until = own.max(ctx.shared.dispatch_limiter.blocked_until(now));
+        if until.is_some() && self.throttled_until.is_none_or(|before| before <= now) {
+            let totals = &mut self.totals;
+            self.throttle
+                .count_blocking(now, &mut totals.throttled_by_subscription);
+            ctx.shared
+                .dispatch_limiter
+                .count_blocking(now, &mut totals.throttled_by_topic);
+        }
+        self.throttled_until = until;
+        until.is_some()
     }
 
     /// Whether any consumer could take an entry now.
@@ -394,6 +403,7 @@ impl Dispatcher {
         let redelivery_count = self.replay.redelivery_count(position);
         self.totals.messages_out += u64::from(cost.batch_size);
         self.totals.bytes_out += entry.body.len() as u64;
+        consumer.totals.chunks_out += u64::from(cost.chunk.is_some());
         if is_individual {
             let bytes = u32::try_from(entry.body.len()).unwrap_or(u32::MAX);
             consumer.add_pending_ack(

@@ -3,10 +3,11 @@
 use super::Dispatcher;
 use super::consumer::Consumer;
 use super::filtering::FilterTotals;
+use super::reader::ReadType;
 use crate::Lag;
 use crate::context::Caller;
 use crate::stats::details::SubscriptionDetails;
-use crate::stats::snapshot::{ConsumerStats, KeySharedStats, SubscriptionStats};
+use crate::stats::snapshot::{ConsumerStats, KeySharedStats, SubscriptionStats, ThrottleEvents};
 use crate::stats::unloaded::SubscriptionCounters;
 use crate::subscription::admin::is_replicated;
 use hulse_cursor::EntryRanges;
@@ -29,6 +30,10 @@ pub(crate) struct SubscriptionTotals {
     /// Number of expired entries. `expired_at` is the time of the last expiry.
     pub expired: u64,
     pub expired_at: WallTime,
+    /// Entries expired in the minute of `expired_at`.
+    pub recently_expired: u64,
+    pub throttled_by_subscription: ThrottleEvents,
+    pub throttled_by_topic: ThrottleEvents,
     /// Acks that could not be applied.
     pub acks_ignored: u64,
     /// Entries acknowledged by the broker, such as markers and fully acknowledged batches.
@@ -60,6 +65,9 @@ impl Dispatcher {
             mark_delete_advanced_at: self.totals.mark_delete_advanced_at,
             messages_dropped: self.totals.messages_dropped,
             expired: (self.totals.expired, self.totals.expired_at),
+            recently_expired: self.totals.recently_expired,
+            throttled_by_subscription: self.totals.throttled_by_subscription,
+            throttled_by_topic: self.totals.throttled_by_topic,
             acks_ignored: self.totals.acks_ignored,
             acked_by_broker: self.totals.acked_by_broker,
             filtered: self
@@ -101,6 +109,7 @@ impl Dispatcher {
         let cursor = &self.cursor;
         let pairs = cursor.string_properties().iter();
         let read_to = self.reader.read_to.max(cursor.mark_delete());
+        let (acked_ranges, read) = (cursor.acked_runs().count(), self.reader.in_flight.as_ref());
         SubscriptionDetails {
             name: self.name.to_string(),
             properties: pairs
@@ -111,7 +120,14 @@ impl Dispatcher {
                 .next_valid(read_to)
                 .unwrap_or_else(|| read_to.after()),
             individually_acked: cursor.acked_runs().take(RUNS_MAX).collect(),
-            is_reading: self.reader.in_flight.is_some(),
+            acked_ranges,
+            acked_ranges_bytes: match acked_ranges {
+                0 => 0,
+                _ => cursor.snapshot_bytes().len(),
+            },
+            is_reading: read.is_some(),
+            is_replaying: read
+                .is_some_and(|read| matches!(read.read_type, ReadType::Replay { .. })),
         }
     }
 
@@ -185,6 +201,7 @@ fn consumer_stats(consumer: &Consumer) -> ConsumerStats {
         unwritten_bytes: consumer.unwritten_bytes,
         messages_out: consumer.totals.messages_out,
         entries_out: consumer.totals.entries_out,
+        chunks_out: consumer.totals.chunks_out,
         bytes_out: consumer.totals.bytes_out,
         entries_redelivered: consumer.totals.redelivered,
         acked: consumer.totals.acked,

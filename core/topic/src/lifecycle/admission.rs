@@ -8,7 +8,7 @@ use crate::config::TopicConfig;
 use crate::context::{Caller, Context, broker_error};
 use crate::publish::admission::validate_producer;
 use crate::subscription::admission::{adapt_for_non_persistent, validate_consumer};
-use hulse_events::{AddConsumer, AddProducer, AdminOp, BrokerError, ErrorCode, SessionEvent};
+use hulse_events::{AddConsumer, AddProducer, AdminOp, BrokerError, ErrorCode};
 use hulse_model::{RequestId, SessionId};
 
 impl Lifecycle {
@@ -32,6 +32,8 @@ impl Lifecycle {
         may_create: bool,
         ctx: &mut Context<'_>,
     ) {
+        // A deletion before the client is added would also delete its schema.
+        self.retained.set_inactive_since(None);
         let request = AdmissionRequest::Open {
             request_id,
             may_create,
@@ -47,9 +49,6 @@ impl Lifecycle {
         add: Box<AddProducer>,
         ctx: &mut Context<'_>,
     ) {
-        if ctx.config.settings.schema_validation_enforced && !add.is_schema_checked {
-            return ctx.send_event(session, SessionEvent::SchemaCheckRequired(add));
-        }
         let client_key = (session, add.producer_id);
         let is_granting = self
             .loaded()

@@ -1,6 +1,7 @@
 //! Topic deletion: rejects new clients, disconnects existing ones and deletes the log.
 
 use super::{Lifecycle, SHUTTING_DOWN_MESSAGE, State};
+use crate::TopicEffect;
 use crate::admission_queue::AdmissionQueue;
 use crate::config::TopicConfig;
 use crate::context::{Context, broker_error};
@@ -11,8 +12,8 @@ use hulse_model::{RequestId, SessionId};
 /// A pending deletion request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicDeletion {
-    session: SessionId,
-    request_id: RequestId,
+    /// The admin request; `None` if the topic is deleted for inactivity.
+    caller: Option<(SessionId, RequestId)>,
     /// Delete even if the topic is in use or unreadable.
     force: bool,
 }
@@ -31,11 +32,10 @@ impl Lifecycle {
             let event = SessionEvent::TopicRejected { request_id, error };
             return ctx.send_event(session, event);
         }
-        self.deletion = Some(TopicDeletion {
-            session,
-            request_id,
+        self.deletion = Some(Box::new(TopicDeletion {
+            caller: Some((session, request_id)),
             force,
-        });
+        }));
         self.evict_clients("The topic is being deleted", ctx);
         match &self.state {
             State::Unloaded => self.open_for_deletion(ctx),
@@ -43,6 +43,26 @@ impl Lifecycle {
             // Deletion continues when the log replies.
             State::Loading { .. } | State::Loaded(_) | State::Deleting => {}
         }
+    }
+
+    /// Deletes a topic that is ready and has no clients.
+    pub(super) fn delete_as_inactive(&mut self, ctx: &mut Context<'_>) {
+        self.deletion = Some(Box::new(TopicDeletion {
+            caller: None,
+            force: false,
+        }));
+        self.delete_log(ctx);
+    }
+
+    fn finish_deletion_as_inactive(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
+        let name = &ctx.config.name;
+        if let Err(error) = result {
+            let delay = ctx.config.settings.inactive_duration_min;
+            self.schedule_maintenance(Some(ctx.now.instant.after(delay)));
+            return ctx.report(format!("{name}: cannot delete the inactive topic: {error}"));
+        }
+        ctx.report(format!("{name}: deleted by the inactive topic policy"));
+        ctx.effects.push(TopicEffect::DeletedAsInactive);
     }
 
     fn check_deletable(
@@ -60,9 +80,9 @@ impl Lifecycle {
                 SHUTTING_DOWN_MESSAGE,
             ));
         }
-        let in_use = self.loaded().is_some_and(LoadedTopic::has_clients) || !admissions.is_empty();
-        if in_use && !force {
-            let text = "Topic has active producers/subscriptions";
+        let clients = self.loaded().map_or(0, LoadedTopic::client_count) + admissions.len();
+        if clients > 0 && !force {
+            let text = format!("Topic has {clients} connected producers/consumers");
             return Err(broker_error(ErrorCode::NotAllowedError, text));
         }
         Ok(())
@@ -70,7 +90,7 @@ impl Lifecycle {
 
     /// The error for requests during deletion. It is retriable because the topic may be recreated.
     pub(super) fn deletion_error(&self, config: &TopicConfig) -> Option<BrokerError> {
-        self.deletion.map(|_| {
+        self.deletion.as_ref().map(|_| {
             let text = format!("Topic {} is being deleted; try again", config.name);
             broker_error(ErrorCode::ServiceNotReady, text)
         })
@@ -89,7 +109,12 @@ impl Lifecycle {
     /// deletes the log without opening it.
     pub(super) fn on_open_for_deletion_failed(&mut self, error: &LogError, ctx: &mut Context<'_>) {
         let is_unreadable = matches!(error, LogError::Damaged(_) | LogError::Io(_));
-        if is_unreadable && self.deletion.is_some_and(|deletion| deletion.force) {
+        if is_unreadable
+            && self
+                .deletion
+                .as_ref()
+                .is_some_and(|deletion| deletion.force)
+        {
             ctx.report(format!(
                 "{}: cannot open the topic ({error}); deleting it without opening",
                 ctx.config.name
@@ -125,13 +150,11 @@ impl Lifecycle {
 
     /// Responds to the pending deletion request, if any.
     pub(super) fn finish_deletion(&mut self, result: Result<(), LogError>, ctx: &mut Context<'_>) {
-        let Some(TopicDeletion {
-            session,
-            request_id,
-            ..
-        }) = self.deletion.take()
-        else {
+        let Some(deletion) = self.deletion.take() else {
             return;
+        };
+        let Some((session, request_id)) = deletion.caller else {
+            return self.finish_deletion_as_inactive(result, ctx);
         };
         let event = match result {
             Ok(()) => SessionEvent::TopicDeleted { request_id },

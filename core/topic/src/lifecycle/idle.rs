@@ -56,6 +56,11 @@ impl Lifecycle {
         }
     }
 
+    /// Whether the topic is ready, and has no clients and no operation in progress.
+    pub(super) fn is_idle(&self) -> bool {
+        self.idle.since.is_some() && self.is_ready()
+    }
+
     /// When the topic will be unloaded if it stays idle.
     pub(super) fn idle_deadline(&self, config: &TopicConfig) -> Option<Instant> {
         // Called after every input, so return early in the usual case of a busy topic.

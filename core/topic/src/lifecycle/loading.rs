@@ -182,8 +182,12 @@ impl Lifecycle {
         if self.deletion.is_some() {
             return self.delete_log(ctx);
         }
-        let mut loaded = LoadedTopic::empty(&ctx.config.name, self.quota_check_due.take());
+        let mut loaded = LoadedTopic::empty(&ctx.config.name);
         loaded.restore(log, &mut self.retained, ctx);
+        if !loaded.is_open() {
+            // The stored state is invalid, so nothing is known about the subscriptions.
+            self.retained.set_inactive_since(None);
+        }
         self.state = State::Loaded(loaded);
     }
 

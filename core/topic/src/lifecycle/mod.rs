@@ -11,6 +11,7 @@
 mod admission;
 mod deletion;
 mod idle;
+mod inactivity;
 mod loading;
 pub(crate) mod lookup;
 pub(crate) mod migration;
@@ -18,7 +19,6 @@ pub(crate) mod termination;
 mod unloading;
 
 use crate::TopicEffect;
-use crate::backlog::quota::next_quota_check;
 use crate::config::TopicConfig;
 use crate::context::Context;
 use crate::loaded::LoadedTopic;
@@ -39,13 +39,11 @@ pub(crate) const SHUTTING_DOWN_MESSAGE: &str =
 pub(crate) struct Lifecycle {
     state: State,
     /// A deletion request. It may have to wait for the log to open or close.
-    deletion: Option<TopicDeletion>,
+    deletion: Option<Box<TopicDeletion>>,
     lookups: Lookups,
     idle: IdleTimer,
     /// When the log next needs maintenance. Replaced when the log is closed.
     maintenance_due: Option<Instant>,
-    /// The check for a backlog quota that changed while the topic was not loaded.
-    quota_check_due: Option<Instant>,
     retained: RetainedStats,
 }
 
@@ -113,7 +111,7 @@ impl Lifecycle {
     ) -> R {
         match self.loaded() {
             Some(loaded) => query(&loaded.inspector(config)),
-            None => query(&LoadedTopic::empty(&config.name, None).inspector(config)),
+            None => query(&LoadedTopic::empty(&config.name).inspector(config)),
         }
     }
 
@@ -143,13 +141,11 @@ impl Lifecycle {
         if let Some(loaded) = self.loaded_mut() {
             return loaded.apply_settings(ctx);
         }
-        self.quota_check_due = next_quota_check(ctx);
         redirect_pending_producers(ctx);
     }
 
     /// Enforces the backlog quota now, if the topic is loaded.
     pub(crate) fn check_backlog(&mut self, ctx: &mut Context<'_>) {
-        self.quota_check_due = None;
         if let Some(loaded) = self.loaded_mut() {
             loaded.check_backlog(ctx);
         }
@@ -157,13 +153,13 @@ impl Lifecycle {
 
     /// Handles all expired deadlines.
     pub(crate) fn handle_timeout(&mut self, ctx: &mut Context<'_>) {
-        self.quota_check_due.take_if(|at| *at <= ctx.now.instant);
         if let Some(loaded) = self.loaded_mut() {
             loaded.handle_timeout(ctx);
         }
         if !self.is_ready() {
             explain_if_still_not_open(self.opening(), ctx);
         }
+        self.delete_if_inactive(ctx);
         self.unload_if_idle(ctx);
     }
 
@@ -173,6 +169,7 @@ impl Lifecycle {
             loaded.finish_input(ctx);
         }
         self.update_idle_state(ctx);
+        self.update_inactivity(ctx);
         self.close_if_drained(ctx);
         if matches!(self.state, State::Unloaded)
             && ctx.admissions.is_empty()
@@ -188,10 +185,11 @@ impl Lifecycle {
             true => None,
             false => explain_deadline(ctx.admissions),
         };
-        let components = match self.loaded() {
-            Some(loaded) => loaded.next_deadline(ctx),
-            None => self.quota_check_due,
-        };
-        Instant::earliest(&[components, self.idle_deadline(ctx.config), explain])
+        let components = self.loaded().and_then(|loaded| loaded.next_deadline(ctx));
+        let (unload, delete) = (
+            self.idle_deadline(ctx.config),
+            self.deletion_deadline(ctx.config),
+        );
+        Instant::earliest(&[components, unload, delete, explain])
     }
 }

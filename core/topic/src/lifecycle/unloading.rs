@@ -32,7 +32,11 @@ impl Lifecycle {
         if !self.is_closing() {
             return;
         }
-        self.maintenance_due = due;
+        let policies_due = self
+            .loaded()
+            .and_then(|loaded| loaded.next_check_while_unloaded(ctx));
+        self.maintenance_due =
+            Instant::earliest(&[due, policies_due, self.inactivity_end(ctx.config)]);
         self.drop_loaded("The topic was closed", ctx);
         if self.deletion.is_some() {
             return self.open_for_deletion(ctx);
@@ -70,7 +74,6 @@ impl Lifecycle {
             );
             loaded.close(&mut self.retained, reason, ctx);
         }
-        self.quota_check_due = None;
         ctx.shared.last_stale_op_id = ctx.next_op_id();
     }
 }

@@ -258,7 +258,7 @@ impl LoadedTopic {
             .subscriptions
             .start_unsubscribe(&self.ledgers, caller, &name, force, 1, ctx)
         {
-            self.finish_unsubscribe(&name, caller, ctx);
+            self.finish_unsubscribe(&name, Some(caller), ctx);
         }
     }
 
@@ -280,12 +280,18 @@ impl LoadedTopic {
             .subscriptions
             .start_unsubscribe(&self.ledgers, caller, name, force, 0, ctx)
         {
-            self.finish_unsubscribe(name, caller, ctx);
+            self.finish_unsubscribe(name, Some(caller), ctx);
         }
     }
 
-    /// Removes the subscription and its consumers. Queued consumers may then recreate it.
-    pub(super) fn finish_unsubscribe(&mut self, name: &str, caller: Caller, ctx: &mut Context<'_>) {
+    /// Removes the subscription and its consumers. Queued consumers may then recreate it. `caller`
+    /// is `None` if it has expired.
+    pub(super) fn finish_unsubscribe(
+        &mut self,
+        name: &str,
+        caller: Option<Caller>,
+        ctx: &mut Context<'_>,
+    ) {
         let Some(removed) = self.subscriptions.remove_subscription(name, ctx) else {
             return;
         };
@@ -300,8 +306,15 @@ impl LoadedTopic {
                 )
                 .retain_dead_letters_after(mark_delete, &mut self.properties, ctx);
         }
-        self.subscriptions
-            .confirm_unsubscribe(&removed, caller, ctx);
+        match caller {
+            Some(caller) => self
+                .subscriptions
+                .confirm_unsubscribe(&removed, caller, ctx),
+            None => ctx.report(format!(
+                "{}: subscription '{name}' expired without consumers and was deleted",
+                ctx.config.name
+            )),
+        }
         self.backlog_manager(ctx.config).update_trim_position(ctx);
         self.retry_admissions_if_unfenced(name, ctx);
     }

@@ -23,6 +23,7 @@ use crate::publish::Publisher;
 use crate::stats::Inspector;
 use crate::subscription::Subscriptions;
 use crate::subscription::last_message_id::LastMessageLookup;
+use hulse_events::InactiveTopicMode;
 use hulse_model::{Instant, TopicName};
 
 /// The components of a loaded topic.
@@ -52,13 +53,13 @@ enum Phase {
 
 impl LoadedTopic {
     /// A topic without entries, subscriptions or clients.
-    pub(crate) fn empty(topic: &TopicName, quota_check_due: Option<Instant>) -> LoadedTopic {
+    pub(crate) fn empty(topic: &TopicName) -> LoadedTopic {
         LoadedTopic {
             phase: Phase::Ready,
             ledgers: Ledgers::default(),
             publisher: Publisher::default(),
             subscriptions: Subscriptions::default(),
-            backlog: Backlog::new(topic, quota_check_due),
+            backlog: Backlog::new(topic),
             properties: TopicProperties::default(),
             termination: Termination::default(),
             last_message_lookup: LastMessageLookup::default(),
@@ -76,9 +77,26 @@ impl LoadedTopic {
         self.phase != Phase::Closing
     }
 
+    /// Whether the inactive topic policy applies. Retained dead letters count as a backlog.
+    pub(crate) fn is_inactive(&self, config: &TopicConfig) -> bool {
+        let matches_mode = match config.settings.inactive_topics.mode {
+            InactiveTopicMode::NoSubscriptions => self.subscriptions.is_empty(),
+            InactiveTopicMode::SubscriptionsCaughtUp => true,
+        };
+        matches_mode
+            && !self.has_clients()
+            && !self.publisher.has_pending_appends()
+            && !self.backlog(config).has_backlog()
+    }
+
     /// Whether a producer or consumer is connected.
     pub(crate) fn has_clients(&self) -> bool {
-        self.publisher.is_in_use() || self.subscriptions.has_consumers()
+        self.client_count() > 0
+    }
+
+    /// The connected producers and consumers, including a producer that is being granted access.
+    pub(crate) fn client_count(&self) -> usize {
+        self.publisher.user_count() + self.subscriptions.consumer_count()
     }
 
     /// Whether a non-persistent topic is in use: it has producers or subscriptions.

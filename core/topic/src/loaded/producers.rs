@@ -28,6 +28,9 @@ impl LoadedTopic {
                 .publisher
                 .handle_repeated_producer(client_key, add, ctx);
         }
+        if ctx.config.settings.schema_validation_enforced && !add.is_schema_checked {
+            return ctx.send_event(session, SessionEvent::SchemaCheckRequired(add));
+        }
         let pending = |add| PendingAdmission::new(session, AdmissionRequest::Producer(add));
         if ctx.config.settings.migrated_to.is_some() {
             return redirect(pending(add), ctx);

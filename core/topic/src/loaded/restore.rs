@@ -2,6 +2,7 @@
 
 use super::{LoadedTopic, Phase};
 use crate::admission_queue::WaitsFor;
+use crate::backlog::quota::next_quota_check;
 use crate::context::Context;
 use crate::ledgers::Ledgers;
 use crate::lifecycle::termination::Termination;
@@ -66,6 +67,9 @@ impl LoadedTopic {
         );
         self.on_deduplication_change(change, ctx);
         self.backlog_manager(ctx.config).expire_on_open(ctx);
+        if next_quota_check(ctx).is_some() {
+            self.check_backlog(ctx);
+        }
         self.subscriptions.drive_subscriptions(&self.ledgers, ctx);
         self.retry_admissions(|pending| pending.waits_for == WaitsFor::Log, ctx);
         if !ctx.config.is_non_persistent() {

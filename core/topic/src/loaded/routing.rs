@@ -215,6 +215,7 @@ impl LoadedTopic {
         ctx: &mut Context<'_>,
     ) {
         let is_open = self.is_open();
+        ctx.storage_stats().count_read(&result);
         match ctx.in_flight.pending_ops.remove(&op_id) {
             Some(PendingOp::SeekSearch(name)) => {
                 self.subscriptions
@@ -290,6 +291,9 @@ impl LoadedTopic {
         for name in self.subscriptions.due_subscriptions(ctx) {
             self.subscriptions.handle_timeout(&self.ledgers, &name, ctx);
             self.remove_unused_non_durable(&name, ctx);
+            let is_ready = self.is_ready();
+            self.subscriptions
+                .expire_if_due(&self.ledgers, &name, is_ready, ctx);
         }
         self.release_throttled(ctx);
         if self.backlog.quota_deadline().is_some_and(|at| at <= now) {

@@ -46,6 +46,14 @@ impl LoadedTopic {
         self.backlog.expiry_deadline()
     }
 
+    /// When the topic must be loaded again so that messages or subscriptions expire.
+    pub(crate) fn next_check_while_unloaded(&self, ctx: &Context<'_>) -> Option<Instant> {
+        Instant::earliest(&[
+            self.backlog(ctx.config).next_check_while_unloaded(ctx),
+            self.subscriptions.next_expiry(ctx),
+        ])
+    }
+
     /// Whether unloading would lose redelivery counts or, while few topics are loaded, seal a
     /// partly filled ledger that must be retained.
     pub(crate) fn is_unload_costly(&self, config: &TopicConfig, few_topics_loaded: bool) -> bool {

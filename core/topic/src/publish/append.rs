@@ -184,6 +184,8 @@ impl Publisher {
         ctx.shared.totals.messages_in += u64::from(append.messages);
         ctx.shared.totals.entries_in += 1;
         ctx.shared.totals.bytes_in += append.bytes;
+        let latency = ctx.now.instant.since(append.since);
+        ctx.storage_stats().count_write(append.bytes, latency);
         if let Some((session, producer_id)) = append.client_key {
             ctx.send_event(
                 session,
@@ -248,6 +250,7 @@ impl Publisher {
         ctx: &mut Context<'_>,
     ) {
         ctx.shared.totals.publish_failures += 1;
+        ctx.storage_stats().write_errors += 1;
         if let Some((session, producer_id)) = append.client_key {
             ctx.send_event(session, SessionEvent::Dropped { producer_id });
             if let Some(producer) = self.producers.get_mut((session, producer_id)) {

@@ -11,7 +11,7 @@ mod stats;
 
 use crate::context::ClientKey;
 use deduplication::Deduplication;
-use hulse_model::SessionId;
+use hulse_model::{Instant, SessionId};
 use producers::Producers;
 
 /// The producers of a topic and their publishes in flight.
@@ -30,9 +30,17 @@ impl Publisher {
         self.producers.len()
     }
 
-    /// Whether a producer is connected or is being granted exclusive access.
-    pub(crate) fn is_in_use(&self) -> bool {
-        !self.producers.is_empty() || self.producers.exclusive.is_granting()
+    /// The number of producers that are connected or are being granted exclusive access.
+    pub(crate) fn user_count(&self) -> usize {
+        self.producers.len() + usize::from(self.producers.exclusive.is_granting())
+    }
+
+    /// When the oldest append in flight was issued.
+    pub(crate) fn oldest_append_since(&self) -> Option<Instant> {
+        self.producers
+            .pending_appends
+            .front()
+            .map(|append| append.since)
     }
 
     /// Whether any append is in flight.

@@ -31,8 +31,14 @@ pub struct SubscriptionDetails {
     pub read_position: Position,
     /// The first thousand individually acknowledged ranges after the mark-delete position.
     pub individually_acked: Vec<Run>,
+    /// The number of all such ranges.
+    pub acked_ranges: usize,
+    /// The size of the cursor's snapshot, if it has such ranges.
+    pub acked_ranges_bytes: usize,
     /// Whether a read is in flight.
     pub is_reading: bool,
+    /// Whether that read is for redelivery.
+    pub is_replaying: bool,
 }
 
 impl Inspector<'_> {

@@ -4,6 +4,7 @@ pub(crate) mod details;
 pub(crate) mod lag;
 pub(crate) mod leak_check;
 pub(crate) mod snapshot;
+pub(crate) mod storage;
 pub(crate) mod traffic;
 pub(crate) mod unloaded;
 pub(crate) mod why;

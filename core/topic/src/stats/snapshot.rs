@@ -2,6 +2,7 @@
 
 use super::Inspector;
 use super::lag::Lag;
+use super::storage::StorageStats;
 use super::unloaded::RetainedStats;
 use crate::admission_queue::AdmissionQueue;
 use crate::context::SharedState;
@@ -39,6 +40,8 @@ pub struct TopicStats {
     pub publishes_throttled: u64,
     /// Size of all entries in the log, including acknowledged ones.
     pub bytes_stored: u64,
+    /// The appends and reads of the last complete minute.
+    pub storage: StorageStats,
     /// The backlog and its quota.
     pub backlog: BacklogStats,
     /// Memory used by the delayed message index that all subscriptions share.
@@ -114,6 +117,12 @@ pub struct SubscriptionStats {
     pub persisted_mark_delete: Position,
     /// Number of expired entries, and the time of the last expiry.
     pub expired: (u64, WallTime),
+    /// Entries expired in the minute of the last expiry.
+    pub recently_expired: u64,
+    /// How often the subscription's own dispatch rate limit began to block delivery.
+    pub throttled_by_subscription: ThrottleEvents,
+    /// How often the topic's dispatch rate limit began to block delivery.
+    pub throttled_by_topic: ThrottleEvents,
     /// Entries not acknowledged.
     pub backlog_entries: u64,
     /// The backlog in messages and in time.
@@ -140,7 +149,7 @@ pub struct SubscriptionStats {
     pub bytes_out: u64,
     /// Time of the last FLOW; 0 means never.
     pub last_flow_at: WallTime,
-    /// When an ack last advanced the mark-delete position; 0 means never.
+    /// When an ack or an expiry last advanced the mark-delete position; 0 means never.
     pub mark_delete_advanced_at: WallTime,
     /// Messages dropped for lack of permits (non-persistent topics).
     pub messages_dropped: u64,
@@ -162,6 +171,26 @@ pub struct SubscriptionStats {
     pub key_shared: Option<KeySharedStats>,
     /// Consumers, in dispatch order.
     pub consumers: Vec<ConsumerStats>,
+}
+
+impl SubscriptionStats {
+    /// Entries expired per second, over a minute, if the last expiry was within the last minute.
+    #[must_use]
+    pub fn expiry_rate(&self, now: WallTime) -> f64 {
+        match now.0.saturating_sub(self.expired.1.0) < 60_000 {
+            true => self.recently_expired as f64 / 60.0,
+            false => 0.0,
+        }
+    }
+}
+
+/// How often each limit of a rate was reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ThrottleEvents {
+    /// The limit on messages.
+    pub messages: u64,
+    /// The limit on bytes.
+    pub bytes: u64,
 }
 
 /// The policy shared by the consumers of a Key_Shared subscription.
@@ -199,6 +228,7 @@ pub struct ConsumerStats {
     pub unwritten_bytes: u64,
     pub messages_out: u64,
     pub entries_out: u64,
+    pub chunks_out: u64,
     pub bytes_out: u64,
     /// `avgMessagesPerEntry`, an exponential moving average.
     pub messages_per_entry: f64,
@@ -269,6 +299,9 @@ impl Inspector<'_> {
             publish_failures: shared.totals.publish_failures,
             publishes_throttled: shared.totals.publishes_throttled,
             bytes_stored,
+            storage: (shared.storage.as_ref().zip(now))
+                .map(|(storage, now)| storage.last_complete(now.instant))
+                .unwrap_or_default(),
             backlog: self.backlog_stats(shared, retained),
             delayed_index_bytes: self
                 .subscriptions

@@ -12,7 +12,7 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::dispatch::stats::SubscriptionTotals;
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
-use hulse_model::Position;
+use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
 
 /// The statistics of an unloaded topic. Most values are small, so the postcard encoding takes about
@@ -22,6 +22,7 @@ pub struct UnloadedStats {
     totals: TopicTotals,
     evictions: (u64, u64),
     bytes_stored: u64,
+    inactive_since: Option<Instant>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
 }
 
@@ -47,6 +48,8 @@ pub(crate) struct SubscriptionCounters {
     pub damaged_entries_seen: u64,
     pub cursor_saves: u64,
     pub cursor_save_failures: u64,
+    /// Since when this broker has seen the subscription without consumers, if it may expire.
+    pub unused_since: Option<Instant>,
 }
 
 /// Counters since broker start or topic creation.
@@ -70,6 +73,8 @@ pub(crate) struct TopicTotals {
 #[derive(Debug, Default)]
 pub(crate) struct RetainedStats {
     bytes_stored: u64,
+    /// Since when the inactive topic policy has applied.
+    inactive_since: Option<Instant>,
     /// `None` once the subscriptions are restored.
     subscriptions: Option<Box<UnloadedSubscriptions>>,
 }
@@ -88,6 +93,14 @@ impl RetainedStats {
         self.bytes_stored = bytes;
     }
 
+    pub(crate) fn inactive_since(&self) -> Option<Instant> {
+        self.inactive_since
+    }
+
+    pub(crate) fn set_inactive_since(&mut self, since: Option<Instant>) {
+        self.inactive_since = since;
+    }
+
     /// Call when the topic is unloaded. Returns `None` if all values are zero or the topic is
     /// non-persistent.
     pub(crate) fn take_unloaded_stats(
@@ -99,11 +112,13 @@ impl RetainedStats {
             totals: shared.totals,
             evictions: shared.evictions,
             bytes_stored: self.bytes_stored,
+            inactive_since: self.inactive_since,
             subscriptions: self.subscriptions.take(),
         };
         let has_data = unloaded_stats.totals != TopicTotals::default()
             || unloaded_stats.evictions != (0, 0)
             || unloaded_stats.bytes_stored > 0
+            || unloaded_stats.inactive_since.is_some()
             || unloaded_stats
                 .subscriptions
                 .as_ref()
@@ -123,6 +138,7 @@ impl RetainedStats {
         shared.totals = unloaded_stats.totals;
         shared.evictions = unloaded_stats.evictions;
         self.bytes_stored = unloaded_stats.bytes_stored;
+        self.inactive_since = unloaded_stats.inactive_since;
         self.subscriptions = unloaded_stats.subscriptions;
     }
 
@@ -172,6 +188,7 @@ impl RetainedStats {
         *self = RetainedStats::default();
         shared.totals = TopicTotals::default();
         shared.evictions = (0, 0);
+        shared.storage = None;
     }
 }
 
@@ -260,6 +277,9 @@ fn stats_of(unloaded: &UnloadedSubscription) -> SubscriptionStats {
         mark_delete_advanced_at: counters.totals.mark_delete_advanced_at,
         messages_dropped: counters.totals.messages_dropped,
         expired: (counters.totals.expired, counters.totals.expired_at),
+        recently_expired: counters.totals.recently_expired,
+        throttled_by_subscription: counters.totals.throttled_by_subscription,
+        throttled_by_topic: counters.totals.throttled_by_topic,
         acks_ignored: counters.totals.acks_ignored,
         acked_by_broker: counters.totals.acked_by_broker,
         filtered: counters.filtered,

@@ -118,6 +118,7 @@ impl Subscriptions {
         let Some(found) = self.by_name.get(name) else {
             return;
         };
+        let now = ctx.now.wall;
         match until {
             Expiry::OlderThanSeconds(_) if found.cursor().backlog(ledgers.entry_ranges()) == 0 => {
                 caller.respond(Ok(AdminResult::NotDone), ctx);
@@ -126,7 +127,7 @@ impl Subscriptions {
             Expiry::OlderThanSeconds(0) => caller.respond(Ok(AdminResult::Done), ctx),
             Expiry::OlderThanSeconds(seconds) => {
                 let age_ms = seconds.saturating_mul(1000);
-                let time_ms = ctx.now.wall.0.saturating_sub(age_ms);
+                let time_ms = now.0.saturating_sub(age_ms);
                 let until = ledgers.age_search_bound(time_ms);
                 let search = TimeSearch::between(time_ms, found.cursor().mark_delete(), until);
                 self.start_time_search(ledgers, caller, search, Some(name.to_owned()), ctx);
@@ -140,7 +141,7 @@ impl Subscriptions {
                 name,
                 ctx,
                 |subscription, view| match view.entry_ranges.at_or_before(position) {
-                    Some(last) => subscription.dispatcher.ack_to(last, view),
+                    Some(last) => subscription.dispatcher.expire_to(last, view, now),
                     None => Ok(()),
                 },
             ),
@@ -187,14 +188,16 @@ impl Subscriptions {
                     op.caller.respond(Ok(result), ctx);
                 }
                 Some(name) => {
-                    let caller = op.caller;
+                    let (caller, now) = (op.caller, ctx.now.wall);
                     if self.require_subscription(caller, &name, ctx) {
                         self.update_subscription(
                             ledgers,
                             caller,
                             &name,
                             ctx,
-                            |subscription, view| subscription.dispatcher.ack_to(older_to, view),
+                            |subscription, view| {
+                                subscription.dispatcher.expire_to(older_to, view, now)
+                            },
                         );
                     }
                 }

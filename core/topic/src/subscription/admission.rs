@@ -166,6 +166,7 @@ impl Subscriptions {
                     .set_unacked_share(share, view.settings);
             }
             subscription.reconnect_deadline = None;
+            subscription.cancel_expiry();
             subscription
                 .dispatcher
                 .add_consumer(consumer, mode, view, ctx)

@@ -16,6 +16,10 @@ impl Subscriptions {
         !self.consumers.is_empty()
     }
 
+    pub(crate) fn consumer_count(&self) -> usize {
+        self.consumers.len()
+    }
+
     /// The name of a connected consumer's subscription.
     pub(crate) fn name_of(&self, client_key: ClientKey) -> Option<&Arc<str>> {
         self.consumers.get(&client_key)

@@ -163,6 +163,10 @@ impl CursorPersistence {
         self.flushing = on;
     }
 
+    pub fn is_flushing(&self) -> bool {
+        self.flushing
+    }
+
     /// When the next write or retry is due.
     pub fn due_at(&self) -> Option<Instant> {
         if self.in_flight.is_some() {

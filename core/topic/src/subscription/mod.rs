@@ -8,6 +8,7 @@ pub(crate) mod consumers;
 mod creation;
 pub(crate) mod cursor_persistence;
 pub(crate) mod delayed_index;
+mod expiry;
 mod invariants;
 pub(crate) mod last_message_id;
 mod non_durable;
@@ -182,10 +183,11 @@ impl Subscriptions {
         });
     }
 
-    /// Applies changed dispatch rates, unacked limits and entry filters.
+    /// Applies changed dispatch rates, unacked limits, entry filters and the expiry time.
     pub(crate) fn apply_settings(&mut self, settings: &TopicSettings) {
         for subscription in self.by_name.values_mut() {
             subscription.dispatcher.apply_settings(settings);
+            subscription.expiry.due = None;
         }
     }
 
@@ -283,10 +285,8 @@ impl Subscriptions {
             if let Some(seek) = subscription.seek.take() {
                 seek.reject(reason, ctx);
             }
-            if let Some(deletion) = subscription.deletion.take() {
-                deletion
-                    .caller
-                    .reject(ErrorCode::ServiceNotReady, reason, ctx);
+            if let Some(caller) = subscription.deletion.take().and_then(|found| found.caller) {
+                caller.reject(ErrorCode::ServiceNotReady, reason, ctx);
             }
         }
     }

@@ -1,6 +1,7 @@
 //! One subscription: its dispatcher, and the operations that persist, move or delete its cursor.
 
 use super::cursor_persistence::CursorPersistence;
+use super::expiry::ExpiryTimer;
 use super::seek::Seek;
 use super::unsubscribe::SubscriptionDeletion;
 use crate::context::{ClientKey, Context};
@@ -26,6 +27,7 @@ pub(crate) struct Subscription {
     pub(super) deletion: Option<SubscriptionDeletion>,
     /// A non-durable subscription whose reader was disconnected by a seek is kept until then.
     pub(super) reconnect_deadline: Option<Instant>,
+    pub(super) expiry: ExpiryTimer,
     /// The deadline registered in the topic's timers.
     pub(super) timer: Option<Instant>,
 }
@@ -43,6 +45,7 @@ impl Subscription {
             seek: None,
             deletion: None,
             reconnect_deadline: None,
+            expiry: ExpiryTimer::default(),
             timer: None,
         }
     }
@@ -118,6 +121,7 @@ impl Subscription {
         if self.is_dispatching() {
             self.dispatcher.dispatch(view, ctx);
         }
+        self.update_expiry(ctx);
         self.save_if_due(view, ctx);
         self.maybe_delete_cursor(ctx);
         if view.is_terminated && self.is_dispatching() {
@@ -130,6 +134,7 @@ impl Subscription {
             self.dispatcher.next_deadline(),
             self.persistence.due_at().filter(|_| !self.is_halted()),
             self.reconnect_deadline,
+            self.expiry.due,
         ])
     }
 
@@ -159,6 +164,7 @@ impl Subscription {
         SubscriptionCounters {
             cursor_saves: self.persistence.saved,
             cursor_save_failures: self.persistence.failed,
+            unused_since: self.expiry.unused_since,
             ..self.dispatcher.counters(entry_ranges, lag)
         }
     }
@@ -166,6 +172,7 @@ impl Subscription {
     /// Continues the counters from before the topic was unloaded.
     pub(super) fn restore_counters(&mut self, counters: &SubscriptionCounters) {
         self.dispatcher.restore_counters(counters);
+        self.expiry.unused_since = counters.unused_since;
         self.persistence.saved += counters.cursor_saves;
         self.persistence.failed += counters.cursor_save_failures;
     }

@@ -11,7 +11,7 @@ use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CursorDeletion {
     /// The subscription must now be removed, and this caller be told.
-    Done(Caller),
+    Done(Option<Caller>),
     /// The subscription stays and accepts consumers again.
     Failed,
 }
@@ -19,9 +19,19 @@ pub(crate) enum CursorDeletion {
 /// A pending deletion.
 #[derive(Debug)]
 pub(crate) struct SubscriptionDeletion {
-    pub caller: Caller,
+    /// `None` if the subscription has expired.
+    pub caller: Option<Caller>,
     /// The log request; `None` while waiting for a cursor write or a seek.
     op_id: Option<u64>,
+}
+
+impl SubscriptionDeletion {
+    pub(super) fn new(caller: Option<Caller>) -> SubscriptionDeletion {
+        SubscriptionDeletion {
+            caller,
+            op_id: None,
+        }
+    }
 }
 
 impl Subscriptions {
@@ -49,10 +59,7 @@ impl Subscriptions {
             return true;
         }
         self.with_subscription(ledgers, name, ctx, |subscription, _, _| {
-            subscription.deletion = Some(SubscriptionDeletion {
-                caller,
-                op_id: None,
-            });
+            subscription.deletion = Some(SubscriptionDeletion::new(Some(caller)));
         });
         false
     }
@@ -74,7 +81,9 @@ impl Subscriptions {
         };
         let text = format!("Subscription '{name}' cannot be deleted: {error}");
         ctx.report(format!("{}: {text}", ctx.config.name));
-        caller.reject(ErrorCode::UnknownError, text, ctx);
+        if let Some(caller) = caller {
+            caller.reject(ErrorCode::UnknownError, text, ctx);
+        }
         self.with_subscription(ledgers, name, ctx, |subscription, _, _| {
             subscription.deletion = None;
             // The stored cursor may be partly deleted.

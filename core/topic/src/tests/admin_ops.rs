@@ -9,14 +9,14 @@ use hulse_model::Position;
 
 const ADMIN_SESSION: u64 = 8;
 
-fn submit(fixture: &mut Fixture, op: AdminOp) {
+pub(super) fn submit(fixture: &mut Fixture, op: AdminOp) {
     let op = Box::new(op);
     let request_id = 5;
     fixture.send(ADMIN_SESSION, TopicCommand::Admin { request_id, op });
 }
 
 /// The result of the only submitted operation.
-fn outcome(fixture: &mut Fixture) -> Result<AdminResult, ErrorCode> {
+pub(super) fn outcome(fixture: &mut Fixture) -> Result<AdminResult, ErrorCode> {
     fixture.complete_all();
     let mut events = fixture.take_events_for(ADMIN_SESSION);
     assert_eq!(events.len(), 1, "{events:?}");
@@ -40,7 +40,7 @@ fn outcome(fixture: &mut Fixture) -> Result<AdminResult, ErrorCode> {
     }
 }
 
-fn assert_done(fixture: &mut Fixture, op: AdminOp) {
+pub(super) fn assert_done(fixture: &mut Fixture, op: AdminOp) {
     submit(fixture, op);
     assert_eq!(outcome(fixture), Ok(AdminResult::Done));
 }

@@ -298,3 +298,39 @@ fn quota_check_completes_while_mark_delete_keeps_moving() {
     fixture.complete(0);
     assert!(!fixture.take_events_for(3).is_empty());
 }
+
+#[test]
+fn size_quota_evicts_after_a_restart_without_a_publish() {
+    let mut fixture = by_size(BacklogQuotaPolicy::ConsumerBacklogEviction);
+    fill(&mut fixture, 40);
+    fixture.crash();
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    assert_eq!(fixture.topic.stats().backlog.bytes, 900);
+}
+
+#[test]
+fn age_quota_keeps_evicting_after_a_restart_without_a_publish() {
+    let mut fixture = by_age(BacklogQuotaPolicy::ConsumerBacklogEviction);
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    fixture.publish_at(&[1000, 2000, 100_000]);
+    fixture.crash();
+    fixture.wall_ms = 150_000;
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    assert_eq!(fixture.topic.stats().subscriptions[0].mark_delete, at(1));
+    fixture.advance(60_000);
+    assert_eq!(fixture.topic.stats().subscriptions[0].mark_delete, at(2));
+}
+
+#[test]
+fn disabled_quota_check_evicts_nothing_after_a_restart() {
+    let mut fixture = Fixture::with(|settings| {
+        settings.backlog_bytes = by_size(BacklogQuotaPolicy::ConsumerBacklogEviction)
+            .settings
+            .backlog_bytes;
+        settings.backlog_check_interval = std::time::Duration::ZERO;
+    });
+    fill(&mut fixture, 40);
+    fixture.crash();
+    fixture.consumer(1, 1, SubscriptionType::Shared);
+    assert_eq!(fixture.topic.stats().backlog.bytes, 4000);
+}

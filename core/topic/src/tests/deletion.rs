@@ -1,6 +1,6 @@
 //! Topic deletion. It requires an unused topic or force, and removes all of the topic's data.
 
-use super::fixture::{Fixture, at, code, subscribe};
+use super::fixture::{Fixture, at, code, subscribe, text};
 use hulse_events::{
     ErrorCode, LogError, LogReply, LogRequest, SessionEvent, SubscriptionType, TopicCommand,
 };
@@ -31,10 +31,9 @@ fn deleting_topic_in_use_requires_force() {
     fixture.complete_all();
     fixture.take_events();
     delete(&mut fixture, false);
-    assert_eq!(
-        code(&final_response(&mut fixture)),
-        Some(ErrorCode::NotAllowedError)
-    );
+    let rejected = final_response(&mut fixture);
+    assert_eq!(code(&rejected), Some(ErrorCode::NotAllowedError));
+    assert_eq!(text(&rejected), "Topic has 2 connected producers/consumers");
     assert!(fixture.log.existence.exists);
 
     delete(&mut fixture, true);

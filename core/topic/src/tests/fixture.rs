@@ -142,6 +142,7 @@ impl Fixture {
                 TopicEffect::DeadLetterRequest(request) => self.dead_letter_requests.push(*request),
                 TopicEffect::CancelDeadLetters => self.dead_letter_cancels += 1,
                 TopicEffect::Unloaded { .. } => self.unload_count += 1,
+                TopicEffect::DeletedAsInactive => {}
                 TopicEffect::Report { text } => self.reports.push(text),
             }
         }

@@ -54,6 +54,8 @@ pub enum TopicEffect {
         /// When to call [`Topic::open_for_maintenance`], unless the topic is loaded earlier.
         due: Option<Instant>,
     },
+    /// The topic deleted itself for inactivity. Its topic-level policies are left to delete.
+    DeletedAsInactive,
     /// Log a message for the operator.
     Report {
         /// The message: event, subject and consequence.
@@ -122,6 +124,12 @@ impl Topic {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         self.next_deadline
+    }
+
+    /// When the append that the log confirms next was issued.
+    #[must_use]
+    pub fn oldest_append_since(&self) -> Option<Instant> {
+        self.lifecycle.loaded()?.publisher().oldest_append_since()
     }
 
     /// Disconnects clients, saves cursors and closes the log, then emits `Unloaded`.

@@ -21,6 +21,12 @@ impl Topic {
     pub fn prefetch(topics: &[(&Topic, PrefetchScope)]) {
         // Each pass follows the pointers prefetched by the previous one.
         topics.iter().for_each(|(topic, _)| prefetch(*topic));
+        let stored = topics
+            .iter()
+            .filter(|(_, scope)| *scope == PrefetchScope::Both);
+        stored
+            .filter_map(|(topic, _)| topic.shared.storage.as_deref())
+            .for_each(prefetch);
         let loaded = || {
             topics
                 .iter()

@@ -28,8 +28,8 @@ pub enum TopicRequest {
     LastMessage,
     /// Loads the topic. Reply: `Stats`.
     Stats,
-    /// Whether the topic has clients. Does not load it. Reply: `IsInUse`.
-    IsInUse,
+    /// Counts the topic's clients. Does not load it. Reply: `Clients`.
+    CountClients,
     /// Reply: `PublishTime`.
     PublishTime(Position),
     /// Reply: `Result`.
@@ -45,7 +45,7 @@ pub enum TopicReply {
         stats: Box<DetailedTopicStats>,
         owner: String,
     },
-    IsInUse(bool),
+    Clients(usize),
     PublishTime(Option<u64>),
 }
 
@@ -107,9 +107,9 @@ impl BrokerFacade {
                 stats: self.load_stats(topic).await?,
                 owner: self.id().to_owned(),
             },
-            TopicRequest::IsInUse => {
+            TopicRequest::CountClients => {
                 let stats = self.stats_if_loaded(topic).await.map_err(not_ready)?;
-                TopicReply::IsInUse(stats.is_some_and(|stats| has_clients(&stats)))
+                TopicReply::Clients(stats.map_or(0, |stats| count_clients(&stats)))
             }
             TopicRequest::PublishTime(at) => {
                 let read = AdminOp::Read(EntrySelector::At(*at));
@@ -140,11 +140,9 @@ pub fn not_ready(reason: impl ToString) -> BrokerError {
     BrokerError::new(ErrorCode::ServiceNotReady, reason.to_string())
 }
 
-fn has_clients(DetailedTopicStats { stats, .. }: &DetailedTopicStats) -> bool {
-    let mut subscriptions = stats.subscriptions.iter();
-    !stats.producers.is_empty()
-        || stats.pending_admissions > 0
-        || subscriptions.any(|subscription| !subscription.consumers.is_empty())
+fn count_clients(DetailedTopicStats { stats, .. }: &DetailedTopicStats) -> usize {
+    let consumers = stats.subscriptions.iter().map(|one| one.consumers.len());
+    stats.producers.len() + stats.pending_admissions + consumers.sum::<usize>()
 }
 
 fn publish_time(read: AdminResult) -> Option<u64> {

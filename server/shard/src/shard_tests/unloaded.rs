@@ -31,7 +31,7 @@ impl Fixture {
         self.millis = self.millis.max(end);
     }
 
-    fn ledgers(&mut self) -> usize {
+    pub(super) fn ledgers(&mut self) -> usize {
         let replies = self.bookie.step(vec![BookieRequest::Ledgers { op_id: 0 }]);
         let ledgers = replies.into_iter().find_map(|reply| match reply {
             BookieReply::Ledgers { ledgers, .. } => Some(ledgers.len()),
