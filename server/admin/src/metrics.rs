@@ -1,19 +1,28 @@
 //! Collects Prometheus metrics. They use Pulsar's names where they exist and the `hulse_` prefix
 //! otherwise.
 
+pub(crate) mod gzip;
 mod lag;
+mod managed_ledgers;
+mod process;
 mod rates;
 mod samples;
 #[cfg(test)]
 mod scrape_tests;
+mod storage;
+mod subscriptions;
 mod text;
 mod topics;
+mod totals;
 mod varint_vec;
+
+pub(crate) use totals::as_json;
 
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use crate::http::limiter::{RequestLimiter, RequestPermit};
 use hulse_broker::handle::get;
+use hulse_shard::PublishLatency;
 use samples::{MetricType, Samples};
 use text::MetricsText;
 use tokio::sync::Mutex;
@@ -50,11 +59,16 @@ impl MetricsManager {
         let permit = self.acquire().await?;
         let mut samples = Samples::new(&broker.settings().cluster);
         add_server_metrics(broker, &mut samples);
+        add_bookkeeper_metrics(broker, &mut samples);
+        let process = tokio::task::spawn_blocking(process::read).await;
+        for (name, kind, value) in process.unwrap_or_default() {
+            samples.add(name, kind, value);
+        }
         // Collect one scrape at a time to limit the load on the shards.
         let mut shard_rates = self.shard_rates.lock().await;
         topics::add_topic_metrics(broker, &mut shard_rates, &mut samples).await;
         let labels = samples.common_labels();
-        let mut histograms = String::new();
+        let mut histograms = publish_latency_summary(&broker.publish_latency().await, &labels);
         let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),
@@ -65,6 +79,54 @@ impl MetricsManager {
             histogram.render(name, &labels, &mut histograms);
         }
         Ok(samples.finish(histograms).with_permit(permit))
+    }
+}
+
+/// A summary in milliseconds. As in Pulsar, a quantile is NaN if nothing was published.
+fn publish_latency_summary(latency: &PublishLatency, labels: &str) -> String {
+    let name = "pulsar_broker_publish_latency";
+    let millis = |micros: u64| micros as f64 / 1000.0;
+    let quantiles = [0.0, 0.5, 0.95, 0.99, 0.999, 0.9999, 1.0].map(|quantile| {
+        let value = latency.quantile_micros(quantile).map_or(f64::NAN, millis);
+        format!("{name}{{{labels},quantile=\"{quantile:?}\"}} {value}\n")
+    });
+    let (count, sum) = (latency.count, millis(latency.sum_micros));
+    format!(
+        "# TYPE {name} summary\n{}{name}_count{{{labels}}} {count}\n{name}_sum{{{labels}}} {sum}\n",
+        quantiles.concat()
+    )
+}
+
+/// Adds nothing in standalone.
+fn add_bookkeeper_metrics(broker: &BrokerFacade, samples: &mut Samples) {
+    let Some(stats) = broker.replication_stats() else {
+        return;
+    };
+    for (name, value) in [
+        (
+            "pulsar_managedLedger_client_bookkeeper_client_NUM_ENSEMBLE_CHANGE",
+            stats.ensemble_changes,
+        ),
+        (
+            "pulsar_managedLedger_client_bookkeeper_client_SPECULATIVE_READ_COUNT",
+            stats.speculative_reads,
+        ),
+        ("hulse_bookkeeper_add_errors_total", stats.add_errors),
+        ("hulse_bookkeeper_read_errors_total", stats.read_errors),
+    ] {
+        samples.add(name, MetricType::Counter, value);
+    }
+    for (state, count) in [
+        ("writable", stats.writable_bookies),
+        ("read_only", stats.read_only_bookies),
+        ("quarantined", stats.quarantined_bookies),
+    ] {
+        samples.add_labeled(
+            "hulse_bookies",
+            Some(("state", state)),
+            MetricType::Gauge,
+            count,
+        );
     }
 }
 

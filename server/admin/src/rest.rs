@@ -1,6 +1,7 @@
 //! The REST resources. Each file starts with its routes: method, path, permission, the broker that
 //! it runs on, and the handler. `docs/status/routes.tsv` is tested against these declarations.
 
+mod backlog_analysis;
 mod broker_stats;
 mod brokers;
 mod clusters;
@@ -36,6 +37,7 @@ use crate::http::route::{Route, Routes};
 pub fn routes() -> Vec<Route> {
     let mut routes = Routes::default();
     for declare in [
+        backlog_analysis::declare,
         broker_stats::declare,
         brokers::declare,
         clusters::declare,

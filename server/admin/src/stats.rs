@@ -44,7 +44,7 @@ fn per_second(count: u64, since: WallTime, now: WallTime) -> f64 {
 }
 
 /// The average message size.
-fn average(bytes: f64, messages: f64) -> f64 {
+pub fn average(bytes: f64, messages: f64) -> f64 {
     if messages == 0.0 {
         0.0
     } else {

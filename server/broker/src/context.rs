@@ -11,7 +11,7 @@ use crate::threads::shard_inbox::ShardInbox;
 use crate::{BrokerSettings, counters::Counters};
 use hulse_events::BrokerError;
 use hulse_io::Clock;
-use hulse_ledger_store::LedgerStore;
+use hulse_ledger_store::{LedgerStore, ReplicationStats};
 use hulse_model::{NamespaceName, Now, ShardId, TopicName, WallTime};
 use hulse_os_io::OsClock;
 use hulse_session::{AuthorizationProvider, SessionSettings};
@@ -73,6 +73,11 @@ impl BrokerContext {
     /// The current monotonic and wall-clock time.
     pub fn now(&self) -> Now {
         read_clock(&self.clock)
+    }
+
+    /// The counters of the BookKeeper client. `None` in standalone.
+    pub fn replication_stats(&self) -> Option<ReplicationStats> {
+        self.ledgers.stats()
     }
 
     /// Whether the ledger store responds within ten seconds.

@@ -8,6 +8,7 @@ pub use crate::counters::{Counters, get};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
+pub use hulse_ledger_store::ReplicationStats;
 pub use hulse_ownership::{
     Assign, BrokerAddress, ClusterCounters, ClusterError, ListenerUrls, Route, Target,
 };

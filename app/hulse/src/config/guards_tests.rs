@@ -27,7 +27,6 @@ const REJECTED_VALUES: &[(&str, &[&str])] = &[
     ("webServicePortTls", &["8443"]),
     ("tlsEnabled", &["true"]),
     ("tlsRequireTrustedClientCertOnConnect", &["true"]),
-    ("encryptionRequireOnProducer", &["true"]),
     ("maxTenants", &["1"]),
     ("maxNamespacesPerTenant", &["1"]),
     ("maxTopicsPerNamespace", &["1"]),

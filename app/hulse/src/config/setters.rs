@@ -6,7 +6,7 @@ use super::kind::TypedValue;
 use super::table::Key;
 use hulse_broker::BrokerSettings;
 use hulse_entry_filter::Filter;
-use hulse_events::{BacklogQuotaPolicy, SubscriptionType};
+use hulse_events::{BacklogQuotaPolicy, InactiveTopicMode, SubscriptionType};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -263,6 +263,36 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("messageExpiryCheckIntervalInMinutes", |s, v| {
         set(&mut s.topics.expiry_check_interval, minutes(v))
     }),
+    ("brokerDeleteInactiveTopicsEnabled", |s, v| {
+        set(&mut s.topics.inactive_topics.is_enabled, boolean(v))
+    }),
+    ("brokerDeleteInactiveTopicsFrequencySeconds", |s, v| {
+        set(&mut s.topics.inactive_duration_min, seconds(v))
+    }),
+    ("brokerDeleteInactiveTopicsMode", |s, v| {
+        set(&mut s.topics.inactive_topics.mode, inactive_mode(v))
+    }),
+    (
+        "brokerDeleteInactiveTopicsMaxInactiveDurationSeconds",
+        |s, v| {
+            set(
+                &mut s.topics.inactive_topics.duration_max,
+                or_zero(v, seconds),
+            )
+        },
+    ),
+    ("subscriptionExpirationTimeMinutes", |s, v| {
+        set(&mut s.topics.subscription_expiry, or_zero(v, minutes))
+    }),
+    ("subscriptionExpiryCheckIntervalInMinutes", |s, v| {
+        set(&mut s.topics.subscription_expiry_grace, or_zero(v, minutes))
+    }),
+    ("subscriptionBacklogScanMaxEntries", |s, v| {
+        set(&mut s.topics.backlog_scan_entries_max, limit(v))
+    }),
+    ("encryptionRequireOnProducer", |s, v| {
+        set(&mut s.topics.producer_encryption_required, boolean(v))
+    }),
     ("brokerDeduplicationEnabled", |s, v| {
         set(&mut s.topics.deduplication.is_enabled, boolean(v))
     }),
@@ -414,6 +444,10 @@ fn quota_policy(value: TypedValue<'_>) -> Option<BacklogQuotaPolicy> {
     BacklogQuotaPolicy::from_name(&name)
 }
 
+fn inactive_mode(value: TypedValue<'_>) -> Option<InactiveTopicMode> {
+    InactiveTopicMode::from_name(&text(value)?.to_ascii_lowercase())
+}
+
 /// An empty list enables all types, as in Pulsar.
 fn subscription_types(value: TypedValue<'_>) -> Option<Vec<SubscriptionType>> {
     let names = text(value)?.split(',').map(str::trim);
@@ -430,6 +464,14 @@ fn subscription_types(value: TypedValue<'_>) -> Option<Vec<SubscriptionType>> {
 pub(super) fn limit<T: TryFrom<i64>>(value: TypedValue<'_>) -> Option<T> {
     let number: i64 = number(value)?;
     T::try_from(number.max(0)).ok()
+}
+
+/// A duration where a negative number means zero.
+fn or_zero(
+    value: TypedValue<'_>,
+    unit: fn(TypedValue<'_>) -> Option<Duration>,
+) -> Option<Duration> {
+    unit(TypedValue::Integer(limit(value)?))
 }
 
 /// A retention limit; `Some(None)` means unlimited.

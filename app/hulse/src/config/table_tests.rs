@@ -44,6 +44,10 @@ fn the_defaults_of_the_table_are_those_of_the_broker() {
     let mut settings = BrokerSettings::default();
     for (name, _) in SETTERS {
         let key = find(name).unwrap();
+        if key.default.is_empty() && matches!(key.kind, Kind::Int) {
+            // An unset number is never applied.
+            continue;
+        }
         apply(name, key.parse(key.default).unwrap(), &mut settings).unwrap();
         assert_eq!(settings, BrokerSettings::default(), "{name}");
     }

@@ -135,6 +135,18 @@ fn metrics_and_stats_count_messages() {
             "{name}"
         );
     }
+    assert!(
+        broker
+            .metric("pulsar_broker_publish_latency_count")
+            .unwrap()
+            >= 1.0
+    );
+    assert!(broker.metric("pulsar_broker_publish_latency_sum").unwrap() > 0.0);
+    let (_, groups) = broker.get("/admin/v2/broker-stats/metrics");
+    assert!(
+        groups.contains(r#""brk_ml_NumberOfMessagesInBacklog":2.0"#),
+        "{groups}"
+    );
     assert!(broker.metric("hulse_desk_turn_seconds_count").unwrap() > 0.0);
     assert!(broker.metric("hulse_journal_commit_seconds_count").unwrap() > 0.0);
     let (status, body) = broker.get("/admin/v2/persistent/public/default/t/stats");

@@ -2,8 +2,11 @@
 
 use super::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
+use hulse_broker::handle::ReplicationStats;
 use hulse_model::{NamespaceName, TopicName};
-use hulse_shard::{DetailedTopicStats, ShardRequest, ShardResponse, TopicStatsEntry};
+use hulse_shard::{
+    DetailedTopicStats, PublishLatency, ShardRequest, ShardResponse, TopicStatsEntry,
+};
 use hulse_topic_log::Stats as LogStats;
 use std::collections::BTreeMap;
 
@@ -42,6 +45,25 @@ impl BrokerFacade {
             let request = |id| ShardRequest::CheckBacklogs { id };
             drop(self.ask(shard, request).await);
         }
+    }
+
+    /// The publish latency over all shards. Unresponsive shards are skipped.
+    pub async fn publish_latency(&self) -> PublishLatency {
+        let mut all = PublishLatency::default();
+        for shard in 0..self.shard_count() {
+            let response = self
+                .ask(shard, |id| ShardRequest::PublishLatency { id })
+                .await;
+            if let Ok(ShardResponse::PublishLatency { latency, .. }) = response {
+                all.merge(&latency);
+            }
+        }
+        all
+    }
+
+    /// The counters of the BookKeeper client. `None` in standalone.
+    pub fn replication_stats(&self) -> Option<ReplicationStats> {
+        self.0.context.replication_stats()
     }
 
     /// The names of the topics that are in memory.

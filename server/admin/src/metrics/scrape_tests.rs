@@ -1,11 +1,14 @@
+use super::gzip::{self, GzipText};
 use super::samples::{MetricType, Samples};
 use super::text::MetricsText;
 use super::topics::ShardRates;
+use super::totals::Totals;
 use axum::body::HttpBody;
 use hulse_model::{Now, Position, TopicName, WallTime};
 use hulse_shard::TopicStatsEntry;
-use hulse_topic::{FilterTotals, Lag, SubscriptionStats, TopicStats};
+use hulse_topic::{FilterTotals, Lag, StorageStats, SubscriptionStats, ThrottleEvents, TopicStats};
 use std::collections::BTreeSet;
+use std::io::Read;
 
 const TRAILER: &str = "# TYPE turns histogram\n";
 
@@ -64,6 +67,9 @@ fn with_a_backlog(number: usize, is_loaded: bool) -> TopicStatsEntry {
         mark_delete: Position::EARLIEST,
         persisted_mark_delete: Position::EARLIEST,
         expired: (0, WallTime(0)),
+        recently_expired: 0,
+        throttled_by_subscription: ThrottleEvents::default(),
+        throttled_by_topic: ThrottleEvents::default(),
         backlog_entries: 1,
         lag,
         individually_acked_entries: 0,
@@ -169,4 +175,72 @@ fn scraping_many_unloaded_topics_uses_little_memory() {
         );
     }
     assert!(length / TOPICS > 1000, "{length}");
+}
+
+#[test]
+fn gzip_yields_the_same_text() {
+    let body = || {
+        let all = (0..100).map(|number| with_a_backlog(number, true));
+        render(all, &mut ShardRates::default(), Now::at_millis(5000))
+    };
+    let compressed: Vec<u8> = GzipText::new(body()).flat_map(Result::unwrap).collect();
+    let mut found = String::new();
+    flate2::read::GzDecoder::new(&compressed[..])
+        .read_to_string(&mut found)
+        .unwrap();
+    assert!(found == text(body()) && compressed.len() < found.len() / 5);
+    let accepted = ["gzip", "br, GZIP;q=0.5", "gzip; q=0", "identity", ""].map(gzip::is_accepted);
+    assert_eq!(accepted, [true, true, false, false, false]);
+}
+
+#[test]
+fn storage_statistics_appear_per_topic_and_per_namespace() {
+    let mut rates = ShardRates::default();
+    let mut topic = with_a_backlog(1, true);
+    render([topic.clone()].into_iter(), &mut rates, Now::at_millis(0));
+    topic.stats.messages_in += 4;
+    topic.stats.bytes_in += 1000;
+    topic.stats.storage = StorageStats {
+        entry_sizes: [0, 120, 0, 0, 0, 0, 0, 0, 60],
+        write_latencies: [0, 0, 150, 0, 0, 0, 0, 0, 0, 30],
+        write_errors: 2,
+        entries_read: 30,
+        ..StorageStats::default()
+    };
+    let (mut samples, mut totals) = (Samples::new("c"), Totals::default());
+    let now = Now::at_millis(16_000);
+    let rates = rates
+        .begin_scrape(now.instant)
+        .write(&topic, now.wall, &mut samples);
+    totals.add(&topic, rates);
+    totals.add(&topic, rates);
+    totals.write(&mut samples);
+    let body = text(samples.finish(String::new()))
+        .replace("cluster=\"c\"", "")
+        .replace(",namespace=\"public/default\"", "")
+        .replace(
+            ",topic=\"persistent://public/default/orders-of-customer-1\"",
+            "topic",
+        )
+        .replace(",namespace=\"public/default/persistent\"", "ledgers");
+    for line in [
+        "pulsar_entry_size_le_128{topic} 0",
+        "pulsar_entry_size_le_512{topic} 120",
+        "pulsar_entry_size_le_overflow{topic} 60",
+        "pulsar_entry_size_count{topic} 180",
+        "pulsar_storage_write_latency_le_5{topic} 150",
+        "pulsar_storage_ledger_write_latency_overflow{topic} 30",
+        "pulsar_storage_read_rate{topic} 0.5",
+        "pulsar_storage_backlog_age_seconds{topic} 15",
+        "pulsar_storage_backlog_quota_limit_time{topic} -1",
+        "pulsar_average_msg_size{topic} 250",
+        "pulsar_out_messages_total{topic,subscription=\"accounting\"} 0",
+        "pulsar_ml_AddEntrySucceed{ledgers} 360",
+        "pulsar_ml_AddEntryErrors{ledgers} 4",
+        "pulsar_ml_AddEntryLatencyBuckets{ledgers,quantile=\"1.0_5.0\"} 5",
+        "pulsar_ml_EntrySizeBuckets_OVERFLOW{ledgers} 2",
+        "pulsar_broker_rate_in{} 0.5",
+    ] {
+        assert!(body.lines().any(|found| found == line), "{line} in {body}");
+    }
 }

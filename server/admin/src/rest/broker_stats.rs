@@ -10,12 +10,13 @@ use crate::http::streaming_body::{BodyWriter, StreamError, StreamingBody};
 use crate::stats::summary::TopicSummaryJson;
 use axum::body::Body;
 use hulse_model::{BundleRange, Bundles, Domain, TopicName};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::ErrorKind::TimedOut;
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/broker-stats")
+        .route(GET, "/metrics", Superuser, AnyBroker, metrics)
         .route(GET, "/topics", Superuser, AnyBroker, topics)
         .route(GET, "/destinations", Superuser, AnyBroker, topics);
 }
@@ -27,6 +28,11 @@ const TOPICS_PER_YIELD: usize = 1000;
 
 /// A topic's bundle, whether it is non-persistent, and its name.
 type SortKey = (BundleRange, bool, TopicName);
+
+async fn metrics(api: Api) -> ApiResult<Json<Vec<Value>>> {
+    let _permit = api.metrics.acquire().await?;
+    crate::metrics::as_json(&api.broker).await.map(Json)
+}
 
 async fn topics(api: Api) -> ApiResult<Response> {
     let permit = api.metrics.acquire().await?;

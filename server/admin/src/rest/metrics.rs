@@ -1,8 +1,10 @@
 //! The Prometheus endpoint.
 
 use super::prelude::*;
+use crate::metrics::gzip::{self, GzipText};
 use axum::body::Body;
-use axum::http::header::CONTENT_TYPE;
+use axum::http::HeaderMap;
+use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, VARY};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -10,8 +12,16 @@ pub fn declare(routes: &mut Routes) {
         .route(GET, "", Public, AnyBroker, scrape);
 }
 
-async fn scrape(api: Api) -> ApiResult<Response> {
+async fn scrape(api: Api, headers: HeaderMap) -> ApiResult<Response> {
     let text = api.metrics.scrape(&api.broker).await?;
-    let content_type = [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    Ok((content_type, Body::new(text)).into_response())
+    let common = [
+        (CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"),
+        (VARY, "Accept-Encoding"),
+    ];
+    let mut accepted = headers.get_all(ACCEPT_ENCODING).into_iter();
+    if accepted.any(|value| value.to_str().is_ok_and(gzip::is_accepted)) {
+        let body = Body::new(GzipText::new(text));
+        return Ok((common, [(CONTENT_ENCODING, "gzip")], body).into_response());
+    }
+    Ok((common, Body::new(text)).into_response())
 }

@@ -28,6 +28,7 @@ pub fn declare(routes: &mut Routes) {
 #[serde(default, rename_all = "camelCase")]
 struct StatsQuery {
     get_earliest_time_in_backlog: Flag,
+    subscription_backlog_size: Option<Flag>,
     exclude_publishers: Flag,
     exclude_consumers: Flag,
     per_partition: Option<Flag>,
@@ -52,7 +53,7 @@ async fn internal_stats(
     Topic(topic): Topic,
 ) -> ApiResult<Json<InternalStatsJson>> {
     let snapshot = broker.stats(&topic).await?;
-    Ok(Json(InternalStatsJson::new(&snapshot)))
+    Ok(Json(InternalStatsJson::new(&snapshot, topic.domain())))
 }
 
 async fn partitioned_stats(
@@ -84,7 +85,9 @@ async fn partitioned_internal_stats(
 ) -> ApiResult<Json<PartitionedInternalStats>> {
     let partitions = require_partitioned(&broker, &topic).await?;
     let all = broker
-        .map_stats(&partitions, |stats| InternalStatsJson::new(&stats))
+        .map_stats(&partitions, |stats| {
+            InternalStatsJson::new(&stats, topic.domain())
+        })
         .await?;
     let count = partitions.names.len();
     Ok(Json(PartitionedInternalStats {
@@ -131,6 +134,11 @@ async fn stats_of(
             let time = earliest_publish_time(broker, topic, subscription).await?;
             json.set_earliest_publish_time(&subscription.name, time);
         }
+    }
+    if topic.domain() == Domain::Persistent
+        && !query.subscription_backlog_size.is_none_or(Flag::is_true)
+    {
+        json.exclude_backlog_sizes();
     }
     if query.exclude_publishers.is_true() {
         json.exclude_publishers();

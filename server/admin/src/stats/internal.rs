@@ -1,14 +1,14 @@
 //! Ledger and cursor stats in Pulsar's format: `/admin/v2/persistent/…/internalStats`.
 
 use hulse_managed_ledger::{LedgerDetails, LogDetails};
-use hulse_model::Position;
+use hulse_model::{Domain, Position};
 use hulse_shard::DetailedTopicStats;
 use hulse_topic::{SubscriptionDetails, SubscriptionStats, TopicStats};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
 /// Pulsar's `PersistentTopicInternalStats`. Ledger timestamps are not tracked and are omitted.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InternalStatsJson {
     entries_added_counter: u64,
@@ -18,10 +18,18 @@ pub struct InternalStatsJson {
     current_ledger_size: u64,
     waiting_cursors_count: usize,
     pending_add_entries_count: usize,
+    cursors: BTreeMap<String, CursorStatsJson>,
+    /// A non-persistent topic has none.
+    #[serde(flatten)]
+    log: Option<LogJson>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LogJson {
     last_confirmed_entry: String,
     state: &'static str,
     ledgers: Vec<LedgerInfoJson>,
-    cursors: BTreeMap<String, CursorStatsJson>,
     schema_ledgers: Vec<LedgerInfoJson>,
     compacted_ledger: LedgerInfoJson,
 }
@@ -38,33 +46,51 @@ struct LedgerInfoJson {
 }
 
 /// Pulsar's `CursorStats`.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct CursorStatsJson {
-    mark_delete_position: String,
-    read_position: String,
     waiting_read_op: bool,
     pending_read_ops: u8,
     messages_consumed_counter: i64,
     cursor_ledger: i64,
     cursor_ledger_last_entry: i64,
-    individually_deleted_messages: String,
-    state: &'static str,
     active: bool,
     number_of_entries_since_first_not_acked_message: u64,
     total_non_contiguous_deleted_messages_range: usize,
     subscription_have_pending_read: bool,
     subscription_have_pending_replay_read: bool,
-    properties: BTreeMap<String, i64>,
+    /// A subscription of a non-persistent topic has none.
+    #[serde(flatten)]
+    positions: Option<CursorPositionsJson>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct CursorPositionsJson {
+    mark_delete_position: String,
+    read_position: String,
+    individually_deleted_messages: String,
+    state: &'static str,
+    properties: BTreeMap<&'static str, i64>,
 }
 
 impl InternalStatsJson {
-    pub fn new(snapshot: &DetailedTopicStats) -> InternalStatsJson {
+    pub fn new(snapshot: &DetailedTopicStats, domain: Domain) -> InternalStatsJson {
         let DetailedTopicStats {
             stats,
             details,
             log,
         } = snapshot;
+        if domain == Domain::NonPersistent {
+            let names = stats.subscriptions.iter().map(|one| one.name.clone());
+            return InternalStatsJson {
+                entries_added_counter: stats.entries_in,
+                cursors: names
+                    .map(|name| (name, CursorStatsJson::default()))
+                    .collect(),
+                ..InternalStatsJson::default()
+            };
+        }
         // Pulsar treats the last ledger of a terminated topic as current.
         let is_current = |ledger: &&LedgerDetails| ledger.is_open || log.terminated.is_some();
         let open = log.ledgers.last().filter(is_current);
@@ -101,12 +127,14 @@ impl InternalStatsJson {
             current_ledger_size: open.map_or(0, |ledger| ledger.bytes),
             waiting_cursors_count: cursors.values().filter(|one| one.waiting_read_op).count(),
             pending_add_entries_count: details.pending_appends,
-            last_confirmed_entry: last_confirmed.to_string(),
-            state,
-            ledgers: ledgers.chain(pending).collect(),
             cursors,
-            schema_ledgers: Vec::new(),
-            compacted_ledger: LedgerInfoJson::new(-1, -1, -1),
+            log: Some(LogJson {
+                last_confirmed_entry: last_confirmed.to_string(),
+                state,
+                ledgers: ledgers.chain(pending).collect(),
+                schema_ledgers: Vec::new(),
+                compacted_ledger: LedgerInfoJson::new(-1, -1, -1),
+            }),
         }
     }
 }
@@ -158,26 +186,31 @@ fn cursor_json(
             )
         })
         .collect();
+    let replicated = details
+        .is_replicated
+        .then_some(("pulsar.replicated.subscription", 1));
     CursorStatsJson {
-        mark_delete_position: stats.mark_delete.to_string(),
-        read_position: details.read_position.to_string(),
         waiting_read_op: is_waiting,
         pending_read_ops: u8::from(details.is_reading),
         messages_consumed_counter: consumed,
         cursor_ledger: cursor_ledger.map_or(-1, |(_, ledger)| *ledger),
         cursor_ledger_last_entry: -1,
-        individually_deleted_messages: format!("[{}]", runs.join(",")),
-        state: cursor_ledger.map_or("NoLedger", |_| "Open"),
         active: !stats.consumers.is_empty(),
         number_of_entries_since_first_not_acked_message: between(
             log,
             stats.mark_delete,
             details.read_position,
         ),
-        total_non_contiguous_deleted_messages_range: details.individually_acked.len(),
+        total_non_contiguous_deleted_messages_range: details.acked_ranges,
         subscription_have_pending_read: is_waiting || details.is_reading,
-        subscription_have_pending_replay_read: false,
-        properties: BTreeMap::new(),
+        subscription_have_pending_replay_read: details.is_replaying,
+        positions: Some(CursorPositionsJson {
+            mark_delete_position: stats.mark_delete.to_string(),
+            read_position: details.read_position.to_string(),
+            individually_deleted_messages: format!("[{}]", runs.join(",")),
+            state: cursor_ledger.map_or("NoLedger", |_| "Open"),
+            properties: replicated.into_iter().collect(),
+        }),
     }
 }
 

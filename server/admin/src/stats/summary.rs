@@ -55,7 +55,11 @@ impl TopicSummaryJson {
             storage_size: stats.bytes_stored,
             backlog_size: stats.backlog.bytes,
             pending_add_entries_count: stats.producers.iter().map(|one| one.pending).sum(),
-            filtered_entries_count: 0,
+            filtered_entries_count: stats
+                .subscriptions
+                .iter()
+                .map(|one| one.filtered.rejected)
+                .sum(),
             publishers,
             subscriptions,
             replication: BTreeMap::new(),
@@ -85,7 +89,7 @@ impl SubscriptionSummaryJson {
         let consumers: Vec<_> = stats.consumers.iter().map(consumer).collect();
         SubscriptionSummaryJson {
             msg_backlog: stats.backlog_entries,
-            msg_rate_expired: 0.0,
+            msg_rate_expired: stats.expiry_rate(now),
             msg_rate_out: sum_of(&consumers, |one| one.msg_rate_out),
             message_ack_rate: sum_of(&consumers, |one| one.message_ack_rate),
             msg_throughput_out: sum_of(&consumers, |one| one.msg_throughput_out),

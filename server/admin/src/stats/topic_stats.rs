@@ -1,5 +1,6 @@
-//! Topic and subscription stats. Untracked fields are 0, as in a Pulsar that does not use the
-//! feature.
+//! Topic and subscription stats. The fields of features that Hulse lacks (transactions, offloading,
+//! compaction, system topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use
+//! them.
 
 use super::clients::{ConsumerStatsJson, PublisherStatsJson};
 use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
@@ -45,9 +46,10 @@ pub struct TopicStatsJson {
     aborted_txn_count: u64,
     committed_txn_count: u64,
     waiting_publishers: usize,
-    deduplication_status: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deduplication_status: Option<String>,
     non_contiguous_deleted_messages_ranges: usize,
-    non_contiguous_deleted_messages_ranges_serialized_size: u64,
+    non_contiguous_deleted_messages_ranges_serialized_size: usize,
     delayed_message_index_size_in_bytes: u64,
     compaction: CompactionStatsJson,
     owner_broker: String,
@@ -96,12 +98,21 @@ impl TopicStatsJson {
             .iter()
             .map(|one| one.delayed_index_bytes);
         let oldest = oldest_backlog(stats);
+        let is_persistent = domain == Domain::Persistent;
+        // Pulsar leaves the backlog fields of a non-persistent topic at 0.
+        let or_unset = |value| {
+            if is_persistent {
+                or_minus_one(value)
+            } else {
+                0
+            }
+        };
         TopicStatsJson {
             msg_rate_in,
             msg_throughput_in,
             msg_rate_out: sum_of(subscriptions.values(), |one| one.msg_rate_out),
             msg_throughput_out: sum_of(subscriptions.values(), |one| one.msg_throughput_out),
-            msg_drop_rate: (domain == Domain::NonPersistent).then(|| {
+            msg_drop_rate: (!is_persistent).then(|| {
                 sum_of(subscriptions.values(), |one| {
                     one.msg_drop_rate.unwrap_or(0.0)
                 })
@@ -113,12 +124,12 @@ impl TopicStatsJson {
             msg_out_counter: stats.messages_out,
             bytes_out_internal_counter: 0,
             average_msg_size: average(msg_throughput_in, msg_rate_in),
-            msg_chunk_published: false,
+            msg_chunk_published: stats.has_chunks,
             storage_size: bytes_stored(log),
             backlog_size: stats.backlog.bytes,
-            backlog_quota_limit_size: or_minus_one(stats.backlog.bytes_limit),
-            backlog_quota_limit_time: or_minus_one(stats.backlog.age_limit),
-            oldest_backlog_message_age_seconds: or_minus_one(
+            backlog_quota_limit_size: or_unset(stats.backlog.bytes_limit),
+            backlog_quota_limit_time: or_unset(stats.backlog.age_limit),
+            oldest_backlog_message_age_seconds: or_unset(
                 oldest.map(|(_, since_ms)| now.0.saturating_sub(since_ms) / 1000),
             ),
             oldest_backlog_message_subscription_name: oldest.map(|(name, _)| name.to_owned()),
@@ -132,12 +143,16 @@ impl TopicStatsJson {
             aborted_txn_count: 0,
             committed_txn_count: 0,
             waiting_publishers: stats.pending_admissions,
-            deduplication_status: stats.deduplication.to_string(),
+            deduplication_status: is_persistent.then(|| stats.deduplication.to_string()),
             non_contiguous_deleted_messages_ranges: subscriptions
                 .values()
                 .map(|one| one.non_contiguous_deleted_messages_ranges)
                 .sum(),
-            non_contiguous_deleted_messages_ranges_serialized_size: 0,
+            non_contiguous_deleted_messages_ranges_serialized_size: details
+                .subscriptions
+                .iter()
+                .map(|one| one.acked_ranges_bytes)
+                .sum(),
             delayed_message_index_size_in_bytes: stats.delayed_index_bytes
                 + delayed_index_bytes.sum::<u64>(),
             compaction: CompactionStatsJson::default(),
@@ -159,6 +174,13 @@ impl TopicStatsJson {
         }
     }
 
+    /// Reports the subscriptions' backlog sizes as -1, which means not requested.
+    pub fn exclude_backlog_sizes(&mut self) {
+        for subscription in self.subscriptions.values_mut() {
+            subscription.backlog_size = -1;
+        }
+    }
+
     pub fn exclude_publishers(&mut self) {
         self.publishers.clear();
     }
@@ -172,7 +194,7 @@ impl TopicStatsJson {
 
 /// The subscription with the oldest message, and that message's publish time. The time is read from
 /// storage only for a time-based quota. Otherwise it is known only for entries stored since startup.
-fn oldest_backlog(stats: &TopicStats) -> Option<(&str, u64)> {
+pub fn oldest_backlog(stats: &TopicStats) -> Option<(&str, u64)> {
     if let Some((name, since_ms)) = &stats.backlog.oldest {
         return Some((name, *since_ms));
     }
@@ -201,7 +223,7 @@ struct SubscriptionStatsJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     msg_drop_rate: Option<f64>,
     msg_backlog: u64,
-    backlog_size: u64,
+    backlog_size: i64,
     earliest_msg_publish_time_in_backlog: i64,
     msg_backlog_no_delayed: u64,
     blocked_subscription_on_unacked_msgs: bool,
@@ -230,7 +252,7 @@ struct SubscriptionStatsJson {
     draining_hashes_cleared_total: u64,
     draining_hashes_unacked_messages: u64,
     non_contiguous_deleted_messages_ranges: usize,
-    non_contiguous_deleted_messages_ranges_serialized_size: u64,
+    non_contiguous_deleted_messages_ranges_serialized_size: usize,
     delayed_message_index_size_in_bytes: u64,
     filter_processed_msg_count: u64,
     filter_accepted_msg_count: u64,
@@ -277,11 +299,11 @@ impl SubscriptionStatsJson {
             msg_out_counter: stats.messages_out,
             msg_rate_redeliver: sum_of(&consumers, |one| one.msg_rate_redeliver),
             message_ack_rate: sum_of(&consumers, |one| one.message_ack_rate),
-            chunked_message_rate: 0.0,
+            chunked_message_rate: sum_of(&consumers, |one| one.chunked_message_rate),
             msg_drop_rate: (!is_persistent)
                 .then(|| per_second(stats.messages_dropped, first_connected.unwrap_or(now), now)),
             msg_backlog: stats.backlog_entries,
-            backlog_size: bytes_after(log, stats.mark_delete),
+            backlog_size: i64::try_from(bytes_after(log, stats.mark_delete)).unwrap_or(i64::MAX),
             earliest_msg_publish_time_in_backlog: 0,
             msg_backlog_no_delayed: stats.backlog_entries.saturating_sub(stats.delayed_entries),
             blocked_subscription_on_unacked_msgs: stats.blocked_on_unacked,
@@ -289,8 +311,10 @@ impl SubscriptionStatsJson {
             msg_in_replay: stats.replay_entries,
             unacked_messages: stats.unacked_messages,
             r#type: kind_name(stats.kind),
-            active_consumer_name: active.map(|consumer| consumer.name.clone()),
-            msg_rate_expired: 0.0,
+            active_consumer_name: active
+                .filter(|_| is_persistent)
+                .map(|consumer| consumer.name.clone()),
+            msg_rate_expired: stats.expiry_rate(now),
             total_msg_expired: stats.expired.0,
             last_expire_timestamp: stats.expired.1.0,
             last_consumed_flow_timestamp: timestamp(stats.last_flow_at),
@@ -313,17 +337,21 @@ impl SubscriptionStatsJson {
             draining_hashes_count: total(|one| one.draining_hashes_count),
             draining_hashes_cleared_total: total(|one| one.draining_hashes_cleared_total),
             draining_hashes_unacked_messages: total(|one| one.draining_hashes_unacked_messages),
-            non_contiguous_deleted_messages_ranges: details.individually_acked.len(),
-            non_contiguous_deleted_messages_ranges_serialized_size: 0,
+            non_contiguous_deleted_messages_ranges: details.acked_ranges,
+            non_contiguous_deleted_messages_ranges_serialized_size: details.acked_ranges_bytes,
             delayed_message_index_size_in_bytes: stats.delayed_index_bytes,
             filter_processed_msg_count: stats.filtered.evaluated,
             filter_accepted_msg_count: stats.filtered.evaluated - stats.filtered.rejected,
             filter_rejected_msg_count: stats.filtered.rejected,
             filter_rescheduled_msg_count: 0,
-            dispatch_throttled_msg_events_by_subscription_limit: 0,
-            dispatch_throttled_bytes_events_by_subscription_limit: 0,
-            dispatch_throttled_msg_events_by_topic_limit: 0,
-            dispatch_throttled_bytes_events_by_topic_limit: 0,
+            dispatch_throttled_msg_events_by_subscription_limit: stats
+                .throttled_by_subscription
+                .messages,
+            dispatch_throttled_bytes_events_by_subscription_limit: stats
+                .throttled_by_subscription
+                .bytes,
+            dispatch_throttled_msg_events_by_topic_limit: stats.throttled_by_topic.messages,
+            dispatch_throttled_bytes_events_by_topic_limit: stats.throttled_by_topic.bytes,
             dispatch_throttled_msg_events_by_broker_limit: 0,
             dispatch_throttled_bytes_events_by_broker_limit: 0,
             subscription_properties: details.properties.iter().cloned().collect(),

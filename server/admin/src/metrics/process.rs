@@ -1,0 +1,77 @@
+//! Prometheus's standard process metrics. They are read from `/proc`, and omitted without it.
+
+use super::samples::MetricType::{self, Counter, Gauge};
+use std::fs;
+
+/// Linux reports CPU times in `/proc` in this unit on all supported architectures.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+/// Reads the metrics. Blocks for a time that grows with the number of open files.
+pub(super) fn read() -> Vec<(&'static str, MetricType, f64)> {
+    let text = |path| fs::read_to_string(path).unwrap_or_default();
+    let (stat, status) = (text("/proc/self/stat"), text("/proc/self/status"));
+    let seconds = |field| stat_field(&stat, field).map(|ticks| ticks / TICKS_PER_SECOND);
+    let sum = |one: Option<f64>, other: Option<f64>| Some(one? + other?);
+    let bytes = |label| number_after(&status, label).map(|kilobytes| kilobytes * 1024.0);
+    let boot_time = number_after(&text("/proc/stat"), "btime");
+    let open_files = fs::read_dir("/proc/self/fd")
+        .ok()
+        .map(|files| files.count() as f64);
+    let files_max = number_after(&text("/proc/self/limits"), "Max open files");
+    let all = [
+        (
+            "process_cpu_seconds_total",
+            Counter,
+            sum(seconds(14), seconds(15)),
+        ),
+        (
+            "process_start_time_seconds",
+            Gauge,
+            sum(boot_time, seconds(22)),
+        ),
+        ("process_open_fds", Gauge, open_files),
+        ("process_max_fds", Gauge, files_max),
+        ("process_virtual_memory_bytes", Gauge, bytes("VmSize:")),
+        ("process_resident_memory_bytes", Gauge, bytes("VmRSS:")),
+    ];
+    let known = all
+        .into_iter()
+        .filter_map(|(name, kind, value)| Some((name, kind, value?)));
+    known.collect()
+}
+
+/// A field of `/proc/self/stat`, numbered as in proc(5). The second, the command, may contain spaces.
+fn stat_field(stat: &str, number: usize) -> Option<f64> {
+    let (_, fields) = stat.rsplit_once(')')?;
+    fields.split_whitespace().nth(number - 3)?.parse().ok()
+}
+
+fn number_after(text: &str, label: &str) -> Option<f64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(label))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::time::UNIX_EPOCH;
+
+    #[test]
+    fn the_command_name_may_contain_anything() {
+        assert_eq!(super::stat_field("7 (a) 1 (b) S 42 9", 4), Some(42.0));
+    }
+
+    #[test]
+    fn the_metrics_describe_this_process() {
+        let values: Vec<f64> = super::read().iter().map(|(_, _, value)| *value).collect();
+        let [cpu, start, open, max, virtual_bytes, resident] = values[..] else {
+            panic!("{values:?}");
+        };
+        let age = UNIX_EPOCH.elapsed().unwrap().as_secs_f64() - start;
+        assert!(
+            (-2.0..86_400.0).contains(&age) && cpu < 86_400.0,
+            "{values:?}"
+        );
+        assert!(1.0 <= open && open <= max, "{values:?}");
+        assert!(1e6 < resident && resident <= virtual_bytes, "{values:?}");
+    }
+}
