@@ -213,7 +213,8 @@ pub enum ClusterError {
     TooManyRequests(String),
 }
 
-/// Counts since the start of this broker, for Pulsar's metrics.
+/// Counts since the start of this broker, for Pulsar's metrics. The state machine leaves the
+/// lookups at zero, because its caller may repeat one; see [`ClusterCounters::count_lookup`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterCounters {
     /// Lookups answered with an owner.
@@ -236,4 +237,16 @@ pub struct ClusterCounters {
     pub brokers_shed: u64,
     /// Metadata sessions lost.
     pub sessions_lost: u64,
+}
+
+impl ClusterCounters {
+    /// Counts the final result of a lookup.
+    pub fn count_lookup(&mut self, result: &Result<Route, ClusterError>) {
+        match result {
+            Ok(Route::Local | Route::Owner(_)) => self.lookup_answers += 1,
+            Ok(Route::Redirect { .. } | Route::PeerCluster(_)) => self.lookup_redirects += 1,
+            Ok(Route::Unowned) => {}
+            Err(_) => self.lookup_failures += 1,
+        }
+    }
 }

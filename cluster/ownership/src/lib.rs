@@ -26,3 +26,6 @@ pub use interface::{
 pub use key::watched_paths;
 pub use ownership::Ownership;
 pub use records::{BrokerAddress, ListenerUrls};
+
+#[cfg(test)]
+mod tests;

@@ -91,10 +91,11 @@ impl Ownership {
         while let Some(deadline) = self.requests.next_deadline()
             && (deadline <= ctx.now.instant || self.has_left)
             && let Some((_, key)) = self.requests.deadlines.pop_first()
-            && let Some(waiting) = self.requests.waiting.remove(&key)
         {
+            self.requests.waiting.remove(&key);
             let error = ClusterError::Unavailable(self.timeout_reason(&key.0));
-            self.respond(ctx, key.2, &waiting.request, Err(error));
+            let (id, result) = (key.2, Err(error));
+            ctx.effects.push(Effect::Respond { id, result });
         }
     }
 
@@ -120,27 +121,7 @@ impl Ownership {
                 return;
             }
         };
-        self.respond(ctx, key.2, &waiting.request, result);
-    }
-
-    fn respond(
-        &mut self,
-        ctx: &mut Context<'_>,
-        id: u64,
-        request: &Request,
-        result: Result<Response, ClusterError>,
-    ) {
-        match &result {
-            Ok(Response::Route(Route::Local | Route::Owner(_))) => {
-                self.counters.lookup_answers += 1;
-            }
-            Ok(Response::Route(Route::Redirect { .. } | Route::PeerCluster(_))) => {
-                self.counters.lookup_redirects += 1;
-            }
-            Err(_) if matches!(request, Request::Lookup(..)) => self.counters.lookup_failures += 1,
-            _ => {}
-        }
-        ctx.effects.push(Effect::Respond { id, result });
+        ctx.effects.push(Effect::Respond { id: key.2, result });
     }
 
     /// Refuses a request, and reports bundles, only after reading the policies again: another

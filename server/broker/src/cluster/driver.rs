@@ -99,6 +99,7 @@ pub(crate) fn start(
         commands,
         status: status_receiver,
         prober: Prober::new(cluster.session_timeout),
+        lookups: Default::default(),
         shard_client,
         inboxes,
     }));

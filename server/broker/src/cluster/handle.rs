@@ -12,7 +12,7 @@ use hulse_ownership::{
     Route, Target,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub commands: UnboundedSender<Command>,
     pub status: watch::Receiver<ClusterStatus>,
     pub prober: Prober,
+    /// Only its lookup counts are used.
+    pub lookups: Mutex<ClusterCounters>,
     pub shard_client: Arc<ShardClient>,
     pub inboxes: Vec<Arc<ShardInbox>>,
 }
@@ -96,6 +98,16 @@ impl ClusterHandle {
     /// Finds the broker for a topic or bundle. Waits while the bundle moves, and while the broker to
     /// name appears to have died, until its session expires and another takes over.
     pub async fn lookup(&self, target: Target, assign: Assign) -> Result<Route, ClusterError> {
+        let result = self.find_live_broker(target, assign).await;
+        self.lookups().count_lookup(&result);
+        result
+    }
+
+    async fn find_live_broker(
+        &self,
+        target: Target,
+        assign: Assign,
+    ) -> Result<Route, ClusterError> {
         let deadline = Instant::now() + self.0.settings.lookup_timeout;
         loop {
             let response = self.request(Request::Lookup(target.clone(), assign));
@@ -175,6 +187,7 @@ impl ClusterHandle {
     /// The brokers, the leader, the owners and this broker's load.
     pub async fn snapshot(&self) -> Result<ClusterSnapshot, ClusterError> {
         let (sender, receiver) = oneshot::channel();
+        let lookups = *self.lookups();
         let inspect = move |ownership: &Ownership| {
             // The caller may have stopped waiting.
             let _ = sender.send(ClusterSnapshot {
@@ -182,7 +195,12 @@ impl ClusterHandle {
                 leader: ownership.leader().cloned(),
                 owners: ownership.owners(),
                 load_report: ownership.load_report(),
-                counters: ownership.counters(),
+                counters: ClusterCounters {
+                    lookup_answers: lookups.lookup_answers,
+                    lookup_redirects: lookups.lookup_redirects,
+                    lookup_failures: lookups.lookup_failures,
+                    ..ownership.counters()
+                },
             });
         };
         self.send(Command::Inspect(Box::new(inspect)));
@@ -211,6 +229,11 @@ impl ClusterHandle {
     pub(super) fn send(&self, command: Command) {
         // After `stop`, dropping the command fails its caller.
         let _ = self.0.commands.send(command);
+    }
+
+    fn lookups(&self) -> MutexGuard<'_, ClusterCounters> {
+        // Nothing that can panic runs under this lock.
+        (self.0.lookups.lock()).unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn request(&self, request: Request) -> Result<Response, ClusterError> {
