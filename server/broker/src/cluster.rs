@@ -8,6 +8,8 @@ mod lookup;
 mod probe;
 
 #[cfg(test)]
+mod test_stores;
+#[cfg(test)]
 mod tests;
 
 pub(crate) use driver::start;
