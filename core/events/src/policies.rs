@@ -2,6 +2,7 @@
 
 use crate::SubscriptionType;
 use hulse_entry_filter::Filter;
+use hulse_model::ledger::Quorum;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -67,6 +68,8 @@ pub struct Policies {
     pub backlog_age: Option<BacklogQuota>,
     /// `retention_policies`.
     pub retention: Option<Retention>,
+    /// `persistence`: the replication of new ledgers.
+    pub persistence: Option<Quorum>,
     /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
 }

@@ -64,7 +64,7 @@ impl ManagedLedger {
             add.body,
         );
         if current.is_full(&self.settings, now.instant) {
-            current.start_closing();
+            self.roll_over(now, effects);
         }
     }
 

@@ -267,10 +267,11 @@ impl ManagedLedger {
                 self.topic.persistence_name().into_bytes(),
             ),
         ];
+        let quorum = self.settings.quorum;
         let pending_call = self.call(now, &Caller::Bucket, effects, |op_id| {
             LedgerRequest::Create {
                 op_id,
-                quorum: None,
+                quorum,
                 custom,
             }
         });

@@ -51,6 +51,7 @@ impl ManagedLedger {
 
     pub(crate) fn abort_close(&mut self, now: Now, error: &LogError, effects: &mut Vec<Effect>) {
         self.phase = Phase::Closed;
+        self.discard_next_ledger(now, effects);
         self.fail_trims(error, effects);
         self.reject_late_appends(effects);
         self.fail_termination(error, effects);

@@ -42,6 +42,8 @@ const COUNTER_MASK: CallId = (1 << 31) - 1;
 pub(crate) enum Caller {
     /// The state machine of the ledger list and data ledgers.
     Log,
+    /// The creation of the ledger that will follow this one.
+    NextLedger { after: i64 },
     /// The writer or recovery of this cursor.
     Cursor(Arc<str>),
     /// The bucket that is being written.

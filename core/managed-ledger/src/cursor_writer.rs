@@ -45,6 +45,8 @@ pub(crate) struct CursorWriter {
     open: Option<CursorLedger>,
     /// A record was lost, so the next one must be a snapshot.
     needs_snapshot: bool,
+    /// The ledger being created only replaces a full one, which can take the snapshot instead.
+    is_rolling_over: bool,
     /// The cursor does not exist: either its node is a tombstone and only `stale_ledgers` remain,
     /// or its creation was never confirmed.
     is_removed: bool,
@@ -163,6 +165,7 @@ impl CursorWriter {
             stale_ledgers: Vec::new(),
             open: None,
             needs_snapshot: false,
+            is_rolling_over: false,
             is_removed: false,
             step: Step::Idle,
             ops: SmallQueue::default(),
@@ -190,6 +193,11 @@ impl CursorWriter {
         self.stored_ledger = Some(ledger);
         self.needs_snapshot = true;
         self
+    }
+
+    /// The settings apply from the next ledger on.
+    pub(crate) fn change_settings(&mut self, settings: Arc<Settings>) {
+        self.settings = settings;
     }
 
     /// Queues an operation. Operations run in order.
@@ -300,6 +308,14 @@ impl CursorWriter {
         // Counts as absent until creation succeeds, so that a failed create can be retried even if
         // it reached the node.
         self.is_removed |= is_new;
+        self.is_rolling_over = self.settings.is_clustered
+            && matches!(
+                op,
+                CursorOp::Save {
+                    record: CursorRecord::Snapshot(_),
+                    ..
+                }
+            );
         match op {
             CursorOp::Create { op_id, .. } if self.exists() => {
                 let error = LogError::Io(format!("cursor {} already exists", self.name));
@@ -375,7 +391,7 @@ impl CursorWriter {
         let custom = self.custom_metadata();
         let pending_call = ctx.call(&self.caller, |op_id| LedgerRequest::Create {
             op_id,
-            quorum: None,
+            quorum: self.settings.quorum,
             custom,
         });
         self.step = Step::CreatingLedger {

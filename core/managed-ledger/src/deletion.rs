@@ -42,6 +42,10 @@ enum Step {
     ListingCursors(CallId),
     /// Reading the node of the last of `cursors`.
     ReadingCursor(CallId),
+    /// Reading the list's node, to confirm that the cursor belongs to the marked log. Another broker
+    /// may have finished the deletion and created the topic again, and ledger deletes are not
+    /// conditional. Holds the cursor node's version and its ledgers.
+    CheckingMark(CallId, i64, Vec<i64>),
     /// Deleting a ledger of that cursor. Holds the node's version and its remaining ledgers.
     DeletingCursorLedger(CallId, i64, Vec<i64>),
     DeletingCursorNode(CallId),
@@ -174,11 +178,28 @@ impl ManagedLedger {
                             Ok(CursorNode::Removed { ledgers }) => ledgers,
                             _ => Vec::new(),
                         };
-                        return self.delete_cursor_at(now, version, ledgers, effects);
+                        return self.check_mark(now, version, ledgers, effects);
                     }
                     Err(error) => error.to_log_error(self.topic.as_str()),
                 }
             }
+            (
+                Step::CheckingMark(pending_call, version, ledgers),
+                Metadata(MetadataReply::Got { result, .. }),
+            ) if call_id == Some(*pending_call) => match result {
+                Ok(None) => return self.on_deleted(now, effects),
+                Ok(Some((value, _)))
+                    if LedgerList::decode(&value).is_ok_and(|list| is_marked_deleted(&list)) =>
+                {
+                    let (version, ledgers) = (*version, std::mem::take(ledgers));
+                    return self.delete_cursor_at(now, version, ledgers, effects);
+                }
+                Ok(Some(_)) => {
+                    let error = LogError::Fenced(self.topic.to_string());
+                    return self.fail_deletion(error, effects);
+                }
+                Err(error) => error.to_log_error(self.topic.as_str()),
+            },
             (
                 Step::DeletingCursorLedger(pending_call, version, rest),
                 Ledger(LedgerReply::Deleted { result, .. }),
@@ -302,6 +323,18 @@ impl ManagedLedger {
         } else {
             self.delete_list_node(now, effects);
         }
+    }
+
+    fn check_mark(&mut self, now: Now, version: i64, ledgers: Vec<i64>, effects: &mut Vec<Effect>) {
+        if !self.settings.is_clustered {
+            return self.delete_cursor_at(now, version, ledgers, effects);
+        }
+        let path = self.path.clone();
+        let call_id = self.call(now, &Caller::Log, effects, |op_id| MetadataRequest::Get {
+            op_id,
+            path,
+        });
+        self.set_deletion_step(Step::CheckingMark(call_id, version, ledgers));
     }
 
     /// Deletes the last cursor: first its ledgers, then its node.

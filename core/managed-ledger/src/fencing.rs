@@ -8,7 +8,10 @@
 //! - a compare-and-set of the ledger list or a cursor node fails with `MetadataError::BadVersion`
 //!   (`node_write.rs`).
 //!
-//! It then fails all pending operations with `LogError::Fenced` and accepts no more.
+//! In a cluster the shard also makes every write conditional on its lease, which stops a previous
+//! owner from creating or deleting nodes.
+//!
+//! The previous owner then fails all pending operations with `LogError::Fenced` and accepts no more.
 
 use crate::context::{Context, Effect};
 use crate::list_update::Step;
@@ -27,6 +30,7 @@ impl ManagedLedger {
     pub(crate) fn fail_log(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
         self.phase = Phase::Closed;
         self.step = Step::Idle;
+        self.discard_next_ledger(now, effects);
         for op_id in self
             .current
             .take()

@@ -2,11 +2,13 @@
 //!
 //! A rollover follows BookKeeper's rule for chained ledgers: seal the last ledger, create the next,
 //! write the list by compare-and-set, and only then write entries. The list is also written before
-//! ledgers are deleted (`dropped_ledgers.rs`).
+//! ledgers are deleted (`dropped_ledgers.rs`). In a cluster the next ledger may exist before the
+//! last is sealed (`next_ledger.rs`).
 
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::formats::ledger_list::ListedLedger;
 use crate::node_write::{NodeWrite, Progress};
+use crate::outage::Outage;
 use crate::rollover::CurrentLedger;
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger};
@@ -24,7 +26,8 @@ pub(crate) enum Step {
         pending_call: CallId,
         tries: u32,
     },
-    /// The store rejected the seal: another owner or an earlier attempt may have sealed the ledger.
+    /// An append timed out, or the store rejected the seal: another owner or an earlier attempt may
+    /// have sealed the ledger.
     Recovering {
         pending_call: CallId,
         tries: u32,
@@ -74,6 +77,9 @@ impl ManagedLedger {
             }
             return match current.confirmed() {
                 (-1, _) => self.drop_current(now, effects),
+                _ if current.is_end_unknown() => {
+                    self.recover(now, current_id(&self.current), 0, effects)
+                }
                 (last_entry, length) => self.seal(
                     now,
                     current_id(&self.current),
@@ -87,14 +93,15 @@ impl ManagedLedger {
         self.flush_and_trim(now, effects);
     }
 
-    /// Whether the retry pause is running and no operation is waiting for a reply.
+    /// Whether the retry pause is running. A waiting operation ends it, except during an outage.
     fn is_paused(&self, now: Now) -> bool {
         let closing = matches!(self.phase, Phase::Closing);
+        let is_awaited = !self.queued_appends.is_empty()
+            || self.properties.has_queued()
+            || self.termination.is_awaited
+            || !self.trims.is_empty();
         self.paused_until.is_some_and(|until| now.instant < until)
-            && self.queued_appends.is_empty()
-            && !self.properties.has_queued()
-            && !self.termination.is_awaited
-            && self.trims.is_empty()
+            && (self.outage.is_waiting || !is_awaited)
             && !closing
     }
 
@@ -110,13 +117,21 @@ impl ManagedLedger {
             {
                 self.add_to_current(now, add, effects);
             }
+        } else if let Some(ledger) = self.take_next_ledger(now, effects) {
+            return self.add_ledger(now, ledger, effects);
         } else if !self.queued_appends.is_empty() {
-            return self.create(now, 0, effects);
+            match self.check_list_size(0) {
+                Ok(()) => return self.create(now, 0, effects),
+                // Trimming goes on, because it makes room.
+                Err(error) => self.fail_queued_appends(&error, effects),
+            }
+            self.terminate_if_requested(effects);
         } else {
             self.terminate_if_requested(effects);
         }
         let trim = self.trim(now);
         if trim.count > 0 || self.list_dirty || self.properties.has_queued() {
+            self.list.remember_highest();
             for trimmed in self.list.ledgers.drain(..trim.count) {
                 self.dropped.push(trimmed.ledger);
                 self.counters.trims += 1;
@@ -177,6 +192,20 @@ impl ManagedLedger {
     }
 
     fn create(&mut self, now: Now, tries: u32, effects: &mut Vec<Effect>) {
+        let pending_call = self.request_ledger(now, &Caller::Log, effects);
+        self.step = Step::Creating {
+            pending_call,
+            tries,
+        };
+    }
+
+    /// Has the store create a data ledger.
+    pub(crate) fn request_ledger(
+        &mut self,
+        now: Now,
+        caller: &Caller,
+        effects: &mut Vec<Effect>,
+    ) -> CallId {
         let custom = vec![
             ("application".to_owned(), b"pulsar".to_vec()),
             ("component".to_owned(), b"managed-ledger".to_vec()),
@@ -185,20 +214,22 @@ impl ManagedLedger {
                 self.topic.persistence_name().into_bytes(),
             ),
         ];
-        let mut ctx = Context {
-            now,
-            calls: &mut self.calls,
-            effects,
-        };
-        let pending_call = ctx.call(&Caller::Log, |op_id| LedgerRequest::Create {
+        let quorum = self.settings.quorum;
+        self.call(now, caller, effects, |op_id| LedgerRequest::Create {
             op_id,
-            quorum: None,
+            quorum,
             custom,
-        });
-        self.step = Step::Creating {
-            pending_call,
-            tries,
-        };
+        })
+    }
+
+    /// Lists a new ledger, which becomes the current one once the list is stored.
+    fn add_ledger(&mut self, now: Now, ledger: i64, effects: &mut Vec<Effect>) {
+        if self.list.ledgers.is_empty() {
+            // Most topics have one ledger, and `Vec` would allocate for four.
+            self.list.ledgers.reserve_exact(1);
+        }
+        self.list.ledgers.push(ListedLedger::open(ledger));
+        self.write_list(now, Some(ledger), false, effects);
     }
 
     fn write_list(
@@ -308,7 +339,13 @@ impl ManagedLedger {
                             next,
                             trimmed,
                         };
-                        self.pause(now, error.to_log_error(self.topic.as_str()), effects);
+                        if !self.wait_for_metadata(now) {
+                            self.fail_waiting(
+                                now,
+                                error.to_log_error(self.topic.as_str()),
+                                effects,
+                            );
+                        }
                     }
                 }
             }
@@ -395,18 +432,12 @@ impl ManagedLedger {
         tries: u32,
         effects: &mut Vec<Effect>,
     ) {
-        let last = self.list.ledgers.last().map_or(-1, |listed| listed.ledger);
+        let last = self.list.highest_ledger().unwrap_or(-1);
         match result {
-            Ok(ledger) if ledger > last => {
-                if self.list.ledgers.is_empty() {
-                    // Most topics have one ledger, and `Vec` would allocate for four.
-                    self.list.ledgers.reserve_exact(1);
-                }
-                self.list.ledgers.push(ListedLedger::open(ledger));
-                self.write_list(now, Some(ledger), false, effects);
-            }
+            Ok(ledger) if ledger > last => self.add_ledger(now, ledger, effects),
             Ok(ledger) => {
-                // Positions are ordered by ledger id, so a smaller id is of no use.
+                // Positions are ordered by ledger id, so cursors would count the entries of a
+                // smaller id as acknowledged.
                 Context {
                     now,
                     calls: &mut self.calls,
@@ -441,6 +472,7 @@ impl ManagedLedger {
         effects: &mut Vec<Effect>,
     ) {
         self.version = version;
+        self.outage = Outage::default();
         self.on_properties_stored(effects);
         self.on_termination_stored(effects);
         let highest_dropped = self.dropped.highest();
@@ -456,18 +488,26 @@ impl ManagedLedger {
             effects.push(Effect::Reply(LogReply::Trimmed { first }));
         }
         if let Some(ledger) = next {
-            self.current = Some(CurrentLedger::new(ledger, now.instant, &self.settings));
+            let current = CurrentLedger::new(ledger, now.instant, &self.settings);
+            self.current = Some(current.stretched(self.ledger_stretch()));
         }
         self.on_buckets_stored(now, effects);
         self.advance(now, effects);
     }
 
+    /// Handles repeated failures of the ledger store, whose timeouts may be the metadata store's.
+    fn pause(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
+        if !(matches!(error, LogError::Timeout(_)) && self.wait_for_metadata(now)) {
+            self.fail_waiting(now, error, effects);
+        }
+    }
+
     /// Backs off after repeated storage failures, until `retry_pause` elapses or the next append.
     /// Pending operations fail, unless earlier appends need their replies first. A closing log does
     /// not wait, because the next open recovers it.
-    fn pause(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
+    fn fail_waiting(&mut self, now: Now, error: LogError, effects: &mut Vec<Effect>) {
         self.paused_until = Some(now.instant.after(self.settings.retry_pause));
-
+        self.outage.is_waiting = false;
         self.fail_properties(&error, effects);
         self.fail_trims(&error, effects);
         self.fail_termination(&error, effects);

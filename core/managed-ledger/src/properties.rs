@@ -10,6 +10,10 @@ use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply};
 use hulse_model::Now;
 
+/// How far properties may take the ledger list over its limit, so that a full list still accepts
+/// small changes such as a producer epoch.
+const TOLERANCE_BYTES: isize = 64 * 1024;
+
 /// Whether only the log itself may write this key. Other keys with the same prefix belong to the
 /// topic.
 pub(crate) fn is_reserved(key: &str) -> bool {
@@ -58,6 +62,16 @@ impl ManagedLedger {
         }
         if let Some((key, _)) = changes.iter().find(|(key, _)| is_reserved(key)) {
             let result = Err(LogError::Io(format!("property {key} is reserved")));
+            return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
+        }
+        // A generous estimate of each property's encoded size.
+        let added = changes
+            .iter()
+            .filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len() + 16));
+        if let Err(error) =
+            self.check_list_size(TOLERANCE_BYTES.saturating_sub_unsigned(added.sum()))
+        {
+            let result = Err(error);
             return effects.push(Effect::Reply(LogReply::PropertiesSet { op_id, result }));
         }
         let stored = &mut self.list.properties;

@@ -40,6 +40,10 @@ pub(crate) struct CurrentLedger {
     in_flight: u64,
     /// The ledger accepts no more entries.
     closing: bool,
+    /// An append timed out, so the ledger may hold entries after `confirmed`.
+    is_end_unknown: bool,
+    /// The factor for the size limits.
+    stretch: u32,
 }
 
 /// The result of an append reply.
@@ -70,6 +74,18 @@ impl CurrentLedger {
             pending: SmallQueue::default(),
             in_flight: 0,
             closing: false,
+            is_end_unknown: false,
+            stretch: 1,
+        }
+    }
+
+    /// Multiplies the limits on size and age.
+    pub(crate) fn stretched(self, stretch: u32) -> CurrentLedger {
+        let age = self.expires_at.since(self.created_at);
+        CurrentLedger {
+            expires_at: self.created_at.after(age.saturating_mul(stretch)),
+            stretch,
+            ..self
         }
     }
 
@@ -100,6 +116,7 @@ impl CurrentLedger {
         match result {
             Err(error) => {
                 self.closing = true;
+                self.is_end_unknown |= matches!(error, LedgerError::Timeout(_));
                 let failed: Vec<OpId> = std::mem::take(&mut self.pending)
                     .into_iter()
                     .map(|(op_id, ..)| op_id)
@@ -146,6 +163,14 @@ impl CurrentLedger {
         self.closing
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.next_entry == 0
+    }
+
+    pub(crate) fn is_end_unknown(&self) -> bool {
+        self.is_end_unknown
+    }
+
     /// Whether every append has had its reply.
     pub(crate) fn is_drained(&self) -> bool {
         self.in_flight == 0
@@ -169,10 +194,16 @@ impl CurrentLedger {
     /// Whether the ledger is due for rollover by size or age.
     pub(crate) fn is_full(&self, settings: &Settings, now: Instant) -> bool {
         let age = now.since(self.created_at);
-        let large = self.next_entry >= settings.ledger_entries_max
-            || self.bytes >= settings.ledger_bytes_max;
+        let large = self.next_entry
+            >= settings
+                .ledger_entries_max
+                .saturating_mul(self.stretch.into())
+            || self.bytes
+                >= settings
+                    .ledger_bytes_max
+                    .saturating_mul(self.stretch.into());
         now >= self.expires_at
-            || self.bytes >= settings.ledger_bytes_max_at_any_age
+            || (self.bytes >= settings.ledger_bytes_max_at_any_age && !settings.is_clustered)
             || (large && age >= settings.rollover_age_min)
     }
 

@@ -1,5 +1,6 @@
 //! Managed ledger settings and their Pulsar configuration keys.
 
+use hulse_model::ledger::Quorum;
 use std::time::Duration;
 
 /// Settings of managed ledgers and their cursors. The defaults are Pulsar's.
@@ -11,7 +12,7 @@ pub struct Settings {
     pub ledger_bytes_max: u64,
     /// Hulse only: the size that triggers a rollover at any age. Ledgers are deleted whole, so a
     /// fast topic would otherwise free no space before `rollover_age_min`, which exists to limit
-    /// the load on ZooKeeper.
+    /// the load on ZooKeeper. Ignored in a cluster.
     pub ledger_bytes_max_at_any_age: u64,
     /// `managedLedgerMaxLedgerRolloverTimeMinutes`: the age that triggers a rollover. Up to 5%
     /// jitter by ledger id keeps topics created together from rolling over together.
@@ -39,6 +40,16 @@ pub struct Settings {
     /// `autoSkipNonRecoverableData`: a read continues after listed entries that the ledger store does
     /// not have. Otherwise it fails.
     pub skip_missing_entries: bool,
+    /// The replication of new ledgers, from a `persistence` policy. `None`: the store's default.
+    pub quorum: Option<Quorum>,
+    /// The stores are remote and shared with other brokers. Rollovers are then postponed while no
+    /// ledger can be created, unreadable data is not skipped, and the two limits below apply.
+    pub is_clustered: bool,
+    /// How long appends and other operations wait for an unreachable metadata store. A broker uses
+    /// its session timeout.
+    pub outage_timeout: Duration,
+    /// The encoded size at which the ledger list takes no more ledgers. ZooKeeper's limit is 1 MiB.
+    pub list_bytes_max: usize,
 }
 
 impl Default for Settings {
@@ -57,6 +68,10 @@ impl Default for Settings {
             cursor_part_bytes_max: 1024 * 1024,
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,
+            quorum: None,
+            is_clustered: false,
+            outage_timeout: Duration::from_secs(60),
+            list_bytes_max: 900 * 1024,
         }
     }
 }

@@ -11,7 +11,9 @@ use crate::deletion::Deletion;
 use crate::dropped_ledgers::DroppedLedgers;
 use crate::formats::ledger_list::LedgerList;
 use crate::list_update::Step;
+use crate::next_ledger::NextLedger;
 use crate::open::Opening;
+use crate::outage::Outage;
 use crate::properties::PropertyWrites;
 use crate::range::{self, LedgerRange};
 use crate::rollover::{CurrentLedger, PendingAdd};
@@ -45,7 +47,9 @@ pub struct ManagedLedger {
     /// The stored list is out of date.
     pub(crate) list_dirty: bool,
     pub(crate) current: Option<CurrentLedger>,
+    pub(crate) next_ledger: NextLedger,
     pub(crate) step: Step,
+    pub(crate) outage: Outage,
     /// When to retry the current step after repeated storage failures.
     pub(crate) paused_until: Option<Instant>,
     /// When the retention time of the oldest consumed ledger expires.
@@ -143,7 +147,9 @@ impl ManagedLedger {
             version: 0,
             list_dirty: false,
             current: None,
+            next_ledger: NextLedger::NotNeeded,
             step: Step::Idle,
+            outage: Outage::default(),
             paused_until: None,
             trim_again_at: None,
             queued_appends: VecDeque::new(),
@@ -219,6 +225,9 @@ impl ManagedLedger {
         settings: Arc<Settings>,
         effects: &mut Vec<Effect>,
     ) {
+        for writer in self.cursors.values_mut() {
+            writer.change_settings(Arc::clone(&settings));
+        }
         self.settings = settings;
         if self.is_open() {
             self.handle_timeout(now, effects);
@@ -339,6 +348,9 @@ impl ManagedLedger {
                 }) => self.on_appended(now, ledger, entry, result, effects),
                 reply => self.handle_step_reply(now, reply, effects),
             },
+            Some(Caller::NextLedger { after }) => {
+                self.on_next_ledger_created(now, after, &reply, effects)
+            }
             Some(Caller::Cursor(name)) => self.handle_cursor_reply(now, &name, reply, effects),
             Some(Caller::Bucket) => self.handle_bucket_reply(now, reply, effects),
             Some(Caller::Block(op_id)) => self.handle_block_reply(op_id, reply, effects),
@@ -367,17 +379,15 @@ impl ManagedLedger {
         if self.is_closed() {
             return None;
         }
-        let roll = self.current.as_ref().and_then(CurrentLedger::rollover_at);
+        let roll = self.rollover_deadline();
         Instant::earliest(&[roll, self.paused_until, self.trim_again_at])
     }
 
     /// Runs the work due at [`next_deadline`](ManagedLedger::next_deadline). May be called at any
     /// time.
     pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if let Some(current) = &mut self.current
-            && current.rollover_at().is_some_and(|at| now.instant >= at)
-        {
-            current.start_closing();
+        if self.rollover_deadline().is_some_and(|at| now.instant >= at) {
+            self.roll_over(now, effects);
         }
         self.trim_again_at = None;
         self.advance(now, effects);

@@ -25,6 +25,8 @@ pub(crate) struct PendingRequest {
     pub session: SessionId,
     pub request_id: RequestId,
     pub request: SchemaRequest,
+    /// It arrived after the last read of the locator began, so that read may be out of date.
+    pub needs_new_read: bool,
 }
 
 #[derive(Debug)]
@@ -163,6 +165,9 @@ impl SchemaHistory {
 
     fn read_locator(&mut self, ctx: &mut Context<'_>) {
         self.step = Step::ReadingLocator;
+        for pending in &mut self.waiting {
+            pending.needs_new_read = false;
+        }
         let path = self.path();
         ctx.call_metadata(&self.id, |op_id| MetadataRequest::Get { op_id, path });
     }
@@ -172,7 +177,7 @@ impl SchemaHistory {
         result: Result<Option<(Bytes, Stat)>, MetadataError>,
         ctx: &mut Context<'_>,
     ) {
-        self.stored.clear();
+        let read_before: Vec<i64> = self.locator.locations.iter().map(|at| at.ledger).collect();
         match result {
             Err(error) => {
                 return self.retry_or_fail(
@@ -198,6 +203,10 @@ impl SchemaHistory {
             },
         }
         let locations = &self.locator.locations;
+        // A version's ledger never changes.
+        let unchanged = locations.iter().zip(read_before);
+        let unchanged = unchanged.take_while(|(location, ledger)| location.ledger == *ledger);
+        self.stored.truncate(unchanged.count());
         if let Some(ours) = self.unconfirmed_ledger.take()
             && !locations.iter().any(|location| location.ledger == ours)
         {
@@ -251,6 +260,10 @@ impl SchemaHistory {
                 .map(|entry| entry.body)
                 .unwrap_or_default(),
             Err(_) if self.start_queued_purge(ctx) => return,
+            // Another broker may have deleted the schemas since the locator was read.
+            Err(error @ LedgerError::NoSuchLedger(_)) => {
+                return self.retry_or_fail(code, &error, ctx, SchemaHistory::read_locator);
+            }
             Err(error) => return self.retry_or_fail(code, &error, ctx, SchemaHistory::read_next),
         };
         match StoredSchema::decode(&body) {
@@ -270,6 +283,10 @@ impl SchemaHistory {
     /// Serves queued requests in order until one needs a write.
     fn process_queue(&mut self, ctx: &mut Context<'_>) {
         while let Some(pending) = self.waiting.pop_front() {
+            if pending.needs_new_read {
+                self.waiting.push_front(pending);
+                return self.read_locator(ctx);
+            }
             let result = match &pending.request {
                 SchemaRequest::Get { version } => Ok(self.get(*version)),
                 SchemaRequest::All => {

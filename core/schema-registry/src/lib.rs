@@ -20,7 +20,7 @@ mod history;
 mod schema_type;
 mod validation;
 
-pub use registry::{Effect, Registry, schema_id};
+pub use registry::{Effect, Registry};
 pub use schema_type::{AUTO_CONSUME, NONE, kind_name, kind_of};
 pub use validation::{ValidationError, validate};
 

@@ -2,7 +2,8 @@
 //! history.
 //!
 //! Nothing is cached. Schemas are read on request, and requests for the same topic that arrive
-//! meanwhile are served from the same read, in arrival order.
+//! meanwhile are served from the same read, in arrival order. On shared stores they cause another
+//! read of the locator, because another broker may have changed it before they arrived.
 
 use crate::history::{PendingRequest, SchemaHistory};
 use hulse_events::{BrokerError, ErrorCode, SchemaRequest, VersionedSchema};
@@ -45,6 +46,7 @@ pub struct Registry {
     /// The topics with pending requests, by schema id.
     histories: BTreeMap<String, SchemaHistory>,
     pub(crate) calls: PendingCalls,
+    has_shared_stores: bool,
 }
 
 /// Storage calls in flight.
@@ -161,6 +163,15 @@ impl Registry {
         registry
     }
 
+    /// Sets whether other brokers write to the same stores.
+    #[must_use]
+    pub fn with_shared_stores(self, has_shared_stores: bool) -> Registry {
+        Registry {
+            has_shared_stores,
+            ..self
+        }
+    }
+
     /// Whether no request is pending.
     #[must_use]
     pub fn is_idle(&self) -> bool {
@@ -188,6 +199,7 @@ impl Registry {
             session,
             request_id,
             request,
+            needs_new_read: self.has_shared_stores,
         };
         let ctx = &mut Context {
             now,

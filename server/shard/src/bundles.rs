@@ -80,7 +80,7 @@ impl Shard {
             let is_unloaded = |topic: &mut TopicName| self.manager.topic(topic).is_none();
             while release.topics.pop_if(is_unloaded).is_some() {}
             let mut deletions = self.schema_deletions.values();
-            let is_deleting = deletions.any(|deletion| bundle.contains(&deletion.topic));
+            let is_deleting = deletions.any(|topic| bundle.contains(topic));
             if (release.topics.is_empty() && !is_deleting) || release.deadline <= now.instant {
                 finished.push(bundle.clone());
             }

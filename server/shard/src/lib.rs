@@ -45,7 +45,6 @@ use leases::Leases;
 use policies::delete_topic_policies;
 use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
-use schemas::SchemaDeletion;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use topic_scan::TopicScan;
@@ -153,7 +152,7 @@ pub struct Shard {
     logs: TopicLogs,
     schemas: Registry,
     /// Deleted topics whose schemas are being deleted, by request id.
-    schema_deletions: BTreeMap<RequestId, SchemaDeletion>,
+    schema_deletions: BTreeMap<RequestId, TopicName>,
     requires_leases: bool,
     leases: Leases,
     releases: BTreeMap<Bundle, Release>,
@@ -180,11 +179,13 @@ enum Work {
 impl Shard {
     /// Creates a shard with no loaded topics.
     #[must_use]
-    pub fn new(settings: ShardSettings) -> Shard {
+    pub fn new(mut settings: ShardSettings) -> Shard {
+        settings.log.managed_ledger.is_clustered = settings.requires_leases;
+        let schemas = Registry::new(schemas::REGISTRY_LOG_NUMBER << 32);
         Shard {
             manager: TopicManager::new(settings.topic, settings.names),
             logs: TopicLogs::new(settings.log),
-            schemas: Registry::new(schemas::REGISTRY_LOG_NUMBER << 32),
+            schemas: schemas.with_shared_stores(settings.requires_leases),
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
             shard_index: settings.shard_index,

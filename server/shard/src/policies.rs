@@ -85,7 +85,7 @@ impl Shard {
                     self.rescan(now, &namespace, None);
                 }
                 let scope = RetentionScope::Namespace(&namespace);
-                (self.logs).set_retention(now, scope, policies.retention, &mut self.log_effects);
+                (self.logs).set_policies(now, scope, &policies, &mut self.log_effects);
                 let namespace = namespace.to_string();
                 ManagerInput::PoliciesChanged {
                     namespace,
@@ -99,7 +99,7 @@ impl Shard {
                     self.rescan(now, name.namespace(), Some(&topic));
                 }
                 let scope = RetentionScope::Topic(&topic);
-                (self.logs).set_retention(now, scope, policies.retention, &mut self.log_effects);
+                (self.logs).set_policies(now, scope, &policies, &mut self.log_effects);
                 ManagerInput::TopicPoliciesChanged { topic, policies }
             }
         };

@@ -3,13 +3,12 @@
 //! Its storage requests have [`REGISTRY_LOG_NUMBER`] in the upper 32 bits of their op id.
 
 use crate::dead_letters::route_event;
-use crate::leases::under_lease;
 use crate::{Shard, ShardOutputs};
 use hulse_events::{SchemaRequest, SessionEvent, ToSession};
 use hulse_model::ledger::LedgerReply;
-use hulse_model::metadata::{MetadataReply, MetadataRequest};
-use hulse_model::{Now, RequestId, SessionId, TopicName, paths};
-use hulse_schema_registry::{Effect, schema_id};
+use hulse_model::metadata::MetadataReply;
+use hulse_model::{Now, RequestId, SessionId, TopicName};
+use hulse_schema_registry::Effect;
 
 /// The session id of the shard's own requests.
 const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
@@ -17,15 +16,6 @@ const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
 /// Above any real log's number ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
 const _: () = assert!(REGISTRY_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
-
-/// The deletion of a deleted topic's schemas.
-#[derive(Debug)]
-pub(crate) struct SchemaDeletion {
-    pub(crate) topic: TopicName,
-    /// The lease that the topic was deleted under. Once that has ended, the topic may have been
-    /// created again with new schemas.
-    lease: Option<String>,
-}
 
 impl Shard {
     pub(crate) fn handle_schema_request(
@@ -54,12 +44,15 @@ impl Shard {
         if topic.partition().is_none() {
             let last = self.schema_deletions.last_key_value();
             let number = last.map_or(0, |(last, _)| last + 1);
-            let deletion = SchemaDeletion {
-                topic: topic.clone(),
-                lease: self.leases.of(&topic).map(|lease| lease.path.clone()),
+            self.schema_deletions.insert(number, topic.clone());
+            let request = match self.leases.of(&topic) {
+                // Once the lease has ended, the topic may exist again, with new schemas.
+                Some(lease) => SchemaRequest::Purge {
+                    lease: lease.path.clone(),
+                    absent: Vec::new(),
+                },
+                None => SchemaRequest::Delete { force: true },
             };
-            self.schema_deletions.insert(number, deletion);
-            let request = SchemaRequest::Delete { force: true };
             self.handle_schema_request(now, &topic, INTERNAL_SESSION, number, request, outputs);
         }
     }
@@ -103,32 +96,18 @@ impl Shard {
         None
     }
 
-    fn fence_schema_deletion(&self, request: MetadataRequest) -> MetadataRequest {
-        let MetadataRequest::Delete { path, .. } = &request else {
-            return request;
-        };
-        let mut deletions = self.schema_deletions.values();
-        let deletion = deletions.find(|one| paths::schema(&schema_id(&one.topic)) == *path);
-        match deletion.and_then(|deletion| deletion.lease.as_ref()) {
-            Some(lease) => under_lease(lease, request),
-            None => request,
-        }
-    }
-
     fn route_schema_effects(&mut self, effects: Vec<Effect>, outputs: &mut ShardOutputs) {
         for effect in effects {
             match effect {
                 Effect::Ledger(request) => outputs.ledger.push(request),
-                Effect::Metadata(request) => {
-                    outputs.metadata.push(self.fence_schema_deletion(request))
-                }
+                Effect::Metadata(request) => outputs.metadata.push(request),
                 Effect::Respond {
                     session: INTERNAL_SESSION,
                     request_id,
                     result,
                 } => {
-                    let deletion = self.schema_deletions.remove(&request_id);
-                    if let (Some(SchemaDeletion { topic, .. }), Err(error)) = (deletion, result) {
+                    let topic = self.schema_deletions.remove(&request_id);
+                    if let (Some(topic), Err(error)) = (topic, result) {
                         let text = format!(
                             "failed to delete the schemas of the deleted topic: {}",
                             error.message

@@ -14,6 +14,7 @@ use hulse_sim_io::{SimDisk, SimRng};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use std::sync::Arc;
 
+mod cluster;
 mod schemas;
 mod stats;
 mod unloaded;

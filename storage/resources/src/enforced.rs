@@ -6,6 +6,7 @@ use hulse_events::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
     InactiveTopicPolicy, Policies, Rate, Retention, SubscriptionType,
 };
+use hulse_model::ledger::Quorum;
 use serde_json::Value;
 use std::time::Duration;
 
@@ -187,6 +188,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .get("retention_policies")
             .filter(|value| !value.is_null())
             .map(|value| retention(value).unwrap_or(KEEP_FOREVER)),
+        persistence: stored.get("persistence").and_then(quorum),
         migrated_to: None,
     }
 }
@@ -289,6 +291,17 @@ fn inactive_topics(value: &Value) -> Option<InactiveTopicPolicy> {
         is_enabled: value.get("deleteWhileInactive")?.as_bool()?,
         mode: InactiveTopicMode::from_name(value.get("inactiveTopicDeleteMode")?.as_str()?)?,
         duration_max: Duration::from_secs(value.get("maxInactiveDurationSeconds")?.as_u64()?),
+    })
+}
+
+/// Sizes that do not fit together are passed on: the ledger store refuses them, whereas the default
+/// could be a weaker quorum.
+fn quorum(value: &Value) -> Option<Quorum> {
+    let size = |field: &str| u32::try_from(value.get(field)?.as_u64()?).ok();
+    Some(Quorum {
+        ensemble: size("bookkeeperEnsemble")?,
+        write: size("bookkeeperWriteQuorum")?,
+        ack: size("bookkeeperAckQuorum")?,
     })
 }
 

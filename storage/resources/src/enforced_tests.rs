@@ -117,6 +117,7 @@ fn all_enforced_policies_are_parsed() {
             age: None,
             bytes: Some(5 * 1024 * 1024),
         }),
+        persistence: None,
         migrated_to: None,
     };
     assert_eq!(parsed(stored), expected);

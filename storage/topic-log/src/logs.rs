@@ -18,7 +18,7 @@ use crate::retention::{RetentionPolicies, RetentionScope};
 use crate::settings::{Settings, Stats};
 use bytes::Bytes;
 use hulse_collections::{SegmentedMap, SmallQueue};
-use hulse_events::{LogError, LogReply, LogRequest, Retention};
+use hulse_events::{LogError, LogReply, LogRequest, Policies};
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
 use hulse_managed_ledger::{ManagedLedger, StoreReply};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
@@ -130,24 +130,27 @@ impl TopicLogs {
         }
     }
 
-    /// Sets the retention of the logs in `scope`. With `None` they inherit it from the namespace or
-    /// broker.
-    pub fn set_retention(
+    /// Sets the retention and replication of the logs in `scope`. They inherit what `policies` leaves
+    /// unset from the namespace or broker.
+    pub fn set_policies(
         &mut self,
         now: Now,
         scope: RetentionScope<'_>,
-        retention: Option<Retention>,
+        policies: &Policies,
         effects: &mut Vec<Effect>,
     ) {
-        if !self.retentions.set(scope, retention) {
+        if !self
+            .retentions
+            .set(scope, policies.retention, policies.persistence)
+        {
             return;
         }
         let affected = self
             .logs
             .iter()
             .filter(|(_, log)| scope.contains(&log.topic));
-        let affected = affected
-            .map(|(number, log)| (*number, Arc::clone(self.retentions.for_topic(&log.topic))));
+        let affected =
+            affected.map(|(number, log)| (*number, self.retentions.for_topic(&log.topic)));
         let affected: BTreeMap<u32, Arc<hulse_managed_ledger::Settings>> = affected.collect();
         for (number, settings) in affected {
             self.drive(number, effects, |machine, out| {
@@ -298,7 +301,7 @@ impl TopicLogs {
             let error = LogError::Io(format!("the log of {topic} is already open"));
             return effects.push(Effect::Reply(topic.clone(), LogReply::OpenFailed { error }));
         }
-        let settings = Arc::clone(self.retentions.for_topic(topic));
+        let settings = self.retentions.for_topic(topic);
         let number = self.allocate_number();
         let first_op_id = pack_op_id(number, 0);
         let mut machine = ManagedLedger::open(
@@ -320,7 +323,7 @@ impl TopicLogs {
             let result = Err(LogError::Io(format!("the log of {topic} is open")));
             return effects.push(Effect::Reply(topic.clone(), LogReply::Deleted { result }));
         }
-        let settings = Arc::clone(self.retentions.for_topic(topic));
+        let settings = self.retentions.for_topic(topic);
         let number = self.allocate_number();
         let first_op_id = pack_op_id(number, 0);
         let machine = ManagedLedger::delete_unopened(

@@ -179,7 +179,8 @@ impl Read {
         range.map(|range| (range, STEP_BYTES_MAX))
     }
 
-    /// Handles the store's reply. An error or a missing entry ends the read; a corrupt entry does not.
+    /// Handles the store's reply. An error or a missing entry ends the read; a corrupt entry does
+    /// so only in a cluster.
     pub(crate) fn handle_reply(
         &mut self,
         log: u32,
@@ -205,6 +206,14 @@ impl Read {
                     )));
                 }
                 self.add_entries(log, range, contiguous, cache);
+            }
+            // Another replica may be repaired or come back.
+            Err(error @ LedgerError::Corrupt(..))
+                if ledgers.settings().is_clustered && !ledgers.settings().skip_missing_entries =>
+            {
+                return self.fail(LogError::Damaged(format!(
+                    "{error}. Repair it, or set autoSkipNonRecoverableData=true to skip it"
+                )));
             }
             Err(LedgerError::Corrupt(..)) => self.skip_damaged(
                 LedgerRange {

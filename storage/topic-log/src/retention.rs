@@ -1,9 +1,10 @@
-//! Resolves each log's retention: the topic's policy, else the namespace's, else the broker's
-//! settings.
+//! Resolves each log's retention and replication: the topic's policy, else the namespace's, else the
+//! broker's settings.
 
 use foldhash::fast::FixedState;
 use hulse_events::Retention;
 use hulse_managed_ledger::Settings;
+use hulse_model::ledger::Quorum;
 use hulse_model::{NamespaceName, TopicName};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -26,6 +27,24 @@ impl RetentionScope<'_> {
     }
 }
 
+/// The policies of one namespace or topic that affect its logs. `None` inherits.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct LogPolicies {
+    retention: Option<Retention>,
+    persistence: Option<Quorum>,
+}
+
+impl LogPolicies {
+    fn apply_to(self, inherited: &Settings) -> Arc<Settings> {
+        let mut settings = inherited.clone();
+        if let Some(Retention { age, bytes }) = self.retention {
+            (settings.retention_age, settings.retention_bytes) = (age, bytes);
+        }
+        settings.quorum = self.persistence.or(settings.quorum);
+        Arc::new(settings)
+    }
+}
+
 /// Managed ledger settings by scope.
 #[derive(Debug)]
 pub(crate) struct RetentionPolicies {
@@ -33,7 +52,7 @@ pub(crate) struct RetentionPolicies {
     /// Never iterated.
     namespaces: HashMap<NamespaceName, Arc<Settings>, FixedState>,
     /// By full name without a partition suffix. Never iterated.
-    topics: HashMap<String, Arc<Settings>, FixedState>,
+    topics: HashMap<String, LogPolicies, FixedState>,
 }
 
 impl RetentionPolicies {
@@ -45,33 +64,39 @@ impl RetentionPolicies {
         }
     }
 
-    pub fn for_topic(&self, topic: &TopicName) -> &Arc<Settings> {
-        let own = self.topics.get(topic.base());
-        own.or_else(|| self.namespaces.get(topic.namespace()))
-            .unwrap_or(&self.broker)
+    pub fn for_topic(&self, topic: &TopicName) -> Arc<Settings> {
+        let inherited = self.namespaces.get(topic.namespace());
+        let inherited = inherited.unwrap_or(&self.broker);
+        match self.topics.get(topic.base()) {
+            Some(own) => own.apply_to(inherited),
+            None => Arc::clone(inherited),
+        }
     }
 
-    /// Sets a policy, or removes it with `None`. Returns `false` if there was none to remove.
-    pub fn set(&mut self, scope: RetentionScope<'_>, retention: Option<Retention>) -> bool {
-        let settings = retention.map(|Retention { age, bytes }| {
-            Arc::new(Settings {
-                retention_age: age,
-                retention_bytes: bytes,
-                ..Settings::clone(&self.broker)
-            })
-        });
-        let is_set = settings.is_some();
-        let before = match (scope, settings) {
-            (RetentionScope::Namespace(name), Some(value)) => {
-                self.namespaces.insert(name.clone(), value)
-            }
-            (RetentionScope::Namespace(name), None) => self.namespaces.remove(name),
-            (RetentionScope::Topic(name), Some(value)) => {
-                self.topics.insert(name.to_owned(), value)
-            }
-            (RetentionScope::Topic(name), None) => self.topics.remove(name),
+    /// Replaces the policies of a scope. Returns `false` if it has none and had none.
+    pub fn set(
+        &mut self,
+        scope: RetentionScope<'_>,
+        retention: Option<Retention>,
+        persistence: Option<Quorum>,
+    ) -> bool {
+        let policies = LogPolicies {
+            retention,
+            persistence,
         };
-        is_set || before.is_some()
+        let is_set = policies != LogPolicies::default();
+        match scope {
+            RetentionScope::Namespace(name) if is_set => {
+                self.namespaces
+                    .insert(name.clone(), policies.apply_to(&self.broker));
+            }
+            RetentionScope::Topic(name) if is_set => {
+                self.topics.insert(name.to_owned(), policies);
+            }
+            RetentionScope::Namespace(name) => return self.namespaces.remove(name).is_some(),
+            RetentionScope::Topic(name) => return self.topics.remove(name).is_some(),
+        }
+        true
     }
 }
 
@@ -94,17 +119,17 @@ mod tests {
         let mut retentions = RetentionPolicies::new(Settings::default());
         let namespace = topic("a").namespace().clone();
         let own = topic("a");
-        assert!(!retentions.set(RetentionScope::Topic(own.as_str()), None));
-        assert!(retentions.set(RetentionScope::Topic(own.as_str()), keep(1)));
-        assert!(retentions.set(RetentionScope::Namespace(&namespace), keep(2)));
+        assert!(!retentions.set(RetentionScope::Topic(own.as_str()), None, None));
+        assert!(retentions.set(RetentionScope::Topic(own.as_str()), keep(1), None));
+        assert!(retentions.set(RetentionScope::Namespace(&namespace), keep(2), None));
         let bytes = |retentions: &RetentionPolicies, name| {
             retentions.for_topic(&topic(name)).retention_bytes
         };
         assert_eq!(bytes(&retentions, "a-partition-7"), Some(1));
         assert_eq!(bytes(&retentions, "b"), Some(2));
-        assert!(retentions.set(RetentionScope::Topic(own.as_str()), None));
+        assert!(retentions.set(RetentionScope::Topic(own.as_str()), None, None));
         assert_eq!(bytes(&retentions, "a"), Some(2));
-        assert!(retentions.set(RetentionScope::Namespace(&namespace), None));
+        assert!(retentions.set(RetentionScope::Namespace(&namespace), None, None));
         let broker = Settings::default().retention_bytes;
         assert_eq!(bytes(&retentions, "a"), broker);
     }

@@ -120,6 +120,12 @@ impl CursorWriter {
         op_id: OpId,
         records: Records,
     ) {
+        if result.is_err()
+            && self.is_rolling_over
+            && let (Some(open), [(kind, body)]) = (&mut self.open, &records[..])
+        {
+            return open.write(ctx, &self.caller, &self.settings, *kind, body, Some(op_id));
+        }
         match result {
             Ok(id) => {
                 let mut ledger = CursorLedger::new(id);

@@ -46,7 +46,7 @@ pub struct LedgerList {
     pub properties: Vec<(String, String)>,
     /// The owner that last opened the log in a cluster.
     pub owner: Option<String>,
-    /// The highest id that a ledger of this log has had, if that ledger is no longer listed.
+    /// The highest id as of the last trim. Stored only if no listed ledger has reached it.
     pub highest_removed: Option<i64>,
 }
 
@@ -107,6 +107,22 @@ impl LedgerList {
         })
     }
 
+    /// The highest id that a ledger with entries has had, listed or not. A new ledger needs a higher
+    /// one.
+    #[must_use]
+    pub fn highest_ledger(&self) -> Option<i64> {
+        self.last_ledger().max(self.highest_removed)
+    }
+
+    /// Call before ledgers with entries are removed.
+    pub(crate) fn remember_highest(&mut self) {
+        self.highest_removed = self.highest_ledger();
+    }
+
+    fn last_ledger(&self) -> Option<i64> {
+        self.ledgers.last().map(|listed| listed.ledger)
+    }
+
     /// Whether the list refers to any ledger, including those awaiting deletion.
     #[must_use]
     pub fn references_ledgers(&self) -> bool {
@@ -125,7 +141,9 @@ impl LedgerList {
             }),
             properties: self.properties.iter().map(write_property).collect(),
             hulse_owner: self.owner.clone(),
-            hulse_highest_ledger_id: self.highest_removed,
+            hulse_highest_ledger_id: self
+                .highest_removed
+                .filter(|_| self.highest_removed > self.last_ledger()),
         };
         info.encode_to_vec().into()
     }

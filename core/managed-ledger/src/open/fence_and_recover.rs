@@ -56,8 +56,22 @@ impl ManagedLedger {
         effects: &mut Vec<Effect>,
     ) {
         match result {
+            // A listed ledger is never deleted. Its entries were confirmed, and it may only seem
+            // missing, for example under a wrong ledger root.
+            Err(error @ (LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..)))
+                if self.settings.is_clustered && !self.settings.skip_missing_entries =>
+            {
+                let text = format!(
+                    "{}: {error}. Restore it, or set autoSkipNonRecoverableData=true to skip it",
+                    self.path
+                );
+                return self.fail_to_open(LogError::Damaged(text), effects);
+            }
             // The ledger is definitely empty or missing.
             Ok((-1, _)) | Err(LedgerError::NoSuchLedger(_) | LedgerError::NoSuchEntry(..)) => {
+                if result.is_err() {
+                    self.list.remember_highest();
+                }
                 self.list.ledgers.retain(|listed| listed.ledger != ledger);
                 self.dropped.push(ledger);
             }

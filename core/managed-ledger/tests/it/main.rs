@@ -1,6 +1,7 @@
 //! Managed ledger tests on simulated storage.
 
 mod buckets;
+mod cluster;
 mod cursors;
 mod deletion;
 mod dropped_ledgers;

@@ -45,7 +45,7 @@ pub struct Faults {
 pub struct Ledger {
     pub entries: Vec<Bytes>,
     pub sealed: bool,
-    fenced: bool,
+    pub fenced: bool,
 }
 
 /// A request to either store.
@@ -75,6 +75,8 @@ pub struct Storage {
     pub concurrent_write: Option<(String, Option<Bytes>)>,
     /// Makes the next node writes and deletes time out; `true` for each that is still applied.
     pub write_timeouts: VecDeque<bool>,
+    /// Makes all ledger creations fail.
+    pub uncreatable: bool,
     /// Makes all ledger deletes fail.
     pub undeletable: bool,
     /// Ledgers whose reads fail with a checksum error.
@@ -136,6 +138,9 @@ impl Storage {
         }
         if let (Call::Ledger(LedgerRequest::Delete { .. }), true) = (&call, self.undeletable) {
             return Some((owner, error_reply(&call, Fault::Io("not now"))));
+        }
+        if let (Call::Ledger(LedgerRequest::Create { .. }), true) = (&call, self.uncreatable) {
+            return Some((owner, error_reply(&call, Fault::Io("not enough bookies"))));
         }
         if let Call::Ledger(LedgerRequest::Read { ledger, .. }) = &call
             && self.unreadable.contains(ledger)

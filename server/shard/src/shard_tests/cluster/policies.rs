@@ -1,0 +1,150 @@
+//! A topic opens only with its current policies, whether or not a notification has arrived.
+
+use super::*;
+use hulse_events::{ErrorCode, Policies};
+
+const KEEP_ALL: &str =
+    r#""retention_policies":{"retentionTimeInMinutes":-1,"retentionSizeInMB":-1}"#;
+
+fn topic_policies(fields: &str) -> String {
+    format!(r#"{{"local":{{{fields}}}}}"#)
+}
+
+fn notify(cluster: &mut Cluster, broker: usize) {
+    let input = ShardInput::PoliciesChanged {
+        namespace: bundle().namespace,
+        policies: Box::<Policies>::default(),
+    };
+    cluster.input(broker, input);
+}
+
+/// The messages that a new subscription finds.
+fn retained(cluster: &mut Cluster, broker: usize) -> Vec<Position> {
+    let add = AddConsumer::with_defaults(3, "late", SubscriptionType::Shared);
+    cluster.send(broker, TopicCommand::AddConsumer(Box::new(add)));
+    positions(&cluster.send(broker, flow(3)))
+}
+
+#[test]
+fn retention_set_a_moment_ago_protects_acknowledged_messages() {
+    let cases = [
+        (NAMESPACE_NODE, "{}".to_owned(), false),
+        (NAMESPACE_NODE, format!("{{{KEEP_ALL}}}"), true),
+        (TOPIC_POLICIES_NODE, topic_policies(KEEP_ALL), true),
+    ];
+    for (node, value, is_kept) in cases {
+        let mut cluster = Cluster::new();
+        cluster.producer(A);
+        let stored = cluster.publish_many(A, 2);
+        cluster.consume(A);
+        cluster.send(A, ack(&stored, Some(9)));
+        cluster.expire(A);
+        cluster.write(node, &value);
+        cluster.acquire(B);
+        cluster.producer(B);
+        // A notification with an older value arrives late.
+        notify(&mut cluster, B);
+        cluster.advance(B, 5000);
+        assert_eq!(retained(&mut cluster, B) == stored, is_kept, "{node}");
+    }
+}
+
+#[test]
+fn a_topic_does_not_open_without_its_policies() {
+    for node in [NAMESPACE_NODE, TOPIC_POLICIES_NODE] {
+        let mut cluster = Cluster::new();
+        cluster.write(node, "{ not JSON");
+        let events = cluster.try_producer(A);
+        assert!(rejection(&events).message.contains(node), "{events:?}");
+        cluster.write(node, "{}");
+        cluster.is_metadata_down = true;
+        cluster.queue(A, add_producer());
+        cluster.run_until(
+            A,
+            |call| matches!(call, Call::Metadata(read) if read.path() == NAMESPACE_NODE),
+        );
+        cluster.is_metadata_down = false;
+        assert_eq!(rejection(&cluster.run(A)).code, ErrorCode::ServiceNotReady);
+        assert!(!cluster.exists(LOG_NODE));
+        cluster.producer(A);
+    }
+}
+
+#[test]
+fn auto_creation_follows_the_current_policy() {
+    let mut cluster = Cluster::new();
+    cluster.write(
+        NAMESPACE_NODE,
+        r#"{"autoTopicCreationOverride":{"allowAutoTopicCreation":false}}"#,
+    );
+    assert_eq!(
+        rejection(&cluster.try_producer(A)).code,
+        ErrorCode::TopicNotFound
+    );
+    let partitioned = r#"{"autoTopicCreationOverride":{"allowAutoTopicCreation":true,"topicType":"partitioned","defaultNumPartitions":4}}"#;
+    cluster.write(NAMESPACE_NODE, partitioned);
+    let events = cluster.send(
+        B,
+        TopicCommand::FindTopic {
+            request_id: 5,
+            may_create: true,
+        },
+    );
+    assert!(matches!(
+        events[..],
+        [SessionEvent::TopicNeedsCreation { partitions: 4, .. }]
+    ));
+}
+
+#[test]
+fn a_change_reaches_a_loaded_topic_after_an_outage() {
+    let mut cluster = Cluster::new();
+    cluster.producer(A);
+    cluster.write(NAMESPACE_NODE, r#"{"max_producers_per_topic":1}"#);
+    cluster.is_metadata_down = true;
+    notify(&mut cluster, A);
+    cluster.advance(A, 2000);
+    cluster.is_metadata_down = false;
+    cluster.advance(A, 2000);
+    let second = Box::new(AddProducer::with_defaults(7));
+    let events = cluster.send(A, TopicCommand::AddProducer(second));
+    assert_eq!(rejection(&events).code, ErrorCode::ProducerBusy);
+}
+
+#[test]
+fn persistence_policies_set_the_quorum_of_all_ledgers() {
+    let persistence = |ensemble: u32| {
+        format!(
+            r#""persistence":{{"bookkeeperEnsemble":{ensemble},"bookkeeperWriteQuorum":3,"bookkeeperAckQuorum":2}}"#
+        )
+    };
+    for ensemble in [4, 5] {
+        let mut cluster = Cluster::with(|topic, _| topic.delayed_bucket_entries = 1);
+        cluster.write(NAMESPACE_NODE, &format!("{{{}}}", persistence(4)));
+        let own = if ensemble == 5 {
+            persistence(5)
+        } else {
+            KEEP_ALL.to_owned()
+        };
+        cluster.write(TOPIC_POLICIES_NODE, &topic_policies(&own));
+        cluster.producer(A);
+        cluster.consume(A);
+        let first = cluster.publish(A, 0);
+        cluster.send(A, ack(&[first], Some(9)));
+        cluster.send(
+            A,
+            message(1, |metadata| metadata.deliver_at_time = Some(9_000_000)),
+        );
+        cluster.advance(A, 1000);
+        let quorum = Some(Quorum {
+            ensemble,
+            write: 3,
+            ack: 2,
+        });
+        let expected = ["managed-ledger", "sub", "delayed-index-bucket"];
+        assert_eq!(
+            cluster.created,
+            expected.map(|name| (quorum, name.to_owned()))
+        );
+    }
+}
