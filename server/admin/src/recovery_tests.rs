@@ -325,7 +325,7 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     let consumer = consumer(&broker, "parted-partition-1").await;
     let response = call(&broker, "DELETE", "parted/partitions", "").await;
     assert!(
-        response.contains("1 connected producers/consumers"),
+        response.contains("active producers/subscriptions"),
         "{response}"
     );
     drop(consumer);

@@ -27,6 +27,7 @@ fn responses_match_pulsar() {
     // As in the configuration file that comes with Pulsar.
     let sets = [
         "backlogQuotaDefaultLimitGB=10",
+        "brokerDeleteInactiveTopicsEnabled=true",
         "managedLedgerDefaultMarkDeleteRateLimit=0.1",
     ];
     let broker = Broker::start(folder.path(), &sets);

@@ -28,8 +28,8 @@ pub enum TopicRequest {
     LastMessage,
     /// Loads the topic. Reply: `Stats`.
     Stats,
-    /// Counts the topic's clients. Does not load it. Reply: `Clients`.
-    CountClients,
+    /// Whether the topic has clients. Does not load it. Reply: `IsInUse`.
+    IsInUse,
     /// Reply: `PublishTime`.
     PublishTime(Position),
     /// Reply: `Result`.
@@ -45,7 +45,7 @@ pub enum TopicReply {
         stats: Box<DetailedTopicStats>,
         owner: String,
     },
-    Clients(usize),
+    IsInUse(bool),
     PublishTime(Option<u64>),
 }
 
@@ -107,9 +107,9 @@ impl BrokerFacade {
                 stats: self.load_stats(topic).await?,
                 owner: self.id().to_owned(),
             },
-            TopicRequest::CountClients => {
+            TopicRequest::IsInUse => {
                 let stats = self.stats_if_loaded(topic).await.map_err(not_ready)?;
-                TopicReply::Clients(stats.map_or(0, |stats| count_clients(&stats)))
+                TopicReply::IsInUse(stats.is_some_and(|stats| has_clients(&stats)))
             }
             TopicRequest::PublishTime(at) => {
                 let read = AdminOp::Read(EntrySelector::At(*at));
@@ -140,9 +140,11 @@ pub fn not_ready(reason: impl ToString) -> BrokerError {
     BrokerError::new(ErrorCode::ServiceNotReady, reason.to_string())
 }
 
-fn count_clients(DetailedTopicStats { stats, .. }: &DetailedTopicStats) -> usize {
-    let consumers = stats.subscriptions.iter().map(|one| one.consumers.len());
-    stats.producers.len() + stats.pending_admissions + consumers.sum::<usize>()
+fn has_clients(DetailedTopicStats { stats, .. }: &DetailedTopicStats) -> bool {
+    let mut subscriptions = stats.subscriptions.iter();
+    !stats.producers.is_empty()
+        || stats.pending_admissions > 0
+        || subscriptions.any(|subscription| !subscription.consumers.is_empty())
 }
 
 fn publish_time(read: AdminResult) -> Option<u64> {

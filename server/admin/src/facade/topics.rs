@@ -203,10 +203,10 @@ impl BrokerFacade {
         Ok(all.into_iter().flatten().collect())
     }
 
-    /// The number of a topic's producers and consumers. Does not load it.
-    pub async fn count_clients(&self, topic: &TopicName) -> ApiResult<usize> {
-        match self.call(topic, TopicRequest::CountClients).await? {
-            TopicReply::Clients(count) => Ok(count),
+    /// Whether a topic has producers or consumers. Does not load it.
+    pub async fn is_in_use(&self, topic: &TopicName) -> ApiResult<bool> {
+        match self.call(topic, TopicRequest::IsInUse).await? {
+            TopicReply::IsInUse(is_in_use) => Ok(is_in_use),
             other => Err(unexpected(&other)),
         }
     }

@@ -198,12 +198,12 @@ impl LeasedTopic {
     /// Fails with the topic's usual error if a partition has clients.
     async fn ensure_all_unused(&self, partitions: &[TopicName]) -> Result<(), DeleteError> {
         let ensure_unused = |partition| async move {
-            match self.broker.count_clients(partition).await? {
-                0 => Ok(()),
-                clients => Err(ApiError::new(
+            match self.broker.is_in_use(partition).await? {
+                true => Err(ApiError::new(
                     412,
-                    format!("Topic has {clients} connected producers/consumers"),
+                    "Topic has active producers/subscriptions",
                 )),
+                false => Ok(()),
             }
         };
         let unused = self.broker.try_each(partitions, ensure_unused).await;
