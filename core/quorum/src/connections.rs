@@ -195,7 +195,7 @@ impl Connections {
     fn send(&mut self, ctx: &mut Context, id: ConnectionId, bookie: BookieIndex, request: Request) {
         match ctx.bookies[bookie].address() {
             Some(_) => ctx.effects.push(Effect::Send(id, request)),
-            None => self.on_disconnected(ctx, id, "it has not registered an address".to_owned()),
+            None => self.disconnect(ctx, id, "it has not registered an address".to_owned()),
         }
     }
 

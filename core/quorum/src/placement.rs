@@ -107,7 +107,7 @@ fn choose(
         .filter(|bookie| !slots.contains(&Some(**bookie)))
     {
         let mut racks_missing = 0;
-        for set in write_sets(quorum).filter(|set| set.contains(position)) {
+        for set in write_sets(quorum).filter(|set| needed > 1 && set.contains(position)) {
             let others = || set.iter().filter(|at| *at != position).map(|at| slots[at]);
             let racks = count_racks(&ctx.bookies, others().flatten().chain([candidate]));
             let unfilled = others().filter(Option::is_none).count();

@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SHARED_PAYLOAD_BYTES_MIN: usize = 4096;
 
 const SLICES_PER_WRITE: usize = 64;
-const READ_BUFFER_BYTES: usize = 64 * 1024;
+const BUFFER_BYTES: usize = 64 * 1024;
 const READ_BYTES_MIN: usize = 4096;
 
 /// The reads after which the other connections get their turn.
@@ -68,6 +68,13 @@ impl Socket {
     }
 
     pub(crate) fn queue(&mut self, request: &Request) {
+        // Growing the tail would copy it, and keep the memory of the largest burst.
+        if self.tail.capacity() - self.tail.len() < 2 * SHARED_PAYLOAD_BYTES_MIN {
+            if !self.tail.is_empty() {
+                self.chunks.push_back(self.tail.split().freeze());
+            }
+            self.tail.reserve(BUFFER_BYTES);
+        }
         match request.encode(&mut self.tail) {
             None => {}
             Some(rest) if rest.len() < SHARED_PAYLOAD_BYTES_MIN => {
@@ -130,7 +137,7 @@ impl Socket {
             if self.input.len() < READ_BYTES_MIN
                 && self.input.capacity() - self.input.len() < READ_BYTES_MIN
             {
-                self.input.reserve(READ_BUFFER_BYTES);
+                self.input.reserve(BUFFER_BYTES);
             }
             match pin!(stream.read_buf(&mut self.input)).poll(cx)? {
                 Poll::Pending => return Ok(()),
