@@ -27,3 +27,6 @@ pub use client::Client;
 pub use interface::{ConnectionId, Effect, Input, append_cost};
 pub use model_bookie::ModelBookie;
 pub use settings::Settings;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,238 @@
+//! Ledger ids, discovery and placement.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use hulse_bookkeeper_wire::registration::Address;
+use hulse_model::ledger::{LedgerReply, LedgerRequest};
+use hulse_model::metadata::{Expect, MetadataReply};
+use hulse_model::paths::ledgers::ledger_path;
+
+use super::cluster::{Cluster, Condition, Message, SECOND, assert_retryable, bookie_id, quorum};
+use crate::{Input, Settings};
+
+fn set_racks(cluster: &mut Cluster, racks: &[&str]) {
+    let info = |(bookie, rack)| (bookie_id(bookie), serde_json::json!({ "rack": rack }));
+    let group: serde_json::Map<_, _> = racks.iter().enumerate().map(info).collect();
+    let value = serde_json::json!({ "default": group }).to_string();
+    cluster.write_key("/bookies", Some(value.into()));
+}
+
+/// The bookies that twenty new ledgers are placed on.
+fn used_bookies(cluster: &mut Cluster) -> BTreeSet<usize> {
+    let mut used = BTreeSet::new();
+    for _ in 0..20 {
+        let ledger = cluster.filled(quorum(2, 2, 2), 0);
+        used.extend(cluster.ensemble(ledger));
+    }
+    used
+}
+
+#[test]
+fn ids_grow_across_clients() {
+    let mut cluster = Cluster::new(1);
+    cluster.add_client();
+    let ids = [0, 1, 0, 0, 1, 0].map(|client| cluster.create_as(client, quorum(1, 1, 1)).unwrap());
+    assert!(ids.is_sorted_by(|a, b| a < b), "{ids:?}");
+    assert_eq!(cluster.tree.children("/ledgers/idgen"), Ok(Vec::new()));
+    assert!(
+        !cluster
+            .tree
+            .get("/ledgers/idgen")
+            .unwrap()
+            .unwrap()
+            .1
+            .ephemeral
+    );
+}
+
+#[test]
+fn ids_continue_with_63_bits_when_the_sequence_overflows() {
+    for overflow in ["2147483647", "-2147483648"] {
+        let mut cluster = Cluster::new(1);
+        let (replication, custom) = (Some(quorum(1, 1, 1)), Vec::new());
+        let op_id = cluster.send(0, |op_id| LedgerRequest::Create {
+            op_id,
+            quorum: replication,
+            custom,
+        });
+        loop {
+            assert!(cluster.step(|_| true));
+            if let Some(Message::ToClient(
+                _,
+                Input::Metadata(MetadataReply::Put {
+                    result: Ok((path, _)),
+                    ..
+                }),
+            )) = cluster.messages.back_mut()
+                && path.starts_with("/ledgers/idgen/ID-")
+            {
+                *path = format!("/ledgers/idgen/ID-{overflow}");
+                break;
+            }
+        }
+        let LedgerReply::Created {
+            result: Ok(first), ..
+        } = cluster.reply(0, op_id)
+        else {
+            panic!("no ledger");
+        };
+        assert_eq!(first >> 32, 1);
+        assert_eq!(
+            cluster.tree.children("/ledgers/idgen-long").unwrap(),
+            ["HOB-0000000001"]
+        );
+        let other = cluster.add_client();
+        assert_eq!(cluster.create_as(other, quorum(1, 1, 1)), Ok(first + 1));
+    }
+}
+
+#[test]
+fn an_existing_ledger_is_never_taken_over() {
+    let mut cluster = Cluster::new(1);
+    let ledger = cluster.filled(quorum(1, 1, 1), 0);
+    let value = cluster.tree.get(&ledger_path(ledger)).unwrap().unwrap().0;
+    cluster.write_key(&ledger_path(ledger + 1), Some(value));
+    assert_retryable(cluster.create_as(0, quorum(1, 1, 1)), "already exists");
+    assert_eq!(cluster.metadata(ledger + 1), cluster.metadata(ledger));
+}
+
+#[test]
+fn too_few_bookies_and_invalid_quorums_are_errors() {
+    let mut cluster = Cluster::new(2);
+    assert_retryable(
+        cluster.create_as(0, quorum(3, 3, 2)),
+        "needs 3 writable bookies, found 2",
+    );
+    for invalid in [
+        quorum(1, 2, 1),
+        quorum(2, 1, 2),
+        quorum(2, 2, 0),
+        quorum(65, 2, 2),
+    ] {
+        assert_retryable(cluster.create_as(0, invalid), "do not satisfy");
+        assert!(
+            Settings {
+                default_quorum: invalid,
+                ..Settings::default()
+            }
+            .check()
+            .is_err()
+        );
+    }
+    cluster.add_bookie();
+    assert!(cluster.create_as(0, quorum(3, 3, 2)).is_ok());
+}
+
+#[test]
+fn only_writable_bookies_are_chosen() {
+    let mut cluster = Cluster::new(5);
+    assert_eq!(used_bookies(&mut cluster).len(), 5);
+    cluster.register(0, false);
+    cluster.write_key("/ledgers/available/readonly/bookie:1", Some(Bytes::new()));
+    assert_eq!(used_bookies(&mut cluster), [2, 3, 4].into());
+    let stats = cluster.stats();
+    assert_eq!((stats.writable_bookies, stats.read_only_bookies), (3, 1));
+}
+
+#[test]
+fn discovery_catches_up_after_a_reconnect_and_retries_after_errors() {
+    let mut cluster = Cluster::new(3);
+    cluster.settle();
+    cluster
+        .tree
+        .delete("/ledgers/available/bookie:0", Expect::Anything)
+        .unwrap();
+    cluster.metadata_condition = Condition::Down;
+    cluster.input(0, Input::Metadata(MetadataReply::SessionEstablished));
+    cluster.wait(SECOND);
+    assert_eq!(cluster.stats().writable_bookies, 3);
+    cluster.metadata_condition = Condition::Up;
+    cluster.wait(SECOND);
+    assert_eq!(cluster.stats().writable_bookies, 2);
+}
+
+#[test]
+fn a_bookie_id_is_resolved_through_its_registration() {
+    let mut cluster = Cluster::new(2);
+    for bookie in 0..2 {
+        cluster.register(bookie, false);
+    }
+    for bookie in 0..2 {
+        let address = Address::from_bookie_id(&bookie_id(bookie)).unwrap();
+        cluster.write_key("/ledgers/available/moving", Some(address.to_registration()));
+        let ledger = cluster.filled(quorum(1, 1, 1), 1);
+        assert_eq!(
+            cluster.metadata(ledger).segment[0].ensemble_member,
+            ["moving"]
+        );
+        assert_eq!(cluster.stored(bookie, ledger), [0]);
+        cluster.disconnect(*cluster.links.keys().next().unwrap());
+    }
+}
+
+#[test]
+fn every_write_quorum_spans_racks_and_replacements_keep_that() {
+    let racks = ["a", "/a", "a", "a", "b", "/b", "b"];
+    let mut cluster = Cluster::new(racks.len());
+    set_racks(&mut cluster, &racks);
+    for _ in 0..20 {
+        let ledger = cluster.filled(quorum(4, 2, 2), 1);
+        let failed = cluster.ensemble(ledger)[1];
+        cluster.conditions[failed] = Condition::Down;
+        cluster.append_all(ledger, 1..2);
+        assert_eq!(cluster.fragments(ledger).len(), 2);
+        for (_, ensemble) in cluster.fragments(ledger) {
+            let is_in_a = |position: usize| ensemble[position % 4] < 4;
+            assert!(
+                (0..4).all(|at| is_in_a(at) != is_in_a(at + 1)),
+                "{ensemble:?}"
+            );
+        }
+        cluster.conditions[failed] = Condition::Up;
+        cluster.tick(100 * SECOND);
+    }
+}
+
+#[test]
+fn the_minimum_of_racks_is_a_preference_unless_enforced() {
+    for enforce_min_racks in [false, true] {
+        let mut cluster = Cluster::with(
+            3,
+            Settings {
+                enforce_min_racks,
+                ..Settings::default()
+            },
+        );
+        set_racks(&mut cluster, &["a", "a", ""]);
+        match enforce_min_racks {
+            true => assert_retryable(cluster.create_as(0, quorum(2, 2, 2)), "2 racks"),
+            false => assert!(cluster.create_as(0, quorum(3, 2, 2)).is_ok()),
+        }
+        set_racks(&mut cluster, &["a", "a", "b"]);
+        cluster.settle();
+        cluster.write_key("/bookies", Some("not JSON".into()));
+        let ledger = cluster.filled(quorum(2, 2, 2), 1);
+        assert!(cluster.ensemble(ledger).contains(&2));
+        cluster.conditions[2] = Condition::Down;
+        assert_eq!(cluster.append(ledger, 1).is_err(), enforce_min_racks);
+    }
+}
+
+#[test]
+fn a_bookie_that_keeps_failing_is_quarantined_but_used_if_needed() {
+    let mut cluster = Cluster::new(3);
+    let ledger = cluster.filled(quorum(3, 3, 2), 0);
+    cluster.conditions[0] = Condition::Faulty;
+    for entry in 0..40 {
+        cluster.append_all(ledger, entry..entry + 1);
+        cluster.wait(SECOND);
+    }
+    cluster.conditions[0] = Condition::Up;
+    cluster.tick(100 * SECOND);
+    assert_eq!(cluster.stats().quarantined_bookies, 1);
+    assert_eq!(used_bookies(&mut cluster), [1, 2].into());
+    cluster.filled(quorum(3, 3, 3), 1);
+    cluster.tick(1800 * SECOND);
+    assert_eq!(used_bookies(&mut cluster), [0, 1, 2].into());
+}
