@@ -19,6 +19,10 @@ use std::collections::VecDeque;
 /// Consecutive storage failures before the pending requests fail.
 const TRIES_MAX: u32 = 3;
 
+/// The most versions of one topic, including deleted ones. Each takes about 60 bytes of the
+/// locator, which must fit a ZooKeeper node.
+pub(crate) const VERSIONS_MAX: usize = 10_000;
+
 /// A request and its caller.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
@@ -282,6 +286,7 @@ impl SchemaHistory {
 
     /// Serves queued requests in order until one needs a write.
     fn process_queue(&mut self, ctx: &mut Context<'_>) {
+        let is_full = self.locator.locations.len() >= VERSIONS_MAX;
         while let Some(pending) = self.waiting.pop_front() {
             if pending.needs_new_read {
                 self.waiting.push_front(pending);
@@ -297,6 +302,7 @@ impl SchemaHistory {
                     ctx.respond_all(&pending, all);
                     continue;
                 }
+                SchemaRequest::Delete { force: false } if is_full => Err(self.too_many_versions()),
                 SchemaRequest::Delete { force: false } => {
                     self.waiting.push_front(pending);
                     return self.create(ctx);
@@ -318,6 +324,7 @@ impl SchemaHistory {
                     Decision::Reject(text) => {
                         Err(BrokerError::new(ErrorCode::IncompatibleSchema, text))
                     }
+                    Decision::Register if is_full => Err(self.too_many_versions()),
                     Decision::Register => {
                         self.waiting.push_front(pending);
                         return self.create(ctx);
@@ -327,6 +334,14 @@ impl SchemaHistory {
             ctx.respond(&pending, result);
         }
         self.step = Step::Done;
+    }
+
+    fn too_many_versions(&self) -> BrokerError {
+        let text = format!(
+            "{} has {VERSIONS_MAX} schema versions, including deleted ones; delete its schemas with force",
+            self.id
+        );
+        BrokerError::new(ErrorCode::NotAllowedError, text)
     }
 
     /// The versions after the last deletion, oldest first.

@@ -1,5 +1,7 @@
 //! Registry tests on scripted storage.
 
+use crate::formats::Locator;
+use crate::history::VERSIONS_MAX;
 use crate::registry::{Effect, Registry};
 use bytes::Bytes;
 use hulse_events::{ErrorCode, SchemaData, SchemaRequest, schema_owner};
@@ -495,4 +497,30 @@ fn type_none_is_registered_and_served() {
     fixture.put(4, schema_data(1, ""));
     let other_type = "4: Incompatible schema: exists schema type NONE, new schema type STRING";
     assert_eq!(fixture.settle(), ["2: 0", "3: 0", other_type]);
+}
+
+#[test]
+fn a_full_locator_takes_no_further_version() {
+    let mut fixture = Fixture::default();
+    fixture.put(1, schema_data(4, INT));
+    fixture.send(2, "t", SchemaRequest::Delete { force: false });
+    fixture.settle();
+    let (value, _) = fixture.nodes.values_mut().next().unwrap();
+    let mut locator = Locator::decode(value).unwrap();
+    let tombstone = locator.locations[1].clone();
+    locator.locations.resize(VERSIONS_MAX, tombstone);
+    *value = locator.encode();
+
+    fixture.put(3, schema_data(4, INT));
+    fixture.send(4, "t", SchemaRequest::Delete { force: false });
+    let responses = fixture.settle();
+    assert_eq!(responses.len(), 2);
+    for response in responses {
+        assert!(response.contains("has 10000 schema versions"), "{response}");
+    }
+    assert_eq!(fixture.ledgers.len(), 2);
+
+    fixture.send(5, "t", SchemaRequest::Delete { force: true });
+    fixture.put(6, schema_data(4, INT));
+    assert_eq!(fixture.settle(), ["5: none", "6: 0"]);
 }
