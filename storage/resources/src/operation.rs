@@ -100,7 +100,8 @@ impl ResourceOp {
 
     fn evaluate(&mut self) -> Step {
         let outcome = match self.created.is_empty() {
-            true => evaluate(&self.request, &mut self.view),
+            true => evaluate(&self.request, &mut self.view)
+                .and_then(|outcome| self.view.check_sizes(outcome)),
             false => topics::delete_extra_partitions(&mut self.view, &self.created),
         };
         match outcome {

@@ -751,3 +751,19 @@ fn concurrent_creation_leaves_no_extra_partitions() {
     };
     assert_eq!(result.as_ref().map(Vec::len), Ok(2), "{result:?}");
 }
+
+#[test]
+fn no_value_grows_beyond_a_zookeeper_node() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("t", 1)).unwrap();
+    let set = |key: &str| ResourceRequest::ChangePartitionedProperties {
+        topic: topic("t"),
+        changes: vec![(key.to_owned(), Some("x".repeat(500_000)))],
+    };
+    fixture.run(set("first")).unwrap();
+    let written = fixture.written;
+    let (kind, text) = fixture.rejected(set("second"));
+    assert_eq!(kind, ResourceErrorKind::Precondition);
+    assert!(text.ends_with("bytes; the limit is 1000000"), "{text}");
+    assert_eq!(fixture.written, written);
+}

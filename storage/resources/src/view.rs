@@ -9,6 +9,9 @@ use hulse_metadata_store::{Condition, Expect, KeyKind, MetadataRequest};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
+/// The largest value that the ZooKeeper and etcd stores accept.
+const VALUE_BYTES_MAX: usize = 1_000_000;
+
 /// A value and its version, or `None` if the key does not exist.
 pub(crate) type Node = Option<(Bytes, i64)>;
 
@@ -193,6 +196,22 @@ impl View {
                 Err(Halt::NeedsRead)
             }
         }
+    }
+
+    /// Rejects the whole outcome if a value would grow beyond the limit. A larger value, which only
+    /// the embedded store can hold, may still be reduced.
+    pub fn check_sizes(&self, outcome: Outcome) -> Result<Outcome, Halt> {
+        for Write { path, value, .. } in &outcome.writes {
+            let stored = self.nodes.get(path).and_then(Option::as_ref);
+            let stored = stored.map_or(0, |(stored, _)| stored.len());
+            let size = value.as_ref().map_or(0, Bytes::len);
+            if size > VALUE_BYTES_MAX.max(stored) {
+                let text =
+                    format!("{path} would have {size} bytes; the limit is {VALUE_BYTES_MAX}");
+                return reject(ResourceErrorKind::Precondition, text);
+            }
+        }
+        Ok(outcome)
     }
 
     /// The condition that a key has not changed since it was read.
