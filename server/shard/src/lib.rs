@@ -406,9 +406,9 @@ impl Shard {
                 ManagerEffect::Log { topic, request } => {
                     self.work.push_back(Work::Log(topic, request))
                 }
-                ManagerEffect::DeleteTopicPolicies { topic } => {
-                    outputs.metadata.push(delete_topic_policies(&topic))
-                }
+                ManagerEffect::DeleteTopicPolicies { topic } => outputs
+                    .metadata
+                    .push(delete_topic_policies(&self.leases, &topic)),
                 ManagerEffect::Report { topic, text } => outputs.reports.push((topic, text)),
             }
         }

@@ -1,5 +1,6 @@
 //! Passes namespace and topic policies to the topics, their logs and the scan.
 
+use crate::leases::{Leases, under_lease};
 use crate::policy_loader::{Load, PolicyChange, PolicyLoader, refresh};
 use crate::{Shard, ShardOutputs, Work};
 use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest};
@@ -12,11 +13,16 @@ const UNANSWERED_LOG_NUMBER: u64 = 0x7FFF_FFF0;
 const _: () = assert!(UNANSWERED_LOG_NUMBER > hulse_topic_log::LOG_NUMBER_MAX as u64);
 
 /// Keeps the policies of a deleted topic from applying to a new one of the same name.
-pub(crate) fn delete_topic_policies(topic: &TopicName) -> MetadataRequest {
-    MetadataRequest::Delete {
+/// In a cluster the write needs the lease, because the next owner may have created the topic again.
+pub(crate) fn delete_topic_policies(leases: &Leases, topic: &TopicName) -> MetadataRequest {
+    let delete = MetadataRequest::Delete {
         op_id: UNANSWERED_LOG_NUMBER << 32,
         path: paths::topic_policies(topic),
         expect: Expect::Anything,
+    };
+    match leases.of(topic) {
+        Some(lease) => under_lease(&lease.path, delete),
+        None => delete,
     }
 }
 

@@ -159,3 +159,22 @@ fn a_schema_that_is_deleted_during_a_read_is_absent() {
     cluster.send(A, schema(SchemaRequest::Delete { force: true }));
     assert_eq!(found_schemas(&cluster.run(B)), [false]);
 }
+
+#[test]
+fn a_paused_deletion_for_inactivity_spares_newer_topic_policies() {
+    let mut cluster = Cluster::with(|topic, _| topic.inactive_topics.is_enabled = true);
+    cluster.producer(A);
+    cluster.send(A, TopicCommand::SessionClosed);
+    let deletes_policies = |call: &Call| matches!(call, Call::Metadata(write) if write.is_change() && write.path() == TOPIC_POLICIES_NODE);
+    while cluster.exists(LOG_NODE) {
+        assert!(cluster.millis < 100_000_000, "the topic is never deleted");
+        cluster.millis += 10_000;
+        cluster.brokers[A].inputs.push(ShardInput::Timeout);
+        cluster.run_until(A, deletes_policies);
+    }
+    assert!(cluster.brokers[A].calls.iter().any(deletes_policies));
+    cluster.expire(A);
+    cluster.write(TOPIC_POLICIES_NODE, "{}");
+    cluster.run(A);
+    assert!(cluster.exists(TOPIC_POLICIES_NODE));
+}
