@@ -121,7 +121,13 @@ impl TopicWatchManager {
                 changes.paths.extend(known.iter().map(paths::log));
             }
         }
-        let changed: Vec<String> = changes.paths.into_iter().collect();
+        // In a cluster, every rollover on any broker is reported. A watcher that arrives later lists
+        // its namespace itself.
+        let watched = self.lock().namespaces();
+        let is_watched = |path: &String| {
+            paths::topic_of_log(path).is_some_and(|topic| watched.contains(topic.namespace()))
+        };
+        let changed: Vec<String> = changes.paths.into_iter().filter(is_watched).collect();
         let nodes = metadata.get_all(&changed).await;
         let mut watchers = self.lock();
         for (path, node) in changed.into_iter().zip(nodes) {
