@@ -13,12 +13,18 @@ pub(crate) use table::Policy;
 
 use hulse_broker::BrokerSettings;
 use hulse_broker::handle::topic_settings;
-use hulse_resources::enforced::{is_enforced, is_relative};
+use hulse_resources::enforced::{self, is_relative};
 use serde_json::Value;
 use std::fmt::Display;
 
 /// A policy field and its legacy name, which older brokers read.
 pub const LEGACY_ALIAS: (&str, &str) = ("topicDispatchRate", "clusterDispatchRate");
+
+/// Whether a field of the stored policies has an effect on this broker. A standalone broker keeps
+/// one copy of each entry, whatever the quorum.
+pub fn is_enforced(settings: &BrokerSettings, field: &str) -> bool {
+    enforced::is_enforced(field) || (field == "persistence" && settings.ledgers.is_clustered)
+}
 
 /// Logs and returns a warning if storing `value` in `fields` will have no effect.
 pub fn warn_if_unenforced(
@@ -29,7 +35,7 @@ pub fn warn_if_unenforced(
 ) -> Option<String> {
     let mut fields = fields.to_vec();
     fields.retain(|field| {
-        !value.is_null() && (!is_enforced(field) || has_no_effect(settings, field, value))
+        !value.is_null() && (!is_enforced(settings, field) || has_no_effect(settings, field, value))
     });
     warn_unenforced(owner, &fields)
 }

@@ -92,10 +92,12 @@ impl Broker {
     /// Joins the cluster on these stores, whose metadata must have been initialized. Uses no local
     /// disk. `start_http` is as for [`Broker::start`].
     pub async fn start_in_cluster<F: Future<Output = ()>>(
-        settings: BrokerSettings,
+        mut settings: BrokerSettings,
         stores: ClusterStores,
         start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
     ) -> Result<Broker, StartError> {
+        settings.ledgers.is_clustered = true;
+        settings.ledgers.outage_timeout = settings.cluster_settings.session_timeout;
         let metadata = MetadataClient::new(Arc::clone(&stores.metadata));
         let storage = Storage {
             instance: cluster::next_instance(&metadata, &settings.cluster).await?,

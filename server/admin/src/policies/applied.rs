@@ -99,6 +99,13 @@ pub async fn applied_policy(
     let inherited = inherited.filter(|value| *value != unset);
     let default = || match policy.field {
         QUOTAS => Value::from_iter(QUOTA_TYPES.map(|kind| (kind, default_backlog_quota(settings)))),
+        "persistence" if settings.ledgers.is_clustered => {
+            let mut template = policy.broker.clone();
+            template["bookkeeperEnsemble"] = json!("managedLedgerDefaultEnsembleSize");
+            template["bookkeeperWriteQuorum"] = json!("managedLedgerDefaultWriteQuorum");
+            template["bookkeeperAckQuorum"] = json!("managedLedgerDefaultAckQuorum");
+            resolve_config(settings, &template)
+        }
         _ => resolve_config(settings, &policy.broker),
     };
     let applied = own(&topic_wide).or(inherited).unwrap_or_else(default);

@@ -1,8 +1,7 @@
 //! Lists, creates, migrates and deletes namespaces, and lists their topics.
 
 use super::prelude::*;
-use crate::policies::{normalize_initial_policies, warn_unenforced};
-use hulse_resources::enforced::is_enforced;
+use crate::policies::{is_enforced, normalize_initial_policies, warn_unenforced};
 use hulse_resources::is_default;
 use serde_json::Value;
 
@@ -46,7 +45,7 @@ async fn create(
     // Expectation: pulsar-admin sends every policy, including those with default values.
     let given = policies.as_object().into_iter().flatten();
     let unenforced =
-        given.filter(|(field, value)| !is_enforced(field) && !is_default(field, value));
+        given.filter(|(field, value)| !is_enforced(settings, field) && !is_default(field, value));
     let unenforced: Vec<&str> = unenforced.map(|(field, _)| field.as_str()).collect();
     let warning = warn_unenforced(&namespace, &unenforced);
     let request = ResourceRequest::CreateNamespace {

@@ -9,11 +9,10 @@ use crate::policies::applied::{
 };
 use crate::policies::backlog_quota::{QUOTAS, quota_type};
 use crate::policies::validation::{check, validate_topic_policy};
-use crate::policies::{Policy, warn_if_unenforced};
+use crate::policies::{Policy, is_enforced, warn_if_unenforced};
 use axum::body::Bytes;
 use axum::http::Method;
 use hulse_model::TopicName;
-use hulse_resources::enforced::is_enforced;
 use serde_json::{Value, json};
 
 #[rustfmt::skip]
@@ -84,7 +83,7 @@ async fn get(
         }
         (None, _) => return Ok(unset(policy.unset, !stored.is_null())),
     };
-    let warning = (applied.is_some() && !is_enforced(policy.field))
+    let warning = (applied.is_some() && !is_enforced(broker.settings(), policy.field))
         .then(|| format!("not enforced in this version: {}", policy.field));
     Ok(Warned(JsonOrEmpty(applied), warning).into_response())
 }
