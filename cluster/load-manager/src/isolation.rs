@@ -58,19 +58,24 @@ impl IsolationPolicy {
         matches_any(&self.namespaces, namespace.as_str())
     }
 
-    /// Whether the broker on this host is a primary broker.
-    pub fn is_primary(&self, host: &str) -> bool {
-        matches_any(&self.primary, host)
+    /// Whether the broker with this id is a primary broker.
+    pub fn is_primary(&self, broker: &str) -> bool {
+        matches_any(&self.primary, host(broker))
     }
 
-    /// Whether the broker on this host is a secondary broker.
-    pub fn is_secondary(&self, host: &str) -> bool {
-        matches_any(&self.secondary, host)
+    /// Whether the broker with this id is a secondary broker.
+    pub fn is_secondary(&self, broker: &str) -> bool {
+        matches_any(&self.secondary, host(broker))
     }
 
     pub(crate) fn is_available(&self, cpu_percent: f64) -> bool {
         self.usage_threshold >= 100.0 || cpu_percent < self.usage_threshold
     }
+}
+
+/// Policies match the host of a broker's id, without the port.
+fn host(id: &str) -> &str {
+    id.rsplit_once(':').map_or(id, |it| it.0)
 }
 
 fn matches_any(patterns: &[TopicPattern], text: &str) -> bool {

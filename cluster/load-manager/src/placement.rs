@@ -80,27 +80,28 @@ impl LoadManager {
         exclude: Option<&str>,
     ) -> Result<Vec<Candidate<'_>>, PlacementError> {
         let all = self.brokers.iter().map(|(id, it)| (id.as_str(), it));
-        let available = all.filter(|it| it.1.takes_bundles() && Some(it.0) != exclude);
-        let mut brokers: Vec<Candidate<'_>> = available.collect();
-        if brokers.is_empty() {
+        let mut brokers: Vec<Candidate<'_>> = all.filter(|it| it.1.takes_bundles()).collect();
+        if brokers.iter().all(|it| Some(it.0) == exclude) {
             return Err(PlacementError::NoBroker);
         }
         let policies = self.policies.isolation();
         let error = match isolation.and_then(|name| policies.get_key_value(name)) {
             Some((name, policy)) => {
-                let primaries = brokers.iter().filter(|it| policy.is_primary(host(it.0)));
+                let primaries = brokers.iter().filter(|it| policy.is_primary(it.0));
                 let usable = primaries.filter(|it| policy.is_available(it.1.cpu_percent()));
                 let fails_over = usable.count() < policy.primaries_min;
                 brokers.retain(|(id, _)| {
-                    policy.is_primary(host(id)) || (fails_over && policy.is_secondary(host(id)))
+                    policy.is_primary(id) || (fails_over && policy.is_secondary(id))
                 });
                 PlacementError::NoIsolatedBroker(name.clone())
             }
             None => {
-                brokers.retain(|(id, _)| !policies.values().any(|it| it.is_primary(host(id))));
+                brokers.retain(|(id, _)| !policies.values().any(|it| it.is_primary(id)));
                 PlacementError::NoSharedBroker
             }
         };
+        // Unloading a bundle from a healthy primary broker is no reason to fail over.
+        brokers.retain(|it| Some(it.0) != exclude);
         if brokers.is_empty() {
             return Err(error);
         }
@@ -139,11 +140,6 @@ impl LoadManager {
             .map(|(id, broker)| (id.as_str(), (totals[&domain(id)], count(broker))))
             .collect()
     }
-}
-
-/// Isolation policies match the host of a broker's id, without the port.
-fn host(id: &str) -> &str {
-    id.rsplit_once(':').map_or(id, |it| it.0)
 }
 
 fn keep_least<K: Ord>(brokers: &mut Vec<Candidate<'_>>, key: impl Fn(&Candidate<'_>) -> K) {

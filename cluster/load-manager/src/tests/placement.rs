@@ -163,3 +163,11 @@ fn an_anti_affinity_group_spreads_over_domains_and_then_brokers() {
         }
     }
 }
+
+#[test]
+fn an_unload_from_the_only_primary_does_not_fail_over() {
+    let mut manager = manager(Settings::default(), &["p1:1", "s1:1"]);
+    isolate(&mut manager, "1");
+    let placed = manager.place(at(0), &bundle("iso", 0), Some("p1:1"));
+    assert!(matches!(placed, Err(PlacementError::NoIsolatedBroker(_))));
+}
