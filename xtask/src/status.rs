@@ -174,10 +174,16 @@ pub fn check_against_broker(workspace: &Workspace, http: &str) -> Result<()> {
             .replace("{cluster}", "standalone")
             .replace("{topic-domain}", "persistent")
             .replace("{topic}", "any")
-            .replace("{version}", "0");
+            .replace("{bundle}", "0x00000000_0x40000000")
+            .replace("{group}", "any?tenant=public")
+            .replace("{version}", "0")
+            .replace(['{', '}'], "");
         let (status, body) = get(http, &path)?;
         // The topic has no schema and the cluster is not migrated, so these routes return 404.
         let has_none = row[1].starts_with("/admin/v2/schemas/") || row[1].ends_with("/migrate");
+        // Nor are there isolation policies, failure domains or racks.
+        let unset = ["/namespaceIsolationPolicies", "{domainName}", "{bookie}"];
+        let has_none = has_none || unset.iter().any(|part| row[1].contains(part));
         let wanted = if has_none { 404 } else { 200 };
         ensure!(
             // 204 means the policy is not set.

@@ -74,6 +74,11 @@ pub fn failure_domains(cluster_name: &str) -> String {
     format!("{}/failureDomain", cluster(cluster_name))
 }
 
+/// The path of Pulsar's `FailureDomain`.
+pub fn failure_domain(cluster_name: &str, name: &str) -> String {
+    format!("{}/{name}", failure_domains(cluster_name))
+}
+
 /// The root of all resource quotas.
 pub const RESOURCE_QUOTAS: &str = "/loadbalance/resource-quota";
 /// The resource quota of the bundles that have none of their own.

@@ -150,7 +150,8 @@ impl LoadReport {
 }
 
 impl ResourceUsage {
-    pub(crate) fn percent(self) -> f64 {
+    /// The usage relative to the limit, or zero if that is unknown.
+    pub fn percent(self) -> f64 {
         if self.limit > 0.0 {
             100.0 * self.usage / self.limit
         } else {

@@ -1,6 +1,7 @@
 //! Collects Prometheus metrics. They use Pulsar's names where they exist and the `hulse_` prefix
 //! otherwise.
 
+mod cluster;
 pub(crate) mod gzip;
 mod lag;
 mod managed_ledgers;
@@ -69,6 +70,7 @@ impl MetricsManager {
         topics::add_topic_metrics(broker, &mut shard_rates, &mut samples).await;
         let labels = samples.common_labels();
         let mut histograms = publish_latency_summary(&broker.publish_latency().await, &labels);
+        cluster::add_cluster_metrics(broker, &mut samples, &mut histograms).await;
         let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),

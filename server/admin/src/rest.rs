@@ -1,11 +1,15 @@
 //! The REST resources. Each file starts with its routes: method, path, permission, the broker that
 //! it runs on, and the handler. `docs/status/routes.tsv` is tested against these declarations.
 
+mod anti_affinity;
 mod backlog_analysis;
+mod bookies;
 mod broker_stats;
 mod brokers;
 mod clusters;
+mod failure_domains;
 mod forwarded;
+mod isolation_policies;
 mod lag;
 mod lookup;
 pub(crate) mod messages;
@@ -18,6 +22,7 @@ mod namespaces;
 mod not_implemented;
 mod partitions;
 mod permissions;
+mod resource_quotas;
 mod schemas;
 mod status;
 mod subscription_cursors;
@@ -37,11 +42,15 @@ use crate::http::route::{Route, Routes};
 pub fn routes() -> Vec<Route> {
     let mut routes = Routes::default();
     for declare in [
+        anti_affinity::declare,
         backlog_analysis::declare,
+        bookies::declare,
         broker_stats::declare,
         brokers::declare,
         clusters::declare,
+        failure_domains::declare,
         forwarded::declare,
+        isolation_policies::declare,
         lag::declare,
         lookup::declare,
         messages::declare,
@@ -54,6 +63,7 @@ pub fn routes() -> Vec<Route> {
         not_implemented::declare,
         partitions::declare,
         permissions::declare,
+        resource_quotas::declare,
         schemas::declare,
         status::declare,
         subscription_cursors::declare,

@@ -47,6 +47,8 @@ pub struct ClusterSettings {
     pub session_timeout: Duration,
     /// Lookups, unloading and the load manager.
     pub ownership: hulse_ownership::Settings,
+    /// Whether `/metrics` lists bundles (`exposeBundlesMetricsInPrometheus`).
+    pub bundle_metrics: bool,
 }
 
 impl Default for ClusterSettings {
@@ -54,6 +56,7 @@ impl Default for ClusterSettings {
         ClusterSettings {
             session_timeout: Duration::from_secs(30),
             ownership: hulse_ownership::Settings::default(),
+            bundle_metrics: false,
         }
     }
 }

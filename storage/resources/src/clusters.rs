@@ -1,8 +1,11 @@
 //! Cluster metadata. Replication is not implemented; the records are stored for tools.
 
 use crate::paths::{CLUSTERS, cluster as path_of, cluster_policies, is_valid_name};
+use crate::placement;
+use crate::policies::put_field;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, Write, change, reject, respond};
 use bytes::Bytes;
+use hulse_metadata_store::{Condition, Expect};
 use serde_json::{Value, json};
 
 pub(crate) fn list(view: &mut View) -> Result<Outcome, Halt> {
@@ -54,6 +57,33 @@ pub(crate) fn put(
     }
 }
 
+pub(crate) fn set_peers(
+    view: &mut View,
+    cluster: &str,
+    peers: Option<&[String]>,
+) -> Result<Outcome, Halt> {
+    let mut unique: Vec<&str> = Vec::new();
+    for peer in peers.into_iter().flatten() {
+        if peer.eq_ignore_ascii_case(cluster) {
+            let text = format!("{cluster} itself can't be part of peer-list");
+            return reject(ResourceErrorKind::Precondition, text);
+        }
+        if node_of(view, peer)?.is_none() {
+            let text = format!("Peer cluster {peer} does not exist");
+            return reject(ResourceErrorKind::Precondition, text);
+        }
+        if !unique.contains(&peer.as_str()) {
+            unique.push(peer);
+        }
+    }
+    let Some((mut data, version)) = node_of(view, cluster)? else {
+        return reject(ResourceErrorKind::NotFound, "Cluster does not exist");
+    };
+    put_field(&mut data, "peerClusterNames", peers.map(|_| unique).into());
+    let value = Bytes::from(data.to_string());
+    change(vec![Write::update(path_of(cluster), version, value)])
+}
+
 /// Whether the cluster has migrated, and where to.
 pub(crate) fn migration(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
     if node_of(view, cluster)?.is_some()
@@ -103,17 +133,22 @@ pub(crate) fn delete(view: &mut View, cluster: &str) -> Result<Outcome, Halt> {
             );
         }
     }
-    let policies = cluster_policies(cluster);
-    let stored = view.node(&policies)?;
-    let mut writes: Vec<Write> = stored
-        .map(|(_, version)| Write::delete(policies, version))
-        .into_iter()
-        .collect();
-    writes.push(Write::delete(path, version));
+    let mut children = placement::nodes_of_cluster(view, cluster)?;
+    children.push(cluster_policies(cluster));
+    let (mut writes, mut last) = (Vec::new(), Write::delete(path, version));
+    for child in children {
+        if let Some((_, version)) = view.node(&child)? {
+            // The condition also makes a remote store delete the child first.
+            let is_deleted = Condition::Key(child.clone(), Expect::Absent);
+            last.only_if.push(is_deleted);
+            writes.push(Write::delete(child, version));
+        }
+    }
+    writes.push(last);
     change(writes)
 }
 
-fn node_of(view: &mut View, cluster: &str) -> Result<Option<(Value, i64)>, Halt> {
+pub(crate) fn node_of(view: &mut View, cluster: &str) -> Result<Option<(Value, i64)>, Halt> {
     match is_valid_name(cluster) {
         true => view.json(&path_of(cluster)),
         false => Ok(None),

@@ -32,12 +32,14 @@ pub mod watchers;
 mod namespaces;
 mod partitioned;
 mod permissions;
+mod placement;
 mod policies;
 mod tenants;
 mod topic_policies;
 mod topics;
 
 pub use operation::{ResourceOp, Step};
+pub use placement::PlacementRequest;
 pub use policies::{exceeds_retention, is_default};
 pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
@@ -75,6 +77,13 @@ pub enum ResourceRequest {
     Migration { cluster: String },
     /// Sets a cluster's migration state.
     SetMigration { cluster: String, policies: Value },
+    /// Sets the peers of a cluster, which must exist; `None` removes the list.
+    SetPeers {
+        cluster: String,
+        peers: Option<Vec<String>>,
+    },
+    /// Reads or changes the metadata that decides placement.
+    Placement(PlacementRequest),
     /// Deletes a cluster.
     DeleteCluster { cluster: String },
     /// The dynamic configuration, as an object of strings.

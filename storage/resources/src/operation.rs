@@ -3,7 +3,7 @@
 use crate::view::{Halt, Outcome, ResourceError, ResourceErrorKind, View, Write};
 use crate::{
     ResourceRequest, bundles, clusters, dynamic_configuration, intents, leases, namespaces,
-    partitioned, permissions, policies, tenants, topic_policies, topics,
+    partitioned, permissions, placement, policies, tenants, topic_policies, topics,
 };
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
 use serde_json::Value;
@@ -202,6 +202,10 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
         ResourceRequest::SetMigration { cluster, policies } => {
             clusters::set_migration(view, cluster, policies)
         }
+        ResourceRequest::SetPeers { cluster, peers } => {
+            clusters::set_peers(view, cluster, peers.as_deref())
+        }
+        ResourceRequest::Placement(request) => placement::evaluate(request, view),
         ResourceRequest::DeleteCluster { cluster } => clusters::delete(view, cluster),
         ResourceRequest::DynamicConfiguration => dynamic_configuration::get(view),
         ResourceRequest::SetDynamicConfiguration { key, value } => {

@@ -245,6 +245,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("flowOrQpsDifferenceThresholdPercentage", |c, _, v| {
         set(&mut c.ownership.load.flow_split_margin_percent, float(v))
     }),
+    ("exposeBundlesMetricsInPrometheus", |c, _, v| {
+        set(&mut c.bundle_metrics, boolean(v))
+    }),
     ("namespaceBundleUnloadingTimeoutMs", |c, _, v| {
         set(&mut c.ownership.unload_timeout, millis(v))
     }),

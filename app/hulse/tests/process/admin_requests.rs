@@ -394,7 +394,13 @@ fn wrong_method_gets_405_with_the_allowed_ones() {
             "{response}"
         );
     }
-    expect(&broker, 501, "POST", "clusters/standalone/peers", "[]");
+    expect(
+        &broker,
+        501,
+        "POST",
+        "namespaces/grantPermissionsOnTopics",
+        "[]",
+    );
     expect(
         &broker,
         204,

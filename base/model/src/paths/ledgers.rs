@@ -6,6 +6,9 @@
 /// The root of all ledger metadata.
 pub const ROOT: &str = "/ledgers";
 
+/// The parent of one key for each bookie, whether or not it is running.
+pub const COOKIES: &str = "/ledgers/cookies";
+
 /// The racks of the bookies, as `pulsar-admin bookies set-bookie-rack` writes them.
 pub const RACKS: &str = "/bookies";
 

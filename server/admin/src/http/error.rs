@@ -66,6 +66,10 @@ impl ApiError {
         self
     }
 
+    pub fn status(&self) -> u16 {
+        self.status
+    }
+
     pub fn reason(&self) -> &str {
         &self.reason
     }

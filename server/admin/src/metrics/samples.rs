@@ -109,6 +109,12 @@ impl Samples {
         self.label_sets.add(None, Some(("namespace", name)));
     }
 
+    /// Subsequent samples describe this bundle.
+    pub fn begin_bundle(&mut self, name: &str) {
+        self.omits_zeros = false;
+        self.label_sets.add(None, Some(("bundle", name)));
+    }
+
     /// Subsequent samples describe this topic. There may be 100,000 unloaded topics, so their zero
     /// values are omitted, except for the subscription consumer count, which backlog alerts need.
     pub fn begin_topic(&mut self, topic: &TopicName, is_loaded: bool) {

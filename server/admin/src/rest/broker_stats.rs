@@ -17,6 +17,7 @@ use std::io::ErrorKind::TimedOut;
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/broker-stats")
         .route(GET, "/metrics", Superuser, AnyBroker, metrics)
+        .route(GET, "/load-report", Superuser, AnyBroker, load_report)
         .route(GET, "/topics", Superuser, AnyBroker, topics)
         .route(GET, "/destinations", Superuser, AnyBroker, topics);
 }
@@ -32,6 +33,14 @@ type SortKey = (BundleRange, bool, TopicName);
 async fn metrics(api: Api) -> ApiResult<Json<Vec<Value>>> {
     let _permit = api.metrics.acquire().await?;
     crate::metrics::as_json(&api.broker).await.map(Json)
+}
+
+/// A standalone broker has no load report, as in Pulsar.
+async fn load_report(broker: BrokerFacade) -> ApiResult<Response> {
+    Ok(match broker.cluster() {
+        Some(cluster) => Json(cluster.snapshot().await?.load_report).into_response(),
+        None => Empty::NoContent.into_response(),
+    })
 }
 
 async fn topics(api: Api) -> ApiResult<Response> {

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use axum::http::Method;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
@@ -15,8 +15,7 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/{cluster}", Superuser, AnyBroker, put)
         .route(DELETE, "/{cluster}", Superuser, AnyBroker, delete)
         .route(GET, "/{cluster}/peers", Superuser, AnyBroker, peers)
-        .route(GET, "/{cluster}/failureDomains", Superuser, AnyBroker, failure_domains)
-        .route(GET, "/{cluster}/namespaceIsolationPolicies", Superuser, AnyBroker, isolation_policies)
+        .route(POST, "/{cluster}/peers", Superuser, AnyBroker, set_peers)
         .route(GET, "/{cluster}/migrate", Superuser, AnyBroker, migration)
         .route(POST, "/{cluster}/migrate", Superuser, AnyBroker, set_migration);
 }
@@ -92,20 +91,14 @@ async fn peers(broker: BrokerFacade, target: Target) -> ApiResult<JsonOrEmpty<Va
     Ok(JsonOrEmpty(peers.filter(|peers| !peers.is_null())))
 }
 
-/// Failure domains cannot be created.
-async fn failure_domains() -> Json<Map<String, Value>> {
-    Json::default()
-}
-
-/// Isolation policies cannot be created.
-async fn isolation_policies(broker: BrokerFacade, target: Target) -> ApiError {
+async fn set_peers(
+    broker: BrokerFacade,
+    target: Target,
+    JsonBody(peers): JsonBody<Option<Vec<String>>>,
+) -> ApiResult<Empty> {
     let cluster = cluster(&target);
-    let reason = match get(broker, target).await {
-        Ok(_) => format!("NamespaceIsolationPolicies for cluster {cluster} does not exist"),
-        Err(error) if error.is_not_found() => format!("Cluster {cluster} does not exist."),
-        Err(error) => return error,
-    };
-    ApiError::new(404, reason)
+    let request = ResourceRequest::SetPeers { cluster, peers };
+    broker.update_metadata(request).await
 }
 
 async fn migration(broker: BrokerFacade, target: Target) -> ApiResult<Json<ClusterPolicies>> {

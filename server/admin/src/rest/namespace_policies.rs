@@ -2,6 +2,7 @@
 //! `policies/policies.tsv`. Every policy is stored and returned; setting one that is not enforced
 //! adds a warning to the response.
 
+use super::anti_affinity;
 use super::prelude::*;
 use crate::policies::backlog_quota::{QUOTAS, check_quota_type, normalize_quota, quota_type};
 use crate::policies::validation::validate_namespace_policy;
@@ -18,9 +19,9 @@ pub fn declare(routes: &mut Routes) {
         let remove = move |broker, namespace| remove(policy, broker, namespace);
         if policy.field == ANTI_AFFINITY {
             routes
-                .route(GET, &path, read, AnyBroker, get_anti_affinity_group)
-                .route(POST, &path, write, AnyBroker, set_anti_affinity_group)
-                .route(DELETE, &path, write, AnyBroker, remove);
+                .route(GET, &path, read, AnyBroker, anti_affinity::get)
+                .route(POST, &path, write, AnyBroker, anti_affinity::set)
+                .route(DELETE, &path, write, AnyBroker, anti_affinity::remove);
             continue;
         }
         routes.route(GET, &path, read, AnyBroker, move |broker, namespace, query| get(policy, broker, namespace, query));
@@ -94,27 +95,6 @@ async fn remove(
     Namespace(namespace): Namespace,
 ) -> ApiResult<Warned<Empty>> {
     store(&broker, namespace, policy, Value::Null).await
-}
-
-/// The group name is plain text, not JSON.
-async fn get_anti_affinity_group(
-    broker: BrokerFacade,
-    Namespace(namespace): Namespace,
-) -> ApiResult<String> {
-    let group: Option<String> = broker.namespace_policy(&namespace, ANTI_AFFINITY).await?;
-    Ok(group.unwrap_or_default())
-}
-
-async fn set_anti_affinity_group(
-    broker: BrokerFacade,
-    Namespace(namespace): Namespace,
-    group: String,
-) -> ApiResult<Warned<Empty>> {
-    // The Go client sends the name in quotes, which Pulsar keeps.
-    if group.trim().trim_matches('"').trim().is_empty() {
-        return Err(ApiError::new(412, "antiAffinityGroup can't be empty"));
-    }
-    set_field(&broker, namespace, ANTI_AFFINITY, group.into()).await
 }
 
 async fn set_backlog_quota(

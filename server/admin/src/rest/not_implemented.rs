@@ -8,7 +8,6 @@ use crate::http::router::not_served;
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2")
         .route(POST, "/brokers/shutdown", Superuser, AnyBroker, not_served)
-        .route(POST, "/clusters/{cluster}/peers", Superuser, AnyBroker, not_served)
         .route(POST, "/namespaces/grantPermissionsOnTopics", Superuser, AnyBroker, not_served)
         .route(POST, "/namespaces/revokePermissionsOnTopics", Superuser, AnyBroker, not_served);
 }

@@ -1,0 +1,68 @@
+//! Anti-affinity groups: namespaces that are placed on different brokers where possible.
+
+use super::prelude::*;
+use hulse_model::NamespaceName;
+use hulse_resources::PlacementRequest;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/namespaces")
+        .route(GET, "/{cluster}/antiAffinity/{group}", Superuser, AnyBroker, members);
+}
+
+#[derive(Deserialize)]
+struct MembersQuery {
+    tenant: Option<String>,
+}
+
+async fn members(
+    broker: BrokerFacade,
+    target: Target,
+    Query(query): Query<MembersQuery>,
+) -> ApiResult<Json<Vec<String>>> {
+    let missing = || ApiError::new(400, "Tenant should not be null");
+    let request = PlacementRequest::AntiAffinityNamespaces {
+        cluster: target.parameter("cluster").to_owned(),
+        tenant: query.tenant.ok_or_else(missing)?,
+        group: target.parameter("group").to_owned(),
+    };
+    broker.metadata(request.into()).await.map(Json)
+}
+
+/// The group name is plain text, not JSON.
+pub(super) async fn get(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<String> {
+    let request = PlacementRequest::AntiAffinityGroup { namespace };
+    let group: Option<String> = broker.metadata(request.into()).await?;
+    Ok(group.unwrap_or_default())
+}
+
+pub(super) async fn set(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    group: String,
+) -> ApiResult<Empty> {
+    // The Go client sends the name in quotes, which Pulsar keeps.
+    if group.trim().trim_matches('"').trim().is_empty() {
+        return Err(ApiError::new(412, "antiAffinityGroup can't be empty"));
+    }
+    store(&broker, namespace, Some(group)).await
+}
+
+pub(super) async fn remove(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+) -> ApiResult<Empty> {
+    store(&broker, namespace, None).await
+}
+
+async fn store(
+    broker: &BrokerFacade,
+    namespace: NamespaceName,
+    group: Option<String>,
+) -> ApiResult<Empty> {
+    let request = PlacementRequest::SetAntiAffinityGroup { namespace, group };
+    broker.update_metadata(request.into()).await
+}

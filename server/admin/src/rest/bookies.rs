@@ -1,0 +1,102 @@
+//! The bookies of a cluster and their racks, over which ensembles spread.
+
+use super::prelude::*;
+use hulse_resources::PlacementRequest;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+#[rustfmt::skip]
+pub fn declare(routes: &mut Routes) {
+    routes.under("/admin/v2/bookies")
+        .route(GET, "/all", Superuser, AnyBroker, list)
+        .route(GET, "/racks-info", Superuser, AnyBroker, racks)
+        .route(GET, "/racks-info/{bookie}", Superuser, AnyBroker, get_rack)
+        .route(POST, "/racks-info/{bookie}", Superuser, AnyBroker, set_rack)
+        .route(DELETE, "/racks-info/{bookie}", Superuser, AnyBroker, delete_rack);
+}
+
+/// Pulsar's `BookieInfo`.
+#[derive(Deserialize, Serialize)]
+struct BookieInfo {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rack: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hostname: Option<String>,
+}
+
+/// By group and bookie.
+type Racks = BTreeMap<String, BTreeMap<String, BookieInfo>>;
+
+#[derive(Deserialize)]
+struct GroupQuery {
+    group: Option<String>,
+}
+
+/// Includes bookies that are down. The embedded bookie has no id and is not listed.
+async fn bookie_ids(broker: &BrokerFacade) -> ApiResult<Vec<String>> {
+    let ids: Vec<String> = broker.metadata(PlacementRequest::Bookies.into()).await?;
+    let uri = broker.configuration("bookkeeperMetadataServiceUri");
+    if ids.is_empty() && broker.cluster().is_some() && !uri.is_empty() {
+        let text = "Not implemented for bookies outside /ledgers of the metadata store";
+        return Err(ApiError::new(501, text));
+    }
+    Ok(ids)
+}
+
+async fn list(broker: BrokerFacade) -> ApiResult<Json<Value>> {
+    let ids = bookie_ids(&broker).await?;
+    let bookies: Vec<Value> = ids.iter().map(|id| json!({"bookieId": id})).collect();
+    Ok(Json(json!({ "bookies": bookies })))
+}
+
+async fn racks(broker: BrokerFacade) -> ApiResult<Json<Racks>> {
+    let request = PlacementRequest::Racks;
+    broker.metadata(request.into()).await.map(Json)
+}
+
+async fn get_rack(broker: BrokerFacade, target: Target) -> ApiResult<Json<BookieInfo>> {
+    let bookie = target.parameter("bookie");
+    let Json(mut racks) = racks(broker).await?;
+    let info = racks.values_mut().find_map(|group| group.remove(bookie));
+    info.map(Json).ok_or_else(|| not_found(bookie))
+}
+
+async fn set_rack(
+    broker: BrokerFacade,
+    target: Target,
+    Query(query): Query<GroupQuery>,
+    JsonBody(info): JsonBody<BookieInfo>,
+) -> ApiResult<Empty> {
+    let missing = || ApiError::new(412, "Bookie 'group' parameters is missing");
+    let group = query.group.ok_or_else(missing)?;
+    let rack = info.rack.as_deref().unwrap_or_default();
+    if rack.trim_matches('/').contains('/') {
+        let text = "Bookie 'rack' parameter is invalid: '/' is allowed only at its start and end, \
+                    because region-aware placement is not implemented";
+        return Err(ApiError::new(412, text));
+    }
+    // The BookKeeper client reads the racks from the store that holds the bookies.
+    bookie_ids(&broker).await?;
+    let request = PlacementRequest::SetRack {
+        bookie: target.parameter("bookie").to_owned(),
+        rack: Some((group, json!(info))),
+    };
+    broker.update_metadata(request.into()).await
+}
+
+async fn delete_rack(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
+    let bookie = target.parameter("bookie");
+    let request = PlacementRequest::SetRack {
+        bookie: bookie.to_owned(),
+        rack: None,
+    };
+    let existed: bool = broker.metadata(request.into()).await?;
+    existed
+        .then_some(Empty::NoContent)
+        .ok_or_else(|| not_found(bookie))
+}
+
+fn not_found(bookie: &str) -> ApiError {
+    let text = format!("Bookie rack placement configuration not found: {bookie}");
+    ApiError::new(404, text)
+}
