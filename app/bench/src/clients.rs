@@ -97,7 +97,7 @@ impl Producer {
         connection.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: config.topic.clone(),
-            name: None,
+            ..Default::default()
         }));
         loop {
             match connection.next().await? {

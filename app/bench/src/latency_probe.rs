@@ -48,7 +48,7 @@ impl LatencyProbe {
         connection.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: TOPIC.to_owned(),
-            name: None,
+            ..Default::default()
         }));
         await_event(&mut connection, |event| {
             matches!(event, ClientEvent::ProducerCreated { .. })

@@ -254,7 +254,7 @@ async fn connect_all(broker: &Broker) -> Result<Vec<Connection>, BenchError> {
             connection.request(ClientRequest::CreateProducer(CreateProducer {
                 producer_id: 1,
                 topic,
-                name: None,
+                ..Default::default()
             }));
             await_event(&mut connection, |event| {
                 matches!(event, ClientEvent::ProducerCreated { .. })

@@ -64,7 +64,7 @@ pub async fn open_clients(
         connection.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: id,
             topic: topic.clone(),
-            name: None,
+            ..Default::default()
         }));
     }
     await_events(connection, topics.len(), |event| {

@@ -12,6 +12,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Instant;
 
+/// What Pulsar allows on top of `maxMessageSize` in a frame to or from a bookie.
+const ENTRY_OVERHEAD_BYTES: usize = 10 * 1024;
+
 /// Arguments of `hulse broker`.
 #[derive(Args)]
 pub struct BrokerArguments {
@@ -42,9 +45,10 @@ pub fn run(arguments: &BrokerArguments) -> ExitCode {
 
 async fn start(
     mut settings: BrokerSettings,
-    stores: StoreSettings,
+    mut stores: StoreSettings,
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
     let connected = MetadataStores::connect(&stores).await?;
+    stores.bookkeeper.frame_bytes_max = settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES;
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;

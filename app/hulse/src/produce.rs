@@ -152,7 +152,7 @@ async fn open(
         ClientRequest::CreateProducer(CreateProducer {
             producer_id,
             topic: topic.as_str().to_owned(),
-            name: None,
+            ..Default::default()
         })
     };
     connection.request(create(PRODUCER, topic));

@@ -105,6 +105,11 @@ impl Client {
             } => {
                 self.handle_send(ctx, producer_id, token, messages, batch);
             }
+            ClientRequest::SendEntry {
+                producer_id,
+                token,
+                entry,
+            } => self.send_encoded(ctx, producer_id, token, entry),
             ClientRequest::Subscribe(request) => self.subscribe(ctx, request),
             ClientRequest::ReleasePermits {
                 consumer_id,

@@ -47,6 +47,16 @@ pub enum ClientRequest {
         /// Whether to send the messages as a batch, which may have size 1.
         batch: bool,
     },
+    /// Sends an entry that the application has encoded, after `ProducerCreated`. Response: `Sent`
+    /// or `SendFailed`. A producer sends either such entries or messages.
+    SendEntry {
+        /// The producer.
+        producer_id: ProducerId,
+        /// Echoed in the response.
+        token: u64,
+        /// The entry.
+        entry: EncodedEntry,
+    },
     /// Creates a consumer. Response: `Subscribed` or `SubscribeFailed`.
     Subscribe(Subscribe),
     /// Returns the permits of messages that the application has dequeued. Only for consumers with
@@ -84,7 +94,7 @@ pub enum ClientRequest {
 }
 
 /// Options for a new producer.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct CreateProducer {
     /// Id chosen by the application.
     pub producer_id: ProducerId,
@@ -92,6 +102,21 @@ pub struct CreateProducer {
     pub topic: String,
     /// Producer name; if `None`, the broker generates one.
     pub name: Option<String>,
+    /// Producer properties.
+    pub properties: Vec<(String, String)>,
+    /// A subscription that the broker creates before it accepts the producer.
+    pub initial_subscription: Option<String>,
+}
+
+/// An entry in the form that SEND carries: checksum, metadata and payload.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EncodedEntry {
+    /// The sequence id in its metadata.
+    pub sequence_id: u64,
+    /// The number of messages in it.
+    pub messages: u32,
+    /// The bytes.
+    pub bytes: Bytes,
 }
 
 /// Options for a new consumer.

@@ -31,7 +31,7 @@ pub use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 pub use hulse_pulsar_wire::proto::{IntRange, KeySharedMeta, KeySharedMode};
 pub use interface::{
     Ack, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
-    ClientRequest, CreateProducer, MessageId, OutMessage, Subscribe,
+    ClientRequest, CreateProducer, EncodedEntry, MessageId, OutMessage, Subscribe,
 };
 pub use received::Received;
 pub use settings::ClientSettings;

@@ -46,7 +46,7 @@ fn request(kind: u8) -> ClientRequest {
         0 => ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: "t".to_owned(),
-            name: None,
+            ..Default::default()
         }),
         1 => ClientRequest::Subscribe(Subscribe {
             consumer_id: 1,

@@ -191,7 +191,7 @@ fn partitioned_or_redirected_topic_fails_the_producer() {
     let create = |producer_id| CreateProducer {
         producer_id,
         topic: "parted".to_owned(),
-        name: None,
+        ..Default::default()
     };
     fixture.request(ClientRequest::CreateProducer(create(2)));
     fixture.complete_lookup(3);
@@ -232,7 +232,7 @@ fn queued_producer_waits_without_timeout() {
     fixture.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 2,
         topic: "t".to_owned(),
-        name: None,
+        ..Default::default()
     }));
     fixture.complete_lookup(0);
     let request_id = fixture.last_request();
@@ -308,7 +308,7 @@ fn reopen_reports_errors_and_retries_forever() {
     fixture.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 1,
         topic: "t".to_owned(),
-        name: None,
+        ..Default::default()
     }));
     fixture.complete_lookup(0);
     fixture.receive(producer_success(fixture.last_request()));
@@ -339,7 +339,7 @@ fn producer_is_closed_and_reopened_after_open_timeout() {
     fixture.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 2,
         topic: "t".to_owned(),
-        name: None,
+        ..Default::default()
     }));
     fixture.complete_lookup(0);
     let late = fixture.last_request();
@@ -686,7 +686,7 @@ fn client_does_not_leave_a_connection_in_use() {
     fixture.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 1,
         topic: "far".to_owned(),
-        name: None,
+        ..Default::default()
     }));
     fixture.complete_lookup(0);
     fixture.receive(service_not_ready(&fixture));

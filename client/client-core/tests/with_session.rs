@@ -15,7 +15,7 @@ fn create(producer_id: u64) -> ClientRequest {
     ClientRequest::CreateProducer(CreateProducer {
         producer_id,
         topic: "t".to_owned(),
-        name: None,
+        ..Default::default()
     })
 }
 

@@ -1,4 +1,4 @@
-//! The broker connection of the command-line tools: drives the client state machine over TCP and
+//! The broker connection of the command-line tools and of a broker to its peers: drives the client state machine over TCP and
 //! reconnects on failure.
 
 mod address;
@@ -91,6 +91,14 @@ pub struct Connection {
 impl Connection {
     /// Connects. A failure of the first connection is an error; later failures are retried.
     pub async fn open(url: &str) -> Result<Connection, ConnectionError> {
+        Connection::open_with(url, ClientSettings::default().pending_sends_max).await
+    }
+
+    /// Like [`Connection::open`], with a limit of pending sends per producer.
+    pub async fn open_with(
+        url: &str,
+        pending_sends_max: usize,
+    ) -> Result<Connection, ConnectionError> {
         let address = parse_service_url(url)?;
         let socket = connect(&address)
             .await
@@ -104,6 +112,7 @@ impl Connection {
                 open_retry_timeout: Some(RETRY_TIMEOUT),
                 follow_lookups: true,
                 backoff_max: BACKOFF_MAX,
+                pending_sends_max,
                 ..ClientSettings::default()
             }),
             started: Instant::now(),

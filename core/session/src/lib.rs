@@ -30,6 +30,7 @@ mod shutdown;
 
 pub use authorization::{Action, AllowAll, AuthorizationProvider, Principal, Resource};
 pub use commands::message::entry_for_delivery;
+pub use commands::producer::DEAD_LETTER_PRODUCER_PROPERTY;
 pub use error_responses::handshake_error;
 pub use interface::{
     CloseReason, OutFrame, SessionEffect, SessionInput, WriteToken, WrittenFrames,

@@ -2,6 +2,7 @@
 //! connections and the admin API reach it through a [`ClusterHandle`].
 
 mod bundle_load;
+pub(crate) mod dead_letters;
 mod driver;
 mod handle;
 mod lookup;

@@ -285,7 +285,12 @@ fn start_shards(
             storage.instance,
             storage.is_shared,
         );
+        let own_url = context.session_settings.listeners.main.url.clone();
+        let remote_dead_letters = context.cluster.clone().map(|cluster| {
+            cluster::dead_letters::start(cluster, own_url.unwrap_or_default(), Arc::clone(inbox))
+        });
         let shard_context = ShardContext {
+            remote_dead_letters,
             inbox: Arc::clone(inbox),
             inboxes: context.inboxes.clone(),
             registry: Arc::clone(&context.registry),

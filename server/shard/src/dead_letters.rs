@@ -1,8 +1,9 @@
-//! Routes commands and events between the dead-letter producer and the topics of any shard.
+//! Routes commands and events between the dead-letter producer and the topics of any shard or
+//! broker.
 
 use crate::{Shard, ShardInput, ShardOutputs, Work};
 use hulse_dead_letter::{DeadLetterEffect, DeadLetterInput, shard_of};
-use hulse_events::ToSession;
+use hulse_events::{ToSession, ToTopic, TopicCommand};
 use hulse_model::{Now, ShardId};
 use hulse_topic_manager::ManagerInput;
 use std::collections::VecDeque;
@@ -22,6 +23,9 @@ impl Shard {
                     let response = ManagerInput::DeadLetterResponse { topic, response };
                     self.work.push_back(Work::Manager(response));
                 }
+                DeadLetterEffect::Command(command) if self.is_for_other_broker(&command) => {
+                    outputs.remote_dead_letters.push(command);
+                }
                 DeadLetterEffect::Command(command) => {
                     let (own, shards) = self.shard_index;
                     let to = ShardId::for_topic(&command.topic, shards);
@@ -31,6 +35,22 @@ impl Shard {
                     }
                 }
             }
+        }
+    }
+
+    /// Decides where a producer goes when it is added, so that all its commands take one way even
+    /// if the target's bundle moves.
+    fn is_for_other_broker(&mut self, command: &ToTopic) -> bool {
+        match &command.command {
+            TopicCommand::AddProducer(add) if !self.owns(&command.topic) => {
+                self.remote_producers.insert(add.producer_id);
+                true
+            }
+            TopicCommand::Publish(publish) => self.remote_producers.contains(&publish.producer_id),
+            TopicCommand::CloseProducer { producer_id, .. } => {
+                self.remote_producers.remove(producer_id)
+            }
+            _ => false,
         }
     }
 }

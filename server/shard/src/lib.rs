@@ -36,7 +36,7 @@ use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
 use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCommand};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
-use hulse_model::{Bundle, Instant, NamespaceName, Now, RequestId, ShardId, TopicName};
+use hulse_model::{Bundle, Instant, NamespaceName, Now, ProducerId, RequestId, ShardId, TopicName};
 use hulse_schema_registry::Registry;
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
 use hulse_topic_log::{Effect as TopicLogEffect, Settings as TopicLogSettings, TopicLogs};
@@ -45,7 +45,7 @@ use leases::Leases;
 use policies::delete_topic_policies;
 use policy_loader::{PolicyChange, PolicyLoader};
 use retention_policies::RetentionTracker;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use topic_scan::TopicScan;
 
@@ -112,6 +112,9 @@ pub struct ShardOutputs {
     pub events: Vec<ToSession>,
     /// Dead-letter commands and events for other shards, in order.
     pub cross_shard: Vec<(ShardId, ShardInput)>,
+    /// `AddProducer`, `Publish` and `CloseProducer` for dead-letter topics that this broker does not
+    /// own, in order. Their events come back as [`ShardInput::DeadLetterEvent`].
+    pub remote_dead_letters: Vec<ToTopic>,
     /// For the ledger store, in order.
     pub ledger: Vec<LedgerRequest>,
     /// For the metadata store, in order.
@@ -158,6 +161,8 @@ pub struct Shard {
     releases: BTreeMap<Bundle, Release>,
     policy_loader: PolicyLoader,
     dead_letters: DeadLetterProducer,
+    /// The dead-letter producers on other brokers.
+    remote_producers: BTreeSet<ProducerId>,
     shard_index: (ShardId, usize),
     scan: TopicScan,
     retention_policies: RetentionTracker,
@@ -188,6 +193,7 @@ impl Shard {
             schemas: schemas.with_shared_stores(settings.requires_leases),
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
+            remote_producers: BTreeSet::new(),
             shard_index: settings.shard_index,
             scan: match settings.requires_leases {
                 true => TopicScan::idle(settings.shard_index),

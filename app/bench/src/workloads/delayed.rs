@@ -117,7 +117,7 @@ async fn publish(url: &str, topic: &str, number: u64, messages: u64) -> Result<(
     connection.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 1,
         topic: topic.to_owned(),
-        name: None,
+        ..Default::default()
     }));
     let payload = Bytes::from(vec![7; MESSAGE_BYTES]);
     let now = SystemTime::now().duration_since(UNIX_EPOCH);

@@ -43,7 +43,7 @@ impl Fixture {
         fixture.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: "t".to_owned(),
-            name: None,
+            ..Default::default()
         }));
         fixture.complete_lookup(0);
         fixture.receive(producer_success(fixture.last_request()));

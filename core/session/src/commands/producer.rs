@@ -14,10 +14,15 @@ use hulse_events::{AccessMode, AddProducer, BrokerError, ErrorCode, TopicCommand
 use hulse_model::TopicName;
 use hulse_model::name::NAME_BYTES_MAX;
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandProducer, CommandProducerSuccess, ProducerAccessMode};
+use hulse_pulsar_wire::proto::{
+    CommandProducer, CommandProducerSuccess, KeyValue, ProducerAccessMode,
+};
 
 /// Bounds the memory used by a producer's metadata. Pulsar has no such limit.
 const METADATA_BYTES_MAX: usize = 64 * 1024;
+
+/// The property that marks the dead-letter producer of another broker in the cluster.
+pub const DEAD_LETTER_PRODUCER_PROPERTY: &str = "hulse.dead-letters";
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandProducer) {
     let allowed = validate(session, &command);
@@ -55,7 +60,8 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
     session.backpressure.publishes.decrease(discarded);
     let schema = schema::from_wire(command.schema.take());
     let add = Box::new(add_producer(session, command, op_id));
-    if schema.is_some() || session.settings.schema_validation_enforced {
+    let is_check_required = session.settings.schema_validation_enforced && !add.is_schema_checked;
+    if schema.is_some() || is_check_required {
         let check = SchemaCheck::Producer(topic, add, schema);
         return schema::begin_check(session, ctx, op_id, check);
     }
@@ -137,6 +143,10 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         ProducerAccessMode::WaitForExclusive => AccessMode::WaitForExclusive,
         ProducerAccessMode::ExclusiveWithFencing => AccessMode::ExclusiveWithFencing,
     };
+    // The other broker has registered the schemas of its dead letters with the topic.
+    let is_marker = |pair: &KeyValue| pair.key() == DEAD_LETTER_PRODUCER_PROPERTY;
+    let carries_dead_letters =
+        session.settings.is_clustered && command.metadata.iter().any(is_marker);
     AddProducer {
         request_id: op_id,
         producer_id: command.producer_id(),
@@ -149,11 +159,11 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
             .topic_epoch
             .filter(|_| access_mode != AccessMode::Shared),
         encrypted: command.encrypted(),
-        is_schema_checked: false,
+        is_schema_checked: carries_dead_letters,
         name: non_empty(command.producer_name),
         metadata: pairs(command.metadata),
         initial_subscription: non_empty(command.initial_subscription_name),
-        carries_dead_letters: false,
+        carries_dead_letters,
         client_version: session.peer.client_version.clone(),
         address: session.peer.address.clone(),
     }

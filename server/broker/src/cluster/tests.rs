@@ -315,3 +315,59 @@ async fn a_broker_that_refuses_connections_appears_dead_for_one_session() {
     skip(Duration::from_secs(40)).await;
     assert!(!prober.appears_dead(&broker).await);
 }
+
+#[tokio::test]
+async fn a_dead_letter_reaches_a_topic_on_another_broker() {
+    const TARGET: &str = "persistent://pulsar/system/dead";
+    let stores = initialized().await;
+    let (a, b) = (Member::start(&stores).await, Member::start(&stores).await);
+    a.acquire().await;
+    let (mut at_a, mut at_b) = (a.connect().await, b.connect().await);
+    assert_eq!(
+        at_b.lookup(TARGET, true).await.broker_service_url(),
+        b.url()
+    );
+    let property = |key: &str, value: &str| KeyValue {
+        key: Some(format!("hulse.dead-letter.{key}")),
+        value: Some(value.to_owned()),
+    };
+    let subscribe = |topic: &str, subscription_properties| {
+        Cmd::Subscribe(CommandSubscribe {
+            topic: Some(topic.to_owned()),
+            subscription: Some("s".to_owned()),
+            sub_type: Some(SubType::Shared as i32),
+            consumer_id: Some(1),
+            request_id: Some(3),
+            subscription_properties,
+            ..Default::default()
+        })
+    };
+    let policy = vec![property("max-deliveries", "1"), property("topic", TARGET)];
+    assert!(matches!(
+        at_a.ask(subscribe(TOPIC, policy)).await,
+        Cmd::Success(_)
+    ));
+    assert!(matches!(
+        at_b.ask(subscribe(TARGET, vec![])).await,
+        Cmd::Success(_)
+    ));
+    at_a.create_producer().await.unwrap();
+    let original = at_a.publish().await;
+    let redeliver = CommandRedeliverUnacknowledgedMessages {
+        consumer_id: Some(1),
+        message_ids: vec![at_a.next_message().await],
+        ..Default::default()
+    };
+    let mut bytes = BytesMut::new();
+    let redeliver = BaseCommand::new(Cmd::RedeliverUnacknowledgedMessages(redeliver));
+    encode_command(&redeliver, &mut bytes);
+    let flow = Cmd::Flow(CommandFlow {
+        consumer_id: Some(1),
+        message_permits: Some(1),
+    });
+    encode_command(&BaseCommand::new(flow), &mut bytes);
+    at_a.socket.write_all(&bytes).await.unwrap();
+
+    let copy = tokio::time::timeout(Duration::from_secs(20), at_b.next_message()).await;
+    assert_ne!(copy.unwrap().ledger_id, original.ledger_id);
+}

@@ -8,6 +8,7 @@ use crate::log_limiter::LogLimiter;
 use crate::registry::SessionRegistry;
 use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
+use hulse_events::ToTopic;
 use hulse_ledger_store::LedgerClient;
 use hulse_metadata_store::{MetadataReply, MetadataStore};
 use hulse_model::Now;
@@ -18,6 +19,7 @@ use std::io;
 use std::sync::{Arc, Mutex, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::UnboundedSender;
 
 /// An iteration starts no further chunk after this time.
 const ITERATION_BUDGET: Duration = Duration::from_micros(500);
@@ -34,6 +36,8 @@ pub struct ShardContext {
     pub inbox: Arc<ShardInbox>,
     /// All inboxes, including this one. Dead-letter producers publish to topics on any shard.
     pub inboxes: Vec<Arc<ShardInbox>>,
+    /// Publishes dead letters to other brokers; `None` in standalone.
+    pub remote_dead_letters: Option<UnboundedSender<ToTopic>>,
     /// Routes events to sessions.
     pub registry: Arc<SessionRegistry>,
     /// The ledger store client, which replies to `inbox`.
@@ -208,6 +212,12 @@ impl ShardContext {
         for (shard, input) in outputs.cross_shard.drain(..) {
             if let Some(inbox) = self.inboxes.get(shard.index()) {
                 inbox.push([input]);
+            }
+        }
+        if let Some(remote) = &self.remote_dead_letters {
+            for command in outputs.remote_dead_letters.drain(..) {
+                // The receiver is gone only when the process exits.
+                drop(remote.send(command));
             }
         }
         self.registry.dispatch(outputs.events.drain(..));

@@ -66,6 +66,7 @@ impl SimProducer {
                 .plan
                 .has_name
                 .then(|| format!("producer-{}", self.plan.number)),
+            ..Default::default()
         })
     }
 
