@@ -85,6 +85,8 @@ pub enum ManagerInput {
         /// The new policies.
         policies: Box<Policies>,
     },
+    /// Replaces the broker's settings, which policies override.
+    SettingsChanged(Box<TopicSettings>),
     /// Enforce backlog quotas on all loaded topics now.
     CheckBacklogQuotas,
     /// The disk is approaching its usage limit: free space where possible.
@@ -226,6 +228,10 @@ impl TopicManager {
             ManagerInput::TopicPoliciesChanged { topic, policies } => {
                 self.hierarchy.set_topic(topic.clone(), *policies);
                 self.settings_changed(now, |name| name.base() == topic, effects);
+            }
+            ManagerInput::SettingsChanged(settings) => {
+                self.hierarchy.set_broker(*settings);
+                self.settings_changed(now, |_| true, effects);
             }
             ManagerInput::CheckBacklogQuotas => {
                 self.for_each_topic(

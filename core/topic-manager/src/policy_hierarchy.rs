@@ -10,8 +10,8 @@ use std::sync::Arc;
 /// Resolves the settings of any topic of a shard, loaded or not.
 pub(crate) struct PolicyHierarchy {
     broker: Arc<TopicSettings>,
-    /// Effective settings of namespaces that have policies. Never iterated.
-    namespaces: HashMap<String, Arc<TopicSettings>, FixedState>,
+    /// The policies and effective settings of namespaces that have any. The order never matters.
+    namespaces: HashMap<String, (Policies, Arc<TopicSettings>), FixedState>,
     /// Topic-level policies, by name without partition suffix. Never iterated.
     topics: HashMap<String, Policies, FixedState>,
 }
@@ -28,11 +28,19 @@ impl PolicyHierarchy {
     /// The effective settings of a topic. All its partitions have the same.
     pub fn settings_for(&self, topic: &TopicName) -> Arc<TopicSettings> {
         let inherited = self.namespaces.get(topic.namespace().as_str());
-        let inherited = inherited.unwrap_or(&self.broker);
+        let inherited = inherited.map_or(&self.broker, |(_, settings)| settings);
         match self.topics.get(topic.base()) {
             Some(own) => Arc::new(inherited.with_policies(own)),
             None => Arc::clone(inherited),
         }
+    }
+
+    /// Replaces the broker's settings.
+    pub fn set_broker(&mut self, broker: TopicSettings) {
+        for (policies, settings) in self.namespaces.values_mut() {
+            *settings = Arc::new(broker.with_policies(policies));
+        }
+        self.broker = Arc::new(broker);
     }
 
     /// Replaces a namespace's policies.
@@ -41,7 +49,8 @@ impl PolicyHierarchy {
             true => self.namespaces.remove(&namespace),
             false => {
                 let settings = Arc::new(self.broker.with_policies(policies));
-                self.namespaces.insert(namespace, settings)
+                self.namespaces
+                    .insert(namespace, (policies.clone(), settings))
             }
         };
     }

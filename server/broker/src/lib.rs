@@ -26,6 +26,7 @@ mod embedded;
 mod metadata;
 mod threads;
 
+pub mod dynamic_configuration;
 pub mod handle;
 mod idle_memory;
 mod memory_manager;

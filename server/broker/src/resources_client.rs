@@ -8,11 +8,12 @@ use hulse_events::{
     BrokerError, ErrorCode, SessionEvent, TOO_MANY_TOPICS, ToSession, TopicListRequest,
 };
 use hulse_metadata_store::{MetadataError, MetadataReply, MetadataRequest};
-use hulse_model::{NamespaceName, SessionId, TopicName};
+use hulse_model::{NamespaceName, SessionId, TopicName, paths};
 use hulse_resources::pattern::TopicPattern;
 use hulse_resources::{ResourceError, ResourceErrorKind, ResourceOp, ResourceRequest, Step};
 use serde_json::Value;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -33,6 +34,10 @@ type TopicListFuture = Pin<Box<dyn Future<Output = Result<Vec<String>, String>> 
 pub struct ResourcesClient {
     metadata: MetadataClient,
     policies: Arc<ChangeFeed>,
+    /// The changes of the dynamic configuration.
+    configuration: Arc<ChangeFeed>,
+    /// The broker's `maxTopicsPerNamespace`.
+    default_topics_max: AtomicU64,
     permits: Semaphore,
     non_persistent: OnceLock<NonPersistentSource>,
     /// The topic list watchers.
@@ -54,6 +59,8 @@ impl ResourcesClient {
         ResourcesClient {
             metadata,
             policies,
+            configuration: Arc::default(),
+            default_topics_max: AtomicU64::new(0),
             permits: Semaphore::new(CONCURRENT_OPS_MAX),
             non_persistent: OnceLock::new(),
             watchers,
@@ -73,12 +80,24 @@ impl ResourcesClient {
         Ok(feed)
     }
 
+    /// Like `watch`, for the dynamic configuration. Changes return only once the feed is settled.
+    pub(crate) fn watch_configuration(&self) -> Result<Arc<ChangeFeed>, MetadataError> {
+        let feed = Arc::clone(&self.configuration);
+        (self.metadata).watch(paths::DYNAMIC_CONFIGURATION, feed.clone())?;
+        Ok(feed)
+    }
+
+    pub(crate) fn set_default_topics_max(&self, max: usize) {
+        self.default_topics_max.store(max as u64, Ordering::Relaxed);
+    }
+
     /// Runs a request to completion. Policies that it changed are queued for every shard before it
     /// returns.
     pub async fn request(&self, request: ResourceRequest) -> Result<Value, ResourceError> {
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
-        let mut operation = ResourceOp::new(request);
+        let mut operation = ResourceOp::new(request)
+            .with_default_topics_max(self.default_topics_max.load(Ordering::Relaxed));
         let mut replies = Vec::new();
         loop {
             match operation.advance(replies) {
@@ -98,6 +117,7 @@ impl ResourcesClient {
             let replies = self.metadata.execute(requests).await;
             if is_change {
                 self.policies.settled().await;
+                self.configuration.settled().await;
             }
             replies
         };

@@ -171,6 +171,7 @@ impl Broker {
             clock: services.clock,
             settings,
         });
+        crate::dynamic_configuration::start(Arc::clone(&context)).await?;
         let shard_threads = start_shards(&context, &storage, &services.supervisor)?;
         if let Some(cluster) = &context.cluster {
             let started = timeout(JOIN_TIMEOUT, cluster.started()).await;

@@ -79,6 +79,8 @@ pub enum ShardInput {
         /// The new policies.
         policies: Box<Policies>,
     },
+    /// Replaces the broker's topic settings, which policies override.
+    SettingsChanged(Box<TopicSettings>),
     /// This broker now owns a bundle. Sent to every shard.
     BundleAcquired {
         /// The bundle. Where it overlaps another owned bundle, the newer lease applies.
@@ -242,6 +244,10 @@ impl Shard {
                 }
                 ShardInput::BundleAcquired { bundle, lease } => {
                     self.acquire_bundle(now, bundle, lease, outputs)
+                }
+                ShardInput::SettingsChanged(settings) => {
+                    let input = ManagerInput::SettingsChanged(settings);
+                    self.work.push_back(Work::Manager(input));
                 }
                 ShardInput::ReclaimSpace => self
                     .work

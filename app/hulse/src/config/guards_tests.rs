@@ -29,7 +29,6 @@ const REJECTED_VALUES: &[(&str, &[&str])] = &[
     ("tlsRequireTrustedClientCertOnConnect", &["true"]),
     ("maxTenants", &["1"]),
     ("maxNamespacesPerTenant", &["1"]),
-    ("maxTopicsPerNamespace", &["1"]),
     ("maxSameAddressProducersPerTopic", &["1"]),
     ("maxSameAddressConsumersPerTopic", &["1"]),
     ("brokerInterceptors", &["audit"]),
@@ -91,7 +90,7 @@ fn guard_accepts_default_values() {
         "metadataStoreUrl=",
         "authenticationEnabled=False",
         "ttlDurationDefaultInSeconds=-1",
-        "maxTopicsPerNamespace=0",
+        "maxNamespacesPerTenant=0",
         "managedLedgerDefaultEnsembleSize=1",
         "managedLedgerDigestType=crc32",
     ] {

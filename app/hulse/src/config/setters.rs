@@ -189,6 +189,9 @@ pub const SETTERS: &[(&str, Setter)] = &[
     ("allowAutoTopicCreationType", |s, v| {
         set(&mut s.auto_topics_are_partitioned, partitioned(v))
     }),
+    ("maxTopicsPerNamespace", |s, v| {
+        set(&mut s.topics.topics_per_namespace_max, limit(v))
+    }),
     ("defaultNumPartitions", |s, v| {
         set(&mut s.auto_partitions, number(v))
     }),

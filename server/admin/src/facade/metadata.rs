@@ -4,6 +4,7 @@ use super::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
 use crate::http::response::Empty;
 use hulse_broker::handle::ChangeFeed;
+use hulse_broker::{BrokerSettings, dynamic_configuration};
 use hulse_model::{Bundles, NamespaceName, TopicName};
 use hulse_resources::ResourceRequest;
 use serde::Serialize;
@@ -38,6 +39,12 @@ impl BrokerFacade {
     pub fn watch_metadata(&self, prefix: &str) -> ApiResult<Arc<ChangeFeed>> {
         let feed = self.0.context.resources.watch(prefix);
         feed.map_err(|error| ApiError::new(500, error.to_string()))
+    }
+
+    /// The settings with the dynamic configuration applied.
+    pub async fn runtime_settings(&self) -> ApiResult<BrokerSettings> {
+        let stored = self.metadata(ResourceRequest::DynamicConfiguration).await?;
+        Ok(dynamic_configuration::apply(self.settings(), &stored).0)
     }
 
     /// All policies of a namespace.

@@ -90,7 +90,7 @@ pub async fn applied_policy(
         true => Policy::by_field("subscriptionDispatchRate").unwrap_or(entry.policy),
         false => entry.policy,
     };
-    let settings = broker.settings();
+    let settings = &broker.runtime_settings().await?;
     let topic_wide = PolicyEntry::new(policy, settings);
     let inherited = topic_wide.read(&broker.namespace_policies(topic.namespace()).await?);
     // At namespace level these values mean unset.

@@ -4,6 +4,7 @@
 use super::prelude::*;
 use crate::http::redirect;
 use axum::http::Uri;
+use hulse_broker::dynamic_configuration;
 use hulse_model::Bundle;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -195,23 +196,43 @@ async fn internal_configuration(broker: BrokerFacade) -> Json<InternalConfigurat
 }
 
 /// The effective configuration, with secrets hidden.
-async fn runtime_configuration(broker: BrokerFacade) -> Json<BTreeMap<String, String>> {
-    Json(broker.settings().configuration.iter().cloned().collect())
+async fn runtime_configuration(broker: BrokerFacade) -> ApiResult<Json<BTreeMap<String, String>>> {
+    let settings = broker.runtime_settings().await?;
+    Ok(Json(settings.configuration.into_iter().collect()))
 }
 
-/// No key is dynamic.
-async fn dynamic_keys() -> Json<Vec<String>> {
-    Json::default()
+async fn dynamic_keys() -> Json<Vec<&'static str>> {
+    Json(dynamic_configuration::keys().collect())
 }
 
-async fn dynamic_values() -> Json<BTreeMap<String, String>> {
-    Json::default()
+/// Leaves out the keys that other programs stored, which have no effect and may be secrets.
+async fn dynamic_values(broker: BrokerFacade) -> ApiResult<Json<Properties>> {
+    let mut values: Properties = broker
+        .metadata(ResourceRequest::DynamicConfiguration)
+        .await?;
+    values.retain(|key, _| is_dynamic(key));
+    Ok(Json(values))
 }
 
-async fn update_dynamic() -> ApiError {
-    ApiError::new(412, "Can't update non-dynamic configuration")
+async fn update_dynamic(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
+    let key = target.parameter("configName").to_owned();
+    let value = target.parameter("configValue");
+    let checked = dynamic_configuration::set(&mut broker.settings().clone(), &key, value);
+    checked.map_err(|reason| ApiError::new(412, reason))?;
+    let value = Some(value.to_owned());
+    let request = ResourceRequest::SetDynamicConfiguration { key, value };
+    broker.update_metadata(request).await.and(Ok(Empty::Ok))
 }
 
-async fn delete_dynamic() -> ApiError {
-    ApiError::new(412, "Can't delete non-dynamic configuration")
+async fn delete_dynamic(broker: BrokerFacade, target: Target) -> ApiResult<Empty> {
+    let key = target.parameter("configName").to_owned();
+    if !is_dynamic(&key) {
+        return Err(ApiError::new(412, "Can't delete non-dynamic configuration"));
+    }
+    let request = ResourceRequest::SetDynamicConfiguration { key, value: None };
+    broker.update_metadata(request).await.and(Ok(Empty::Ok))
+}
+
+fn is_dynamic(key: &str) -> bool {
+    dynamic_configuration::keys().any(|dynamic| dynamic == key)
 }
