@@ -48,7 +48,10 @@ pub async fn validate_namespace_policy(
         "autoTopicCreation" => {
             auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
         }
-        "replication" => check_clusters_exist(broker, &value).await.and(Ok(value)),
+        "replication" => {
+            check_clusters_exist(broker, &value).await?;
+            check_no_peers(broker, &value).await.and(Ok(value))
+        }
         _ => Ok(value),
     }
 }
@@ -162,6 +165,31 @@ async fn check_clusters_exist(broker: &BrokerFacade, names: &Value) -> ApiResult
         Some(name) => Err(ApiError::new(403, format!("Invalid cluster id: {name}"))),
         None => Ok(()),
     }
+}
+
+/// A cluster redirects to a peer for the namespaces that it does not serve, so the two cannot share
+/// one.
+async fn check_no_peers(broker: &BrokerFacade, names: &Value) -> ApiResult<()> {
+    let all = || {
+        names
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+    };
+    for name in all().collect::<Vec<&str>>() {
+        let cluster = name.to_owned();
+        let data: Value = broker
+            .metadata(ResourceRequest::Cluster { cluster })
+            .await?;
+        if let Some(peer) = all().find(|other| contains(&data["peerClusterNames"], other)) {
+            let text = format!(
+                "{name}'s peer-clusters [{peer}] can't be part of replication-clusters {names}"
+            );
+            return Err(ApiError::new(409, text));
+        }
+    }
+    Ok(())
 }
 
 async fn check_tenant_allows(
