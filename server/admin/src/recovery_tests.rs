@@ -284,7 +284,7 @@ async fn cleanup_keeps_policies_and_schemas_of_a_recreated_topic() {
 }
 
 /// Subscribes a consumer that lives until the socket is dropped.
-async fn consumer(broker: &Broker, topic: &str) -> TcpStream {
+pub async fn consumer(broker: &Broker, topic: &str) -> Result<TcpStream, String> {
     let address = (Ipv4Addr::LOCALHOST, broker.binary_address().port());
     let mut socket = TcpStream::connect(address).await.unwrap();
     let mut outgoing = BytesMut::new();
@@ -308,8 +308,11 @@ async fn consumer(broker: &Broker, topic: &str) -> TcpStream {
     let mut incoming = BytesMut::new();
     loop {
         match decode_frame(&mut incoming, 1_000_000).unwrap() {
-            Some(frame) if matches!(frame.command.cmd, Some(Cmd::Success(_))) => return socket,
-            Some(_) => {}
+            Some(frame) => match frame.command.cmd {
+                Some(Cmd::Success(_)) => return Ok(socket),
+                Some(Cmd::Error(error)) => return Err(error.message.unwrap_or_default()),
+                _ => {}
+            },
             None => assert_ne!(socket.read_buf(&mut incoming).await.unwrap(), 0),
         }
     }
@@ -322,7 +325,7 @@ async fn a_topic_in_use_is_not_even_marked_as_being_deleted() {
     let broker = start(folder.path()).await;
     let response = call(&broker, "PUT", "parted/partitions", "2").await;
     assert!(response.starts_with("HTTP/1.1 204"), "{response}");
-    let consumer = consumer(&broker, "parted-partition-1").await;
+    let consumer = consumer(&broker, "parted-partition-1").await.unwrap();
     let response = call(&broker, "DELETE", "parted/partitions", "").await;
     assert!(
         response.contains("active producers/subscriptions"),

@@ -767,3 +767,118 @@ fn no_value_grows_beyond_a_zookeeper_node() {
     assert!(text.ends_with("bytes; the limit is 1000000"), "{text}");
     assert_eq!(fixture.written, written);
 }
+
+/// Runs a request whose first batch of writes is applied in two parts, as a remote store may do.
+fn run_with_split_batch(
+    fixture: &mut Fixture,
+    request: ResourceRequest,
+    is_early: impl Fn(&str) -> bool,
+    concurrent: impl FnOnce(&mut Fixture),
+) -> Result<Value, ResourceError> {
+    let (mut op, mut concurrent) = (ResourceOp::new(request), Some(concurrent));
+    let mut replies = Vec::new();
+    loop {
+        let requests = match op.advance(replies) {
+            Step::Send(requests) => requests,
+            Step::Done(result) => return result,
+        };
+        let Some(concurrent) = concurrent.take_if(|_| requests[0].is_change()) else {
+            replies = fixture.step(requests);
+            continue;
+        };
+        let apply_early = |one: &MetadataRequest| {
+            is_early(one.path()).then(|| fixture.step(vec![one.clone()]).remove(0))
+        };
+        let early: Vec<Option<MetadataReply>> = requests.iter().map(apply_early).collect();
+        concurrent(fixture);
+        let all = early.into_iter().zip(requests);
+        replies = all
+            .map(|(reply, one)| reply.unwrap_or_else(|| fixture.step(vec![one]).remove(0)))
+            .collect();
+    }
+}
+
+#[test]
+fn a_creation_that_loses_keeps_the_winners_partitions() {
+    let mut fixture = Fixture::new();
+    let is_log = |path: &str| path.starts_with("/managed-ledgers");
+    let lost = run_with_split_batch(&mut fixture, partitioned("t", 5), is_log, |fixture| {
+        let (topic, partitions, limit) = (topic("t"), 2, 0);
+        let winner = ResourceRequest::AutoCreatePartitioned {
+            topic,
+            partitions,
+            limit,
+        };
+        fixture.run(winner).unwrap();
+    });
+    assert_eq!(lost.unwrap_err().kind, ResourceErrorKind::Conflict);
+    let names = [0, 1].map(|index| format!("persistent://public/default/t-partition-{index}"));
+    assert_eq!(
+        fixture.run(topics_of("public/default")).unwrap(),
+        json!(names)
+    );
+}
+
+#[test]
+fn a_policy_change_during_a_creation_loses_no_partitions() {
+    let mut fixture = Fixture::new();
+    let is_record = |path: &str| path.starts_with("/admin");
+    let created = run_with_split_batch(&mut fixture, partitioned("t", 3), is_record, |fixture| {
+        fixture.put("/admin/policies/public/default", r#"{"a":1}"#);
+    });
+    assert_eq!(created, Ok(Value::Null));
+    let topics = fixture.run(topics_of("public/default")).unwrap();
+    assert_eq!(topics.as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn a_namespace_that_is_not_deleted_keeps_its_split_bundles() {
+    let mut fixture = Fixture::new();
+    let namespace = || namespace("public/default");
+    let bundle = hulse_model::Bundle::parse("public/default/0x00000000_0xffffffff").unwrap();
+    let boundaries = vec![7];
+    fixture
+        .run(ResourceRequest::SplitBundle { bundle, boundaries })
+        .unwrap();
+    let delete = ResourceRequest::DeleteNamespace {
+        namespace: namespace(),
+    };
+    let is_local = |path: &str| path.contains("local-policies");
+    let deleted = run_with_split_batch(&mut fixture, delete, is_local, |fixture| {
+        fixture.run(partitioned("t", 1)).unwrap();
+    });
+    assert_eq!(deleted.unwrap_err().kind, ResourceErrorKind::Conflict);
+    let policies = fixture.run(ResourceRequest::Policies {
+        namespace: namespace(),
+    });
+    assert_eq!(policies.unwrap()["bundles"]["numBundles"], 2);
+}
+
+#[test]
+fn a_write_whose_lease_ends_after_the_reads_has_no_effect() {
+    let mut fixture = Fixture::new();
+    fixture.run(partitioned("t", 1)).unwrap();
+    let lease = |name: &str| format!("{}/{name}", hulse_model::paths::topic_leases(&topic("t")));
+    let acquire = |name| ResourceRequest::AcquireLease { lease: lease(name) };
+    let lost = fixture.run_with_race(acquire("b"), |fixture| {
+        assert_eq!(fixture.run(acquire("a")), Ok(json!(true)));
+    });
+    assert_eq!(lost, Ok(json!(false)));
+    let mark = ResourceRequest::MarkPartitionedDeleted {
+        topic: topic("t"),
+        deleted: true,
+    };
+    let request = Box::new(mark.clone());
+    let leased = ResourceRequest::Leased {
+        lease: lease("a"),
+        request,
+    };
+    let stale = fixture.run_with_race(leased, |fixture| {
+        fixture
+            .run(ResourceRequest::ReleaseLease { lease: lease("a") })
+            .unwrap();
+        assert_eq!(fixture.run(acquire("b")), Ok(json!(true)));
+    });
+    assert_eq!(stale.unwrap_err().kind, ResourceErrorKind::Unavailable);
+    assert_eq!(fixture.run(mark).unwrap()["wasMarked"], false);
+}
