@@ -3,6 +3,7 @@ import java.util.Arrays;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
@@ -60,14 +61,25 @@ public final class MoveScenarios {
     private MoveScenarios(String url, String namespace, String deadLetterNamespace) throws Exception {
         this.namespace = namespace;
         client = PulsarClient.builder().serviceUrl(url).maxBackoffInterval(500, TimeUnit.MILLISECONDS).build();
-        checks.put("ack holes", ackHoles());
-        checks.put("deduplication", deduplication());
-        checks.put("exclusive producers", exclusiveProducer());
-        checks.put("schemas", schemas());
-        checks.put("patterns", pattern());
-        checks.put("dead letters", deadLetters("persistent://" + deadLetterNamespace + "/dead"));
-        checks.put("Key_Shared order", keySharedOrder());
-        checks.put("delays", delays());
+        prepare("ack holes", this::ackHoles);
+        prepare("deduplication", this::deduplication);
+        prepare("exclusive producers", this::exclusiveProducer);
+        prepare("schemas", this::schemas);
+        prepare("patterns", this::pattern);
+        prepare("dead letters", () -> deadLetters("persistent://" + deadLetterNamespace + "/dead"));
+        prepare("Key_Shared order", this::keySharedOrder);
+        prepare("delays", this::delays);
+    }
+
+    /** A failure is reported with the checks, so that the other scenarios still run. */
+    private void prepare(String name, Callable<Check> scenario) {
+        try {
+            checks.put(name, scenario.call());
+        } catch (Exception | AssertionError e) {
+            checks.put(name, () -> {
+                throw new AssertionError("before the move: " + e, e);
+            });
+        }
     }
 
     private String verify() {

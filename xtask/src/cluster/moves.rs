@@ -25,9 +25,13 @@ pub fn run(cluster: &mut Cluster, class_path: &str) -> Result<()> {
     let url = service_url(&cluster.brokers);
     let arguments = [&FAST_START[..], &["MoveScenarios", &url]].concat();
     let mut client = Program::start(class_path, &arguments)?;
+    let mut failures = Vec::new();
     for kind in [Move::Unload, Move::Split, Move::Drain] {
-        run_one(cluster, &mut client, kind).map_err(|error| error.context(format!("{kind:?}")))?;
+        if let Err(error) = run_one(cluster, &mut client, kind) {
+            failures.push(format!("{kind:?}: {error:#}"));
+        }
     }
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
 }
 
