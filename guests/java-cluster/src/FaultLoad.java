@@ -9,16 +9,22 @@ import org.apache.pulsar.client.api.PulsarClient;
  * {@code FaultLoad SERVICE_URL TOPIC...}: publishes and consumes on each topic while a cluster has faults.
  *
  * <ul>
+ *   <li>{@code surge}: raises the load for half a second, so that a fault meets messages in flight.
  *   <li>{@code progress}: waits until a message sent from now on is confirmed and received on every topic.
  *   <li>{@code check}: also reconnects the consumers, to find lost acknowledgements and lost unacknowledged messages.
  *   <li>{@code finish}: stops publishing, and reads each topic again from its beginning.
  * </ul>
  */
 public final class FaultLoad {
-    private static final int BURST_INTERVAL_MS = 25;
+    private static final int TICK_MS = 10;
+    /** Outside a surge the load is low, which leaves the CPU to the servers that recover. */
+    private static final int TICKS_PER_BURST = 10;
+    private static final int SURGE_TICKS = 50;
 
     private final List<CheckedTopic> topics = new ArrayList<>();
     private final ScheduledExecutorService sender = Executors.newSingleThreadScheduledExecutor();
+    private volatile long ticks;
+    private volatile long surgeEnd;
 
     public static void main(String[] arguments) throws Exception {
         // The short timeouts make the client leave a paused broker.
@@ -28,15 +34,21 @@ public final class FaultLoad {
                 .operationTimeout(60, TimeUnit.SECONDS).build();
         FaultLoad load = new FaultLoad();
         for (String name : List.of(arguments).subList(1, arguments.length)) {
-            CheckedTopic topic = new CheckedTopic(client, name);
-            load.topics.add(topic);
-            load.sender.scheduleWithFixedDelay(topic::sendBurst, 0, BURST_INTERVAL_MS, TimeUnit.MILLISECONDS);
+            load.topics.add(new CheckedTopic(client, name));
         }
+        load.sender.scheduleWithFixedDelay(load::tick, 0, TICK_MS, TimeUnit.MILLISECONDS);
         Commands.serve(words -> load.run(words[0]));
+    }
+
+    private void tick() {
+        if (++ticks < surgeEnd || ticks % TICKS_PER_BURST == 0) {
+            topics.forEach(CheckedTopic::sendBurst);
+        }
     }
 
     private String run(String command) throws Exception {
         switch (command) {
+            case "surge" -> surgeEnd = ticks + SURGE_TICKS;
             case "progress" -> awaitProgress();
             case "check" -> check();
             case "finish" -> finish();

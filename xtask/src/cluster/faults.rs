@@ -129,7 +129,8 @@ fn run_round(
     let other = (owner + 1 + random.below(cluster.brokers.len() - 1)) % cluster.brokers.len();
     let broker_pid = cluster.brokers[owner].server.pid();
     let bookie = random.below(cluster.bookies.len());
-    sleep(Duration::from_millis(100 + random.below(400) as u64));
+    client.request("surge")?;
+    sleep(Duration::from_millis(100 + random.below(300) as u64));
     let mut progress = || client.request("progress").context("during the fault");
     match fault {
         Fault::KillBroker | Fault::TerminateBroker => {
