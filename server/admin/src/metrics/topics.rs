@@ -162,7 +162,8 @@ fn add_log_samples(logs: &LogStats, samples: &mut Samples) {
 /// As in Pulsar, -1 stands for no quota or no backlog. Unloaded topics omit it.
 fn add_backlog_samples(snapshot: &TopicStatsEntry, now: WallTime, samples: &mut Samples) {
     let backlog = &snapshot.stats.backlog;
-    let oldest = oldest_backlog(&snapshot.stats);
+    // There may be 100,000 unloaded topics, and `hulse_subscription_lag_seconds` covers them.
+    let oldest = oldest_backlog(&snapshot.stats).filter(|_| snapshot.is_loaded);
     let age = oldest.map(|(_, since_ms)| now.0.saturating_sub(since_ms) / 1000);
     for (name, value) in [
         ("pulsar_storage_backlog_quota_limit", backlog.bytes_limit),
