@@ -3,7 +3,9 @@
 use super::ClusterHandle;
 use super::probe::Prober;
 use super::test_stores::SharedStores;
-use crate::{Broker, BrokerSettings, NewCluster, ShutdownOutcome, initialize_cluster};
+use crate::{
+    AdvertisedListener, Broker, BrokerSettings, NewCluster, ShutdownOutcome, initialize_cluster,
+};
 use bytes::BytesMut;
 use hulse_model::{Bundle, NamespaceName, TopicName};
 use hulse_ownership::{Assign, BrokerAddress, Route, Target};
@@ -59,12 +61,16 @@ async fn initialized() -> SharedStores {
 
 impl Member {
     async fn start(stores: &SharedStores) -> Member {
+        Member::start_with(stores, settings()).await
+    }
+
+    async fn start_with(stores: &SharedStores, settings: BrokerSettings) -> Member {
         let mut started = None;
         let keep = |handle: crate::handle::BrokerHandle, web| {
             started = Some((handle.context.cluster.clone().unwrap(), web));
             async {}
         };
-        let broker = Broker::start_in_cluster(settings(), stores.open(), keep);
+        let broker = Broker::start_in_cluster(settings, stores.open(), keep);
         let broker = broker.await.unwrap();
         let (cluster, _web) = started.unwrap();
         Member {
@@ -225,6 +231,45 @@ async fn lookups_redirect_to_the_leader_and_then_name_the_owner() {
     let counters = b.cluster.snapshot().await.unwrap().counters;
     let answered = (counters.lookup_answers, counters.lookup_redirects);
     assert_eq!((answered, counters.lookup_failures), ((1, 1), 1));
+}
+
+#[tokio::test]
+async fn a_lookup_names_the_requested_listener_of_another_broker() {
+    let stores = initialized().await;
+    let start = async |host: &str, names: &[&str]| {
+        let listener = |name: &&str| AdvertisedListener {
+            name: (*name).to_owned(),
+            binary: Some(format!("pulsar://{host}.{name}:6650")),
+            ..AdvertisedListener::default()
+        };
+        let settings = BrokerSettings {
+            advertised_listeners: names.iter().map(listener).collect(),
+            ..settings()
+        };
+        Member::start_with(&stores, settings).await
+    };
+    let a = start("a", &["inside", "outside", "extra"]).await;
+    let b = start("b", &["inside", "outside"]).await;
+    b.acquire().await;
+    let mut client = a.connect().await;
+    let mut lookup = async |listener: &str| {
+        let lookup = Cmd::LookupTopic(CommandLookupTopic {
+            topic: Some(TOPIC.to_owned()),
+            request_id: Some(1),
+            advertised_listener_name: Some(listener.to_owned()),
+            ..Default::default()
+        });
+        match client.ask(lookup).await {
+            Cmd::LookupTopicResponse(response) => response.broker_service_url.or(response.message),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(lookup("").await.unwrap(), "pulsar://b.inside:6650");
+    assert_eq!(lookup("outside").await.unwrap(), "pulsar://b.outside:6650");
+    assert_eq!(
+        lookup("extra").await.unwrap(),
+        "the broker do not have extra listener"
+    );
 }
 
 /// Deduplication would take two producers with one name for the same producer.
