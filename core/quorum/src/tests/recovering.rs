@@ -134,6 +134,7 @@ fn entries_before_the_last_fragment_are_kept_without_any_bookie_knowing_them_con
         [(0, vec![old]), (3, vec![1 - old])]
     );
     assert_eq!(cluster.recover(ledger), Ok(end(3)));
+    assert!(cluster.stored(1 - old, ledger).is_empty());
 }
 
 #[test]
