@@ -40,6 +40,12 @@ impl Metadata {
     pub fn bookkeeper_shell(&self, arguments: &[&str]) -> Result<String> {
         script::run("shell", &[&[self.url()], arguments].concat())
     }
+
+    /// Runs a Java source file with Apache's jars and returns its output. The program's argument is
+    /// the configuration file of a BookKeeper client.
+    pub fn run_bookkeeper_program(&self, source: &str) -> Result<String> {
+        script::run("program", &[self.url(), source])
+    }
 }
 
 /// An initialized metadata store and its bookies.
