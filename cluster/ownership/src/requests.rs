@@ -11,9 +11,14 @@ use hulse_model::metadata::{Expect, KeyKind};
 use hulse_model::{Bundle, BundleRange, Bundles, Instant, NamespaceName, paths};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The most bundles of a namespace. The names of their leases must fit in one ZooKeeper reply.
 const BUNDLES_MAX: usize = 10_000;
+
+/// How long a request waits while the broker has no metadata session. The other brokers may be
+/// healthy, and a client asks the next one only after the answer.
+const TIMEOUT_WITHOUT_SESSION: Duration = Duration::from_millis(500);
 
 /// `Ok(None)` while the request has to wait.
 type Progress<T> = Result<Option<T>, ClusterError>;
@@ -56,6 +61,7 @@ impl Requests {
 impl Ownership {
     pub(crate) fn on_request(&mut self, ctx: &mut Context<'_>, id: u64, request: Request) {
         let timeout = match request {
+            _ if !self.has_session => TIMEOUT_WITHOUT_SESSION,
             Request::Unload { .. } => self.settings.unload_timeout,
             _ => self.settings.lookup_timeout,
         };

@@ -65,6 +65,20 @@ fn a_lost_session_gives_up_all_bundles_without_the_store_and_then_rejoins() {
 }
 
 #[test]
+fn a_broker_without_a_session_refuses_a_lookup_within_a_second() {
+    let mut cluster = Cluster::new(1);
+    cluster.give(0, &bundle(0));
+    cluster.nodes[0].is_cut_off = true;
+    cluster.send(0, Input::Metadata(vec![MetadataReply::SessionLost]));
+    let id = cluster.submit(0, lookup(&bundle(0), Assign::Yes));
+    cluster.run(5);
+    cluster.skip(1000);
+    assert!(!cluster.pending.contains_key(&id));
+    let error = cluster.wait(id).unwrap_err().to_string();
+    assert!(error.contains("no metadata session"), "{error}");
+}
+
+#[test]
 fn a_broker_that_has_not_noticed_its_expiry_cannot_remove_its_successor() {
     let mut cluster = Cluster::new(2);
     cluster.give(1, &bundle(0));
