@@ -1,76 +1,71 @@
-//! Client state and input dispatch.
+//! A client for one connection: passes each input to the state machine that it concerns.
 
-use crate::connection::Connection;
-use crate::consumer::Consumer;
-use crate::interface::{ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest};
-use crate::producer::Producer;
-use crate::requests::{Handle, PendingRequests, Request};
+mod routing;
+
+use crate::connection::{CloseReason, Connection, Incoming};
+use crate::consumer::{Consumer, reject_ack};
+use crate::context::Context;
+use crate::interface::{ClientEffect, ClientError, ClientEvent, ClientInput, ClientRequest};
+use crate::lifecycle::{LifecycleInput, Stage};
+use crate::lookup::{Lookup, Route};
+use crate::producer::{Producer, reject_entry};
+use crate::requests::{Handle, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
 use hulse_model::{ConsumerId, Instant, Now, ProducerId, RequestId};
-use hulse_pulsar_wire::frame::max_frame_size;
-use hulse_pulsar_wire::proto::BaseCommand;
+use hulse_pulsar_wire::frame::{Frame, max_frame_size};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A client with at most one connection. It starts disconnected; `Connected` begins the handshake.
 pub struct Client {
-    pub(crate) settings: ClientSettings,
-    pub(crate) connection: Connection,
-    pub(crate) requests: PendingRequests,
-    pub(crate) producers: BTreeMap<ProducerId, Producer>,
-    pub(crate) consumers: BTreeMap<ConsumerId, Consumer>,
+    settings: Arc<ClientSettings>,
+    connection: Connection,
+    producers: BTreeMap<ProducerId, Producer>,
+    consumers: BTreeMap<ConsumerId, Consumer>,
+    /// One for each producer and consumer.
+    lookups: BTreeMap<Handle, Lookup>,
+    /// The broker that a lookup directed us to. After a disconnect the client returns to the
+    /// service URL.
+    route: Option<Route>,
+    /// The route of the last failed connection attempt.
+    failed_route: Option<Route>,
     wake_at: Option<Instant>,
-}
-
-/// The current time and the effect buffer for one call of `handle`.
-pub(crate) struct Context<'a> {
-    pub now: Now,
-    pub effects: &'a mut Vec<ClientEffect>,
-}
-
-impl Context<'_> {
-    pub fn emit(&mut self, event: ClientEvent) {
-        self.effects.push(ClientEffect::Event(event));
-    }
-
-    pub fn send(&mut self, command: Cmd) {
-        let frame = ClientFrame {
-            command: BaseCommand::new(command),
-            payload: None,
-        };
-        self.effects.push(ClientEffect::SendFrame(frame));
-    }
-
-    pub fn send_entry(&mut self, command: Cmd, entry: Bytes) {
-        let frame = ClientFrame {
-            command: BaseCommand::new(command),
-            payload: Some(entry),
-        };
-        self.effects.push(ClientEffect::SendFrame(frame));
-    }
 }
 
 impl Client {
     /// Creates a disconnected client.
     pub fn new(settings: ClientSettings) -> Client {
+        let settings = Arc::new(settings);
         Client {
+            connection: Connection::new(settings.clone()),
             settings,
-            connection: Connection::default(),
-            requests: PendingRequests::default(),
             producers: BTreeMap::new(),
             consumers: BTreeMap::new(),
+            lookups: BTreeMap::new(),
+            route: None,
+            failed_route: None,
             wake_at: None,
         }
     }
 
     /// Handles one input and appends the resulting effects to `effects`.
     pub fn handle(&mut self, now: Now, input: ClientInput, effects: &mut Vec<ClientEffect>) {
-        let ctx = &mut Context { now, effects };
+        let ctx = &mut Context::new(now, effects);
         match input {
-            ClientInput::Connected => self.start_handshake(ctx),
-            ClientInput::Frame(frame) => self.handle_frame(ctx, frame),
-            ClientInput::InvalidFrame(error) => self.disconnect(ctx, error.to_string()),
+            ClientInput::Connected => {
+                let proxy_target = self.route.as_ref().and_then(Route::proxy_target);
+                self.connection.start_handshake(ctx, proxy_target);
+            }
+            ClientInput::Frame(frame) => {
+                if let Err(reason) = self.handle_frame(ctx, frame) {
+                    self.disconnect(ctx, reason);
+                }
+            }
+            ClientInput::InvalidFrame(error) => {
+                self.disconnect(ctx, CloseReason(error.to_string()))
+            }
             ClientInput::Timeout => self.handle_timeout(ctx),
             ClientInput::Disconnected => self.handle_disconnect(ctx),
             ClientInput::Request(request) => self.handle_request(ctx, request),
@@ -81,12 +76,12 @@ impl Client {
     /// Size limit for incoming frames (see `pulsar_wire::frame::decode_frame`), based on the last
     /// handshake.
     pub fn max_frame_size(&self) -> u32 {
-        max_frame_size(self.connection.max_message_size)
+        max_frame_size(self.max_message_size())
     }
 
     /// The maximum message size that the broker last advertised.
     pub fn max_message_size(&self) -> u32 {
-        self.connection.max_message_size
+        self.connection.max_message_size()
     }
 
     /// Number of unconfirmed sends across all producers.
@@ -96,66 +91,358 @@ impl Client {
 
     fn handle_request(&mut self, ctx: &mut Context<'_>, request: ClientRequest) {
         match request {
-            ClientRequest::CreateProducer(request) => self.create_producer(ctx, request),
+            ClientRequest::CreateProducer(options) => {
+                let producer_id = options.producer_id;
+                if self.producers.contains_key(&producer_id) {
+                    let text = format!("Producer {producer_id} already exists in this client");
+                    let error = ClientError::local(text);
+                    return ctx.emit(ClientEvent::ProducerFailed { producer_id, error });
+                }
+                let topic = options.topic.clone();
+                let producer = Producer::new(self.settings.clone(), options);
+                self.producers.insert(producer_id, producer);
+                self.add_lookup(ctx, Handle::Producer(producer_id), topic);
+            }
+            ClientRequest::Subscribe(options) => {
+                let consumer_id = options.consumer_id;
+                if self.consumers.contains_key(&consumer_id) {
+                    let text = format!("Consumer {consumer_id} already exists in this client");
+                    let error = ClientError::local(text);
+                    return ctx.emit(ClientEvent::SubscribeFailed { consumer_id, error });
+                }
+                let topic = options.topic.clone();
+                let consumer = Consumer::new(self.settings.clone(), options);
+                self.consumers.insert(consumer_id, consumer);
+                self.add_lookup(ctx, Handle::Consumer(consumer_id), topic);
+            }
             ClientRequest::Send {
                 producer_id,
                 token,
                 messages,
                 batch,
-            } => {
-                self.handle_send(ctx, producer_id, token, messages, batch);
-            }
+            } => match self.producers.get_mut(&producer_id) {
+                Some(producer) => producer.send(ctx, token, messages, batch),
+                None => {
+                    let text = format!("Producer {producer_id} does not exist in this client");
+                    ctx.fail_send(producer_id, token, ClientError::local(text));
+                }
+            },
             ClientRequest::SendEntry {
                 producer_id,
                 token,
                 entry,
-            } => self.send_encoded(ctx, producer_id, token, entry),
-            ClientRequest::Subscribe(request) => self.subscribe(ctx, request),
+            } => match self.producers.get_mut(&producer_id) {
+                Some(producer) => producer.send_entry(ctx, token, entry),
+                None => reject_entry(ctx, producer_id, token, self.settings.pending_sends_max),
+            },
             ClientRequest::ReleasePermits {
                 consumer_id,
                 incarnation,
                 permits,
             } => {
-                self.release_permits(ctx, consumer_id, incarnation, permits);
+                if let Some(consumer) = self.consumers.get_mut(&consumer_id) {
+                    consumer.release_permits(ctx, incarnation, permits);
+                }
             }
             ClientRequest::Ack {
                 consumer_id,
                 ack,
                 receipt,
-            } => self.ack(ctx, consumer_id, ack, receipt),
+            } => match self.consumers.get_mut(&consumer_id) {
+                Some(consumer) => consumer.ack(ctx, &mut self.connection, ack, receipt),
+                None => reject_ack(ctx, consumer_id, receipt),
+            },
             ClientRequest::Redeliver {
                 consumer_id,
                 positions,
-            } => self.redeliver(ctx, consumer_id, &positions),
+            } => {
+                if let Some(consumer) = self.consumers.get_mut(&consumer_id) {
+                    consumer.redeliver(ctx, &positions);
+                }
+            }
             ClientRequest::CloseProducer(id) => self.close(ctx, Handle::Producer(id)),
             ClientRequest::CloseConsumer(id) => self.close(ctx, Handle::Consumer(id)),
         }
     }
 
-    pub(crate) fn register_request(&mut self, ctx: &Context<'_>, request: Request) -> RequestId {
-        self.requests
-            .add(request, ctx.now.instant, self.settings.operation_timeout)
+    fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame) -> Result<(), CloseReason> {
+        match self.connection.handle_frame(ctx, frame)? {
+            Some(Incoming::Command(command, entry)) => self.handle_command(ctx, command, &entry)?,
+            Some(Incoming::Ready) => self.start_due_lookups(ctx),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn handle_command(
+        &mut self,
+        ctx: &mut Context<'_>,
+        command: Cmd,
+        entry: &Bytes,
+    ) -> Result<(), CloseReason> {
+        match command {
+            Cmd::PartitionMetadataResponse(response) => {
+                if let Some(handle) = self.take_lookup_request(response.request_id())
+                    && let Some(lookup) = self.lookups.get_mut(&handle)
+                    && let Some(outcome) =
+                        lookup.handle_partition_metadata(ctx, &mut self.connection, &response)
+                {
+                    self.handle_lookup_outcome(ctx, handle, outcome);
+                }
+            }
+            Cmd::LookupTopicResponse(response) => {
+                if let Some(handle) = self.take_lookup_request(response.request_id())
+                    && let Some(lookup) = self.lookups.get_mut(&handle)
+                    && let Some(outcome) = lookup.handle_response(&response)
+                {
+                    self.handle_lookup_outcome(ctx, handle, outcome);
+                }
+            }
+            Cmd::ProducerSuccess(success) => {
+                let id = success.request_id();
+                if let Some(Request::Open(Handle::Producer(producer_id))) =
+                    self.connection.request(id)
+                {
+                    self.connection.take_request(id);
+                    if let Some(producer) = self.producers.get_mut(&producer_id) {
+                        producer.handle_success(ctx, &mut self.connection, &success);
+                    }
+                }
+            }
+            Cmd::Success(success) => self.handle_response(ctx, success.request_id(), None),
+            Cmd::Error(response) => {
+                let error = ClientError::from_broker(
+                    response.error.unwrap_or_default(),
+                    response.message(),
+                );
+                self.handle_response(ctx, response.request_id(), Some(error));
+            }
+            Cmd::SendReceipt(receipt) => {
+                if let Some(producer) = self.producers.get_mut(&receipt.producer_id()) {
+                    producer.handle_receipt(ctx, &receipt)?;
+                }
+            }
+            Cmd::SendError(error) => {
+                if let Some(producer) = self.producers.get_mut(&error.producer_id()) {
+                    producer.handle_send_error(ctx, &mut self.connection, &error);
+                    self.remove_if_finished(Handle::Producer(error.producer_id()));
+                }
+            }
+            Cmd::Message(message) => {
+                if let Some(consumer) = self.consumers.get_mut(&message.consumer_id()) {
+                    consumer.handle_message(ctx, &message, entry)?;
+                }
+            }
+            Cmd::AckResponse(response) => {
+                let request = self.connection.take_request(response.request_id());
+                if let Some(Request::Ack { consumer_id, token }) = request {
+                    let to_error = |code| ClientError::from_broker(code, response.message());
+                    ctx.finish_ack(consumer_id, token, response.error.map(to_error));
+                }
+            }
+            Cmd::CloseProducer(close) => {
+                let handle = Handle::Producer(close.producer_id());
+                self.advance(ctx, handle, LifecycleInput::ClosedByBroker);
+            }
+            Cmd::CloseConsumer(close) => {
+                let handle = Handle::Consumer(close.consumer_id());
+                self.advance(ctx, handle, LifecycleInput::ClosedByBroker);
+            }
+            Cmd::ActiveConsumerChange(change) => ctx.emit(ClientEvent::ActiveConsumerChanged {
+                consumer_id: change.consumer_id(),
+                is_active: change.is_active(),
+            }),
+            Cmd::ReachedEndOfTopic(end) => ctx.emit(ClientEvent::ReachedEndOfTopic {
+                consumer_id: end.consumer_id(),
+            }),
+            // CLOSE_PRODUCER or CLOSE_CONSUMER follows.
+            Cmd::TopicMigrated(_) => {}
+            other => {
+                let name = other.command_type().as_str_name();
+                return Err(CloseReason(format!("the broker sent an unexpected {name}")));
+            }
+        }
+        Ok(())
+    }
+
+    fn take_lookup_request(&mut self, id: RequestId) -> Option<Handle> {
+        let Request::Lookup(handle) = self.connection.request(id)? else {
+            return None;
+        };
+        self.connection.take_request(id);
+        Some(handle)
+    }
+
+    /// Handles SUCCESS or ERROR.
+    fn handle_response(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: RequestId,
+        error: Option<ClientError>,
+    ) {
+        let Some(request) = self.connection.take_request(id) else {
+            return;
+        };
+        let completed = LifecycleInput::Completed(id);
+        match (request, error) {
+            (Request::Lookup(handle) | Request::Open(handle), Some(error)) => {
+                if self.is_looking_up(handle, id) || self.stage(handle) == Some(Stage::Opening(id))
+                {
+                    self.handle_rejection(ctx, handle, error);
+                }
+            }
+            (Request::Open(handle), None) | (Request::Close(handle), _) => {
+                self.advance(ctx, handle, completed)
+            }
+            (Request::Reopen(producer_id), _) => {
+                self.advance(ctx, Handle::Producer(producer_id), completed)
+            }
+            // These have their own response commands.
+            (Request::Lookup(_), None) | (Request::Ack { .. }, _) => {}
+        }
     }
 
     fn handle_timeout(&mut self, ctx: &mut Context<'_>) {
-        self.keepalive(ctx);
-        for (id, request) in self.requests.take_expired(ctx.now.instant) {
-            self.handle_request_timeout(ctx, id, request);
+        if let Err(reason) = self.connection.keepalive(ctx) {
+            self.disconnect(ctx, reason);
         }
-        self.open_due_handles(ctx);
+        for (id, request) in self.connection.take_expired_requests(ctx.instant()) {
+            match request {
+                Request::Lookup(handle) if self.is_looking_up(handle, id) => {
+                    self.advance(ctx, handle, LifecycleInput::LookupTimedOut);
+                }
+                Request::Lookup(_) => {}
+                Request::Open(handle) | Request::Close(handle) => {
+                    self.advance(ctx, handle, LifecycleInput::TimedOut(id));
+                }
+                Request::Reopen(_) => {
+                    let text = "the broker did not respond to CLOSE_PRODUCER in time";
+                    self.disconnect(ctx, CloseReason(text.to_owned()));
+                }
+                Request::Ack { consumer_id, token } => {
+                    let error = ClientError::local("The broker did not confirm the ack in time");
+                    ctx.finish_ack(consumer_id, token, Some(error));
+                }
+            }
+        }
+        self.start_due_lookups(ctx);
+    }
+
+    /// Closes the connection and schedules a reconnect.
+    fn disconnect(&mut self, ctx: &mut Context<'_>, reason: CloseReason) {
+        if self.connection.close(ctx, reason) {
+            self.handle_disconnect(ctx);
+        }
+    }
+
+    fn handle_disconnect(&mut self, ctx: &mut Context<'_>) {
+        self.leave_route(ctx);
+        self.advance_all(ctx, &LifecycleInput::Disconnected);
+        for request in self.connection.handle_disconnect(ctx) {
+            match request {
+                Request::Ack { consumer_id, token } => {
+                    let text = "The connection was lost before the ack was confirmed";
+                    ctx.finish_ack(consumer_id, token, Some(ClientError::local(text)));
+                }
+                Request::Close(handle) => self.close(ctx, handle),
+                Request::Lookup(_) | Request::Open(_) | Request::Reopen(_) => {}
+            }
+        }
+        self.connection.schedule_reconnect(ctx);
+    }
+
+    fn close(&mut self, ctx: &mut Context<'_>, handle: Handle) {
+        match (self.stage(handle), handle) {
+            (Some(_), _) => self.advance(ctx, handle, LifecycleInput::Close),
+            (None, Handle::Producer(producer_id)) => {
+                ctx.emit(ClientEvent::ProducerClosed { producer_id })
+            }
+            (None, Handle::Consumer(consumer_id)) => {
+                ctx.emit(ClientEvent::ConsumerClosed { consumer_id })
+            }
+        }
+    }
+
+    fn add_lookup(&mut self, ctx: &mut Context<'_>, handle: Handle, topic: String) {
+        self.lookups.insert(handle, Lookup::new(handle, topic));
+        self.start_due_lookups(ctx);
+    }
+
+    fn is_looking_up(&self, handle: Handle, id: RequestId) -> bool {
+        self.lookups.get(&handle).is_some_and(|it| it.waits_for(id))
+    }
+
+    fn start_due_lookups(&mut self, ctx: &mut Context<'_>) {
+        let due = self.scheduled().filter(|(_, at)| *at <= ctx.instant());
+        for (handle, _) in due.collect::<Vec<_>>() {
+            self.advance(ctx, handle, LifecycleInput::LookupStarted);
+            if let Some(lookup) = self.lookups.get_mut(&handle) {
+                lookup.start(ctx, &mut self.connection);
+            }
+        }
+    }
+
+    /// The scheduled lookups; none while disconnected.
+    fn scheduled(&self) -> impl Iterator<Item = (Handle, Instant)> {
+        self.stages().filter_map(|(handle, stage)| match stage {
+            Stage::Scheduled(at) if self.connection.is_up() => Some((handle, at)),
+            _ => None,
+        })
+    }
+
+    fn stages(&self) -> impl Iterator<Item = (Handle, Stage)> {
+        let (producers, consumers) = (self.producers.iter(), self.consumers.iter());
+        let producers = producers.map(|(id, it)| (Handle::Producer(*id), it.stage()));
+        producers.chain(consumers.map(|(id, it)| (Handle::Consumer(*id), it.stage())))
+    }
+
+    fn stage(&self, handle: Handle) -> Option<Stage> {
+        match handle {
+            Handle::Producer(id) => self.producers.get(&id).map(Producer::stage),
+            Handle::Consumer(id) => self.consumers.get(&id).map(Consumer::stage),
+        }
+    }
+
+    /// Passes an input to a producer or consumer, if it exists.
+    fn advance(&mut self, ctx: &mut Context<'_>, handle: Handle, input: LifecycleInput) {
+        match handle {
+            Handle::Producer(id) => {
+                if let Some(producer) = self.producers.get_mut(&id) {
+                    producer.handle(ctx, &mut self.connection, input);
+                }
+            }
+            Handle::Consumer(id) => {
+                if let Some(consumer) = self.consumers.get_mut(&id) {
+                    consumer.handle(ctx, &mut self.connection, input);
+                }
+            }
+        }
+        self.remove_if_finished(handle);
+    }
+
+    fn advance_all(&mut self, ctx: &mut Context<'_>, input: &LifecycleInput) {
+        for (handle, _) in self.stages().collect::<Vec<_>>() {
+            self.advance(ctx, handle, input.clone());
+        }
+    }
+
+    fn remove_if_finished(&mut self, handle: Handle) {
+        if self.stage(handle) == Some(Stage::Finished) {
+            self.lookups.remove(&handle);
+            match handle {
+                Handle::Producer(id) => drop(self.producers.remove(&id)),
+                Handle::Consumer(id) => drop(self.consumers.remove(&id)),
+            }
+        }
     }
 
     fn update_timer(&mut self, ctx: &mut Context<'_>) {
-        let deadlines = [
-            self.connection.next_tick(),
-            self.requests.next_deadline(),
-            self.next_open_deadline(),
-        ];
-        let next = Instant::earliest(&deadlines);
+        let next_lookup = self.scheduled().map(|(_, at)| at).min();
+        let next = Instant::earliest(&[self.connection.next_deadline(), next_lookup]);
         if let Some(next) = next
             && self.wake_at != Some(next)
         {
-            ctx.effects.push(ClientEffect::WakeAt(next));
+            ctx.push(ClientEffect::WakeAt(next));
         }
         self.wake_at = next;
     }

@@ -1,32 +1,32 @@
-//! Connection state: handshake, keepalive and reconnection.
+//! One connection: handshake, keepalive, reconnect backoff, request ids and deadlines.
 
 use crate::backoff::Backoff;
-use crate::client::{Client, Context};
-use crate::interface::{ClientEffect, ClientError, ClientEvent};
-use crate::requests::{Handle, Request};
-use crate::route::Route;
-use hulse_model::Instant;
+use crate::context::Context;
+use crate::interface::{ClientEffect, ClientEvent};
+use crate::requests::{PendingRequests, Request};
+use crate::settings::ClientSettings;
+use bytes::Bytes;
+use hulse_model::{Instant, RequestId};
 use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, Frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, CommandPing, CommandPong};
+use std::sync::Arc;
 
 /// The protocol version this client speaks.
 const PROTOCOL_VERSION: i32 = 21;
 
+/// A connection to one broker or proxy, across reconnects.
 #[derive(Debug)]
-pub(crate) struct Connection {
-    state: ConnectionState,
+pub struct Connection {
+    settings: Arc<ClientSettings>,
+    state: State,
     backoff: Backoff,
-    pub max_message_size: u32,
-    /// The broker that a lookup directed us to. After a disconnect the client returns to the
-    /// service URL.
-    pub route: Option<Route>,
-    /// The route of the last failed connection attempt.
-    pub failed_route: Option<Route>,
+    max_message_size: u32,
+    requests: PendingRequests,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum ConnectionState {
+enum State {
     Down,
     /// CONNECT was sent; waiting for CONNECTED.
     Handshaking {
@@ -38,217 +38,200 @@ enum ConnectionState {
     },
 }
 
-impl Default for Connection {
-    fn default() -> Connection {
-        Connection {
-            state: ConnectionState::Down,
-            backoff: Backoff::default(),
-            max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
-            route: None,
-            failed_route: None,
-        }
-    }
+/// A frame that concerns the users of a connection.
+#[derive(Debug)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "boxing each frame costs more than moving it"
+)]
+pub enum Incoming {
+    /// The handshake completed.
+    Ready,
+    /// A command for a lookup, producer or consumer, and its payload.
+    Command(Cmd, Bytes),
 }
+
+/// The reason why a connection must be closed with [`Connection::close`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CloseReason(pub String);
 
 impl Connection {
-    pub fn is_up(&self) -> bool {
-        matches!(self.state, ConnectionState::Up { .. })
-    }
-
-    pub fn next_tick(&self) -> Option<Instant> {
-        match self.state {
-            ConnectionState::Down => None,
-            ConnectionState::Handshaking { next_tick } | ConnectionState::Up { next_tick, .. } => {
-                Some(next_tick)
-            }
+    /// Creates a connection that is down.
+    pub fn new(settings: Arc<ClientSettings>) -> Connection {
+        Connection {
+            settings,
+            state: State::Down,
+            backoff: Backoff::default(),
+            max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
+            requests: PendingRequests::default(),
         }
     }
-}
 
-impl Client {
-    pub(crate) fn start_handshake(&mut self, ctx: &mut Context<'_>) {
-        let next_tick = ctx.now.instant.after(self.settings.keepalive_interval);
-        self.connection.state = ConnectionState::Handshaking { next_tick };
-        let route = self.connection.route.as_ref();
-        let proxy_to_broker_url = route.and_then(Route::proxy_target).map(str::to_owned);
+    /// Whether the handshake has completed.
+    pub fn is_up(&self) -> bool {
+        matches!(self.state, State::Up { .. })
+    }
+
+    /// The maximum message size that the broker last advertised.
+    pub fn max_message_size(&self) -> u32 {
+        self.max_message_size
+    }
+
+    /// When to call `keepalive` and `take_expired_requests`.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        let tick = match self.state {
+            State::Down => None,
+            State::Handshaking { next_tick } | State::Up { next_tick, .. } => Some(next_tick),
+        };
+        Instant::earliest(&[tick, self.requests.next_deadline()])
+    }
+
+    /// Sends CONNECT. `proxy_target` names the broker that a proxy should forward to.
+    pub fn start_handshake(&mut self, ctx: &mut Context<'_>, proxy_target: Option<&str>) {
+        let next_tick = ctx.instant().after(self.settings.keepalive_interval);
+        self.state = State::Handshaking { next_tick };
         ctx.send(Cmd::Connect(CommandConnect {
-            proxy_to_broker_url,
+            proxy_to_broker_url: proxy_target.map(str::to_owned),
             client_version: Some(self.settings.client_version.clone()),
             protocol_version: Some(PROTOCOL_VERSION),
             ..Default::default()
         }));
     }
 
-    pub(crate) fn handle_frame(&mut self, ctx: &mut Context<'_>, frame: Frame) {
+    /// Handles the frames of the handshake and of keepalive, and returns the others.
+    pub fn handle_frame(
+        &mut self,
+        ctx: &mut Context<'_>,
+        frame: Frame,
+    ) -> Result<Option<Incoming>, CloseReason> {
         let Some(command) = frame.command.cmd else {
-            return self.disconnect(ctx, "the broker sent a command without body");
+            return Err(CloseReason(
+                "the broker sent a command without body".to_owned(),
+            ));
         };
-        match &mut self.connection.state {
-            // The frame was read before the connection was closed.
-            ConnectionState::Down => {}
-            ConnectionState::Handshaking { .. } => self.handle_connect_response(ctx, command),
-            ConnectionState::Up { ping_pending, .. } => {
-                *ping_pending = false;
-                self.handle_command(ctx, command, frame.payload.unwrap_or_default());
-            }
+        if let State::Up { ping_pending, .. } = &mut self.state {
+            *ping_pending = false;
         }
-    }
-
-    fn handle_connect_response(&mut self, ctx: &mut Context<'_>, command: Cmd) {
-        match command {
-            Cmd::Connected(connected) => self.complete_handshake(ctx, &connected),
-            Cmd::Error(error) => {
+        match (self.state, command) {
+            (State::Up { .. }, Cmd::Ping(_)) => ctx.send(Cmd::Pong(CommandPong {})),
+            (State::Up { .. }, Cmd::Pong(_)) => {}
+            (State::Up { .. }, command) => {
+                let payload = frame.payload.unwrap_or_default();
+                return Ok(Some(Incoming::Command(command, payload)));
+            }
+            (State::Handshaking { .. }, Cmd::Connected(connected)) => {
+                self.complete_handshake(ctx, &connected);
+                return Ok(Some(Incoming::Ready));
+            }
+            (State::Handshaking { .. }, Cmd::Error(error)) => {
                 let text = format!("the broker rejected the connection: {}", error.message());
-                self.disconnect(ctx, text);
+                return Err(CloseReason(text));
             }
-            other => {
+            (State::Handshaking { .. }, other) => {
                 let name = other.command_type().as_str_name();
-                self.disconnect(ctx, format!("the broker responded to CONNECT with {name}"));
+                let text = format!("the broker responded to CONNECT with {name}");
+                return Err(CloseReason(text));
             }
+            // The frame was read before the connection was closed.
+            (State::Down, _) => {}
         }
+        Ok(None)
     }
 
     fn complete_handshake(&mut self, ctx: &mut Context<'_>, connected: &CommandConnected) {
-        let next_tick = ctx.now.instant.after(self.settings.keepalive_interval);
-        self.connection.state = ConnectionState::Up {
+        let next_tick = ctx.instant().after(self.settings.keepalive_interval);
+        self.state = State::Up {
             next_tick,
             ping_pending: false,
         };
-        self.connection.backoff.reset();
+        self.backoff.reset();
         if let Some(size) = connected
             .max_message_size
             .and_then(|size| u32::try_from(size).ok())
             .filter(|size| *size > 0)
         {
-            self.connection.max_message_size = size;
+            self.max_message_size = size;
         }
         ctx.emit(ClientEvent::Ready {
             server_version: connected.server_version().to_owned(),
         });
-        self.open_due_handles(ctx);
     }
 
-    fn handle_command(&mut self, ctx: &mut Context<'_>, command: Cmd, entry: bytes::Bytes) {
-        match command {
-            Cmd::Ping(_) => ctx.send(Cmd::Pong(CommandPong {})),
-            Cmd::Pong(_) => {}
-            Cmd::PartitionMetadataResponse(response) => {
-                self.handle_partition_metadata(ctx, &response)
-            }
-            Cmd::LookupTopicResponse(response) => self.handle_lookup_response(ctx, &response),
-            Cmd::ProducerSuccess(success) => self.handle_producer_success(ctx, &success),
-            Cmd::Success(success) => self.handle_success(ctx, success.request_id()),
-            Cmd::Error(error) => {
-                let client_error =
-                    ClientError::from_broker(error.error.unwrap_or_default(), error.message());
-                self.handle_error(ctx, error.request_id(), client_error);
-            }
-            Cmd::SendReceipt(receipt) => self.handle_send_receipt(ctx, &receipt),
-            Cmd::SendError(error) => self.handle_send_error(ctx, &error),
-            Cmd::Message(message) => self.handle_message(ctx, &message, &entry),
-            Cmd::AckResponse(response) => self.handle_ack_response(ctx, &response),
-            Cmd::CloseProducer(close) => {
-                self.handle_closed_by_broker(ctx, Handle::Producer(close.producer_id()))
-            }
-            Cmd::CloseConsumer(close) => {
-                self.handle_closed_by_broker(ctx, Handle::Consumer(close.consumer_id()))
-            }
-            Cmd::ActiveConsumerChange(change) => {
-                let (consumer_id, is_active) = (change.consumer_id(), change.is_active());
-                ctx.emit(ClientEvent::ActiveConsumerChanged {
-                    consumer_id,
-                    is_active,
-                });
-            }
-            Cmd::ReachedEndOfTopic(end) => {
-                ctx.emit(ClientEvent::ReachedEndOfTopic {
-                    consumer_id: end.consumer_id(),
-                });
-            }
-            // CLOSE_PRODUCER or CLOSE_CONSUMER follows.
-            Cmd::TopicMigrated(_) => {}
-            other => {
-                let name = other.command_type().as_str_name();
-                self.disconnect(ctx, format!("the broker sent an unexpected {name}"));
-            }
-        }
-    }
-
-    pub(crate) fn keepalive(&mut self, ctx: &mut Context<'_>) {
-        let now = ctx.now.instant;
+    /// Sends a PING if one is due. Fails if the broker has not responded to CONNECT or PING.
+    pub fn keepalive(&mut self, ctx: &mut Context<'_>) -> Result<(), CloseReason> {
+        let now = ctx.instant();
         let interval = self.settings.keepalive_interval;
-        match &mut self.connection.state {
-            ConnectionState::Handshaking { next_tick } if *next_tick <= now => {
-                self.disconnect(
-                    ctx,
-                    format!("the broker did not respond to CONNECT within {interval:?}"),
-                );
+        match &mut self.state {
+            State::Handshaking { next_tick } if *next_tick <= now => {
+                let text = format!("the broker did not respond to CONNECT within {interval:?}");
+                return Err(CloseReason(text));
             }
-            ConnectionState::Up {
+            State::Up {
                 next_tick,
                 ping_pending,
             } if *next_tick <= now => {
                 if *ping_pending {
-                    return self.disconnect(
-                        ctx,
-                        format!("the broker sent nothing for {interval:?} after a PING"),
-                    );
+                    let text = format!("the broker sent nothing for {interval:?} after a PING");
+                    return Err(CloseReason(text));
                 }
                 *ping_pending = true;
                 *next_tick = now.after(interval);
                 ctx.send(Cmd::Ping(CommandPing {}));
             }
-            ConnectionState::Down
-            | ConnectionState::Handshaking { .. }
-            | ConnectionState::Up { .. } => {}
+            State::Down | State::Handshaking { .. } | State::Up { .. } => {}
         }
+        Ok(())
     }
 
-    /// Closes the connection and schedules a reconnect.
-    pub(crate) fn disconnect(&mut self, ctx: &mut Context<'_>, reason: impl Into<String>) {
-        if matches!(self.connection.state, ConnectionState::Down) {
-            return;
+    /// Emits `Close` and returns true, unless the connection is down. `handle_disconnect` must
+    /// follow.
+    pub fn close(&self, ctx: &mut Context<'_>, CloseReason(reason): CloseReason) -> bool {
+        let is_connected = !matches!(self.state, State::Down);
+        if is_connected {
+            ctx.push(ClientEffect::Close { reason });
         }
-        ctx.effects.push(ClientEffect::Close {
-            reason: reason.into(),
-        });
-        self.handle_disconnect(ctx);
+        is_connected
     }
 
-    pub(crate) fn handle_disconnect(&mut self, ctx: &mut Context<'_>) {
-        let was_up = self.connection.is_up();
-        self.connection.state = ConnectionState::Down;
-        let proxy_route = self.next_proxy_route();
-        let route = std::mem::replace(&mut self.connection.route, proxy_route);
-        if let Some(route) = route.filter(|_| !was_up) {
-            self.handle_unreachable(ctx, &route);
-            self.connection.failed_route = Some(route);
-        }
-        if was_up {
+    /// Marks the connection as down, and returns the requests that will get no response.
+    pub fn handle_disconnect(&mut self, ctx: &mut Context<'_>) -> Vec<Request> {
+        if self.is_up() {
             ctx.emit(ClientEvent::Disconnected);
         }
-        for request in self.requests.take_all() {
-            match request {
-                Request::Ack { consumer_id, token } => {
-                    let error = Some(ClientError::local(
-                        "The connection was lost before the ack was confirmed",
-                    ));
-                    ctx.emit(ClientEvent::AckConfirmed {
-                        consumer_id,
-                        token,
-                        error,
-                    });
-                }
-                Request::Close(handle) => self.finish_close(ctx, handle),
-                Request::Partitions(_)
-                | Request::Lookup(_)
-                | Request::Open(_)
-                | Request::AwaitReady(_)
-                | Request::Reopen(_) => {}
-            }
-        }
-        self.detach_all();
-        let after = self.connection.backoff.next(&self.settings);
-        ctx.effects.push(ClientEffect::Reconnect { after });
+        self.state = State::Down;
+        self.requests.take_all().collect()
+    }
+
+    /// Emits `Reconnect` with the next backoff delay.
+    pub fn schedule_reconnect(&mut self, ctx: &mut Context<'_>) {
+        let after = self.backoff.next(&self.settings);
+        ctx.push(ClientEffect::Reconnect { after });
+    }
+
+    /// Assigns an id, which is unique on this connection only, and starts the operation timeout.
+    pub fn add_request(&mut self, ctx: &Context<'_>, request: Request) -> RequestId {
+        self.requests
+            .add(request, ctx.instant(), self.settings.operation_timeout)
+    }
+
+    /// Waits for a further response to a request that was taken, without a deadline.
+    pub fn keep_request(&mut self, id: RequestId, request: Request) {
+        self.requests.insert_without_deadline(id, request);
+    }
+
+    /// The pending request with this id.
+    pub fn request(&self, id: RequestId) -> Option<Request> {
+        self.requests.get(id)
+    }
+
+    /// Removes and returns the pending request with this id.
+    pub fn take_request(&mut self, id: RequestId) -> Option<Request> {
+        self.requests.take(id)
+    }
+
+    /// Removes and returns the requests whose deadline has passed.
+    pub fn take_expired_requests(&mut self, now: Instant) -> Vec<(RequestId, Request)> {
+        self.requests.take_expired(now)
     }
 }

@@ -1,12 +1,21 @@
-//! A Pulsar client for one connection, as a state machine without I/O: handshake, lookups,
-//! producers with their pending sends and consumers with their permits.
+//! The client's side of the Pulsar protocol, as state machines without I/O. The crate does not open
+//! connections, read a clock, use randomness, compress or encrypt.
 //!
-//! The caller supplies frames, timeouts and application requests as [`ClientInput`], and gets
-//! frames and events back as [`ClientEffect`]. The crate does not open connections, read a clock,
-//! use randomness, compress or encrypt.
+//! | State machine | Responsibility |
+//! | --- | --- |
+//! | [`Connection`] | Handshake, keepalive, reconnect backoff, request ids and deadlines |
+//! | [`Lookup`] | Partition metadata, lookup, redirects and the resulting [`Route`] |
+//! | [`Producer`] | Open, reopen and close; pending sends |
+//! | [`Consumer`] | Open, reopen and close; permits and acks |
 //!
-//! Start with [`interface`], then [`client`]. `lifecycle` attaches producers and consumers to their
-//! topics.
+//! None of them holds another. A call that makes a request borrows the connection to use, and
+//! appends its frames and events to that connection's [`Context`]. The caller chooses the
+//! connections, and passes a lookup, producer or consumer only the responses and timeouts of the
+//! connection that it currently uses.
+//!
+//! [`Client`] composes them for one connection. Its caller supplies frames, timeouts and application
+//! requests as [`ClientInput`], and gets frames and events back as [`ClientEffect`]. Start with
+//! [`interface`], then [`client`].
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -21,17 +30,26 @@ mod acks;
 mod backoff;
 mod connection;
 mod consumer;
+mod context;
 mod lifecycle;
+mod lookup;
+mod outgoing;
 mod producer;
 mod requests;
-mod route;
 
 pub use client::Client;
+pub use connection::{CloseReason, Connection, Incoming};
+pub use consumer::Consumer;
+pub use context::Context;
 pub use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 pub use hulse_pulsar_wire::proto::{IntRange, KeySharedMeta, KeySharedMode};
 pub use interface::{
     Ack, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
     ClientRequest, CreateProducer, EncodedEntry, MessageId, OutMessage, Subscribe,
 };
+pub use lifecycle::{LifecycleInput, Stage};
+pub use lookup::{Lookup, LookupOutcome, Route};
+pub use producer::Producer;
 pub use received::Received;
+pub use requests::{Handle, Request};
 pub use settings::ClientSettings;

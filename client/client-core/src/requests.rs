@@ -6,24 +6,30 @@ use std::time::Duration;
 
 /// A producer or a consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Handle {
+pub enum Handle {
+    /// A producer.
     Producer(ProducerId),
+    /// A consumer.
     Consumer(ConsumerId),
 }
 
-/// The kind and subject of a pending request.
+/// The kind and subject of a pending request, which tell who handles its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Request {
-    Partitions(Handle),
+pub enum Request {
+    /// PARTITIONED_METADATA or LOOKUP.
     Lookup(Handle),
+    /// PRODUCER or SUBSCRIBE.
     Open(Handle),
-    /// A PRODUCER whose response had `producer_ready` set to false.
-    AwaitReady(Handle),
+    /// A final CLOSE_PRODUCER or CLOSE_CONSUMER.
     Close(Handle),
-    /// A CLOSE_PRODUCER sent in order to reopen the producer.
+    /// A CLOSE_PRODUCER sent in order to reopen the producer. If it times out, the connection must
+    /// be closed.
     Reopen(ProducerId),
+    /// An ACK with a receipt. It may outlive its consumer.
     Ack {
+        /// The consumer.
         consumer_id: ConsumerId,
+        /// The token for `AckConfirmed`.
         token: u64,
     },
 }
@@ -41,6 +47,10 @@ impl PendingRequests {
         self.pending
             .insert(self.last_id, (now.after(timeout), request));
         self.last_id
+    }
+
+    pub fn get(&self, id: RequestId) -> Option<Request> {
+        self.pending.get(&id).map(|(_, request)| *request)
     }
 
     pub fn take(&mut self, id: RequestId) -> Option<Request> {

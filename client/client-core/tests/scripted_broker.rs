@@ -4,7 +4,7 @@ mod scripted;
 
 use hulse_client_core::{
     Ack, ChunkInfo, ClientEvent, ClientInput, ClientRequest, ClientSettings, CreateProducer,
-    MessageId, OutMessage,
+    EncodedEntry, MessageId, OutMessage,
 };
 use hulse_model::Position;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -691,4 +691,128 @@ fn client_does_not_leave_a_connection_in_use() {
     fixture.complete_lookup(0);
     fixture.receive(service_not_ready(&fixture));
     assert!(fixture.closes.is_empty());
+}
+
+#[test]
+fn encoded_entries_are_sent_unchanged_by_a_producer_with_properties_and_initial_subscription() {
+    let mut fixture = Fixture::with_settings(ClientSettings::default());
+    fixture.request(ClientRequest::CreateProducer(CreateProducer {
+        producer_id: 1,
+        topic: "t-DLQ".to_owned(),
+        properties: vec![("origin".to_owned(), "t".to_owned())],
+        initial_subscription: Some("audit".to_owned()),
+        ..Default::default()
+    }));
+    let bytes = entry(&["a", "b"]);
+    let send_entry = |token| ClientRequest::SendEntry {
+        producer_id: 1,
+        token,
+        entry: EncodedEntry {
+            sequence_id: 41,
+            messages: 2,
+            bytes: bytes.clone(),
+        },
+    };
+    fixture.request(send_entry(6));
+    assert!(
+        matches!(
+            fixture.events[..],
+            [ClientEvent::SendFailed { token: 6, .. }]
+        ),
+        "the producer has not been created yet"
+    );
+    // The second open repeats the options and resends the unconfirmed entry.
+    for epoch in 0..2 {
+        fixture.handle(ClientInput::Disconnected);
+        reconnect(&mut fixture);
+        fixture.complete_lookup(0);
+        let Cmd::Producer(producer) = fixture.last() else {
+            panic!("{:?}", fixture.sent)
+        };
+        assert_eq!(producer.epoch(), epoch);
+        assert_eq!(producer.initial_subscription_name(), "audit");
+        let properties = producer.metadata.iter().map(|it| (it.key(), it.value()));
+        assert_eq!(properties.collect::<Vec<_>>(), [("origin", "t")]);
+        let request_id = fixture.last_request();
+        fixture.clear();
+        fixture.receive(producer_success(request_id));
+        if epoch == 0 {
+            fixture.request(send_entry(7));
+        }
+        let Cmd::Send(send) = fixture.last() else {
+            panic!("{:?}", fixture.sent)
+        };
+        assert_eq!((send.sequence_id(), send.num_messages()), (41, 2));
+        assert_eq!(fixture.sent.len(), 1);
+        assert_eq!(fixture.sent[0].payload.as_ref(), Some(&bytes));
+    }
+    fixture.clear();
+    fixture.receive(receipt(41));
+    assert!(
+        matches!(
+            fixture.events[..],
+            [ClientEvent::Sent {
+                token: 7,
+                sequence_id: 41,
+                ..
+            }]
+        ),
+        "{:?}",
+        fixture.events
+    );
+    assert_eq!(fixture.client.pending_sends(), 0);
+}
+
+#[test]
+fn lookup_and_producer_can_use_different_connections() {
+    use hulse_client_core::{
+        ClientEffect, Connection, Context, Handle, LifecycleInput, Lookup, LookupOutcome, Producer,
+        Request, Stage,
+    };
+    let settings = std::sync::Arc::new(ClientSettings::default());
+    let now = hulse_model::Now::at_millis(0);
+    let (mut to_service, mut to_owner) = (vec![], vec![]);
+    let service_ctx = &mut Context::new(now, &mut to_service);
+    let owner_ctx = &mut Context::new(now, &mut to_owner);
+    let mut service = Connection::new(settings.clone());
+    let mut owner = Connection::new(settings.clone());
+    let handle = Handle::Producer(0);
+    let mut lookup = Lookup::new(handle, String::new());
+    let mut producer = Producer::new(settings, CreateProducer::default());
+    producer.send(service_ctx, 1, vec![OutMessage::default()], false);
+
+    producer.handle(service_ctx, &mut service, LifecycleInput::LookupStarted);
+    lookup.start(service_ctx, &mut service);
+    let partitions = CommandPartitionedTopicMetadataResponse {
+        request_id: Some(1),
+        ..Default::default()
+    };
+    let outcome = lookup.handle_partition_metadata(service_ctx, &mut service, &partitions);
+    assert_eq!(outcome, None);
+    let Cmd::LookupTopicResponse(response) = lookup_response(2, 1) else {
+        unreachable!()
+    };
+    assert_eq!(
+        lookup.handle_response(&response),
+        Some(LookupOutcome::Found)
+    );
+    assert_eq!(lookup.route().unwrap().broker(), "other:6650");
+
+    producer.handle(owner_ctx, &mut owner, LifecycleInput::Open);
+    assert_eq!(owner.take_request(1), Some(Request::Open(handle)));
+    let Cmd::ProducerSuccess(success) = producer_success(1) else {
+        unreachable!()
+    };
+    producer.handle_success(owner_ctx, &mut owner, &success);
+    assert_eq!(producer.stage(), Stage::Open);
+
+    let commands = |effects: Vec<ClientEffect>| -> Vec<&'static str> {
+        let names = effects.into_iter().filter_map(|effect| match effect {
+            ClientEffect::SendFrame(frame) => Some(frame.command.cmd?.command_type().as_str_name()),
+            _ => None,
+        });
+        names.collect()
+    };
+    assert_eq!(commands(to_service), ["PARTITIONED_METADATA", "LOOKUP"]);
+    assert_eq!(commands(to_owner), ["PRODUCER", "SEND"]);
 }
