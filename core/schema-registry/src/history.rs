@@ -44,8 +44,9 @@ pub(crate) struct SchemaHistory {
     node_version: Option<i64>,
     /// The versions read so far, in locator order.
     stored: Vec<StoredSchema>,
-    /// A ledger we wrote whose locator update has an unknown outcome.
-    unconfirmed_ledger: Option<i64>,
+    /// Ledgers we wrote whose locator update has an unknown outcome. Such an update may still take
+    /// effect for as long as the node stays at `node_version`.
+    unconfirmed_ledgers: Vec<i64>,
 }
 
 #[derive(Debug)]
@@ -80,7 +81,7 @@ impl SchemaHistory {
             locator: Locator::default(),
             node_version: None,
             stored: Vec::new(),
-            unconfirmed_ledger: None,
+            unconfirmed_ledgers: Vec::new(),
         };
         history.read_locator(ctx);
         history
@@ -130,12 +131,13 @@ impl SchemaHistory {
                         let version = location.version;
                         self.locator.locations.push(location);
                         self.stored.push(stored);
+                        self.delete_unlisted_ledgers(ctx);
                         self.confirm_delete(version, ctx);
                         self.process_queue(ctx);
                     }
                     // A concurrent write, or an unknown outcome: read the locator and decide again.
                     Err(error) => {
-                        self.unconfirmed_ledger = Some(location.ledger);
+                        self.unconfirmed_ledgers.push(location.ledger);
                         self.retry_or_fail(
                             ErrorCode::MetadataError,
                             &error,
@@ -182,6 +184,7 @@ impl SchemaHistory {
         ctx: &mut Context<'_>,
     ) {
         let read_before: Vec<i64> = self.locator.locations.iter().map(|at| at.ledger).collect();
+        let version_before = self.node_version;
         match result {
             Err(error) => {
                 return self.retry_or_fail(
@@ -211,13 +214,21 @@ impl SchemaHistory {
         let unchanged = locations.iter().zip(read_before);
         let unchanged = unchanged.take_while(|(location, ledger)| location.ledger == *ledger);
         self.stored.truncate(unchanged.count());
-        if let Some(ours) = self.unconfirmed_ledger.take()
-            && !locations.iter().any(|location| location.ledger == ours)
-        {
-            ctx.delete_in_background(ours);
+        if self.node_version != version_before {
+            self.delete_unlisted_ledgers(ctx);
         }
         if !self.start_queued_purge(ctx) {
             self.read_next(ctx);
+        }
+    }
+
+    /// Deletes the ledgers whose locator update has failed. Call after the node's version changed.
+    fn delete_unlisted_ledgers(&mut self, ctx: &mut Context<'_>) {
+        let locations = &self.locator.locations;
+        for ours in self.unconfirmed_ledgers.drain(..) {
+            if !locations.iter().any(|location| location.ledger == ours) {
+                ctx.delete_in_background(ours);
+            }
         }
     }
 

@@ -374,6 +374,28 @@ fn a_timed_out_write_is_read_back() {
 }
 
 #[test]
+fn a_failed_write_may_take_effect_after_it_is_read_back() {
+    for takes_effect in [false, true] {
+        let mut fixture = Fixture::default();
+        fixture.put(1, schema_data(4, INT));
+        let locator = loop {
+            if let Some(Effect::Metadata(MetadataRequest::Put { value, .. })) =
+                fixture.calls.front()
+            {
+                break value.clone();
+            }
+            assert!(fixture.step());
+        };
+        fixture.failures = 1;
+        fixture.step();
+        fixture.concurrent_write = takes_effect.then_some(locator);
+        assert_eq!(fixture.settle(), ["1: 0"]);
+        let ledgers: Vec<i64> = fixture.ledgers.keys().copied().collect();
+        assert_eq!(ledgers, [if takes_effect { 1 } else { 2 }]);
+    }
+}
+
+#[test]
 fn a_version_conflict_reevaluates_the_request() {
     let mut other = Fixture::default();
     other.put(1, schema_data(1, ""));
