@@ -48,7 +48,9 @@ async fn start(
     mut stores: StoreSettings,
 ) -> Result<Broker, Box<dyn Error + Send + Sync>> {
     let connected = MetadataStores::connect(&stores).await?;
-    stores.bookkeeper.frame_bytes_max = settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES;
+    // Never below the bookies' default: cursor records and schemas can be larger than messages.
+    let frame_bytes = settings.message_size_max as usize + ENTRY_OVERHEAD_BYTES;
+    stores.bookkeeper.frame_bytes_max = stores.bookkeeper.frame_bytes_max.max(frame_bytes);
     let cluster = &mut settings.cluster_settings;
     cluster.session_timeout = connected.session_timeout();
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
