@@ -24,9 +24,9 @@ pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) type Link = (usize, ConnectionId);
 
 pub(super) enum Message {
-    ToBookie(Link, usize, Request),
-    ToMetadata(usize, MetadataRequest),
-    ToClient(usize, Input),
+    Bookie(Link, usize, Request),
+    Metadata(usize, MetadataRequest),
+    Client(usize, Input),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -168,7 +168,7 @@ impl Cluster {
                     path: path.to_owned(),
                 };
                 self.messages
-                    .push_back(Message::ToClient(client, Input::Metadata(changed)));
+                    .push_back(Message::Client(client, Input::Metadata(changed)));
             }
         }
     }
@@ -257,12 +257,12 @@ impl Cluster {
                 Effect::Send(id, request) => {
                     if let Some(bookie) = self.links.get(&(client, id)) {
                         self.messages
-                            .push_back(Message::ToBookie((client, id), *bookie, request));
+                            .push_back(Message::Bookie((client, id), *bookie, request));
                     }
                 }
-                Effect::Metadata(request) => self
-                    .messages
-                    .push_back(Message::ToMetadata(client, request)),
+                Effect::Metadata(request) => {
+                    self.messages.push_back(Message::Metadata(client, request))
+                }
             }
         }
     }
@@ -270,22 +270,22 @@ impl Cluster {
     pub(super) fn disconnect(&mut self, link: Link) {
         if self.links.remove(&link).is_some() {
             let input = Input::Disconnected(link.1, "connection refused".to_owned());
-            self.messages.push_back(Message::ToClient(link.0, input));
+            self.messages.push_back(Message::Client(link.0, input));
         }
     }
 
     pub(super) fn can_deliver(&self, message: &Message) -> bool {
         match message {
-            Message::ToBookie(_, bookie, _) => self.conditions[*bookie] != Condition::Paused,
-            Message::ToMetadata(..) => self.metadata_condition != Condition::Paused,
-            Message::ToClient(..) => true,
+            Message::Bookie(_, bookie, _) => self.conditions[*bookie] != Condition::Paused,
+            Message::Metadata(..) => self.metadata_condition != Condition::Paused,
+            Message::Client(..) => true,
         }
     }
 
     pub(super) fn deliver(&mut self, message: Message) {
         let (client, input) = match message {
-            Message::ToClient(client, input) => return self.input(client, input),
-            Message::ToBookie(link, bookie, request) => {
+            Message::Client(client, input) => return self.input(client, input),
+            Message::Bookie(link, bookie, request) => {
                 let response = match self.conditions[bookie] {
                     Condition::Down => return self.disconnect(link),
                     Condition::Faulty => io_error(&request),
@@ -293,7 +293,7 @@ impl Cluster {
                 };
                 (link.0, Input::Response(link.1, response))
             }
-            Message::ToMetadata(client, request) => {
+            Message::Metadata(client, request) => {
                 let mut reply = request.failed(MetadataError::Timeout(request.path().to_owned()));
                 match self.metadata_condition {
                     Condition::Down => {}
@@ -303,7 +303,7 @@ impl Cluster {
                 (client, Input::Metadata(reply))
             }
         };
-        self.messages.push_back(Message::ToClient(client, input));
+        self.messages.push_back(Message::Client(client, input));
     }
 
     pub(super) fn apply(&mut self, request: &MetadataRequest) -> MetadataReply {

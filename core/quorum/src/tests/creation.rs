@@ -58,7 +58,7 @@ fn ids_continue_with_63_bits_when_the_sequence_overflows() {
         });
         loop {
             assert!(cluster.step(|_| true));
-            if let Some(Message::ToClient(
+            if let Some(Message::Client(
                 _,
                 Input::Metadata(MetadataReply::Put {
                     result: Ok((path, _)),

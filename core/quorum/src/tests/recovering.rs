@@ -93,7 +93,7 @@ fn every_read_of_a_recovery_fences() {
     while let Some(message) = cluster.messages.pop_front() {
         assert!(!matches!(
             message,
-            Message::ToBookie(_, _, Request::Read { fence: None, .. })
+            Message::Bookie(_, _, Request::Read { fence: None, .. })
         ));
         cluster.deliver(message);
     }
@@ -143,7 +143,7 @@ fn a_recovery_that_loses_the_race_adopts_the_winners_end() {
     let ledger = cluster.filled(quorum(2, 2, 2), 2);
     let client = cluster.add_client();
     let op_id = cluster.send(client, |op_id| LedgerRequest::Recover { op_id, ledger });
-    while cluster.step(|message| !matches!(message, Message::ToBookie(..))) {}
+    while cluster.step(|message| !matches!(message, Message::Bookie(..))) {}
     cluster.edit_metadata(ledger, |stored| {
         *stored = closed(stored.clone(), 0, 100);
     });

@@ -167,8 +167,8 @@ impl Simulation {
     /// Bookie traffic is reordered and lost. A client's metadata traffic keeps its order.
     fn deliver_any(&mut self) {
         let stream = |message: &Message| match message {
-            Message::ToMetadata(client, _) => Some((*client, true)),
-            Message::ToClient(client, Input::Metadata(_)) => Some((*client, false)),
+            Message::Metadata(client, _) => Some((*client, true)),
+            Message::Client(client, Input::Metadata(_)) => Some((*client, false)),
             _ => None,
         };
         let mut at = self.pick(self.cluster.messages.len());
@@ -186,18 +186,18 @@ impl Simulation {
                 .unwrap();
         }
         match self.cluster.messages.remove(at).unwrap() {
-            Message::ToMetadata(client, request) if self.rng.chance(1, 6) => {
+            Message::Metadata(client, request) if self.rng.chance(1, 6) => {
                 let reply = request.failed(MetadataError::Timeout(request.path().to_owned()));
                 self.cluster
                     .messages
-                    .push_back(Message::ToClient(client, Input::Metadata(reply)));
+                    .push_back(Message::Client(client, Input::Metadata(reply)));
                 match self.rng.below(3) {
                     0 => _ = self.cluster.apply(&request),
                     1 => self.late.push(request),
                     _ => {}
                 }
             }
-            Message::ToBookie(..) | Message::ToClient(_, Input::Response(..))
+            Message::Bookie(..) | Message::Client(_, Input::Response(..))
                 if self.rng.chance(1, 40) => {}
             message => self.cluster.deliver(message),
         }

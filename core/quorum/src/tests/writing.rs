@@ -280,7 +280,7 @@ fn an_entry_that_bookies_would_refuse_is_not_sent() {
         !cluster
             .messages
             .iter()
-            .any(|sent| matches!(sent, Message::ToBookie(..)))
+            .any(|sent| matches!(sent, Message::Bookie(..)))
     );
     assert!(matches!(
         cluster.appended()[..],

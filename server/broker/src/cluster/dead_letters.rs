@@ -115,7 +115,7 @@ impl Forwarder {
                 },
                 command = self.commands.recv(), if takes_commands => {
                     let Some(command) = command else { return Ok(()) };
-                    if self.producers.is_empty() {
+                    if self.producers.is_empty() || matches!(command, TopicCommand::Publish(_)) {
                         deadline = Instant::now() + SILENCE_MAX;
                     }
                     connection.request(self.request_for(command));

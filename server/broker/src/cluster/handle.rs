@@ -109,12 +109,20 @@ impl ClusterHandle {
         assign: Assign,
     ) -> Result<Route, ClusterError> {
         let deadline = Instant::now() + self.0.settings.lookup_timeout;
+        let mut dead: Option<Arc<BrokerAddress>> = None;
         loop {
             let response = self.request(Request::Lookup(target.clone(), assign));
             let Response::Route(route) = response.await? else {
                 unreachable!("a lookup is answered with a route");
             };
-            let (Route::Owner(broker) | Route::Redirect { broker, .. }) = &route else {
+            let broker = match &route {
+                Route::Owner(broker) | Route::Redirect { broker, .. } => Some(broker),
+                _ => None,
+            };
+            if let Some(replaced) = dead.take_if(|dead| broker.is_none_or(|it| it.id != dead.id)) {
+                self.0.prober.forget(&replaced);
+            }
+            let Some(broker) = broker else {
                 return Ok(route);
             };
             if !self.0.prober.appears_dead(broker).await {
@@ -124,6 +132,7 @@ impl ClusterHandle {
                 let text = format!("Broker {} refuses connections, try again", broker.id);
                 return Err(ClusterError::Unavailable(text));
             }
+            dead = Some(Arc::clone(broker));
             sleep(Prober::INTERVAL).await;
         }
     }

@@ -43,8 +43,7 @@ impl Prober {
     /// Whether a broker refuses connections. One that is still registered after doing so for a whole
     /// session is alive, and only unreachable from here.
     pub async fn appears_dead(&self, broker: &BrokerAddress) -> bool {
-        let url = broker.web_url.as_deref();
-        let Some(address) = url.and_then(|url| url.strip_prefix("http://")) else {
+        let Some(address) = http_address(broker) else {
             return false;
         };
         let result = {
@@ -63,4 +62,16 @@ impl Prober {
         let patience = self.session_timeout + EXPIRY_MARGIN;
         (result.refused_since).is_some_and(|since| since.elapsed() < patience)
     }
+
+    /// Forgets a dead broker once it has been replaced, so that its next death is noticed too.
+    pub fn forget(&self, broker: &BrokerAddress) {
+        if let Some(address) = http_address(broker) {
+            let mut results = self.results.lock().unwrap_or_else(PoisonError::into_inner);
+            results.remove(address);
+        }
+    }
+}
+
+fn http_address(broker: &BrokerAddress) -> Option<&str> {
+    broker.web_url.as_deref()?.strip_prefix("http://")
 }
