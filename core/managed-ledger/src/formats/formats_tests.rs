@@ -146,3 +146,13 @@ fn cursor_node_variants_round_trip() {
         .to_string();
     assert!(text.contains("Pulsar"), "{text}");
 }
+
+/// These bytes are in clusters' metadata stores.
+#[test]
+fn a_ledger_list_with_owner_and_highest_ledger_keeps_its_bytes() {
+    let stored = Bytes::from_static(b"\xc8\x3e\x07\xd2\x3e\x02/l");
+    let list = LedgerList::decode(&stored).unwrap();
+    assert_eq!(list.highest_ledger(), Some(7));
+    assert_eq!(list.owner.as_deref(), Some("/l"));
+    assert_eq!(list.encode(), stored);
+}
