@@ -6,8 +6,21 @@ use smallvec::SmallVec;
 /// A bit per message of a batch, **set = not yet acknowledged**. Bit i of word i/64 is index i;
 /// trailing zero words carry no meaning and are dropped, so that equal sets compare equal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "Untrimmed")]
 pub struct AckSet {
     words: SmallVec<[u64; 1]>,
+}
+
+/// A set as another broker sent it.
+#[derive(Deserialize)]
+struct Untrimmed {
+    words: SmallVec<[u64; 1]>,
+}
+
+impl From<Untrimmed> for AckSet {
+    fn from(Untrimmed { words }: Untrimmed) -> AckSet {
+        AckSet { words }.trimmed()
+    }
 }
 
 impl AckSet {
