@@ -5,6 +5,7 @@
 
 use super::{Cluster, Store, eventually, faults, initialize, java, moves};
 use crate::client_compat;
+use crate::client_setup::CLIENTS;
 use crate::report::Report;
 use crate::run::{LONG_TIMEOUT, run_cargo, run_checked};
 use crate::workspace::Workspace;
@@ -29,7 +30,7 @@ pub struct Options {
     /// Seed for the order, targets and timing of the faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Runs the scenarios of all clients on each store, not only Java's on one.
+    /// Runs the scenarios of all clients that follow redirects on each store, not only Java's on one.
     #[arg(long)]
     all_clients: bool,
     /// Use this binary instead of a release build.
@@ -214,10 +215,12 @@ impl Suite<'_> {
             );
         };
         if self.options.includes(store, Part::Clients) {
-            let only = if self.options.all_clients {
-                &[][..]
-            } else {
-                &java_only
+            // The Node client pulsar-flex does not follow lookup redirects.
+            let all = CLIENTS.into_iter().filter(|name| *name != "node");
+            let all: Vec<String> = all.map(str::to_owned).collect();
+            let only = match self.options.all_clients {
+                true => &all[..],
+                false => &java_only,
             };
             run_clients(only, "clients", &cluster.brokers[0], report);
         }
