@@ -198,7 +198,13 @@ impl Suite<'_> {
             Store::Zookeeper => metadata.initialize()?,
             Store::Etcd => initialize(self.hulse, &metadata)?,
         }
-        let bookies = metadata.start_bookies(4, &["zkTimeout=6000"])?;
+        let session = match store {
+            // A restarted bookie waits for its old session to expire.
+            Store::Zookeeper => "zkTimeout=6000",
+            // Apache's bookies may never register again after their lease has expired.
+            Store::Etcd => "zkTimeout=120000",
+        };
+        let bookies = metadata.start_bookies(4, &[session])?;
         Ok(Cluster::new(self.hulse.to_owned(), metadata, bookies))
     }
 
