@@ -707,10 +707,18 @@ def bad_names(place):
     client.close()
 
 
+class RepeatAtOwner(urllib.request.HTTPRedirectHandler):
+    """A broker of a cluster redirects to the topic's owner. By default urllib follows that only for a GET."""
+
+    def redirect_request(self, req: urllib.request.Request, fp: object, code: int, msg: str, headers: object,
+                         newurl: str) -> urllib.request.Request:
+        return urllib.request.Request(newurl, data=req.data, headers=req.headers, method=req.get_method())
+
+
 def put(place, path, body):
     request = urllib.request.Request(f"{place.http}/admin/v2/{path}", data=body.encode(), method="PUT",
                                      headers={"Content-Type": "application/json"})
-    with urllib.request.urlopen(request, timeout=20) as answer:
+    with urllib.request.build_opener(RepeatAtOwner).open(request, timeout=20) as answer:
         return answer.status
 
 

@@ -120,6 +120,7 @@ fn build_java(workspace: &Workspace) -> Result<String> {
     let classes = home.join("classes");
     let mut compile = Command::new("javac");
     compile
+        .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
         .arg("-cp")
         .arg(format!("{}/*", jars.display()))
         .arg("-d")
