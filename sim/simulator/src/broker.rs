@@ -10,8 +10,12 @@ mod orphans;
 mod sessions;
 mod startup;
 
+pub(crate) use inspection::{check_topic_drained, check_topic_state, is_deferring, stats_report};
+pub(crate) use model_checks::check_topic_stalls;
 pub use orphans::FaultHistory;
+pub use sessions::{SessionOutput, Sessions};
 pub use startup::{DELAY_TICK, FAILOVER_DELAY};
+pub(crate) use startup::{session_settings, shard_settings};
 
 use crate::checks::shard_checker::ShardChecker;
 use crate::checks::stalls::CheckContext;
@@ -22,16 +26,12 @@ use crate::violation::Violation;
 use hulse_bookie::{
     Bookie, BookieReader, BookieReply, BookieRequest, LocalEffect, LocalLedgerStore,
 };
-use hulse_events::SessionEvent;
 use hulse_io::Preallocation;
 use hulse_ledger_store::LedgerError;
 use hulse_metadata_store::{EmbeddedStore, MetadataReply, MetadataRequest};
 use hulse_model::{Instant, Now, SessionId, ShardId, TopicName};
-use hulse_session::SessionSettings;
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest};
-use sessions::Connection;
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::collections::VecDeque;
 
 /// An action for the simulation to schedule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,9 +46,9 @@ pub enum BrokerEffect {
     ReaderStep,
     /// Call [`SimBroker::step_metadata`].
     MetadataStep,
-    /// Call [`SimBroker::handle_session_events`].
+    /// Call [`Sessions::handle_session_events`].
     SessionEvents(SessionId),
-    /// Call [`SimBroker::handle_timeout`] at this instant.
+    /// Call [`Sessions::handle_timeout`] at this instant.
     SessionWake(SessionId, Instant),
     /// Flush and close the connection.
     Close(SessionId, String),
@@ -65,16 +65,11 @@ pub struct SimBroker {
     reads: VecDeque<(usize, BookieRequest)>,
     metadata: EmbeddedStore,
     metadata_inbox: Vec<(usize, MetadataRequest)>,
-    connections: BTreeMap<SessionId, Connection>,
-    /// Whether any connection may have frames to write.
-    has_frames: bool,
-    session_settings: Arc<SessionSettings>,
+    sessions: Sessions,
     shutting_down: bool,
     segments_scanned: u32,
     disk_is_full: bool,
     last_admin_request_id: u64,
-    /// Events for sessions without a connection.
-    mailboxes: BTreeMap<SessionId, Vec<SessionEvent>>,
     /// Total steps across all shards.
     steps: u64,
     effects: Vec<BrokerEffect>,
@@ -96,6 +91,19 @@ impl SimBroker {
     /// Returns the effects produced since the last call.
     pub fn take_effects(&mut self) -> Vec<BrokerEffect> {
         std::mem::take(&mut self.effects)
+    }
+
+    /// Runs `act` on the sessions and routes their outputs.
+    pub fn with_sessions<T>(&mut self, act: impl FnOnce(&mut Sessions) -> T) -> T {
+        let result = act(&mut self.sessions);
+        for output in self.sessions.take_outputs() {
+            match output {
+                SessionOutput::Effect(effect) => self.effects.push(effect),
+                SessionOutput::Command(command) => self.send_to_topic(command),
+                SessionOutput::FindOwner(..) => unreachable!("only a cluster looks for owners"),
+            }
+        }
+        result
     }
 
     /// Runs a shard on all its queued inputs.
@@ -360,7 +368,7 @@ impl SimBroker {
             self.send_to_shard(shard.index(), input);
         }
         for message in outputs.events.drain(..) {
-            self.route_event(message);
+            self.with_sessions(|sessions| sessions.route_event(message));
         }
     }
 }

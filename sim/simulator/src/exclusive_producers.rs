@@ -1,7 +1,7 @@
 //! Producers that compete for exclusive access to a topic. They have no connections and send
 //! commands directly to the shard, as sessions do.
 
-use crate::broker::SimBroker;
+use crate::broker::Sessions;
 use crate::counts::Counts;
 use hulse_events::{AccessMode, AddProducer, Publish, SessionEvent, ToTopic, TopicCommand};
 use hulse_io::Rng;
@@ -82,7 +82,7 @@ impl ExclusiveProducer {
     /// Handles pending events and takes one action. `session` must be an unused id.
     pub fn step(
         &mut self,
-        broker: &mut SimBroker,
+        sessions: &mut Sessions,
         session: SessionId,
         now: Now,
         draining: bool,
@@ -90,12 +90,12 @@ impl ExclusiveProducer {
         counts: &mut Counts,
     ) {
         if self.state != State::HalfOpen {
-            for event in broker.take_events(self.session) {
-                self.handle_event(event, broker, counts);
+            for event in sessions.take_events(self.session) {
+                self.handle_event(event, sessions, counts);
             }
         }
         if self.stale_session.is_some() && (draining || rng.chance(1, 4)) {
-            self.close_stale_session(broker);
+            self.close_stale_session(sessions);
         }
         match self.state {
             State::Closed if draining && self.is_done => {}
@@ -103,10 +103,10 @@ impl ExclusiveProducer {
                 self.session = session;
                 self.state = State::Opening;
                 let add = self.random_request(rng);
-                self.send(broker, TopicCommand::AddProducer(Box::new(add)));
+                self.send(sessions, TopicCommand::AddProducer(Box::new(add)));
             }
             State::HalfOpen => {
-                self.close_stale_session(broker);
+                self.close_stale_session(sessions);
                 self.stale_session = Some(self.session);
                 self.state = State::Closed;
             }
@@ -114,26 +114,26 @@ impl ExclusiveProducer {
             State::Waiting if draining => {}
             State::Open if draining => {
                 self.is_done = true;
-                self.close(broker);
+                self.close(sessions);
             }
             State::Waiting | State::Open => match rng.below(24) {
                 0 => self.state = State::HalfOpen,
-                1 => self.close(broker),
-                _ if self.state == State::Open => self.publish(broker, now),
+                1 => self.close(sessions),
+                _ if self.state == State::Open => self.publish(sessions, now),
                 _ => {}
             },
         }
     }
 
     /// Lets the broker notice the earlier disconnect.
-    fn close_stale_session(&mut self, broker: &mut SimBroker) {
+    fn close_stale_session(&mut self, sessions: &mut Sessions) {
         if let Some(stale_session) = self.stale_session.take() {
             let command = TopicCommand::SessionClosed;
-            self.send_as(stale_session, broker, command);
+            self.send_as(stale_session, sessions, command);
         }
     }
 
-    fn handle_event(&mut self, event: SessionEvent, broker: &mut SimBroker, counts: &mut Counts) {
+    fn handle_event(&mut self, event: SessionEvent, sessions: &mut Sessions, counts: &mut Counts) {
         match event {
             SessionEvent::ProducerReady { ready: false, .. } => {
                 counts.add("exclusive access waited for");
@@ -161,7 +161,7 @@ impl ExclusiveProducer {
                 self.state = State::Closed;
             }
             SessionEvent::CheckLiveness { token, .. } => {
-                self.send(broker, TopicCommand::ConnectionAlive { token });
+                self.send(sessions, TopicCommand::ConnectionAlive { token });
             }
             _ => {}
         }
@@ -183,16 +183,16 @@ impl ExclusiveProducer {
         }
     }
 
-    fn close(&mut self, broker: &mut SimBroker) {
+    fn close(&mut self, sessions: &mut Sessions) {
         self.state = State::Closing;
         let command = TopicCommand::CloseProducer {
             request_id: REQUEST,
             producer_id: PRODUCER,
         };
-        self.send(broker, command);
+        self.send(sessions, command);
     }
 
-    fn publish(&mut self, broker: &mut SimBroker, now: Now) {
+    fn publish(&mut self, sessions: &mut Sessions, now: Now) {
         self.next_sequence_id += 1;
         let metadata = MessageMetadata {
             producer_name: Some(format!("exclusive-{}", self.number)),
@@ -208,15 +208,15 @@ impl ExclusiveProducer {
             deliver_at_ms: None,
             entry: encode_entry(&metadata, b"mine"),
         };
-        self.send(broker, TopicCommand::Publish(publish));
+        self.send(sessions, TopicCommand::Publish(publish));
     }
 
-    fn send(&self, broker: &mut SimBroker, command: TopicCommand) {
-        self.send_as(self.session, broker, command);
+    fn send(&self, sessions: &mut Sessions, command: TopicCommand) {
+        self.send_as(self.session, sessions, command);
     }
 
-    fn send_as(&self, session: SessionId, broker: &mut SimBroker, command: TopicCommand) {
-        broker.send_to_topic(ToTopic {
+    fn send_as(&self, session: SessionId, sessions: &mut Sessions, command: TopicCommand) {
+        sessions.send_to_topic(ToTopic {
             topic: self.topic.clone(),
             session,
             command,

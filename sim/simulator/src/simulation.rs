@@ -311,10 +311,10 @@ impl Simulation {
                 self.check_disk_space()
             }
             Event::SessionEvents(generation, session) if generation == self.generation => {
-                self.with_broker(|broker, now| broker.handle_session_events(session, now));
+                self.with_sessions(|sessions, now| sessions.handle_session_events(session, now));
             }
             Event::SessionWake(generation, session) if generation == self.generation => {
-                self.with_broker(|broker, now| broker.handle_timeout(session, now));
+                self.with_sessions(|sessions, now| sessions.handle_timeout(session, now));
             }
             // The event belongs to an earlier broker generation.
             _ => return Ok(()),

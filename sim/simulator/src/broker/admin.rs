@@ -2,7 +2,7 @@
 //! producers.
 
 use super::SimBroker;
-use hulse_events::{AdminOp, Policies, SessionEvent, ToTopic, TopicCommand};
+use hulse_events::{AdminOp, Policies, ToTopic, TopicCommand};
 use hulse_model::{NamespaceName, Now, SessionId, TopicName};
 use hulse_resources::{ResourceOp, ResourceRequest, Step};
 use hulse_shard::ShardInput;
@@ -101,10 +101,5 @@ impl SimBroker {
     pub fn send_to_topic(&mut self, command: ToTopic) {
         let shard_index = self.shard_of(&command.topic);
         self.send_to_shard(shard_index, ShardInput::Command(command));
-    }
-
-    /// Takes the events queued for a session without a connection.
-    pub fn take_events(&mut self, session: SessionId) -> Vec<SessionEvent> {
-        self.mailboxes.remove(&session).unwrap_or_default()
     }
 }

@@ -172,33 +172,12 @@ impl SimBroker {
         check_ctx: &CheckContext<'_>,
         model: &ReferenceModel,
     ) -> Result<(), Violation> {
-        let CheckContext { plan, now, .. } = *check_ctx;
         (0..self.shards.len())
             .try_for_each(|number| self.check_stalls(number, model, check_ctx))?;
         let mut topics: Vec<&Topic> = self.topics().collect();
         topics.sort_by_key(|topic| topic.name().as_str().to_owned());
         for topic in topics {
-            check_permits(&topic.stats(), model)?;
-            topic.check();
-            let name = topic.name();
-            if let Some((subscription, position)) = topic.find_unexplained(now) {
-                let text = format!("{name} '{subscription}': {position}");
-                return Err(Violation::new("unexplained wait", text));
-            }
-            check_no_stall(topic)?;
-            for subscription in plan.subscriptions_of(name) {
-                let explanation = topic.why(subscription, None, now);
-                if let Some(explanation) =
-                    explanation.filter(|explanation| explanation.reason != "caught-up")
-                {
-                    let text = format!(
-                        "{name}, {}: {:?} {}",
-                        explanation.about, explanation.position, explanation.text
-                    );
-                    return Err(Violation::new("undelivered backlog", text));
-                }
-            }
-            check_topic_leaks(topic)?;
+            check_topic_drained(topic, model, check_ctx)?;
         }
         self.check_no_leaks()
     }
@@ -207,16 +186,7 @@ impl SimBroker {
     /// dead-lettered.
     #[must_use]
     pub fn has_deferred_messages(&self, plan: &Plan, now: Now) -> bool {
-        self.topics().any(|topic| {
-            let mut names = plan.subscriptions_of(topic.name());
-            names.any(|name| {
-                let explanation = topic.why(name, None, now);
-                explanation.is_some_and(|explanation| {
-                    let waits = ["resting", "delayed"].contains(&explanation.reason.as_str());
-                    waits || explanation.reason.starts_with("dead-letter")
-                })
-            })
-        })
+        self.topics().any(|topic| is_deferring(topic, plan, now))
     }
 
     /// Whether every recreated subscription exists and has caught up, which its clients cannot
@@ -235,17 +205,76 @@ impl SimBroker {
     /// Topic stats, for a failure report.
     #[must_use]
     pub fn stats_report(&self) -> String {
-        let mut lines = Vec::new();
-        for topic in self.topics() {
-            let stats = topic.stats();
+        stats_report(self.topics())
+    }
+}
+
+/// May be called at any time.
+///
+/// # Errors
+/// The topic's permits differ from the model's, or it reports a stall itself.
+pub(crate) fn check_topic_state(topic: &Topic, model: &ReferenceModel) -> Result<(), Violation> {
+    check_permits(&topic.stats(), model)?;
+    topic.check();
+    check_no_stall(topic)
+}
+
+/// Call once all messages are acked and nothing is in flight.
+///
+/// # Errors
+/// A message is still waiting, or state has leaked.
+pub(crate) fn check_topic_drained(
+    topic: &Topic,
+    model: &ReferenceModel,
+    check_ctx: &CheckContext<'_>,
+) -> Result<(), Violation> {
+    let CheckContext { plan, now, .. } = *check_ctx;
+    check_topic_state(topic, model)?;
+    let name = topic.name();
+    if let Some((subscription, position)) = topic.find_unexplained(now) {
+        let text = format!("{name} '{subscription}': {position}");
+        return Err(Violation::new("unexplained wait", text));
+    }
+    for subscription in plan.subscriptions_of(name) {
+        let explanation = topic.why(subscription, None, now);
+        if let Some(explanation) =
+            explanation.filter(|explanation| explanation.reason != "caught-up")
+        {
+            let text = format!(
+                "{name}, {}: {:?} {}",
+                explanation.about, explanation.position, explanation.text
+            );
+            return Err(Violation::new("undelivered backlog", text));
+        }
+    }
+    check_topic_leaks(topic)
+}
+
+/// Whether a subscription's first unacked message is delayed, in backoff or being dead-lettered.
+pub(crate) fn is_deferring(topic: &Topic, plan: &Plan, now: Now) -> bool {
+    let mut names = plan.subscriptions_of(topic.name());
+    names.any(|name| {
+        let explanation = topic.why(name, None, now);
+        explanation.is_some_and(|explanation| {
+            let waits = ["resting", "delayed"].contains(&explanation.reason.as_str());
+            waits || explanation.reason.starts_with("dead-letter")
+        })
+    })
+}
+
+/// Formats the stats of topics.
+pub(crate) fn stats_report<'a>(topics: impl Iterator<Item = &'a Topic>) -> String {
+    let mut lines = Vec::new();
+    for topic in topics {
+        let stats = topic.stats();
+        lines.push(format!(
+            "{}: last {:?}, pending clients {}",
+            topic.name(),
+            stats.last_position,
+            stats.pending_admissions
+        ));
+        for subscription in stats.subscriptions {
             lines.push(format!(
-                "{}: last {:?}, pending clients {}",
-                topic.name(),
-                stats.last_position,
-                stats.pending_admissions
-            ));
-            for subscription in stats.subscriptions {
-                lines.push(format!(
                     "  {} {:?}: mark-delete {}, backlog {}, individually acked {}, unacked {}, replay {}, delayed {}, active {:?}",
                     subscription.name,
                     subscription.kind,
@@ -257,20 +286,19 @@ impl SimBroker {
                     subscription.delayed_entries,
                     subscription.active,
                 ));
-                for consumer in subscription.consumers {
-                    lines.push(format!(
-                        "    {} consumer {}: permits {}, unacked {}, unwritten {} bytes",
-                        consumer.session,
-                        consumer.consumer_id,
-                        consumer.permits,
-                        consumer.unacked_messages,
-                        consumer.unwritten_bytes
-                    ));
-                }
+            for consumer in subscription.consumers {
+                lines.push(format!(
+                    "    {} consumer {}: permits {}, unacked {}, unwritten {} bytes",
+                    consumer.session,
+                    consumer.consumer_id,
+                    consumer.permits,
+                    consumer.unacked_messages,
+                    consumer.unwritten_bytes
+                ));
             }
         }
-        lines.join("\n")
     }
+    lines.join("\n")
 }
 
 fn published_ms(entry: &[u8]) -> u64 {

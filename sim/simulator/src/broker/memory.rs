@@ -5,7 +5,6 @@ use super::SimBroker;
 use super::inspection::leak_violation;
 use crate::plan::Plan;
 use crate::violation::Violation;
-use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_topic::TopicStats;
 
 impl SimBroker {
@@ -15,9 +14,9 @@ impl SimBroker {
     /// A memory limit is exceeded.
     pub(super) fn check_memory_limits(&self, number: usize, plan: &Plan) -> Result<(), Violation> {
         // Backpressure starts once a limit is passed, so allow for one extra item.
-        let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
-        for (id, connection) in &self.connections {
-            for (what, level, max) in connection.session.backpressure_levels() {
+        let slack = u64::from(self.sessions.frame_bytes_max());
+        for (id, session) in self.sessions.iter() {
+            for (what, level, max) in session.backpressure_levels() {
                 let slack = if what.contains("bytes") { slack } else { 1 };
                 check_limit(&format!("connection {}: {what}", id.0), level, max + slack)?;
             }
@@ -36,7 +35,7 @@ impl SimBroker {
         stats: &TopicStats,
         plan: &Plan,
     ) -> Result<(), Violation> {
-        let slack = u64::from(max_frame_size(self.session_settings.max_message_size));
+        let slack = u64::from(self.sessions.frame_bytes_max());
         let max = plan.limits.unwritten_bytes_max;
         let subscriptions = stats.subscriptions.iter();
         let mut consumers = subscriptions.flat_map(|subscription| &subscription.consumers);
@@ -68,10 +67,10 @@ impl SimBroker {
                 ));
             }
         }
-        for (id, connection) in &self.connections {
+        for (id, session) in self.sessions.iter() {
             let owner = format!("connection {}", id.0);
-            let requests = connection.session.pending_requests() as u64;
-            let in_flight = connection.session.backpressure_levels();
+            let requests = session.pending_requests() as u64;
+            let in_flight = session.backpressure_levels();
             let levels = in_flight.into_iter().map(|(what, level, _)| (what, level));
             let mut kept = levels.chain([("pending requests", requests)]);
             if let Some((what, count)) = kept.find(|(_, count)| *count > 0) {

@@ -53,26 +53,7 @@ impl SimBroker {
             return Ok(());
         };
         let mut topics = sim_shard.shard.manager().topics();
-        let stalled = topics.find_map(|topic| {
-            let number = check_ctx.plan.topic_index(topic.name())?;
-            Some((topic, model.find_stalled(number, check_ctx)?))
-        });
-        let Some((topic, stalled)) = stalled else {
-            return Ok(());
-        };
-        let name = &stalled.subscription.name;
-        let explanation = topic.why(name, Some(stalled.position), check_ctx.now);
-        // Recent messages expire along with an older message stored after them. The `expiry` check
-        // covers that.
-        let is_gone =
-            |explanation: &Explanation| ["acknowledged", "trimmed"].contains(&&*explanation.reason);
-        if check_ctx.plan.has_ttl() && explanation.as_ref().is_some_and(is_gone) {
-            return Ok(());
-        }
-        // Any other explanation does not excuse the stall, but helps with debugging.
-        let explanation = explanation.map_or_else(String::new, |explanation| explanation.text);
-        let text = format!("{}; the broker reports: {explanation}", stalled.text);
-        Err(Violation::new(stalls::CHECK, text))
+        topics.try_for_each(|topic| check_topic_stalls(topic, model, check_ctx))
     }
 
     /// Whether a shard has no queued input, pending storage request or expired timer.
@@ -96,6 +77,34 @@ impl SimBroker {
                 .iter()
                 .all(|(caller, _)| *caller != number)
     }
+}
+
+/// Call only while the topic's shard is idle.
+///
+/// # Errors
+/// A deliverable message is waiting.
+pub(crate) fn check_topic_stalls(
+    topic: &Topic,
+    model: &ReferenceModel,
+    check_ctx: &CheckContext<'_>,
+) -> Result<(), Violation> {
+    let number = check_ctx.plan.topic_index(topic.name());
+    let Some(stalled) = number.and_then(|number| model.find_stalled(number, check_ctx)) else {
+        return Ok(());
+    };
+    let name = &stalled.subscription.name;
+    let explanation = topic.why(name, Some(stalled.position), check_ctx.now);
+    // Recent messages expire along with an older message stored after them. The `expiry` check
+    // covers that.
+    let is_gone =
+        |explanation: &Explanation| ["acknowledged", "trimmed"].contains(&&*explanation.reason);
+    if check_ctx.plan.has_ttl() && explanation.as_ref().is_some_and(is_gone) {
+        return Ok(());
+    }
+    // Any other explanation does not excuse the stall, but helps with debugging.
+    let explanation = explanation.map_or_else(String::new, |explanation| explanation.text);
+    let text = format!("{}; the broker reports: {explanation}", stalled.text);
+    Err(Violation::new(stalls::CHECK, text))
 }
 
 /// Compares the permits of a topic's consumers with the model.

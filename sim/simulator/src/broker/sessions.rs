@@ -1,23 +1,45 @@
 //! The broker's side of connections: frame decoding, sessions and frame encoding.
 
-use super::{BrokerEffect, SimBroker};
+use super::BrokerEffect;
 use crate::exclusive_producers::is_exclusive_session;
 use bytes::{Bytes, BytesMut};
-use hulse_events::{SessionEvent, ToSession};
+use hulse_events::{OwnerRequest, SessionEvent, ToSession, ToTopic};
 use hulse_model::{Now, SessionId};
 use hulse_pulsar_wire::frame::{
     decode_frame, encode_command, encode_payload_header, max_frame_size,
 };
 use hulse_session::{
-    AllowAll, OutFrame, Session, SessionEffect, SessionInput, WriteToken, WrittenFrames,
+    AllowAll, OutFrame, Session, SessionEffect, SessionInput, SessionSettings, WriteToken,
+    WrittenFrames,
 };
-use hulse_shard::ShardInput;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+/// The sessions of one broker process.
+pub struct Sessions {
+    settings: Arc<SessionSettings>,
+    connections: BTreeMap<SessionId, Connection>,
+    /// Whether any connection may have frames to write.
+    has_frames: bool,
+    /// Events for sessions without a connection.
+    mailboxes: BTreeMap<SessionId, Vec<SessionEvent>>,
+    outputs: Vec<SessionOutput>,
+}
+
+/// An action for the broker to perform.
+#[derive(Debug)]
+pub enum SessionOutput {
+    /// Pass this on to the simulation.
+    Effect(BrokerEffect),
+    /// Queue a command at its topic's shard.
+    Command(ToTopic),
+    /// Answer a lookup in a cluster.
+    FindOwner(SessionId, OwnerRequest),
+}
+
 /// A session and its buffers.
-pub(super) struct Connection {
-    pub session: Session,
+struct Connection {
+    session: Session,
     inbound: BytesMut,
     outbox: VecDeque<(Bytes, WriteToken)>,
     written: WrittenFrames,
@@ -26,10 +48,49 @@ pub(super) struct Connection {
     closing: bool,
 }
 
-impl SimBroker {
+impl Sessions {
+    /// Starts without connections.
+    #[must_use]
+    pub fn new(settings: SessionSettings) -> Sessions {
+        Sessions {
+            settings: Arc::new(settings),
+            connections: BTreeMap::new(),
+            has_frames: false,
+            mailboxes: BTreeMap::new(),
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Returns the outputs produced since the last call.
+    pub fn take_outputs(&mut self) -> Vec<SessionOutput> {
+        std::mem::take(&mut self.outputs)
+    }
+
+    /// Sends a command for a session without a connection.
+    pub fn send_to_topic(&mut self, command: ToTopic) {
+        self.outputs.push(SessionOutput::Command(command));
+    }
+
+    /// Takes the events queued for a session without a connection.
+    pub fn take_events(&mut self, session: SessionId) -> Vec<SessionEvent> {
+        self.mailboxes.remove(&session).unwrap_or_default()
+    }
+
+    /// The sessions that have a connection.
+    pub fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> {
+        let connections = self.connections.iter();
+        connections.map(|(id, connection)| (*id, &connection.session))
+    }
+
+    /// The largest frame that a client may send.
+    #[must_use]
+    pub fn frame_bytes_max(&self) -> u32 {
+        max_frame_size(self.settings.max_message_size)
+    }
+
     /// Creates the session for a new connection.
     pub fn handle_connect(&mut self, id: SessionId, now: Now) {
-        let settings = Arc::clone(&self.session_settings);
+        let settings = Arc::clone(&self.settings);
         let session = Session::new(
             id,
             settings,
@@ -37,8 +98,11 @@ impl SimBroker {
             format!("client-{}", id.0),
             now,
         );
-        self.effects
-            .push(BrokerEffect::SessionWake(id, session.next_deadline()));
+        self.outputs
+            .push(SessionOutput::Effect(BrokerEffect::SessionWake(
+                id,
+                session.next_deadline(),
+            )));
         let connection = Connection {
             session,
             inbound: BytesMut::new(),
@@ -121,7 +185,8 @@ impl SimBroker {
         }
     }
 
-    pub(super) fn route_event(&mut self, event: ToSession) {
+    /// Queues an event for its session.
+    pub fn route_event(&mut self, event: ToSession) {
         if is_exclusive_session(event.session) {
             self.mailboxes
                 .entry(event.session)
@@ -134,14 +199,16 @@ impl SimBroker {
             return;
         };
         if connection.mailbox.is_empty() {
-            self.effects
-                .push(BrokerEffect::SessionEvents(event.session));
+            self.outputs
+                .push(SessionOutput::Effect(BrokerEffect::SessionEvents(
+                    event.session,
+                )));
         }
         connection.mailbox.push(event.event);
     }
 
     fn decode(&mut self, id: SessionId, now: Now) {
-        let frame_bytes_max = max_frame_size(self.session_settings.max_message_size);
+        let frame_bytes_max = self.frame_bytes_max();
         while let Some(connection) = self.connections.get_mut(&id)
             && !connection.reading_paused
             && !connection.closing
@@ -173,26 +240,32 @@ impl SimBroker {
                     self.has_frames = true;
                 }
                 SessionEffect::Command(command) => commands.push(command),
+                SessionEffect::FindOwner(request) => {
+                    self.outputs.push(SessionOutput::FindOwner(id, request))
+                }
                 // Simulated clients never list topics.
                 SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
-                | SessionEffect::FindOwner(_)
                 | SessionEffect::EndWatch { .. } => {}
                 SessionEffect::WakeAt(instant) => {
-                    self.effects.push(BrokerEffect::SessionWake(id, instant))
+                    self.outputs
+                        .push(SessionOutput::Effect(BrokerEffect::SessionWake(
+                            id, instant,
+                        )))
                 }
                 SessionEffect::PauseReading => connection.reading_paused = true,
                 SessionEffect::ResumeReading => connection.reading_paused = false,
                 SessionEffect::Close { reason } => {
                     connection.closing = true;
-                    self.effects
-                        .push(BrokerEffect::Close(id, reason.to_string()));
+                    self.outputs.push(SessionOutput::Effect(BrokerEffect::Close(
+                        id,
+                        reason.to_string(),
+                    )));
                 }
             }
         }
         for command in commands {
-            let shard_index = self.shard_of(&command.topic);
-            self.send_to_shard(shard_index, ShardInput::Command(command));
+            self.send_to_topic(command);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Starts the broker from the disk's contents: empty, cleanly closed or left by a crash.
 
-use super::{SimBroker, SimShard};
+use super::{Sessions, SimBroker, SimShard};
 use crate::bootstrap;
 use crate::plan::Plan;
 use hulse_bookie::{Bookie, LocalLedgerStore};
@@ -13,7 +13,7 @@ use hulse_session::SessionSettings;
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardSettings};
 use hulse_sim_io::SimDisk;
 use hulse_topic::{DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,20 +65,17 @@ impl SimBroker {
             reads: VecDeque::new(),
             metadata,
             metadata_inbox: Vec::new(),
-            connections: BTreeMap::new(),
-            has_frames: false,
-            session_settings: Arc::new(session_settings(plan)),
+            sessions: Sessions::new(session_settings(plan)),
             shutting_down: false,
             segments_scanned: report.scanned,
             disk_is_full: false,
             last_admin_request_id: 0,
-            mailboxes: BTreeMap::new(),
             steps: 0,
             effects: Vec::new(),
         };
         for number in 0..plan.shards {
             broker.shards.push(SimShard {
-                shard: shard(plan, number, generation),
+                shard: Shard::new(shard_settings(plan, number, generation)),
                 ledgers: LocalLedgerStore::new(BOOKIE_ID),
                 inbox: Vec::new(),
                 outputs: ShardOutputs::default(),
@@ -103,7 +100,7 @@ fn log_settings(plan: &Plan) -> LogSettings {
     }
 }
 
-fn session_settings(plan: &Plan) -> SessionSettings {
+pub(crate) fn session_settings(plan: &Plan) -> SessionSettings {
     SessionSettings {
         // A larger entry would not fit in a segment.
         max_message_size: plan.segment_bytes / 4,
@@ -113,7 +110,7 @@ fn session_settings(plan: &Plan) -> SessionSettings {
     }
 }
 
-fn shard(plan: &Plan, number: usize, generation: u32) -> Shard {
+pub(crate) fn shard_settings(plan: &Plan, number: usize, generation: u32) -> ShardSettings {
     let limits = &plan.limits;
     let topic = TopicSettings {
         read_entries_max: 7,
@@ -159,7 +156,7 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> Shard {
         retry_pause: Duration::from_millis(50),
         ..hulse_managed_ledger::Settings::default()
     };
-    let settings = ShardSettings {
+    ShardSettings {
         shard_index: (ShardId(number as u32), plan.shards),
         topic: Arc::new(topic),
         names: Arc::new(ProducerNameGenerator::new(
@@ -174,6 +171,5 @@ fn shard(plan: &Plan, number: usize, generation: u32) -> Shard {
         requires_leases: false,
         cluster: "standalone".to_owned(),
         topic_policies_enabled: true,
-    };
-    Shard::new(settings)
+    }
 }

@@ -28,7 +28,9 @@ impl Simulation {
             (&mut self.broker, self.exclusive_producers.get_mut(number))
         {
             let (rng, counts) = (&mut self.rng, &mut self.counts);
-            producer.step(broker, session, now, self.draining, rng, counts);
+            broker.with_sessions(|sessions| {
+                producer.step(sessions, session, now, self.draining, rng, counts)
+            });
         }
         let pause = Duration::from_millis(1) + self.random_delay(Duration::from_millis(15));
         self.events

@@ -1,7 +1,7 @@
 //! Drives the broker: runs its steps, applies its effects and delivers its network input.
 
 use super::{Event, Simulation};
-use crate::broker::{BrokerEffect, SimBroker};
+use crate::broker::{BrokerEffect, Sessions, SimBroker};
 use crate::link::{Arrival, Direction};
 use crate::violation::Violation;
 use hulse_model::{Now, SessionId};
@@ -13,6 +13,10 @@ impl Simulation {
         if let Some(broker) = &mut self.broker {
             act(broker, now);
         }
+    }
+
+    pub(super) fn with_sessions(&mut self, act: impl FnOnce(&mut Sessions, Now)) {
+        self.with_broker(|broker, now| broker.with_sessions(|sessions| act(sessions, now)));
     }
 
     pub(super) fn step_shard(&mut self, number: usize) -> Result<(), Violation> {
@@ -54,12 +58,12 @@ impl Simulation {
         let session = SessionId(id);
         match arrival {
             Arrival::Bytes(bytes) if is_current => {
-                self.with_broker(|broker, now| broker.handle_bytes(session, &bytes, now));
+                self.with_sessions(|sessions, now| sessions.handle_bytes(session, &bytes, now));
             }
             Arrival::Bytes(_) => {}
             Arrival::End => {
                 if is_current {
-                    self.with_broker(|broker, now| broker.handle_disconnect(session, now));
+                    self.with_sessions(|sessions, now| sessions.handle_disconnect(session, now));
                 }
                 self.end_down_stream(id);
             }
@@ -139,12 +143,12 @@ impl Simulation {
             return;
         };
         let capacity = self.plan.limits.in_flight_bytes_max;
-        for session in broker.writers() {
+        for session in broker.with_sessions(Sessions::writers) {
             let Some(link) = self.links.get_mut(&session.0) else {
                 continue;
             };
             while link.down.has_capacity(capacity)
-                && let Some(frame) = broker.take_frame(session)
+                && let Some(frame) = broker.with_sessions(|sessions| sessions.take_frame(session))
             {
                 for instant in link
                     .down
@@ -154,7 +158,7 @@ impl Simulation {
                         .schedule_at(instant, Event::Arrival(session.0, Direction::Down));
                 }
             }
-            broker.frames_written(session, now);
+            broker.with_sessions(|sessions| sessions.frames_written(session, now));
         }
     }
 

@@ -22,7 +22,7 @@ impl Simulation {
         };
         self.last_link_id += 1;
         let id = self.last_link_id;
-        broker.handle_connect(SessionId(id), self.events.now());
+        broker.with_sessions(|sessions| sessions.handle_connect(SessionId(id), self.events.now()));
         let link = Link {
             client: number,
             generation: self.generation,

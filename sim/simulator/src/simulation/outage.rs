@@ -1,7 +1,7 @@
 //! Broker outages and restarts: power cuts, kills and graceful stops.
 
 use super::{Event, Simulation};
-use crate::broker::SimBroker;
+use crate::broker::{Sessions, SimBroker};
 use crate::exclusive_producers::ExclusiveProducer;
 use crate::power_cuts::{Cut, name_of};
 use crate::violation::Violation;
@@ -99,7 +99,7 @@ impl Simulation {
         }
         self.counts.add("stops begun");
         self.log(format_args!("graceful shutdown starts"));
-        self.with_broker(SimBroker::begin_shutdown);
+        self.with_sessions(Sessions::begin_shutdown);
         self.events
             .schedule_after(SHUTDOWN_GRACE, Event::ShutDownShards(self.generation));
     }
