@@ -84,7 +84,13 @@ impl SimClient {
     /// Creates a disconnected client from its plan.
     #[must_use]
     pub fn new(plan: &Plan, client_plan: &ClientPlan, number: usize) -> SimClient {
-        let settings = ClientSettings {
+        SimClient::with_settings(plan, client_plan, SimClient::settings(number))
+    }
+
+    /// The usual settings of the client with this index.
+    #[must_use]
+    pub fn settings(number: usize) -> ClientSettings {
+        ClientSettings {
             // The broker sends the end-of-topic notification only to some client versions.
             client_version: "Pulsar-Java-simulator".to_owned(),
             // Varies by client, to stagger reconnects.
@@ -92,7 +98,16 @@ impl SimClient {
             backoff_max: Duration::from_millis(800),
             operation_timeout: Duration::from_secs(5),
             ..ClientSettings::default()
-        };
+        }
+    }
+
+    /// Creates a disconnected client with other settings.
+    #[must_use]
+    pub fn with_settings(
+        plan: &Plan,
+        client_plan: &ClientPlan,
+        settings: ClientSettings,
+    ) -> SimClient {
         let topic_name = |topic: usize| {
             plan.topics
                 .get(topic)
@@ -151,6 +166,17 @@ impl SimClient {
         self.generation = generation;
         self.inbound.clear();
         self.handle(ClientInput::Connected, ctx)
+    }
+
+    /// In a cluster, the generation counts the owners of the topic that the client consumes.
+    pub fn set_generation(&mut self, generation: u32) {
+        self.generation = generation;
+    }
+
+    /// The `host:port` that a lookup has named for the next connection.
+    #[must_use]
+    pub fn target_broker(&self) -> Option<&str> {
+        self.client.target_broker()
     }
 
     /// Handles a lost connection or a failed connection attempt.
@@ -306,7 +332,13 @@ impl SimClient {
 
     fn handle_event(&mut self, event: ClientEvent, ctx: &mut Context<'_>) -> Result<(), Violation> {
         match event {
-            ClientEvent::Ready { .. } | ClientEvent::Disconnected => Ok(()),
+            ClientEvent::Ready { .. } => Ok(()),
+            ClientEvent::Disconnected => {
+                self.consumers
+                    .iter_mut()
+                    .for_each(|consumer| consumer.is_open = false);
+                Ok(())
+            }
             ClientEvent::ProducerCreated { .. }
             | ClientEvent::ProducerReopened { .. }
             | ClientEvent::ProducerBlocked { .. }

@@ -1,4 +1,4 @@
-//! The simulator's subcommands: `cuts`, `syncs` and `run`.
+//! The simulator's subcommands: `cuts`, `syncs`, `run` and `cluster`.
 
 pub mod arguments;
 mod coverage;

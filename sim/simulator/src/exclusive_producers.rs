@@ -79,6 +79,13 @@ impl ExclusiveProducer {
         self.state = State::Closed;
     }
 
+    /// Disconnects from a broker that no longer owns the topic.
+    pub fn disconnect(&mut self, sessions: &mut Sessions) {
+        self.close_stale_session(sessions);
+        self.send(sessions, TopicCommand::SessionClosed);
+        self.state = State::Closed;
+    }
+
     /// Handles pending events and takes one action. `session` must be an unused id.
     pub fn step(
         &mut self,

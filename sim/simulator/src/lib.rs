@@ -5,7 +5,7 @@
 //! run reports its trace, event counts and any violated invariant.
 //!
 //! Start with [`plan`] and [`simulation`], then [`broker`], [`client`] and [`checks`]. [`commands`]
-//! implements the command line.
+//! implements the command line. [`cluster`] runs several brokers with the same clients and checks.
 
 pub mod plan;
 
@@ -16,6 +16,8 @@ pub mod simulation;
 
 pub mod bootstrap;
 pub mod broker;
+
+pub mod cluster;
 
 pub mod client;
 pub mod exclusive_producers;

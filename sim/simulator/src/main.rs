@@ -1,7 +1,7 @@
-//! `hulse-simulator`: seeded runs with power cuts, skipped syncs or the full workload.
+//! `hulse-simulator`: seeded runs with power cuts, skipped syncs, the full workload or a cluster.
 
 use hulse_simulator::commands::arguments::{self, Command};
-use hulse_simulator::commands::{cuts, cuts_one, run, run_one, syncs};
+use hulse_simulator::commands::{Scenario, cuts, cuts_one, run, run_one, syncs};
 use std::process::ExitCode;
 
 /// A run makes so many small allocations that they take a quarter of its time.
@@ -24,8 +24,10 @@ fn main() -> ExitCode {
             without,
         } => cuts_one(seed, trace, without),
         Command::Syncs { seeds } => syncs(seeds),
-        Command::Run(range) => run(&range),
-        Command::RunOne { seed, trace } => run_one(seed, trace),
+        Command::Run(range) => run(&range, &Scenario::Full),
+        Command::Cluster(range) => run(&range, &Scenario::Cluster(None)),
+        Command::RunOne { seed, trace } => run_one(seed, trace, &Scenario::Full),
+        Command::ClusterOne { seed, trace } => run_one(seed, trace, &Scenario::Cluster(None)),
     };
     if passed {
         ExitCode::SUCCESS

@@ -1,6 +1,7 @@
 //! The configuration that a seed determines before a run: topics, clients and their behaviour.
 
 mod admin_actions;
+mod cluster;
 mod deletions;
 mod features;
 mod limits;
@@ -9,6 +10,7 @@ mod many_consumers;
 use crate::checks::SubscriptionName;
 use crate::link::NetworkProfile;
 pub use admin_actions::AdminAction;
+pub use cluster::ClusterPlan;
 pub use features::{DeadLetterPolicy, MessageFilter, color_of};
 use hulse_events::{InitialPosition, SubscriptionType};
 use hulse_io::Rng;
@@ -162,6 +164,18 @@ impl Plan {
     #[must_use]
     pub fn from_seed(seed: u64, shards: Option<usize>) -> Plan {
         let rng = &mut SimRng::new(seed ^ 0x0070_6c61_6e00_0000);
+        let mut plan = Plan::without_features(seed, shards, rng);
+        plan.add_features(rng);
+        plan.add_many_consumers(seed);
+        plan.add_exclusive_producers(seed);
+        plan.choose_admin_actions(seed);
+        plan.choose_recreated_subscription(seed);
+        plan.choose_terminated_topic(seed);
+        plan.choose_recreated_topic(seed);
+        plan
+    }
+
+    fn without_features(seed: u64, shards: Option<usize>, rng: &mut SimRng) -> Plan {
         let random_shards = if rng.chance(1, 2) { 1 } else { 3 };
         let topics = 1 + rng.below(3) as usize;
         let mut plan = Plan {
@@ -198,13 +212,6 @@ impl Plan {
         };
         plan.add_producers(rng);
         plan.add_consumers(rng);
-        plan.add_features(rng);
-        plan.add_many_consumers(seed);
-        plan.add_exclusive_producers(seed);
-        plan.choose_admin_actions(seed);
-        plan.choose_recreated_subscription(seed);
-        plan.choose_terminated_topic(seed);
-        plan.choose_recreated_topic(seed);
         plan
     }
 

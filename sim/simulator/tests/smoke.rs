@@ -1,6 +1,11 @@
 //! Short versions of the simulator's commands.
 
-use hulse_simulator::commands::{CUTS_PER_SEED, Outcome, Scenario, run_scenario};
+use hulse_simulator::checks::owners;
+use hulse_simulator::cluster::Defect;
+use hulse_simulator::commands::{
+    CUTS_PER_SEED, Outcome, Scenario, run_scenario, run_scenario_with,
+};
+use hulse_simulator::trace::TraceMode;
 use std::sync::{Arc, Mutex};
 
 fn assert_passed(outcome: Outcome) -> Outcome {
@@ -99,6 +104,46 @@ fn skipping_the_metadata_sync_is_detected() {
     let failing_seed =
         (1..=10).find(|seed| run_scenario(*seed, None, &without, None).failure.is_some());
     assert!(failing_seed.is_some());
+}
+
+#[test]
+fn invariants_hold_in_a_cluster() {
+    let (mut takeovers, mut acks) = (0, 0);
+    for seed in 1..=4 {
+        let outcome = assert_passed(run_scenario(seed, None, &Scenario::Cluster(None), None));
+        takeovers += outcome.counts.get("topics taken from a running owner");
+        acks += outcome.confirmed.1;
+    }
+    assert!(takeovers > 0);
+    assert!(acks > 100, "{acks} acks confirmed");
+}
+
+#[test]
+fn same_seed_gives_an_identical_cluster_trace() {
+    let trace = || trace_of(3, 3, &Scenario::Cluster(None));
+    let first = trace();
+    assert!(first.lines().count() > 1000);
+    assert!(first == trace());
+}
+
+/// The check that fails first with a defective store.
+fn first_violation(defect: Defect) -> Option<&'static str> {
+    let scenario = Scenario::Cluster(Some(defect));
+    (1..=30).find_map(|seed| {
+        let failure = run_scenario_with(seed, None, &scenario, TraceMode::Off).failure?;
+        println!("seed {seed}: {}", failure.violation);
+        Some(failure.violation.check)
+    })
+}
+
+#[test]
+fn bookies_that_ignore_fences_are_detected() {
+    assert!(first_violation(Defect::IgnoresFences).is_some());
+}
+
+#[test]
+fn two_owners_of_a_topic_are_detected() {
+    assert_eq!(first_violation(Defect::HidesLeases), Some(owners::CHECK));
 }
 
 /// Seeds that have exposed a fault in the broker or in a checker.

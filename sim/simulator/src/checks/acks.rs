@@ -92,6 +92,11 @@ impl ConfirmedAcks {
         self.end_seek(subscription);
     }
 
+    /// Discards the confirmed acks of a subscription.
+    pub fn forget(&mut self, subscription: &SubscriptionName) {
+        self.subscriptions.remove(subscription);
+    }
+
     /// Records that a seek succeeded or failed.
     pub fn end_seek(&mut self, subscription: &SubscriptionName) {
         self.seeking.remove(subscription);

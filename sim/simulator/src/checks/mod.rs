@@ -5,6 +5,7 @@
 //! - At the shard, where the order is exact: [`shard_checker`], [`acks`], [`active_consumer`],
 //!   [`key_shared`], [`dead_letters`], [`unsubscribes`], [`terminations`], [`deletions`].
 //! - Against the reference [`model`]: [`permits`], [`stalls`], [`lag`].
+//! - In a cluster: [`owners`].
 
 pub mod deduplication;
 pub mod expiry;
@@ -19,6 +20,7 @@ pub mod dead_letters;
 pub mod deletions;
 pub mod exclusive;
 pub mod key_shared;
+pub mod owners;
 pub mod shard_checker;
 pub mod terminations;
 pub mod unsubscribes;

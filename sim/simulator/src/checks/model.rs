@@ -79,6 +79,14 @@ impl ReferenceModel {
         }
     }
 
+    /// Forgets which entries are waiting, because they may be acked without the model seeing it.
+    pub fn forget_backlogs(&mut self) {
+        for backlog in &mut self.backlogs {
+            backlog.waiting.clear();
+            backlog.may_be_incomplete = true;
+        }
+    }
+
     /// Records a command to a topic. `topic` is its index in the plan.
     pub fn on_command(&mut self, topic: usize, command: &ToTopic) {
         let session = command.session;

@@ -94,6 +94,13 @@ impl ShardChecker {
         }
     }
 
+    /// Records a seek at a former owner of the topic, which may still store its result.
+    pub fn on_seek_elsewhere(&mut self, topic: usize) {
+        for subscription in self.model.subscriptions_of(topic) {
+            self.acks.forget(&subscription);
+        }
+    }
+
     /// Records a command to a topic. `topic` is its index in the plan.
     pub fn on_command(&mut self, topic: usize, command: &ToTopic) {
         self.model.on_command(topic, command);

@@ -36,14 +36,23 @@ pub enum Command {
         /// Print every event.
         trace: bool,
     },
+    /// Run a cluster for a range of seeds.
+    Cluster(SeedRange),
+    /// Run a cluster for one seed.
+    ClusterOne {
+        /// The seed.
+        seed: u64,
+        /// Print every event.
+        trace: bool,
+    },
 }
 
 /// The usage text.
 pub const USAGE: &str = "usage: hulse-simulator cuts --count N
        hulse-simulator cuts --seed S [--trace] [--without SYNC]
        hulse-simulator syncs [--seeds N]
-       hulse-simulator run --seeds N [--from S] [--threads N] [--state FILE]
-       hulse-simulator run --seed S [--trace]";
+       hulse-simulator run|cluster --seeds N [--from S] [--threads N] [--state FILE]
+       hulse-simulator run|cluster --seed S [--trace]";
 
 /// Parses the arguments after the program name.
 ///
@@ -94,6 +103,12 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
                 .map_err(|_| format!("{name} requires a number, got {value}"))?,
         );
     }
+    let range = |seeds| SeedRange {
+        from: from.unwrap_or(1),
+        seeds,
+        threads: threads.map_or(THREADS, |threads| threads as usize),
+        state,
+    };
     match (command.as_str(), seed, seeds) {
         ("cuts", Some(seed), None) => Ok(Command::CutsOne {
             seed,
@@ -107,13 +122,10 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Str
             seeds: seeds.unwrap_or(4000),
         }),
         ("run", Some(seed), None) => Ok(Command::RunOne { seed, trace }),
-        ("run", None, Some(seeds)) => Ok(Command::Run(SeedRange {
-            from: from.unwrap_or(1),
-            seeds,
-            threads: threads.map_or(THREADS, |threads| threads as usize),
-            state,
-        })),
-        ("run", ..) => Err("run requires either --seeds N or --seed S".to_owned()),
+        ("run", None, Some(seeds)) => Ok(Command::Run(range(seeds))),
+        ("cluster", Some(seed), None) => Ok(Command::ClusterOne { seed, trace }),
+        ("cluster", None, Some(seeds)) => Ok(Command::Cluster(range(seeds))),
+        ("run" | "cluster", ..) => Err(format!("{command} requires either --seeds N or --seed S")),
         (other, ..) => Err(format!("unknown command or invalid options: {other}")),
     }
 }
@@ -151,6 +163,17 @@ mod tests {
             parse_words("run --seeds 9"),
             Ok(Command::Run(range.clone()))
         );
+        assert_eq!(
+            parse_words("cluster --seeds 9"),
+            Ok(Command::Cluster(range.clone()))
+        );
+        assert_eq!(
+            parse_words("cluster --seed 9"),
+            Ok(Command::ClusterOne {
+                seed: 9,
+                trace: false
+            })
+        );
         range.from = 5;
         range.threads = 1;
         range.state = Some("so far".into());
@@ -186,6 +209,7 @@ mod tests {
             "",
             "dance",
             "run",
+            "cluster",
             "run --seeds",
             "run --seeds many",
             "cuts --what 1",

@@ -102,3 +102,37 @@ pub(super) fn uncovered(counts: &Counts) -> Vec<&'static str> {
         .filter(|name| counts.get(name) == 0);
     missing.collect()
 }
+
+/// A run of this many cluster seeds must cover everything in `CLUSTER_COUNTERS`.
+pub(super) const CLUSTER_SEEDS_FOR_FULL_COVERAGE: u64 = 100;
+
+const CLUSTER_COUNTERS: [&str; 20] = [
+    "fault: a broker is killed",
+    "fault: a pause outlasts the session",
+    "fault: a pause ends within the session",
+    "fault: a metadata partition outlasts the session",
+    "fault: a metadata partition ends within the session",
+    "fault: a broker cannot reach bookies",
+    "fault: clients cannot reach a broker",
+    "fault: a bookie crashes",
+    "fault: a connection breaks",
+    "metadata changes applied after a timeout",
+    "bundles unloaded",
+    "bundles split",
+    "brokers drained",
+    "topics taken from a running owner",
+    "adds refused by a fence",
+    "writes refused by a lease",
+    "ledgers recovered",
+    "ensemble changes",
+    "exclusive access granted",
+    "stall checks on idle shards",
+];
+
+/// The cluster counters that are still zero.
+pub(super) fn uncovered_in_cluster(totals: &Counts) -> Vec<&'static str> {
+    let missing = CLUSTER_COUNTERS
+        .into_iter()
+        .filter(|name| totals.get(name) == 0);
+    missing.collect()
+}

@@ -1,6 +1,8 @@
-//! The `run` command: the full workload over many seeds.
+//! The `run` and `cluster` commands: a workload over many seeds.
 
-use super::coverage::{SEEDS_FOR_FULL_COVERAGE, uncovered};
+use super::coverage::{
+    CLUSTER_SEEDS_FOR_FULL_COVERAGE, SEEDS_FOR_FULL_COVERAGE, uncovered, uncovered_in_cluster,
+};
 use super::progress::Progress;
 use super::scenario::{Outcome, Scenario, run_scenario, run_scenario_with};
 use super::threads::run_parallel;
@@ -30,8 +32,8 @@ pub struct SeedRange {
 
 /// Runs the seeds. Returns whether all invariants held and the required coverage was reached.
 #[must_use]
-pub fn run(range: &SeedRange) -> bool {
-    match run_range(range) {
+pub fn run(range: &SeedRange, scenario: &Scenario) -> bool {
+    match run_range(range, scenario) {
         Ok(passed) => passed,
         Err(error) => {
             println!("{error}");
@@ -40,7 +42,7 @@ pub fn run(range: &SeedRange) -> bool {
     }
 }
 
-fn run_range(range: &SeedRange) -> Result<bool, String> {
+fn run_range(range: &SeedRange, scenario: &Scenario) -> Result<bool, String> {
     let started = Instant::now();
     let end = range.from + range.seeds;
     let known = range.state.as_deref().map(Progress::load).transpose()?;
@@ -50,9 +52,10 @@ fn run_range(range: &SeedRange) -> Result<bool, String> {
     });
     let first = progress.next;
     let mut save_error = None;
+    let run_seed = |seed| run_seed(seed, scenario);
     let passed = run_parallel(first..end, range.threads, run_seed, |outcome| {
         progress.totals.merge(&outcome.counts);
-        if !check_outcome(&outcome) {
+        if !check_outcome(&outcome, scenario) {
             return false;
         }
         progress.next = outcome.seed + 1;
@@ -82,30 +85,36 @@ fn run_range(range: &SeedRange) -> Result<bool, String> {
         return Ok(false);
     }
     println!("all invariants held");
-    let uncovered = uncovered(&progress.totals);
+    let (uncovered, seeds_min) = match scenario {
+        Scenario::Cluster(_) => (
+            uncovered_in_cluster(&progress.totals),
+            CLUSTER_SEEDS_FOR_FULL_COVERAGE,
+        ),
+        _ => (uncovered(&progress.totals), SEEDS_FOR_FULL_COVERAGE),
+    };
     if !uncovered.is_empty() {
         println!("not covered: {}", uncovered.join(", "));
     }
-    Ok(uncovered.is_empty() || range.seeds < SEEDS_FOR_FULL_COVERAGE)
+    Ok(uncovered.is_empty() || range.seeds < seeds_min)
 }
 
 /// Runs one seed. Returns whether all invariants held.
 #[must_use]
-pub fn run_one(seed: u64, trace: bool) -> bool {
+pub fn run_one(seed: u64, trace: bool, scenario: &Scenario) -> bool {
     let sink = trace.then(|| Box::new(|line: &str| println!("{line}")) as _);
-    let outcome = run_scenario(seed, None, &Scenario::Full, sink);
+    let outcome = run_scenario(seed, None, scenario, sink);
     for (name, count) in outcome.counts.iter() {
         println!("{count:>10}  {name}");
     }
-    check_outcome(&outcome)
+    check_outcome(&outcome, scenario)
 }
 
-fn run_seed(seed: u64) -> Outcome {
-    let mut outcome = run_scenario(seed, None, &Scenario::Full, None);
+fn run_seed(seed: u64, scenario: &Scenario) -> Outcome {
+    let mut outcome = run_scenario(seed, None, scenario, None);
     if !seed.is_multiple_of(DETERMINISM_CHECK_INTERVAL) || outcome.failure.is_some() {
         return outcome;
     }
-    let rerun = || run_scenario_with(seed, None, &Scenario::Full, TraceMode::Summary);
+    let rerun = || run_scenario_with(seed, None, scenario, TraceMode::Summary);
     let (first, second) = (rerun(), rerun());
     if (first.trace_hash, first.lines) == (second.trace_hash, second.lines)
         && first.counts == outcome.counts
@@ -114,17 +123,23 @@ fn run_seed(seed: u64) -> Outcome {
         return outcome;
     }
     println!(
-        "seed {seed} is not deterministic: compare two runs of `hulse-simulator run --seed {seed} --trace`"
+        "seed {seed} is not deterministic: compare two runs of `{}`",
+        repro_command(seed, scenario)
     );
     outcome.is_nondeterministic = true;
     outcome
 }
 
-fn check_outcome(outcome: &Outcome) -> bool {
-    match outcome.report(&format!(
-        "hulse-simulator run --seed {} --trace",
-        outcome.seed
-    )) {
+fn repro_command(seed: u64, scenario: &Scenario) -> String {
+    let command = match scenario {
+        Scenario::Cluster(_) => "cluster",
+        _ => "run",
+    };
+    format!("hulse-simulator {command} --seed {seed} --trace")
+}
+
+fn check_outcome(outcome: &Outcome, scenario: &Scenario) -> bool {
+    match outcome.report(&repro_command(outcome.seed, scenario)) {
         None => !outcome.is_nondeterministic,
         Some(report) => {
             println!("{report}");

@@ -1,9 +1,10 @@
 //! Runs one seed through a scenario. A panic is a failed assertion in a component, and is reported
 //! as a violation.
 
+use crate::cluster::{ClusterSimulation, Defect};
 use crate::counts::Counts;
 use crate::simulation::{FaultLevel, Simulation};
-use crate::trace::{LineSink, TraceMode};
+use crate::trace::{LineSink, Trace, TraceMode};
 use crate::violation::Violation;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,6 +27,8 @@ pub enum Scenario {
     ListSyncs(u64),
     /// The full workload with all faults.
     Full,
+    /// A cluster with all faults, and optionally with a defective store.
+    Cluster(Option<Defect>),
 }
 
 /// The result of a run.
@@ -87,30 +90,56 @@ pub fn run_scenario_with(
     trace_mode: TraceMode,
 ) -> Outcome {
     let fault_level = match scenario {
+        Scenario::Cluster(defect) => return run_cluster(seed, shards, *defect, trace_mode),
         Scenario::Full => FaultLevel::All,
         _ => FaultLevel::BrokenLinks,
     };
     let mut sim = Simulation::new(seed, shards, fault_level, trace_mode);
-    let result = catch_unwind(AssertUnwindSafe(|| execute(&mut sim, scenario)));
-    let violation = match result {
-        Ok(Ok(())) => None,
-        Ok(Err(violation)) => Some(violation),
+    let violation = catch_violation(|| execute(&mut sim, scenario));
+    let totals = (sim.counts(), sim.confirmed());
+    outcome(seed, violation, totals, sim.trace(), || sim.stats_report())
+}
+
+fn run_cluster(
+    seed: u64,
+    shards: Option<usize>,
+    defect: Option<Defect>,
+    trace_mode: TraceMode,
+) -> Outcome {
+    let mut sim = ClusterSimulation::new(seed, shards, defect, trace_mode);
+    let violation = catch_violation(|| sim.run());
+    let totals = (sim.counts(), sim.confirmed());
+    outcome(seed, violation, totals, sim.trace(), || sim.stats_report())
+}
+
+fn catch_violation(run: impl FnOnce() -> Result<(), Violation>) -> Option<Violation> {
+    match catch_unwind(AssertUnwindSafe(run)) {
+        Ok(result) => result.err(),
         Err(panic) => Some(Violation::new(
             "assertion failed",
             panic_message(panic.as_ref()),
         )),
-    };
+    }
+}
+
+fn outcome(
+    seed: u64,
+    violation: Option<Violation>,
+    (counts, confirmed): (Counts, (u64, u64)),
+    trace: &Trace,
+    stats_report: impl FnOnce() -> String,
+) -> Outcome {
     let failure = violation.map(|violation| Failure {
         violation,
-        tail: sim.trace().tail(),
-        stats_report: catch_unwind(AssertUnwindSafe(|| sim.stats_report())).unwrap_or_default(),
+        tail: trace.tail(),
+        stats_report: catch_unwind(AssertUnwindSafe(stats_report)).unwrap_or_default(),
     });
     Outcome {
         seed,
-        counts: sim.counts(),
-        confirmed: sim.confirmed(),
-        trace_hash: sim.trace().hash(),
-        lines: sim.trace().lines(),
+        counts,
+        confirmed,
+        trace_hash: trace.hash(),
+        lines: trace.lines(),
         is_nondeterministic: false,
         failure,
     }
@@ -122,6 +151,7 @@ fn execute(sim: &mut Simulation, scenario: &Scenario) -> Result<(), Violation> {
             sim.run_workload()?;
             return sim.drain();
         }
+        Scenario::Cluster(_) => unreachable!("a cluster has its own simulation"),
         Scenario::Cuts(cuts) => *cuts,
         Scenario::CutsWithout(cuts, name) => {
             sim.skip_syncs(name.clone());

@@ -111,7 +111,7 @@ impl Plan {
         }
     }
 
-    fn add_filters(&mut self, rng: &mut SimRng) {
+    pub(super) fn add_filters(&mut self, rng: &mut SimRng) {
         for subscription in self.subscriptions.clone() {
             if !rng.chance(1, 5) {
                 continue;
@@ -191,7 +191,7 @@ impl Plan {
         self.clients[client].consumers.push(reader);
     }
 
-    fn enable_chunking(&mut self, rng: &mut SimRng) {
+    pub(super) fn enable_chunking(&mut self, rng: &mut SimRng) {
         let producers = self
             .clients
             .iter_mut()
