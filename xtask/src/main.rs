@@ -105,6 +105,9 @@ enum Task {
     },
     /// Runs the deterministic simulator of a broker and its clients.
     Sim {
+        /// Simulate several brokers with modelled bookies and metadata.
+        #[arg(long)]
+        cluster: bool,
         /// Number of seeds.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
@@ -180,22 +183,27 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
-            seed: Some(seed), ..
-        } => simulator::seed(&workspace, seed, report)?,
-        Task::Sim {
             seeds,
             from,
             state,
             threads,
-            ..
+            seed,
+            cluster,
         } => {
+            let mode = match cluster {
+                true => simulator::Mode::Cluster,
+                false => simulator::Mode::Standalone,
+            };
             let range = simulator::SeedRange {
                 seeds,
                 from,
                 threads,
                 state,
             };
-            simulator::run_seeds(&workspace, &range, report)?;
+            match seed {
+                Some(seed) => simulator::seed(&workspace, mode, seed, report)?,
+                None => simulator::run_seeds(&workspace, mode, &range, report)?,
+            }
         }
         Task::Mutants { names, write } => mutants::run(&workspace, &names, write, report)?,
         Task::Strace => strace::receipts_after_syncs(&workspace, report)?,

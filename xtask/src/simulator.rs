@@ -18,6 +18,31 @@ pub fn power_cuts(workspace: &Workspace, count: u64, report: &mut Report) -> Res
     Ok(())
 }
 
+/// What a seed simulates.
+#[derive(Clone, Copy)]
+pub enum Mode {
+    /// One broker with its own disk.
+    Standalone,
+    /// Several brokers with modelled bookies and metadata.
+    Cluster,
+}
+
+impl Mode {
+    fn command(self) -> &'static str {
+        match self {
+            Mode::Standalone => "run",
+            Mode::Cluster => "cluster",
+        }
+    }
+
+    fn stage(self) -> &'static str {
+        match self {
+            Mode::Standalone => "simulator",
+            Mode::Cluster => "cluster simulator",
+        }
+    }
+}
+
 /// The seeds to run and how to run them.
 pub struct SeedRange {
     /// Number of seeds.
@@ -43,28 +68,33 @@ impl SeedRange {
 }
 
 /// Runs the simulator for a range of seeds.
-pub fn run_seeds(workspace: &Workspace, range: &SeedRange, report: &mut Report) -> Result<()> {
+pub fn run_seeds(
+    workspace: &Workspace,
+    mode: Mode,
+    range: &SeedRange,
+    report: &mut Report,
+) -> Result<()> {
     workspace.build_binaries()?;
     let (seeds, from) = (range.seeds.to_string(), range.from.to_string());
     let threads = range.threads.to_string();
-    let mut arguments = vec!["run", "--seeds", &seeds, "--from", &from];
+    let mut arguments = vec![mode.command(), "--seeds", &seeds, "--from", &from];
     arguments.extend(["--threads", &threads]);
     let state = range.state.as_ref().map(|path| path.to_string_lossy());
     if let Some(state) = &state {
         arguments.extend(["--state", state]);
     }
-    report.step(&format!("simulator, {seeds} seeds"), || {
+    report.step(&format!("{}, {seeds} seeds", mode.stage()), || {
         run_simulator(workspace, &arguments)
     });
     Ok(())
 }
 
 /// Runs the simulator for one seed.
-pub fn seed(workspace: &Workspace, seed: u64, report: &mut Report) -> Result<()> {
+pub fn seed(workspace: &Workspace, mode: Mode, seed: u64, report: &mut Report) -> Result<()> {
     workspace.build_binaries()?;
     let seed = seed.to_string();
-    report.step(&format!("simulator, seed {seed}"), || {
-        run_simulator(workspace, &["run", "--seed", &seed])
+    report.step(&format!("{}, seed {seed}", mode.stage()), || {
+        run_simulator(workspace, &[mode.command(), "--seed", &seed])
     });
     Ok(())
 }

@@ -16,6 +16,8 @@ pub struct Tier {
     cuts: u64,
     /// Simulator seeds.
     seeds: u64,
+    /// Simulator seeds with a cluster.
+    cluster_seeds: u64,
     /// Kills under load.
     kills: u32,
     /// Faults under load in a cluster, on each metadata store.
@@ -30,6 +32,7 @@ pub struct Tier {
 pub const SHORT: Tier = Tier {
     cuts: 4000,
     seeds: 300,
+    cluster_seeds: 100,
     kills: 30,
     cluster_faults: cluster::EACH_FAULT_ONCE,
     all_clients_on_cluster: false,
@@ -40,6 +43,7 @@ pub const SHORT: Tier = Tier {
 pub const LONG: Tier = Tier {
     cuts: 20_000,
     seeds: 2000,
+    cluster_seeds: 1000,
     kills: 200,
     cluster_faults: 200,
     all_clients_on_cluster: true,
@@ -98,7 +102,9 @@ fn simulate(workspace: &Workspace, tier: &Tier) -> Result<Report> {
     let mut report = Report::default();
     simulator::power_cuts(workspace, tier.cuts, &mut report)?;
     let seeds = simulator::SeedRange::first(tier.seeds);
-    simulator::run_seeds(workspace, &seeds, &mut report)?;
+    simulator::run_seeds(workspace, simulator::Mode::Standalone, &seeds, &mut report)?;
+    let seeds = simulator::SeedRange::first(tier.cluster_seeds);
+    simulator::run_seeds(workspace, simulator::Mode::Cluster, &seeds, &mut report)?;
     Ok(report)
 }
 
