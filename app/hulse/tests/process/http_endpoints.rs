@@ -86,9 +86,9 @@ fn bad_names_and_unknown_paths_are_rejected_with_a_reason() {
             "Namespace not found",
         ),
         (
-            "/admin/v2/bookies/all",
+            "/admin/v2/no-such-resource",
             404,
-            "/admin/v2/bookies/all is not served",
+            "/admin/v2/no-such-resource is not served",
         ),
         ("/", 404, "/ is not served"),
     ] {
