@@ -1,0 +1,1 @@
+//! A memory-aware Apache Pulsar client.

@@ -1,0 +1,1 @@
+//! Topic compaction: the latest value per key.

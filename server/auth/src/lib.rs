@@ -1,0 +1,1 @@
+//! Authentication providers under Pulsar's class names.
