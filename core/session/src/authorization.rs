@@ -2,6 +2,7 @@
 
 use hulse_events::BrokerError;
 use hulse_model::TopicName;
+use std::fmt;
 
 /// A client's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,6 +11,37 @@ pub enum Principal {
     Anonymous,
     /// A role assigned by an authentication provider.
     Role(String),
+    /// A role that says it acts for another. The authorization provider decides whether it may.
+    Proxied {
+        /// The authenticated role.
+        proxy: String,
+        /// The original principal.
+        original: String,
+    },
+}
+
+impl Principal {
+    /// The authenticated role.
+    #[must_use]
+    pub fn role(&self) -> Option<&str> {
+        match self {
+            Principal::Anonymous => None,
+            Principal::Role(role) | Principal::Proxied { proxy: role, .. } => Some(role),
+        }
+    }
+}
+
+/// Quotes and escapes the roles, so that they are safe in a log line.
+impl fmt::Display for Principal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Principal::Anonymous => formatter.write_str("an unauthenticated client"),
+            Principal::Role(role) => write!(formatter, "role {role:?}"),
+            Principal::Proxied { proxy, original } => {
+                write!(formatter, "role {original:?} through proxy role {proxy:?}")
+            }
+        }
+    }
 }
 
 /// The action to authorize. Actions follow commands; one permission may cover several.
