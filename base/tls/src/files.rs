@@ -1,0 +1,113 @@
+//! Reads certificates and private keys.
+
+use crate::{Error, algorithms, certificate};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A system's whole bundle of trusted certificates has about 250 KB.
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The commands that convert a JKS or PKCS#12 store to one PEM file, which can be named as
+/// certificate, key or trust file.
+pub fn key_store_conversion(store: &str) -> String {
+    format!(
+        "`keytool -importkeystore -srckeystore {store} -destkeystore store.p12 -deststoretype \
+         PKCS12 && openssl pkcs12 -in store.p12 -nodes -out store.pem`"
+    )
+}
+
+fn is_key_store(bytes: &[u8]) -> bool {
+    // PKCS#12 is a sequence that starts with the version, 3.
+    matches!(
+        bytes,
+        [0xfe, 0xed, 0xfe, 0xed, ..]
+            | [0xce, 0xce, 0xce, 0xce, ..]
+            | [0x30, 0x80, 2, 1, 3, ..]
+            | [0x30, 0x82, _, _, 2, 1, 3, ..]
+            | [0x30, 0x83, _, _, _, 2, 1, 3, ..]
+    )
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| Error::file(path, error))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        let reason = format!("the file is larger than {FILE_BYTES_MAX} bytes");
+        return Err(Error::file(path, reason));
+    }
+    if is_key_store(&bytes) {
+        let commands = key_store_conversion(&path.display().to_string());
+        let reason = format!("Java key stores are not supported. Convert it to PEM: {commands}");
+        return Err(Error::file(path, reason));
+    }
+    Ok(bytes)
+}
+
+/// The text of a PEM file, for libraries that build their own TLS configuration.
+pub fn read_pem(path: &Path) -> Result<String, Error> {
+    Ok(String::from_utf8_lossy(&read(path)?).into_owned())
+}
+
+/// The certificates of a file, at least one. Like Java, this also accepts a single DER certificate.
+pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let bytes = read(path)?;
+    if certificate::parse(&bytes).is_ok() {
+        return Ok(vec![bytes.into()]);
+    }
+    // The parser's error quotes the file, which may also hold a key.
+    let all: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
+        .collect::<Result<_, _>>()
+        .map_err(|_| Error::file(path, "the PEM encoding is damaged or incomplete"))?;
+    match all.is_empty() {
+        true => Err(Error::file(path, "there is no BEGIN CERTIFICATE section")),
+        false => Ok(all),
+    }
+}
+
+fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
+    let bytes = read(path)?;
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| {
+        let reason = match String::from_utf8_lossy(&bytes).contains("ENCRYPTED") {
+            true => format!(
+                "the key is encrypted. Decrypt it: `openssl pkcs8 -topk8 -nocrypt -in {} -out key.pem`",
+                path.display()
+            ),
+            false => "there is no PEM private key (PKCS#8, PKCS#1 or SEC1)".to_owned(),
+        };
+        Error::file(path, reason)
+    })
+}
+
+/// A certificate chain with the key of its first certificate.
+pub(crate) fn identity(chain_path: &Path, key_path: &Path) -> Result<Arc<SingleCertAndKey>, Error> {
+    let chain = certificates(chain_path)?;
+    let key = algorithms::provider()
+        .key_provider
+        .load_private_key(private_key(key_path)?)
+        .map_err(|_| {
+            let reason = "the key is not RSA of 2048 bits or more, ECDSA on P-256, P-384 or P-521, \
+                          or Ed25519";
+            Error::file(key_path, reason)
+        })?;
+    // `CertifiedKey::keys_match` does not read X.509 v1.
+    let leaf = certificate::parse(&chain[0])
+        .map_err(|_| Error::file(chain_path, "the first certificate is not valid X.509"))?;
+    if (key.public_key()).is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
+        let chain_path = chain_path.display();
+        let reason = format!("the key does not belong to the first certificate of {chain_path}");
+        return Err(Error::file(key_path, reason));
+    }
+    if !leaf.validity().is_valid() {
+        let (path, validity) = (chain_path.display(), leaf.validity());
+        let (from, to) = (validity.not_before, validity.not_after);
+        tracing::warn!("the certificate in {path} is valid only from {from} to {to}");
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+}
