@@ -32,6 +32,7 @@ fn entries_for(entry: Bytes, remaining: Option<AckSet>) -> Vec<DeadLetterEntry> 
         target: TopicName::parse("graves").unwrap(),
         subscription: "sub".to_owned(),
         initial_subscription: Some("kept".to_owned()),
+        role: None,
         entry: StoredEntry {
             position: Position::new(12, 3),
             body: entry,

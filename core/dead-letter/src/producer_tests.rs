@@ -92,6 +92,7 @@ fn request(op_id: u64, entry: Bytes) -> DeadLetterRequest {
         target: TopicName::parse("graves").unwrap(),
         subscription: "sub".to_owned(),
         initial_subscription: Some("kept".to_owned()),
+        role: None,
         entry: StoredEntry {
             position: Position::new(1, op_id as i64),
             body: entry,

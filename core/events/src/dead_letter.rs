@@ -2,11 +2,29 @@
 //! acknowledges it once the copy is stored.
 
 use crate::StoredEntry;
-use hulse_model::{AckSet, TopicName};
+use hulse_model::{AckSet, NameError, TopicName};
 use serde::{Deserialize, Serialize};
 
 /// The subscription property that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "hulse.dead-letter.topic";
+/// The subscription property that enables dead-lettering, after this many deliveries.
+pub const DEAD_LETTER_DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
+/// The subscription property that names a subscription to create on the dead-letter topic.
+pub const DEAD_LETTER_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscription";
+/// The subscription property in which the broker records the role that set the dead-letter policy.
+/// It is outside `hulse.dead-letter.*`, where an unknown property makes the policy invalid.
+pub const DEAD_LETTER_ROLE: &str = "hulse.dead-letter-role";
+
+/// The dead-letter topic that Pulsar clients use by default. All partitions of a topic share it.
+///
+/// # Errors
+/// The subscription's name cannot be part of a topic name.
+pub fn default_dead_letter_topic(
+    topic: &TopicName,
+    subscription: &str,
+) -> Result<TopicName, NameError> {
+    TopicName::parse(&format!("{}-{subscription}-DLQ", topic.base()))
+}
 
 /// A request to dead-letter an entry. Always gets a [`DeadLetterResponse`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -19,6 +37,8 @@ pub struct DeadLetterRequest {
     pub subscription: String,
     /// A subscription to create on the target before publishing.
     pub initial_subscription: Option<String>,
+    /// The role that set the dead-letter policy, if it was authenticated.
+    pub role: Option<String>,
     /// The entry as stored in the source topic.
     pub entry: StoredEntry,
     /// The messages of a batch to dead-letter, or `None` for all.

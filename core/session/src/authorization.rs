@@ -1,6 +1,10 @@
 //! Authorization of client commands.
 
 use hulse_events::BrokerError;
+use hulse_events::dead_letter::{
+    DEAD_LETTER_DELIVERIES, DEAD_LETTER_ROLE, DEAD_LETTER_SUBSCRIPTION, DEAD_LETTER_TOPIC,
+    default_dead_letter_topic,
+};
 use hulse_model::TopicName;
 use std::fmt;
 
@@ -55,6 +59,9 @@ pub enum Action {
     FindPartitions,
     Lookup,
     OpenProducer,
+    /// Open a producer that is marked as another broker's dead-letter producer, and so is exempt
+    /// from the schema check.
+    ForwardDeadLetters,
     Send,
     CloseProducer,
     Subscribe,
@@ -106,4 +113,48 @@ impl AuthorizationProvider for AllowAll {
     fn authorize(&self, _: &Principal, _: Action, _: Resource<'_>) -> Result<(), BrokerError> {
         Ok(())
     }
+}
+
+/// Checks that `principal` could itself do what the broker does for a dead-letter policy.
+pub fn authorize_dead_letter_target(
+    provider: &dyn AuthorizationProvider,
+    principal: &Principal,
+    target: &TopicName,
+    initial_subscription: Option<&str>,
+) -> Result<(), BrokerError> {
+    provider.authorize(principal, Action::OpenProducer, Resource::Topic(target))?;
+    initial_subscription.map_or(Ok(()), |name| {
+        let resource = Resource::Subscription(target, name);
+        provider.authorize(principal, Action::Subscribe, resource)
+    })
+}
+
+/// Checks the dead-letter policy in a subscription's new properties, if they have one, and records
+/// the role in them. The policy outlives the request, so the role is checked again for each dead
+/// letter.
+pub fn authorize_dead_letter_policy(
+    provider: &dyn AuthorizationProvider,
+    principal: &Principal,
+    (topic, subscription): (&TopicName, &str),
+    properties: &mut Vec<(String, String)>,
+) -> Result<(), BrokerError> {
+    // Of a repeated key the last value is stored.
+    let get = |name: &str| {
+        let found = properties.iter().rev().find(|(key, _)| key == name);
+        found.map(|(_, value)| value.as_str())
+    };
+    let target = match (get(DEAD_LETTER_TOPIC), get(DEAD_LETTER_DELIVERIES)) {
+        (Some(name), _) => TopicName::parse(name),
+        (None, Some(_)) => default_dead_letter_topic(topic, subscription),
+        (None, None) => return Ok(()),
+    };
+    // The topic refuses an invalid target.
+    if let Ok(target) = target {
+        authorize_dead_letter_target(provider, principal, &target, get(DEAD_LETTER_SUBSCRIPTION))?;
+    }
+    if let Principal::Role(role) | Principal::Proxied { original: role, .. } = principal {
+        properties.retain(|(key, _)| key != DEAD_LETTER_ROLE);
+        properties.push((DEAD_LETTER_ROLE.to_owned(), role.clone()));
+    }
+    Ok(())
 }

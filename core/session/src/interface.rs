@@ -187,6 +187,9 @@ pub enum CloseReason {
     /// The client does not understand CLOSE_PRODUCER or CLOSE_CONSUMER.
     #[error("{0} was closed, and this client does not support close notifications")]
     CloseUnsupported(&'static str),
+    /// The protocol has no command by which the broker ends a single watch.
+    #[error("the permission of a topic list watcher was revoked")]
+    WatchRevoked,
     /// The broker is shutting down.
     #[error("the broker is shutting down")]
     Shutdown,

@@ -26,6 +26,7 @@ mod keepalive;
 mod peer;
 mod pending;
 mod probes;
+mod revocation;
 mod shutdown;
 
 pub use authorization::{Action, AllowAll, AuthorizationProvider, Principal, Resource};

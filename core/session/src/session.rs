@@ -17,7 +17,7 @@ use crate::probes::Probes;
 use crate::settings::SessionSettings;
 use crate::shutdown;
 use hulse_events::{BrokerError, ToTopic, TopicCommand};
-use hulse_model::{Domain, Instant, Now, Position, SessionId, TopicName};
+use hulse_model::{Domain, Instant, NamespaceName, Now, Position, SessionId, TopicName};
 use hulse_pulsar_wire::Message;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::{Cmd, Type};
@@ -33,7 +33,7 @@ const RESPONSE_OVERHEAD_BYTES: u64 = 64;
 pub struct Session {
     pub(crate) id: SessionId,
     pub(crate) settings: Arc<SessionSettings>,
-    authorization: Arc<dyn AuthorizationProvider>,
+    pub(crate) authorization: Arc<dyn AuthorizationProvider>,
     pub(crate) peer: Peer,
     pub(crate) phase: Phase,
     pub(crate) keepalive: Keepalive,
@@ -45,8 +45,8 @@ pub struct Session {
     pub(crate) consumers: Consumers,
     pub(crate) backpressure: Backpressure,
     pub(crate) counters: SessionCounters,
-    /// Topic list watches by watcher id, with the request that last started each.
-    pub(crate) watches: BTreeMap<u64, OpId>,
+    /// Topic list watches by watcher id, with the request that last started each, and its namespace.
+    pub(crate) watches: BTreeMap<u64, (OpId, NamespaceName)>,
     /// The address selected by the last LOOKUP.
     pub(crate) lookup_address: Option<Arc<ServiceAddress>>,
     scheduled_deadline: Option<Instant>,
@@ -267,7 +267,7 @@ impl Session {
     }
 
     /// Updates shutdown, backpressure and timer state after each input.
-    fn finish_input(&mut self, ctx: &mut Context<'_>) {
+    pub(crate) fn finish_input(&mut self, ctx: &mut Context<'_>) {
         if self.phase == Phase::ShuttingDown {
             shutdown::close_if_drained(self, ctx);
         }

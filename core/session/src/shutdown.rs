@@ -43,11 +43,11 @@ pub(crate) fn begin_shutdown(session: &mut Session, ctx: &mut Context<'_>) {
     session.phase = Phase::ShuttingDown;
     let producers: Vec<_> = session.producers.iter().map(|(id, _)| id).collect();
     for id in producers {
-        close_producer::on_shutdown(session, ctx, id);
+        close_producer::disconnect(session, ctx, id, shutting_down_error());
     }
     let consumers: Vec<_> = session.consumers.iter().map(|(id, _)| id).collect();
     for id in consumers {
-        close_consumer::on_shutdown(session, ctx, id);
+        close_consumer::disconnect(session, ctx, id, shutting_down_error());
     }
 }
 

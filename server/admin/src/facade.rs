@@ -19,6 +19,7 @@ pub(crate) use topics::Partitions;
 use crate::http::error::{ApiError, ApiResult};
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
+use hulse_broker::authorization::AuthorizationService;
 use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient};
 use hulse_model::Now;
 use keyed_limiter::KeyedLimiter;
@@ -65,6 +66,10 @@ impl BrokerFacade {
 
     pub fn settings(&self) -> &BrokerSettings {
         &self.0.context.settings
+    }
+
+    pub fn authorization(&self) -> &AuthorizationService {
+        &self.0.context.authorization
     }
 
     /// The value of a configuration key, or "" if it has none.

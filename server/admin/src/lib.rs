@@ -26,7 +26,7 @@ mod recovery_tests;
 #[cfg(test)]
 mod route_tests;
 
-use authorization::{AllowAll, Authorizer};
+use authorization::Authorizer;
 use facade::BrokerFacade;
 use http::limiter::RequestLimiter;
 use hulse_broker::Budget;
@@ -73,7 +73,8 @@ struct Api {
 
 /// Resumes interrupted admin operations, then serves HTTP in the background until the broker stops.
 pub async fn start(broker: BrokerHandle, listener: TcpListener) {
-    start_api(broker, listener, Arc::new(AllowAll), None).await;
+    let authorizer = Arc::clone(&broker.context.authorization);
+    start_api(broker, listener, authorizer, None).await;
 }
 
 /// `ownership` replaces the lookup of owners in tests.

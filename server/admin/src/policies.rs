@@ -20,9 +20,15 @@ use std::fmt::Display;
 /// A policy field and its legacy name, which older brokers read.
 pub const LEGACY_ALIAS: (&str, &str) = ("topicDispatchRate", "clusterDispatchRate");
 
+/// The fields that take effect only with `authorizationEnabled`.
+const AUTHORIZATION_FIELDS: [&str; 2] = ["auth_policies", "subscription_auth_mode"];
+
 /// Whether a field of the stored policies has an effect on this broker. A standalone broker keeps
 /// one copy of each entry, whatever the quorum.
 pub fn is_enforced(settings: &BrokerSettings, field: &str) -> bool {
+    if AUTHORIZATION_FIELDS.contains(&field) {
+        return settings.authorization.is_enabled;
+    }
     enforced::is_enforced(field) || (field == "persistence" && settings.ledgers.is_clustered)
 }
 
@@ -40,16 +46,29 @@ pub fn warn_if_unenforced(
     warn_unenforced(owner, &fields)
 }
 
+/// Logs and returns a warning if stored permissions will have no effect.
+pub fn warn_if_authorization_disabled(
+    settings: &BrokerSettings,
+    owner: impl Display,
+) -> Option<String> {
+    warn_if_unenforced(settings, owner, &["auth_policies"], &Value::Bool(true))
+}
+
 /// Logs and returns a warning that names the fields, if there are any.
 pub fn warn_unenforced(owner: impl Display, unenforced: &[&str]) -> Option<String> {
     if unenforced.is_empty() {
         return None;
     }
     let fields = unenforced.join(", ");
-    tracing::warn!("stored policies for {owner} that are not enforced in this version: {fields}");
-    Some(format!(
-        "stored, but not enforced in this version: {fields}"
-    ))
+    let when = match unenforced
+        .iter()
+        .all(|field| AUTHORIZATION_FIELDS.contains(field))
+    {
+        true => "while authorizationEnabled is false",
+        false => "in this version",
+    };
+    tracing::warn!("stored policies for {owner} that are not enforced {when}: {fields}");
+    Some(format!("stored, but not enforced {when}: {fields}"))
 }
 
 /// Whether an otherwise enforced policy ignores this value. That applies to remote clusters

@@ -89,6 +89,7 @@ mod prelude {
     pub(super) use crate::authorization::Permission::*;
     pub(super) use crate::authorization::TopicOperation as TopicOp;
     pub(super) use crate::facade::BrokerFacade;
+    pub(super) use crate::http::caller::Caller;
     pub(super) use crate::http::error::{ApiError, ApiResult};
     pub(super) use crate::http::extract::*;
     pub(super) use crate::http::response::{Empty, JsonOrEmpty, Warned};

@@ -2,10 +2,12 @@
 
 use crate::Target;
 use crate::authorization::{AllowAll, Authorizer, Permission};
+use crate::http::error::{ApiError, ApiResult};
 use crate::http::route::Route;
 use crate::ownership::{Owner, OwnerLookup, Ownership, RunsOn, ServiceUnit};
 use crate::rest::routes;
 use hulse_broker::{Broker, BrokerSettings};
+use hulse_session::Principal;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -99,14 +101,20 @@ async fn send(broker: &Broker, method: &str, path: &str) -> String {
 struct DenyAll;
 
 impl Authorizer for DenyAll {
-    fn authorize(&self, permission: Permission, target: &Target) -> Result<(), String> {
+    fn authorize(&self, _: &Principal, permission: Permission, target: &Target) -> ApiResult<()> {
         let has_target = match permission {
-            Permission::Public | Permission::Authenticated | Permission::Superuser => true,
+            Permission::Public
+            | Permission::Authenticated
+            | Permission::AdminOfNamedTenant
+            | Permission::Superuser => true,
             Permission::TenantAdmin => target.tenant().is_some(),
             Permission::OnTopic(_) => target.topic().is_some(),
             _ => target.namespace().is_some(),
         };
-        Err(format!("{permission:?} {has_target}").replace('"', ""))
+        Err(ApiError::new(
+            403,
+            format!("{permission:?} {has_target}").replace('"', ""),
+        ))
     }
 }
 

@@ -133,7 +133,7 @@ impl Connection {
         let session = Session::new(
             id,
             settings,
-            Arc::clone(&broker.authorization),
+            Arc::clone(&broker.authorization) as _,
             peer.to_string(),
             broker.now(),
         );
@@ -405,6 +405,11 @@ impl Connection {
     }
 
     fn handle_events(&mut self, batch: EventBatch) {
+        if batch.permissions_changed && self.closing.is_none() {
+            let now = self.broker.now();
+            let revoked = self.session.recheck_permissions(now, &mut self.effects);
+            (self.broker.refusals).log_revocations(&revoked, self.peer, now.instant);
+        }
         for event in batch.events {
             match event {
                 // The session sends no admin operations, so this is the result of an entry reload.

@@ -1,5 +1,6 @@
 //! The shared broker context.
 
+use crate::authorization::AuthorizationService;
 use crate::cluster::ClusterHandle;
 use crate::connection::refusal_log::RefusalLog;
 use crate::memory_manager::MemoryManager;
@@ -14,7 +15,7 @@ use hulse_io::Clock;
 use hulse_ledger_store::{LedgerStore, ReplicationStats};
 use hulse_model::{NamespaceName, Now, ShardId, TopicName, WallTime};
 use hulse_os_io::OsClock;
-use hulse_session::{AuthorizationProvider, SessionSettings};
+use hulse_session::SessionSettings;
 use hulse_shard::{ShardRequest, ShardResponse};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,8 +48,8 @@ pub struct BrokerContext {
     pub settings: BrokerSettings,
     /// The settings for new sessions.
     pub session_settings: Arc<SessionSettings>,
-    /// Authorizes client operations.
-    pub authorization: Arc<dyn AuthorizationProvider>,
+    /// Authorizes commands, HTTP requests and dead letters.
+    pub authorization: Arc<AuthorizationService>,
     /// The connected sessions.
     pub registry: Arc<SessionRegistry>,
     /// One inbox per shard.

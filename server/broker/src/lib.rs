@@ -6,6 +6,7 @@
 //!
 //! Start with `server`, then read `connection` and `threads`, which has a diagram.
 
+pub mod authorization;
 mod budget;
 mod server;
 mod settings;

@@ -12,7 +12,7 @@ mod initial_tests;
 #[cfg(test)]
 mod policy_notifier_tests;
 #[cfg(test)]
-mod test_store;
+pub(crate) mod test_store;
 #[cfg(test)]
 mod topic_watch_tests;
 
@@ -25,6 +25,10 @@ use tokio::sync::oneshot;
 
 /// Reads per batch, so that a large reload does not delay the requests of topics.
 const READS_PER_BATCH: usize = 500;
+
+/// Attempts to read policies. Unreadable policies are suspended and their permissions denied, which
+/// a single transient error must not cause.
+pub const READ_ATTEMPTS: usize = 3;
 
 /// A [`MetadataStore`] for async tasks.
 #[derive(Clone)]
@@ -78,6 +82,24 @@ impl MetadataClient {
             }
         }
         values
+    }
+
+    /// Like `get_all`, but repeats failed reads. Returns each path with its result, in any order.
+    pub async fn get_with_retries(
+        &self,
+        mut paths: Vec<String>,
+    ) -> Vec<(String, Result<Option<Bytes>, MetadataError>)> {
+        let mut done = Vec::with_capacity(paths.len());
+        for attempt in 1..=READ_ATTEMPTS {
+            let results = self.get_all(&paths).await;
+            for (path, result) in std::mem::take(&mut paths).into_iter().zip(results) {
+                match result.is_err() && attempt < READ_ATTEMPTS {
+                    true => paths.push(path),
+                    false => done.push((path, result)),
+                }
+            }
+        }
+        done
     }
 
     /// The full paths of the keys that are exactly `depth` levels below `root`.

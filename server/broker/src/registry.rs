@@ -18,6 +18,8 @@ pub type Mailbox = UnboundedReceiver<EventBatch>;
 pub struct EventBatch {
     /// The events, in order.
     pub events: Vec<SessionEvent>,
+    /// Permissions have changed, so the session must check its own again.
+    pub permissions_changed: bool,
     /// Counts the events' entries as outbound memory until dropped.
     pub memory_guard: OutboundGuard,
 }
@@ -142,9 +144,21 @@ impl SessionRegistry {
                 // Events for a closing session are dropped.
                 let _ = mailbox.send(EventBatch {
                     events,
+                    permissions_changed: false,
                     memory_guard,
                 });
             }
+        }
+    }
+
+    /// Tells every session that permissions have changed.
+    pub fn recheck_permissions(&self) {
+        for mailbox in self.lock().mailboxes.values() {
+            let _ = mailbox.send(EventBatch {
+                events: Vec::new(),
+                permissions_changed: true,
+                memory_guard: OutboundGuard::new(&self.memory, 0),
+            });
         }
     }
 

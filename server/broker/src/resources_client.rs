@@ -36,6 +36,8 @@ pub struct ResourcesClient {
     policies: Arc<ChangeFeed>,
     /// The changes of the dynamic configuration.
     configuration: Arc<ChangeFeed>,
+    /// The changes of tenants and grants.
+    permissions: Arc<ChangeFeed>,
     /// The broker's `maxTopicsPerNamespace`.
     default_topics_max: AtomicU64,
     permits: Semaphore,
@@ -60,10 +62,19 @@ impl ResourcesClient {
             metadata,
             policies,
             configuration: Arc::default(),
+            permissions: Arc::default(),
             default_topics_max: AtomicU64::new(0),
             permits: Semaphore::new(CONCURRENT_OPS_MAX),
             non_persistent: OnceLock::new(),
             watchers,
+        }
+    }
+
+    /// Changes return only once this feed is settled, so that they are enforced by then.
+    pub(crate) fn with_permissions(self, permissions: Arc<ChangeFeed>) -> ResourcesClient {
+        ResourcesClient {
+            permissions,
+            ..self
         }
     }
 
@@ -118,6 +129,7 @@ impl ResourcesClient {
             if is_change {
                 self.policies.settled().await;
                 self.configuration.settled().await;
+                self.permissions.settled().await;
             }
             replies
         };

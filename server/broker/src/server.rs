@@ -1,5 +1,6 @@
 //! Broker startup and shutdown.
 
+use crate::authorization::AuthorizationService;
 use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
 use crate::context::{BrokerContext, Services};
@@ -22,7 +23,7 @@ use crate::unacked_monitor::UnackedMonitor;
 use crate::{BrokerSettings, addresses, components, idle_memory, listener};
 use hulse_ledger_store::LedgerStore;
 use hulse_metadata_store::MetadataStore;
-use hulse_session::{AllowAll, SessionSettings};
+use hulse_session::SessionSettings;
 use hulse_shard::ShardRequest;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -138,6 +139,10 @@ impl Broker {
         let policies = PolicyNotifier::start(&metadata, &settings, inboxes.clone()).await?;
         let memory = Arc::new(MemoryManager::new(settings.publish_buffer_bytes));
         let registry = Arc::new(SessionRegistry::new(Arc::clone(&memory)));
+        let sessions = Arc::clone(&registry);
+        let recheck = move || sessions.recheck_permissions();
+        let authorization =
+            AuthorizationService::start(&settings.authorization, &metadata, recheck).await?;
         let topic_watches = TopicWatchManager::start(&metadata, Arc::clone(&registry))?;
         let shard_client: Arc<ShardClient> = Arc::default();
         let mut session_settings = components::session_settings(&settings, advertised);
@@ -159,9 +164,10 @@ impl Broker {
         let context = Arc::new(BrokerContext {
             session_settings: Arc::new(session_settings),
             cluster,
-            authorization: Arc::new(AllowAll),
             registry,
-            resources: ResourcesClient::new(metadata, policies, topic_watches),
+            resources: ResourcesClient::new(metadata, policies, topic_watches)
+                .with_permissions(authorization.changes()),
+            authorization,
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             shard_client,
@@ -280,12 +286,16 @@ fn start_shards(
     supervisor: &Supervisor,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     let start = |(index, inbox): (usize, &Arc<ShardInbox>)| {
-        let shard = components::new_shard(
+        let mut shard = components::new_shard(
             &context.settings,
             index,
             storage.instance,
             storage.is_shared,
         );
+        let authorization = Arc::clone(&context.authorization);
+        shard.set_dead_letter_authorizer(Box::new(move |topic, request| {
+            authorization.authorize_dead_letter(topic, request)
+        }));
         let own_url = context.session_settings.listeners.main.url.clone();
         let remote_dead_letters = context.cluster.clone().map(|cluster| {
             cluster::dead_letters::start(cluster, own_url.unwrap_or_default(), Arc::clone(inbox))

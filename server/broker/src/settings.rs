@@ -2,6 +2,7 @@
 //! comment names its configuration key.
 
 use crate::addresses::{AdvertisedListener, BindAddress};
+use crate::authorization::AuthorizationSettings;
 use crate::cluster::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
@@ -32,6 +33,8 @@ pub struct BrokerSettings {
     pub cluster: String,
     /// Ownership and load balancing, which a standalone broker does not use.
     pub cluster_settings: ClusterSettings,
+    /// Superusers, proxies, and whether permissions are enforced.
+    pub authorization: AuthorizationSettings,
     /// The bundles of a new namespace (`defaultNumberOfNamespaceBundles`).
     pub namespace_bundles: u32,
     /// Connection limit; 0 means unlimited (`brokerMaxConnections`).
@@ -182,6 +185,7 @@ impl Default for BrokerSettings {
             bind_addresses: Vec::new(),
             cluster: "standalone".to_owned(),
             cluster_settings: ClusterSettings::default(),
+            authorization: AuthorizationSettings::default(),
             namespace_bundles: 4,
             connections_max: 0,
             connections_per_address_max: 0,

@@ -1,14 +1,19 @@
 //! Routes commands and events between the dead-letter producer and the topics of any shard or
 //! broker.
 
-use crate::{Shard, ShardInput, ShardOutputs, Work};
+use crate::{DeadLetterAuthorizer, Shard, ShardInput, ShardOutputs, Work};
 use hulse_dead_letter::{DeadLetterEffect, DeadLetterInput, shard_of};
-use hulse_events::{ToSession, ToTopic, TopicCommand};
+use hulse_events::{DeadLetterError, DeadLetterResponse, ToSession, ToTopic, TopicCommand};
 use hulse_model::{Now, ShardId};
 use hulse_topic_manager::ManagerInput;
 use std::collections::VecDeque;
 
 impl Shard {
+    /// Checks each dead letter before it is sent. Without an authorizer all are allowed.
+    pub fn set_dead_letter_authorizer(&mut self, authorizer: DeadLetterAuthorizer) {
+        self.dead_letter_authorizer = Some(authorizer);
+    }
+
     pub(crate) fn handle_dead_letter_input(
         &mut self,
         now: Now,
@@ -16,7 +21,18 @@ impl Shard {
         outputs: &mut ShardOutputs,
     ) {
         let mut effects = Vec::new();
-        self.dead_letters.handle(now, input, &mut effects);
+        if let DeadLetterInput::Request(topic, request) = &input
+            && let Some(authorize) = &self.dead_letter_authorizer
+            && let Err(reason) = authorize(topic, request)
+        {
+            let response = DeadLetterResponse {
+                op_id: request.op_id,
+                result: Err(DeadLetterError::Rejected(reason)),
+            };
+            effects.push(DeadLetterEffect::Response(topic.clone(), response));
+        } else {
+            self.dead_letters.handle(now, input, &mut effects);
+        }
         for effect in effects {
             match effect {
                 DeadLetterEffect::Response(topic, response) => {

@@ -131,6 +131,10 @@ pub struct ShardOutputs {
     pub next_deadline: Option<Instant>,
 }
 
+/// Decides whether a topic may send a dead letter to its target. An error is the reason why not.
+pub type DeadLetterAuthorizer =
+    Box<dyn Fn(&TopicName, &hulse_events::DeadLetterRequest) -> Result<(), String> + Send>;
+
 /// A shard's configuration.
 #[derive(Clone, Debug)]
 pub struct ShardSettings {
@@ -163,6 +167,7 @@ pub struct Shard {
     releases: BTreeMap<Bundle, Release>,
     policy_loader: PolicyLoader,
     dead_letters: DeadLetterProducer,
+    dead_letter_authorizer: Option<DeadLetterAuthorizer>,
     /// The dead-letter producers on other brokers.
     remote_producers: BTreeSet<ProducerId>,
     shard_index: (ShardId, usize),
@@ -195,6 +200,7 @@ impl Shard {
             schemas: schemas.with_shared_stores(settings.requires_leases),
             schema_deletions: BTreeMap::new(),
             dead_letters: DeadLetterProducer::new(settings.shard_index.0),
+            dead_letter_authorizer: None,
             remote_producers: BTreeSet::new(),
             shard_index: settings.shard_index,
             scan: match settings.requires_leases {

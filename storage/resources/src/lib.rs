@@ -19,6 +19,7 @@ pub mod operation;
 pub mod view;
 
 pub mod enforced;
+pub mod grants;
 
 mod bundles;
 mod clusters;
@@ -39,6 +40,7 @@ mod topic_policies;
 mod topics;
 
 pub use operation::{ResourceOp, Step};
+pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;
 pub use policies::{exceeds_retention, is_default};
 pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
@@ -166,6 +168,25 @@ pub enum ResourceRequest {
         topic: Option<String>,
         role: String,
         actions: Value,
+    },
+    /// Sets the actions of roles on topics of one namespace, all or none. No actions revoke.
+    SetTopicPermissions {
+        namespace: NamespaceName,
+        grants: Vec<TopicGrant>,
+    },
+    /// Revokes all permissions on a topic and its partitions.
+    DeleteTopicPermissions { topic: TopicName },
+    /// Replaces the roles that may use the subscriptions of this name in a namespace.
+    SetSubscriptionRoles {
+        namespace: NamespaceName,
+        subscription: String,
+        roles: Vec<String>,
+    },
+    /// Removes one of those roles.
+    RemoveSubscriptionRole {
+        namespace: NamespaceName,
+        subscription: String,
+        role: String,
     },
     /// The partitions and non-partitioned topics of a namespace, with system topics only on
     /// request. A missing namespace is an error if `must_exist`, and empty otherwise.

@@ -269,6 +269,20 @@ fn evaluate(request: &ResourceRequest, view: &mut View) -> Result<Outcome, Halt>
             role,
             actions,
         } => permissions::set(view, namespace, topic.as_deref(), role, actions),
+        ResourceRequest::SetTopicPermissions { namespace, grants } => {
+            permissions::set_on_topics(view, namespace, grants)
+        }
+        ResourceRequest::DeleteTopicPermissions { topic } => permissions::delete_topic(view, topic),
+        ResourceRequest::SetSubscriptionRoles {
+            namespace,
+            subscription,
+            roles,
+        } => permissions::set_subscription_roles(view, namespace, subscription, roles),
+        ResourceRequest::RemoveSubscriptionRole {
+            namespace,
+            subscription,
+            role,
+        } => permissions::remove_subscription_role(view, namespace, subscription, role),
         ResourceRequest::Topics {
             namespace,
             with_system_topics,

@@ -1,9 +1,25 @@
-//! Namespace and topic permissions, stored in the namespace's policies.
+//! Namespace, topic and subscription permissions, stored in the namespace's policies.
 
-use crate::policies;
 use crate::view::{Halt, Outcome, ResourceErrorKind, View, reject, respond};
-use hulse_model::NamespaceName;
+use crate::{paths, policies};
+use hulse_model::{NamespaceName, TopicName};
 use serde_json::{Map, Value};
+
+const FIELD: &str = "auth_policies";
+const NAMESPACE: &str = "namespace_auth";
+const TOPICS: &str = "destination_auth";
+const SUBSCRIPTIONS: &str = "subscription_auth_roles";
+
+/// The actions of a role on a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicGrant {
+    /// The topic.
+    pub topic: TopicName,
+    /// The role.
+    pub role: String,
+    /// Pulsar's `AuthAction` names.
+    pub actions: Vec<String>,
+}
 
 /// Pulsar's actions.
 const ACTIONS: [&str; 6] = [
@@ -22,11 +38,11 @@ pub(crate) fn list(
     topic: Option<&str>,
 ) -> Result<Outcome, Halt> {
     let (stored, _) = policies::stored(view, namespace)?;
-    let all = stored.get("auth_policies");
-    let of_namespace = all.and_then(|all| all.get("namespace_auth"));
+    let all = stored.get(FIELD);
+    let of_namespace = all.and_then(|all| all.get(NAMESPACE));
     let mut roles = object(of_namespace);
     if let Some(topic) = topic {
-        let topics = all.and_then(|all| all.get("destination_auth"));
+        let topics = all.and_then(|all| all.get(TOPICS));
         for (role, actions) in object(topics.and_then(|topics| topics.get(topic))) {
             let before = roles.remove(&role);
             let both = [before, Some(actions)].into_iter().flatten();
@@ -44,44 +60,137 @@ pub(crate) fn set(
     role: &str,
     actions: &Value,
 ) -> Result<Outcome, Halt> {
-    let (mut stored, version) = policies::stored(view, namespace)?;
-    let wanted = strings(actions);
-    if let Some(unknown) = wanted
-        .iter()
-        .find(|action| !ACTIONS.contains(&action.as_str()))
-    {
-        return reject(
-            ResourceErrorKind::Precondition,
-            format!(
-                "There is no action {unknown}: choose among {}",
-                ACTIONS.join(", ")
-            ),
-        );
-    }
-    let mut all = object(stored.get("auth_policies"));
-    let part = match topic {
-        None => "namespace_auth",
-        Some(_) => "destination_auth",
-    };
-    let mut roles = object(all.get(part));
+    let actions = strings(actions);
     match topic {
-        None => put(&mut roles, role, wanted),
-        Some(topic) => {
-            let mut of_topic = object(roles.get(topic));
-            put(&mut of_topic, role, wanted);
-            roles.insert(topic.to_owned(), Value::Object(of_topic));
-        }
+        None => update(view, namespace, NAMESPACE, |roles| {
+            put(roles, role, checked(actions)?);
+            Ok(())
+        }),
+        Some(topic) => update(view, namespace, TOPICS, |topics| {
+            put_on_topic(topics, topic, role, actions)
+        }),
     }
-    all.insert(part.to_owned(), Value::Object(roles));
-    for part in [
-        "namespace_auth",
-        "destination_auth",
-        "subscription_auth_roles",
-    ] {
+}
+
+pub(crate) fn set_on_topics(
+    view: &mut View,
+    namespace: &NamespaceName,
+    grants: &[TopicGrant],
+) -> Result<Outcome, Halt> {
+    update(view, namespace, TOPICS, |topics| {
+        grants.iter().try_for_each(|grant| {
+            put_on_topic(
+                topics,
+                grant.topic.as_str(),
+                &grant.role,
+                grant.actions.clone(),
+            )
+        })
+    })
+}
+
+/// Writes nothing if there is no such grant, or the namespace is missing or unreadable.
+pub(crate) fn delete_topic(view: &mut View, topic: &TopicName) -> Result<Outcome, Halt> {
+    let node = view.node(&paths::policies(topic.namespace()))?;
+    let stored: Option<Value> = node.and_then(|(value, _)| serde_json::from_slice(&value).ok());
+    let all = stored.as_ref().and_then(|stored| stored.get(FIELD));
+    let is_deleted = |name: &String| is_or_is_partition_of(name, topic.as_str());
+    if !object(all.and_then(|all| all.get(TOPICS)))
+        .keys()
+        .any(is_deleted)
+    {
+        return respond(Value::Null);
+    }
+    update(view, topic.namespace(), TOPICS, |topics| {
+        topics.retain(|name, _| !is_deleted(name));
+        Ok(())
+    })
+}
+
+pub(crate) fn set_subscription_roles(
+    view: &mut View,
+    namespace: &NamespaceName,
+    subscription: &str,
+    roles: &[String],
+) -> Result<Outcome, Halt> {
+    update(view, namespace, SUBSCRIPTIONS, |all| {
+        all.insert(subscription.to_owned(), sorted(roles.to_vec()));
+        Ok(())
+    })
+}
+
+pub(crate) fn remove_subscription_role(
+    view: &mut View,
+    namespace: &NamespaceName,
+    subscription: &str,
+    role: &str,
+) -> Result<Outcome, Halt> {
+    update(view, namespace, SUBSCRIPTIONS, |all| {
+        let Some(mut roles) = all.get(subscription).map(strings) else {
+            let text = format!("Subscription {subscription} has no permissions");
+            return reject(ResourceErrorKind::Precondition, text);
+        };
+        roles.retain(|other| other != role);
+        put(all, subscription, roles);
+        Ok(())
+    })
+}
+
+/// Changes one of the three parts of `auth_policies`.
+fn update(
+    view: &mut View,
+    namespace: &NamespaceName,
+    part: &str,
+    change: impl FnOnce(&mut Map<String, Value>) -> Result<(), Halt>,
+) -> Result<Outcome, Halt> {
+    let (mut stored, version) = policies::stored(view, namespace)?;
+    let mut all = object(stored.get(FIELD));
+    let mut entries = object(all.get(part));
+    change(&mut entries)?;
+    all.insert(part.to_owned(), Value::Object(entries));
+    for part in [NAMESPACE, TOPICS, SUBSCRIPTIONS] {
         all.entry(part).or_insert_with(|| Value::Object(Map::new()));
     }
-    policies::put_field(&mut stored, "auth_policies", Value::Object(all));
+    policies::put_field(&mut stored, FIELD, Value::Object(all));
     policies::write(namespace, &stored, version)
+}
+
+/// Revoking also removes the role from the topic's partitions.
+fn put_on_topic(
+    topics: &mut Map<String, Value>,
+    topic: &str,
+    role: &str,
+    actions: Vec<String>,
+) -> Result<(), Halt> {
+    if actions.is_empty() {
+        topics.retain(|name, roles| match roles {
+            Value::Object(roles) if is_or_is_partition_of(name, topic) => {
+                roles.remove(role);
+                !roles.is_empty()
+            }
+            _ => true,
+        });
+        return Ok(());
+    }
+    let mut roles = object(topics.get(topic));
+    put(&mut roles, role, checked(actions)?);
+    topics.insert(topic.to_owned(), Value::Object(roles));
+    Ok(())
+}
+
+fn is_or_is_partition_of(name: &str, topic: &str) -> bool {
+    let is_partition = || TopicName::parse(name).is_ok_and(|name| name.base() == topic);
+    name == topic || name.starts_with(topic) && is_partition()
+}
+
+fn checked(actions: Vec<String>) -> Result<Vec<String>, Halt> {
+    let is_unknown = |action: &&String| !ACTIONS.contains(&action.as_str());
+    let Some(unknown) = actions.iter().find(is_unknown) else {
+        return Ok(actions);
+    };
+    let known = ACTIONS.join(", ");
+    let text = format!("There is no action {unknown}: choose among {known}");
+    reject(ResourceErrorKind::Precondition, text)
 }
 
 fn put(roles: &mut Map<String, Value>, role: &str, actions: Vec<String>) {

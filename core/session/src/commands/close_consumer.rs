@@ -7,7 +7,6 @@ use crate::interface::CloseReason;
 use crate::listeners::ServiceAddress;
 use crate::pending::{CloseNotification, PendingRequest};
 use crate::session::{Context, Session};
-use crate::shutdown;
 use hulse_events::{BrokerError, ErrorCode, TopicCommand};
 use hulse_model::ConsumerId;
 use hulse_pulsar_wire::proto::CommandCloseConsumer;
@@ -130,11 +129,17 @@ pub(crate) fn on_closed_by_topic(
 }
 
 /// Closes the consumer and notifies the client once the topic has removed it.
-pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: ConsumerId) {
+/// A pending request fails with `error`.
+pub(crate) fn disconnect(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    id: ConsumerId,
+    error: BrokerError,
+) {
     match session.consumers.get(id).map(|consumer| consumer.state) {
         Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),
         Some(HandleState::Pending(op_id)) => {
-            cancel(session, ctx, op_id, shutdown::shutting_down_error());
+            cancel(session, ctx, op_id, error);
             request_close(session, ctx, id, CloseNotification::Nothing);
         }
         Some(HandleState::Closing(_)) | None => {}

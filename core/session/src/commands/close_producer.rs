@@ -7,7 +7,6 @@ use crate::interface::CloseReason;
 use crate::listeners::ServiceAddress;
 use crate::pending::{CloseNotification, PendingRequest};
 use crate::session::{Context, Session};
-use crate::shutdown;
 use hulse_events::{BrokerError, ErrorCode, TopicCommand};
 use hulse_model::ProducerId;
 use hulse_pulsar_wire::proto::CommandCloseProducer;
@@ -133,11 +132,17 @@ pub(crate) fn on_closed_by_topic(
 }
 
 /// Closes the producer and notifies the client once its SENDs have completed.
-pub(crate) fn on_shutdown(session: &mut Session, ctx: &mut Context<'_>, id: ProducerId) {
+/// A pending request fails with `error`.
+pub(crate) fn disconnect(
+    session: &mut Session,
+    ctx: &mut Context<'_>,
+    id: ProducerId,
+    error: BrokerError,
+) {
     match session.producers.get(id).map(|producer| producer.state) {
         Some(HandleState::Ready) => request_close(session, ctx, id, CloseNotification::Close),
         Some(HandleState::Pending(op_id)) => {
-            cancel(session, ctx, op_id, shutdown::shutting_down_error());
+            cancel(session, ctx, op_id, error);
             request_close(session, ctx, id, CloseNotification::Nothing);
         }
         Some(HandleState::Closing(_)) | None => {}

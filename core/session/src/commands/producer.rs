@@ -72,6 +72,9 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
 fn validate(session: &Session, command: &CommandProducer) -> Result<TopicName, BrokerError> {
     let topic = parse_topic(command.topic())?;
     session.authorize(Action::OpenProducer, Resource::Topic(&topic))?;
+    if carries_dead_letters(session, command) {
+        session.authorize(Action::ForwardDeadLetters, Resource::Topic(&topic))?;
+    }
     if !command.initial_subscription_name().is_empty() {
         let resource = Resource::Subscription(&topic, command.initial_subscription_name());
         session.authorize(Action::Subscribe, resource)?;
@@ -136,6 +139,11 @@ fn check_id_reuse(id: u64, producer: &Producer, topic: &TopicName) -> Result<(),
     }
 }
 
+fn carries_dead_letters(session: &Session, command: &CommandProducer) -> bool {
+    let is_marker = |pair: &KeyValue| pair.key() == DEAD_LETTER_PRODUCER_PROPERTY;
+    session.settings.is_clustered && command.metadata.iter().any(is_marker)
+}
+
 fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddProducer {
     let access_mode = match command.producer_access_mode() {
         ProducerAccessMode::Shared => AccessMode::Shared,
@@ -144,9 +152,7 @@ fn add_producer(session: &Session, command: CommandProducer, op_id: u64) -> AddP
         ProducerAccessMode::ExclusiveWithFencing => AccessMode::ExclusiveWithFencing,
     };
     // The other broker has registered the schemas of its dead letters with the topic.
-    let is_marker = |pair: &KeyValue| pair.key() == DEAD_LETTER_PRODUCER_PROPERTY;
-    let carries_dead_letters =
-        session.settings.is_clustered && command.metadata.iter().any(is_marker);
+    let carries_dead_letters = carries_dead_letters(session, &command);
     AddProducer {
         request_id: op_id,
         producer_id: command.producer_id(),

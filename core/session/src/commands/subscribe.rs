@@ -2,7 +2,7 @@
 
 use super::schema::{self, SchemaCheck};
 use super::{check_length, pairs, parse_topic, size_of_pairs};
-use crate::authorization::{Action, Resource};
+use crate::authorization::{Action, Resource, authorize_dead_letter_policy};
 use crate::error_responses;
 use crate::handles::{Consumer, HandleState};
 use crate::pending::PendingRequest;
@@ -22,7 +22,13 @@ use hulse_pulsar_wire::proto::{
 use hulse_schema_registry::{AUTO_CONSUME, ValidationError, validate as validate_schema};
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: CommandSubscribe) {
-    let allowed = validate(session, &command).and_then(|topic| Ok((topic, filter_of(&command)?)));
+    let mut properties = pairs(command.subscription_properties.clone());
+    let allowed = validate(session, &command).and_then(|topic| {
+        let (provider, principal) = (&*session.authorization, &session.peer.principal);
+        let subscription = (&topic, command.subscription());
+        authorize_dead_letter_policy(provider, principal, subscription, &mut properties)?;
+        Ok((topic, filter_of(&command)?))
+    });
     let (topic, filter) = match allowed {
         Ok(allowed) => allowed,
         Err(error) => {
@@ -46,7 +52,7 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, mut command: 
         op_id,
     );
     let schema = schema::from_wire(command.schema.take());
-    let mut add = Box::new(add_consumer(session, command, filter, op_id));
+    let mut add = Box::new(add_consumer(session, command, properties, filter, op_id));
     match schema {
         Some(schema) if schema.kind == AUTO_CONSUME => add.uses_auto_consume = true,
         // As in Pulsar, a consumer with an invalid definition counts as one without a schema.
@@ -69,9 +75,7 @@ fn validate(session: &Session, command: &CommandSubscribe) -> Result<TopicName, 
     )?;
     for pair in &command.subscription_properties {
         if pair.key() == DEAD_LETTER_TOPIC {
-            // The broker publishes to the dead-letter topic on this client's behalf.
-            let target = parse_topic(pair.value())?;
-            session.authorize(Action::OpenProducer, Resource::Topic(&target))?;
+            parse_topic(pair.value())?;
         }
     }
     check_subscription_name(&topic, command.subscription())?;
@@ -195,6 +199,7 @@ fn filter_of(command: &CommandSubscribe) -> Result<Option<Filter>, BrokerError> 
 fn add_consumer(
     session: &Session,
     mut command: CommandSubscribe,
+    properties: Vec<(String, String)>,
     filter: Option<Filter>,
     op_id: u64,
 ) -> AddConsumer {
@@ -235,7 +240,7 @@ fn add_consumer(
         subscription: command.subscription.unwrap_or_default(),
         name: command.consumer_name.unwrap_or_default(),
         metadata: pairs(command.metadata),
-        properties: pairs(command.subscription_properties),
+        properties,
         filter,
         client_version: session.peer.client_version.clone(),
         address: session.peer.address.clone(),

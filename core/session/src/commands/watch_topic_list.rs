@@ -47,7 +47,9 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: Comm
         watcher_id,
         known_hash: non_empty(command.topics_hash),
     });
-    session.watches.insert(watcher_id, request_id);
+    session
+        .watches
+        .insert(watcher_id, (request_id, namespace.clone()));
     ctx.effects
         .push(SessionEffect::ListTopics(TopicListRequest {
             request_id,
@@ -113,7 +115,8 @@ pub(crate) fn on_listed(
         Ok(topics) => topics,
         Err(error) => {
             // Keep the watch if a later request has restarted it.
-            if session.watches.get(&watch.watcher_id) == Some(&watch.op_id) {
+            let latest = session.watches.get(&watch.watcher_id);
+            if latest.is_some_and(|(op_id, _)| *op_id == watch.op_id) {
                 session.watches.remove(&watch.watcher_id);
             }
             return session.send_error(ctx, watch.request_id, error);

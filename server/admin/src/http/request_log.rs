@@ -8,6 +8,7 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use hulse_broker::handle::LogLimiter;
+use hulse_session::Principal;
 use std::iter::once;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -50,7 +51,11 @@ pub async fn log_request(
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let response = next.run(request).await;
         let (status, peer) = (response.status(), connection.peer());
-        let call = || format!("{method} {} from {peer}", loggable(&uri));
+        let call = || match response.extensions().get::<Principal>() {
+            None | Some(Principal::Anonymous) => format!("{method} {} from {peer}", loggable(&uri)),
+            // First, so that it is kept when a long line is shortened.
+            Some(principal) => format!("{principal}: {method} {} from {peer}", loggable(&uri)),
+        };
         match response.extensions().get::<ApiError>() {
             // Tools routinely ask whether something exists.
             Some(_) if method.is_safe() && status == StatusCode::NOT_FOUND => {}

@@ -1,20 +1,27 @@
 //! Builds axum's router from the declared routes. Every request is authorized and checked for
 //! ownership here, before its handler runs.
 
+use super::caller::principal_of;
 use super::error::{ApiError, ApiResult};
 use super::redirect;
 use super::route::Route;
 use super::target::Target;
 use crate::Api;
 use crate::ownership::{Owner, RunsOn, ServiceUnit};
-use axum::Router;
 use axum::extract::Request;
 use axum::http::header::ALLOW;
 use axum::http::{Method, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any};
+use axum::{Extension, Router};
+use hulse_session::Principal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long a request waits for permissions that another broker has just changed.
+const PERMISSIONS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Uses one router per method, so that a fixed segment in another method's path does not hide a
 /// name: `PUT …/partitioned` creates the topic `partitioned`.
@@ -39,10 +46,26 @@ pub fn build(routes: Vec<Route>, api: &Api) -> MethodRouter {
         .fallback(unmatched)
 }
 
-async fn dispatch(route: Arc<Route>, api: Api, mut request: Request) -> ApiResult<Response> {
+async fn dispatch(route: Arc<Route>, api: Api, request: Request) -> Response {
+    let principal = principal_of(request.extensions());
+    let response = check_and_handle(&route, api, &principal, request).await;
+    // The extension is for the request log.
+    (Extension(principal), response).into_response()
+}
+
+async fn check_and_handle(
+    route: &Route,
+    api: Api,
+    principal: &Principal,
+    mut request: Request,
+) -> ApiResult<Response> {
     let target = Target::parse(&route.path, request.uri().path())?;
-    let authorized = api.authorizer.authorize(route.permission, &target);
-    authorized.map_err(|reason| ApiError::new(403, reason))?;
+    let changes = api.broker.authorization().changes();
+    if !changes.is_settled() {
+        _ = timeout(PERMISSIONS_TIMEOUT, changes.settled()).await;
+    }
+    api.authorizer
+        .authorize(principal, route.permission, &target)?;
     let authoritative = redirect::is_authoritative(request.uri());
     let owner = owner(&api, route.runs_on, &target, authoritative).await?;
     if let Owner::Remote { url, authoritative } = owner {

@@ -9,6 +9,7 @@ use super::validation::check;
 use crate::http::error::{ApiError, ApiResult};
 use crate::http::json;
 use hulse_model::NamespaceName;
+use hulse_resources::grants::NamespaceGrants;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 
@@ -52,6 +53,12 @@ fn normalize_field(
         ("backlog_quota_map", _, Value::Object(quotas)) => try_map_fields(quotas, |kind, value| {
             normalize_quota(namespace, kind, value)
         }),
+        ("auth_policies", _, value) => {
+            let grants =
+                serde_json::from_value::<NamespaceGrants>(serde_json::json!({field: value}));
+            grants.map_err(|error| ApiError::new(400, format!("invalid {field}: {error}")))?;
+            Ok(value)
+        }
         ("properties", _, value) => {
             let properties: BTreeMap<String, Option<String>> = json::convert(value, field)?;
             Ok(properties.into_iter().collect())
@@ -124,6 +131,8 @@ mod tests {
                 json!({"allowAutoTopicCreation": true, "topicType": "partitioned", "defaultNumPartitions": 6}),
             ),
             ("replication_clusters", json!("standalone")),
+            ("auth_policies", json!({"namespace_auth": {"a": "produce"}})),
+            ("subscription_auth_mode", json!("Suffix")),
         ] {
             assert_eq!(normalize_value(field, value), None, "{field}");
         }

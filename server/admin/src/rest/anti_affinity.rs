@@ -7,7 +7,7 @@ use hulse_resources::PlacementRequest;
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2/namespaces")
-        .route(GET, "/{cluster}/antiAffinity/{group}", Superuser, AnyBroker, members);
+        .route(GET, "/{cluster}/antiAffinity/{group}", AdminOfNamedTenant, AnyBroker, members);
 }
 
 #[derive(Deserialize)]
@@ -17,13 +17,16 @@ struct MembersQuery {
 
 async fn members(
     broker: BrokerFacade,
+    caller: Caller,
     target: Target,
     Query(query): Query<MembersQuery>,
 ) -> ApiResult<Json<Vec<String>>> {
     let missing = || ApiError::new(400, "Tenant should not be null");
+    let tenant = query.tenant.ok_or_else(missing)?;
+    caller.require_admin_of(&tenant)?;
     let request = PlacementRequest::AntiAffinityNamespaces {
         cluster: target.parameter("cluster").to_owned(),
-        tenant: query.tenant.ok_or_else(missing)?,
+        tenant,
         group: target.parameter("group").to_owned(),
     };
     broker.metadata(request.into()).await.map(Json)

@@ -7,7 +7,5 @@ use crate::http::router::not_served;
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     routes.under("/admin/v2")
-        .route(POST, "/brokers/shutdown", Superuser, AnyBroker, not_served)
-        .route(POST, "/namespaces/grantPermissionsOnTopics", Superuser, AnyBroker, not_served)
-        .route(POST, "/namespaces/revokePermissionsOnTopics", Superuser, AnyBroker, not_served);
+        .route(POST, "/brokers/shutdown", Superuser, AnyBroker, not_served);
 }

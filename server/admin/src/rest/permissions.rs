@@ -1,20 +1,27 @@
-//! The actions granted to roles on namespaces and topics. They are stored and returned but not
-//! enforced, because clients are not authenticated.
+//! Grants, revokes and lists the permissions of roles on namespaces, topics and subscriptions.
 
 use super::prelude::*;
-use crate::policies::warn_unenforced;
+use crate::policies::warn_if_authorization_disabled;
 use hulse_model::{NamespaceName, TopicName};
+use hulse_resources::TopicGrant;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[rustfmt::skip]
 pub fn declare(routes: &mut Routes) {
     let may_get = OnNamespace(NamespaceOp::GetPermission);
+    let may_grant = OnNamespace(NamespaceOp::GrantPermission);
+    let may_revoke = OnNamespace(NamespaceOp::RevokePermission);
+    routes.under("/admin/v2/namespaces")
+        .route(POST, "/grantPermissionsOnTopics", AdminOfNamedTenant, AnyBroker, grant_on_topics)
+        .route(POST, "/revokePermissionsOnTopics", AdminOfNamedTenant, AnyBroker, revoke_on_topics);
     routes.under(NAMESPACE)
         .route(GET, "/permissions", may_get, AnyBroker, list)
         .route(GET, "/permissions/subscription", may_get, AnyBroker, list_by_subscription)
-        .route(POST, "/permissions/{role}", OnNamespace(NamespaceOp::GrantPermission), AnyBroker, grant)
-        .route(DELETE, "/permissions/{role}", OnNamespace(NamespaceOp::RevokePermission), AnyBroker, revoke);
+        .route(POST, "/permissions/{role}", may_grant, AnyBroker, grant)
+        .route(DELETE, "/permissions/{role}", may_revoke, AnyBroker, revoke)
+        .route(POST, "/permissions/subscription/{subscription}", may_grant, AnyBroker, grant_on_subscription)
+        .route(DELETE, "/permissions/{subscription}/{role}", may_revoke, AnyBroker, revoke_on_subscription);
     routes.under(TOPIC)
         .route(GET, "/permissions", TenantAdmin, AnyBroker, list)
         .route(POST, "/permissions/{role}", TenantAdmin, AnyBroker, grant)
@@ -27,6 +34,14 @@ type Grants = BTreeMap<String, Vec<String>>;
 #[derive(Deserialize)]
 struct AuthPolicies {
     subscription_auth_roles: Option<Grants>,
+}
+
+/// Pulsar's `GrantTopicPermissionOptions`, or without actions its `RevokeTopicPermissionOptions`.
+#[derive(Deserialize)]
+struct TopicPermission {
+    topic: String,
+    role: String,
+    actions: Option<Vec<String>>,
 }
 
 async fn list(
@@ -54,7 +69,7 @@ async fn grant(
     JsonBody(actions): JsonBody<Option<Vec<String>>>,
 ) -> ApiResult<Warned<Empty>> {
     let actions = actions.ok_or_else(|| ApiError::new(400, "Actions should not be null"))?;
-    let warning = warn_unenforced(&namespace, &["auth_policies"]);
+    let warning = warn_if_authorization_disabled(broker.settings(), &namespace);
     let request = set_request(&broker, namespace, &target, actions.into()).await?;
     Ok(Warned(broker.update_metadata(request).await?, warning))
 }
@@ -66,6 +81,94 @@ async fn revoke(
 ) -> ApiResult<Empty> {
     let request = set_request(&broker, namespace, &target, Value::Null).await?;
     broker.update_metadata(request).await
+}
+
+async fn grant_on_subscription(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Subscription(subscription): Subscription,
+    JsonBody(roles): JsonBody<Option<Vec<String>>>,
+) -> ApiResult<Warned<Empty>> {
+    let roles = roles.ok_or_else(|| ApiError::new(400, "Roles should not be null"))?;
+    let warning = warn_if_authorization_disabled(broker.settings(), &namespace);
+    let request = ResourceRequest::SetSubscriptionRoles {
+        namespace,
+        subscription,
+        roles,
+    };
+    Ok(Warned(broker.update_metadata(request).await?, warning))
+}
+
+async fn revoke_on_subscription(
+    broker: BrokerFacade,
+    Namespace(namespace): Namespace,
+    Subscription(subscription): Subscription,
+    target: Target,
+) -> ApiResult<Empty> {
+    let role = target.parameter("role").to_owned();
+    let request = ResourceRequest::RemoveSubscriptionRole {
+        namespace,
+        subscription,
+        role,
+    };
+    broker.update_metadata(request).await
+}
+
+async fn grant_on_topics(
+    broker: BrokerFacade,
+    caller: Caller,
+    JsonBody(all): JsonBody<Vec<TopicPermission>>,
+) -> ApiResult<Warned<Empty>> {
+    if all.iter().any(|one| one.actions.is_none()) {
+        return Err(ApiError::new(400, "Actions should not be null"));
+    }
+    let namespace = set_on_topics(&broker, &caller, all).await?;
+    let warning = warn_if_authorization_disabled(broker.settings(), &namespace);
+    Ok(Warned(Empty::NoContent, warning))
+}
+
+async fn revoke_on_topics(
+    broker: BrokerFacade,
+    caller: Caller,
+    JsonBody(mut all): JsonBody<Vec<TopicPermission>>,
+) -> ApiResult<Empty> {
+    for one in &mut all {
+        one.actions = None;
+    }
+    set_on_topics(&broker, &caller, all).await?;
+    Ok(Empty::NoContent)
+}
+
+/// The topics must exist and be in one namespace, which is returned.
+async fn set_on_topics(
+    broker: &BrokerFacade,
+    caller: &Caller,
+    all: Vec<TopicPermission>,
+) -> ApiResult<NamespaceName> {
+    let grants = all.into_iter().map(|one| {
+        let topic = TopicName::parse(&one.topic);
+        Ok(TopicGrant {
+            topic: topic.map_err(|error| ApiError::new(412, error.to_string()))?,
+            role: one.role,
+            actions: one.actions.unwrap_or_default(),
+        })
+    });
+    let grants: Vec<TopicGrant> = grants.collect::<ApiResult<_>>()?;
+    let topics: BTreeSet<&TopicName> = grants.iter().map(|grant| &grant.topic).collect();
+    let namespace = topics.first().map(|topic| topic.namespace().clone());
+    let namespace = namespace
+        .filter(|namespace| topics.iter().all(|topic| topic.namespace() == namespace))
+        .ok_or_else(|| ApiError::new(400, "The namespace should be the same"))?;
+    caller.require_admin_of(namespace.tenant())?;
+    for topic in topics {
+        broker.partition_count(topic, false).await?;
+    }
+    let request = ResourceRequest::SetTopicPermissions {
+        namespace: namespace.clone(),
+        grants,
+    };
+    broker.update_metadata(request).await?;
+    Ok(namespace)
 }
 
 async fn set_request(

@@ -48,6 +48,7 @@ async fn list(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<BTree
 
 async fn create(
     broker: BrokerFacade,
+    caller: Caller,
     Topic(topic): Topic,
     Subscription(subscription): Subscription,
     Query(query): Query<CreateQuery>,
@@ -60,10 +61,12 @@ async fn create(
         false => Position::LATEST,
     };
     let is_replicated = query.replicated.is_true();
+    let mut properties = validate_properties(body.properties)?;
+    caller.authorize_dead_letter_policy(&topic, &subscription, &mut properties)?;
     let op = AdminOp::Subscribe {
         subscription,
         start: SeekTarget::Id(start, None),
-        properties: validate_properties(body.properties)?,
+        properties,
         is_replicated,
     };
     let partitions = match broker.partition_count(&topic, true).await {
@@ -140,13 +143,16 @@ async fn properties(
 
 async fn set_properties(
     broker: BrokerFacade,
+    caller: Caller,
     PersistentTopic(topic): PersistentTopic,
     Subscription(name): Subscription,
     JsonBody(properties): JsonBody<Option<Properties>>,
 ) -> ApiResult<Empty> {
+    let mut properties = validate_properties(properties)?;
+    caller.authorize_dead_letter_policy(&topic, &name, &mut properties)?;
     let op = AdminOp::SetProperties {
         subscription: name,
-        properties: validate_properties(properties)?,
+        properties,
     };
     broker.execute_on_partitions(&topic, op).await?;
     Ok(Empty::NoContent)

@@ -223,7 +223,13 @@ impl LeasedTopic {
         }
     }
 
+    /// Also revokes the permissions on the topic, so that a new topic of its name has none.
     async fn delete_policies(&self, request: ResourceRequest) -> Result<(), String> {
+        let topic = self.topic.clone();
+        let revoked = self
+            .update_metadata(ResourceRequest::DeleteTopicPermissions { topic })
+            .await;
+        revoked.map_err(|error| self.cleanup_error("permissions", error))?;
         let result = self.update_metadata(request).await;
         result.map_err(|error| self.cleanup_error("policies", error))
     }

@@ -1,6 +1,7 @@
 //! Logs the requests that the broker refuses, with the reason that the client is given.
 
 use crate::log_limiter::LogLimiter;
+use hulse_events::BrokerError;
 use hulse_model::Instant;
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{BaseCommand, ServerError};
@@ -23,6 +24,12 @@ impl RefusalLog {
             Some(Cmd::GetOrCreateSchemaResponse(one)) => {
                 ("a schema", one.error_code, &one.error_message)
             }
+            // Its other errors are routine: clients ask for schemas that do not exist.
+            Some(Cmd::GetSchemaResponse(one))
+                if one.error_code() == ServerError::AuthorizationError =>
+            {
+                ("a schema", one.error_code, &one.error_message)
+            }
             _ => return,
         };
         let Some(code) = code.and_then(|code| ServerError::try_from(code).ok()) else {
@@ -30,10 +37,19 @@ impl RefusalLog {
         };
         let reason = reason.as_deref().unwrap_or_default();
         let line = format!("refused {what} from {peer} with {code:?}: {reason}");
+        self.log(std::iter::once(line), now());
+    }
+
+    /// Logs why producers, consumers or watchers were disconnected.
+    pub fn log_revocations(&self, errors: &[BrokerError], peer: SocketAddr, now: Instant) {
+        let line =
+            |error: &BrokerError| format!("disconnected a client of {peer}: {}", error.message);
+        self.log(errors.iter().map(line), now);
+    }
+
+    fn log(&self, lines: impl Iterator<Item = String>, now: Instant) {
         // A panicking log writer cannot leave the counts unusable.
         let mut limiter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        limiter.log(now(), std::iter::once(line), |text| {
-            tracing::info!("{text}")
-        });
+        limiter.log(now, lines, |text| tracing::info!("{text}"));
     }
 }

@@ -20,10 +20,6 @@ use std::sync::Arc;
 /// `tenant/namespace/domain/topic`.
 const ROOTS: [(&str, usize); 2] = [(paths::POLICIES, 2), (paths::TOPIC_POLICIES, 4)];
 
-/// Attempts to read a node before its topics fall back to keeping all data. The fallback also
-/// suspends their other policies, so a single transient error must not cause it.
-const READ_ATTEMPTS: usize = 3;
-
 /// The task that broadcasts policies.
 pub struct PolicyNotifier {
     metadata: MetadataClient,
@@ -102,14 +98,18 @@ impl PolicyNotifier {
         let mut failed = Changes::default();
         let cluster_path = paths::cluster_policies(&self.cluster);
         if let Some(path) = paths.take(&cluster_path) {
-            for (path, result) in self.read(vec![path]).await {
+            for (path, result) in self.metadata.get_with_retries(vec![path]).await {
                 match result {
                     Ok(value) => self.cluster_policies = value.unwrap_or_default(),
                     Err(_) => _ = failed.paths.insert(path),
                 }
             }
         }
-        for (path, result) in self.read(paths.into_iter().collect()).await {
+        for (path, result) in self
+            .metadata
+            .get_with_retries(paths.into_iter().collect())
+            .await
+        {
             if result.is_err() {
                 failed.paths.insert(path.clone());
             }
@@ -120,23 +120,6 @@ impl PolicyNotifier {
             self.send(&path, result.map_err(|error| error.to_string()));
         }
         failed
-    }
-
-    async fn read(
-        &self,
-        mut paths: Vec<String>,
-    ) -> Vec<(String, Result<Option<Bytes>, MetadataError>)> {
-        let mut done = Vec::with_capacity(paths.len());
-        for attempt in 1..=READ_ATTEMPTS {
-            let results = self.metadata.get_all(&paths).await;
-            for (path, result) in std::mem::take(&mut paths).into_iter().zip(results) {
-                match result.is_err() && attempt < READ_ATTEMPTS {
-                    true => paths.push(path),
-                    false => done.push((path, result)),
-                }
-            }
-        }
-        done
     }
 
     /// Does nothing if the path holds no policies, such as a tenant's.

@@ -242,6 +242,7 @@ impl Dispatcher {
                 target,
                 subscription: self.name.to_string(),
                 initial_subscription: retries.policy.initial_subscription.clone(),
+                role: retries.policy.role.clone(),
                 entry,
                 remaining,
             },

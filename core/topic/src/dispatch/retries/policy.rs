@@ -2,16 +2,16 @@
 
 use crate::subscription::admission::is_reserved;
 use hulse_cursor::Cursor;
-use hulse_events::DEAD_LETTER_TOPIC as TARGET;
+use hulse_events::dead_letter::{
+    DEAD_LETTER_DELIVERIES as DELIVERIES, DEAD_LETTER_ROLE,
+    DEAD_LETTER_SUBSCRIPTION as INITIAL_SUBSCRIPTION, DEAD_LETTER_TOPIC as TARGET,
+    default_dead_letter_topic,
+};
 use hulse_model::{Domain, TopicName};
 use std::time::Duration;
 
-/// Number of deliveries after which a message is dead-lettered.
-const DELIVERIES: &str = "hulse.dead-letter.max-deliveries";
 /// If `true`, a broken connection counts as a redelivery request for the consumer's pending acks.
 const COUNT_LOST: &str = "hulse.dead-letter.count-lost-connections";
-/// A subscription to create on the dead-letter topic before the first message.
-const INITIAL_SUBSCRIPTION: &str = "hulse.dead-letter.initial-subscription";
 /// The backoff before the first redelivery, in milliseconds. It doubles each time.
 const BACKOFF: &str = "hulse.redelivery.backoff-ms";
 /// The maximum backoff, in milliseconds.
@@ -35,6 +35,8 @@ pub(crate) struct RetryPolicy {
     pub counts_lost_connections: bool,
     target: Option<TopicName>,
     pub initial_subscription: Option<String>,
+    /// The role on whose behalf dead letters are published.
+    pub role: Option<String>,
     backoff: Duration,
     backoff_max: Duration,
 }
@@ -68,6 +70,7 @@ impl RetryPolicy {
                     return Err(format!("{INITIAL_SUBSCRIPTION} cannot be '{value}'"));
                 }
                 INITIAL_SUBSCRIPTION => policy.initial_subscription = Some(value.to_owned()),
+                DEAD_LETTER_ROLE => policy.role = Some(value.to_owned()),
                 BACKOFF => policy.backoff = Duration::from_millis(number(key, value, DAY_MS)?),
                 BACKOFF_MAX => backoff_max = Some(number(key, value, DAY_MS)?),
                 _ if RESERVED_PREFIXES
@@ -121,14 +124,12 @@ impl RetryPolicy {
         self.backoff.saturating_mul(doubled).min(self.backoff_max)
     }
 
-    /// The configured dead-letter topic, or the default that Pulsar clients use. All partitions of
-    /// a topic share it.
+    /// The configured dead-letter topic, or the default.
     pub fn target(&self, topic: &TopicName, subscription: &str) -> Result<TopicName, String> {
         if let Some(target) = &self.target {
             return Ok(target.clone());
         }
-        let name = format!("{}-{subscription}-DLQ", topic.base());
-        TopicName::parse(&name)
+        default_dead_letter_topic(topic, subscription)
             .map_err(|error| format!("{error}; set a dead-letter topic with {TARGET}"))
     }
 }

@@ -1,0 +1,60 @@
+//! The authenticated caller, for the checks that depend on a request's query or body.
+
+use super::error::{ApiError, ApiResult};
+use crate::Api;
+use crate::authorization::to_error;
+use crate::facade::BrokerFacade;
+use axum::extract::FromRequestParts;
+use axum::http::Extensions;
+use axum::http::request::Parts;
+use hulse_broker::authorization::Access;
+use hulse_model::TopicName;
+use hulse_session::Principal;
+use hulse_session::authorization::authorize_dead_letter_policy;
+
+/// The sender of a request.
+pub struct Caller {
+    principal: Principal,
+    broker: BrokerFacade,
+}
+
+/// The identity that authentication has attached to a request.
+pub(super) fn principal_of(extensions: &Extensions) -> Principal {
+    extensions.get().cloned().unwrap_or(Principal::Anonymous)
+}
+
+impl FromRequestParts<Api> for Caller {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, api: &Api) -> ApiResult<Caller> {
+        Ok(Caller {
+            principal: principal_of(&parts.extensions),
+            broker: api.broker.clone(),
+        })
+    }
+}
+
+impl Caller {
+    /// Completes the check of `Permission::AdminOfNamedTenant`.
+    pub fn require_admin_of(&self, tenant: &str) -> ApiResult<()> {
+        let access = Access::TenantAdmin(tenant);
+        let checked = self.broker.authorization().check(&self.principal, access);
+        checked.map_err(|denial| to_error(denial, 401))
+    }
+
+    /// Checks the dead-letter policy in a subscription's new properties, and records the role.
+    pub fn authorize_dead_letter_policy(
+        &self,
+        topic: &TopicName,
+        subscription: &str,
+        properties: &mut Vec<(String, String)>,
+    ) -> ApiResult<()> {
+        let (provider, subscription) = (self.broker.authorization(), (topic, subscription));
+        Ok(authorize_dead_letter_policy(
+            provider,
+            &self.principal,
+            subscription,
+            properties,
+        )?)
+    }
+}
