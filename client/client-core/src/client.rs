@@ -5,7 +5,9 @@ mod routing;
 use crate::connection::{CloseReason, Connection, Incoming};
 use crate::consumer::{Consumer, reject_ack};
 use crate::context::Context;
-use crate::interface::{ClientEffect, ClientError, ClientEvent, ClientInput, ClientRequest};
+use crate::interface::{
+    AuthData, ClientEffect, ClientError, ClientEvent, ClientInput, ClientRequest,
+};
 use crate::lifecycle::{LifecycleInput, Stage};
 use crate::lookup::{Lookup, Route};
 use crate::producer::{Producer, reject_entry};
@@ -69,8 +71,14 @@ impl Client {
             ClientInput::Timeout => self.handle_timeout(ctx),
             ClientInput::Disconnected => self.handle_disconnect(ctx),
             ClientInput::Request(request) => self.handle_request(ctx, request),
+            ClientInput::AuthResponse(data) => self.connection.send_auth_response(ctx, data),
         }
         self.update_timer(ctx);
+    }
+
+    /// Sets the credentials that the next `Connected` presents.
+    pub fn set_auth_data(&mut self, auth_data: Option<AuthData>) {
+        self.connection.set_auth_data(auth_data);
     }
 
     /// Size limit for incoming frames (see `pulsar_wire::frame::decode_frame`), based on the last
@@ -169,6 +177,7 @@ impl Client {
         match self.connection.handle_frame(ctx, frame)? {
             Some(Incoming::Command(command, entry)) => self.handle_command(ctx, command, &entry)?,
             Some(Incoming::Ready) => self.start_due_lookups(ctx),
+            Some(Incoming::AuthChallenge) => ctx.push(ClientEffect::AuthChallenge),
             None => {}
         }
         Ok(())
@@ -193,7 +202,7 @@ impl Client {
             Cmd::LookupTopicResponse(response) => {
                 if let Some(handle) = self.take_lookup_request(response.request_id())
                     && let Some(lookup) = self.lookups.get_mut(&handle)
-                    && let Some(outcome) = lookup.handle_response(&response)
+                    && let Some(outcome) = lookup.handle_response(&response, self.settings.use_tls)
                 {
                     self.handle_lookup_outcome(ctx, handle, outcome);
                 }

@@ -2,14 +2,17 @@
 
 use crate::backoff::Backoff;
 use crate::context::Context;
-use crate::interface::{ClientEffect, ClientEvent};
+use crate::interface::{AuthData, ClientEffect, ClientEvent};
 use crate::requests::{PendingRequests, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
 use hulse_model::{Instant, RequestId};
 use hulse_pulsar_wire::frame::{DEFAULT_MAX_MESSAGE_SIZE, Frame};
 use hulse_pulsar_wire::proto::base_command::Cmd;
-use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, CommandPing, CommandPong};
+use hulse_pulsar_wire::proto::{
+    self, CommandAuthResponse, CommandConnect, CommandConnected, CommandPing, CommandPong,
+    FeatureFlags,
+};
 use std::sync::Arc;
 
 /// The protocol version this client speaks.
@@ -23,6 +26,7 @@ pub struct Connection {
     backoff: Backoff,
     max_message_size: u32,
     requests: PendingRequests,
+    auth_data: Option<AuthData>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -47,6 +51,8 @@ enum State {
 pub enum Incoming {
     /// The handshake completed.
     Ready,
+    /// The credentials have expired. Pass new ones to [`Connection::send_auth_response`].
+    AuthChallenge,
     /// A command for a lookup, producer or consumer, and its payload.
     Command(Cmd, Bytes),
 }
@@ -65,6 +71,7 @@ impl Connection {
             backoff: Backoff::default(),
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             requests: PendingRequests::default(),
+            auth_data: None,
         }
     }
 
@@ -87,11 +94,37 @@ impl Connection {
         Instant::earliest(&[tick, self.requests.next_deadline()])
     }
 
+    /// Sets the credentials of the next handshake.
+    pub fn set_auth_data(&mut self, auth_data: Option<AuthData>) {
+        self.auth_data = auth_data;
+    }
+
+    /// Responds to a challenge. Does nothing if the connection has been lost since.
+    pub fn send_auth_response(&mut self, ctx: &mut Context<'_>, auth_data: AuthData) {
+        if self.is_up() {
+            ctx.send(Cmd::AuthResponse(CommandAuthResponse {
+                client_version: Some(self.settings.client_version.clone()),
+                protocol_version: Some(PROTOCOL_VERSION),
+                response: Some(proto::AuthData {
+                    auth_method_name: Some(auth_data.method),
+                    auth_data: Some(auth_data.data),
+                }),
+            }));
+        }
+    }
+
     /// Sends CONNECT. `proxy_target` names the broker that a proxy should forward to.
     pub fn start_handshake(&mut self, ctx: &mut Context<'_>, proxy_target: Option<&str>) {
         let next_tick = ctx.instant().after(self.settings.keepalive_interval);
         self.state = State::Handshaking { next_tick };
+        let auth_data = self.auth_data.as_ref();
         ctx.send(Cmd::Connect(CommandConnect {
+            auth_method_name: auth_data.map(|it| it.method.clone()),
+            auth_data: auth_data.map(|it| it.data.clone()),
+            feature_flags: auth_data.map(|_| FeatureFlags {
+                supports_auth_refresh: Some(true),
+                ..Default::default()
+            }),
             proxy_to_broker_url: proxy_target.map(str::to_owned),
             client_version: Some(self.settings.client_version.clone()),
             protocol_version: Some(PROTOCOL_VERSION),
@@ -116,6 +149,9 @@ impl Connection {
         match (self.state, command) {
             (State::Up { .. }, Cmd::Ping(_)) => ctx.send(Cmd::Pong(CommandPong {})),
             (State::Up { .. }, Cmd::Pong(_)) => {}
+            (State::Up { .. }, Cmd::AuthChallenge(_)) if self.auth_data.is_some() => {
+                return Ok(Some(Incoming::AuthChallenge));
+            }
             (State::Up { .. }, command) => {
                 let payload = frame.payload.unwrap_or_default();
                 return Ok(Some(Incoming::Command(command, payload)));

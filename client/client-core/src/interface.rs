@@ -27,6 +27,23 @@ pub enum ClientInput {
     Disconnected,
     /// A request from the application.
     Request(ClientRequest),
+    /// The credentials that `AuthChallenge` asked for.
+    AuthResponse(AuthData),
+}
+
+/// The credentials in CONNECT or AUTH_RESPONSE.
+#[derive(Clone, PartialEq, Eq)]
+pub struct AuthData {
+    /// The method's name, such as `token`.
+    pub method: String,
+    /// The method's data. `Debug` omits it.
+    pub data: Bytes,
+}
+
+impl std::fmt::Debug for AuthData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "AuthData({})", self.method)
+    }
 }
 
 /// A request from the application. It chooses producer and consumer ids, which must be unique
@@ -214,6 +231,8 @@ pub enum ClientEffect {
         /// The reason, for logging.
         reason: String,
     },
+    /// The credentials have expired. Obtain new ones and pass them as `AuthResponse`.
+    AuthChallenge,
     /// Open a new connection after a delay, then report `Connected`, or `Disconnected` on failure.
     Reconnect {
         /// How long to wait.

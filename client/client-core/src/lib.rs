@@ -44,7 +44,7 @@ pub use context::Context;
 pub use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
 pub use hulse_pulsar_wire::proto::{IntRange, KeySharedMeta, KeySharedMode};
 pub use interface::{
-    Ack, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
+    Ack, AuthData, ChunkInfo, ClientEffect, ClientError, ClientEvent, ClientFrame, ClientInput,
     ClientRequest, CreateProducer, EncodedEntry, MessageId, OutMessage, Subscribe,
 };
 pub use lifecycle::{LifecycleInput, Stage};

@@ -24,8 +24,8 @@ pub struct Route {
 }
 
 impl Route {
-    fn from_lookup(response: &CommandLookupTopicResponse) -> Option<Route> {
-        let (_, address) = response.broker_service_url().split_once("://")?;
+    fn from_lookup(response: &CommandLookupTopicResponse, url: &str) -> Option<Route> {
+        let (_, address) = url.split_once("://")?;
         Some(Route {
             broker: address.trim_end_matches('/').to_owned(),
             through_proxy: response.proxy_through_service_url(),
@@ -148,10 +148,15 @@ impl Lookup {
     pub fn handle_response(
         &mut self,
         response: &CommandLookupTopicResponse,
+        use_tls: bool,
     ) -> Option<LookupOutcome> {
         use command_lookup_topic_response::LookupType;
         self.pending.take_if(|id| *id == response.request_id())?;
-        let route = Route::from_lookup(response);
+        let url = match use_tls {
+            true => response.broker_service_url_tls(),
+            false => response.broker_service_url(),
+        };
+        let route = Route::from_lookup(response, url);
         Some(match response.response() {
             LookupType::Failed => {
                 let code = response.error.unwrap_or_default();
@@ -161,7 +166,7 @@ impl Lookup {
                 self.redirects = self.redirects.saturating_add(1);
                 self.authoritative = response.authoritative();
                 LookupOutcome::Redirect {
-                    url: response.broker_service_url().to_owned(),
+                    url: url.to_owned(),
                     route: route.filter(|_| self.redirects <= REDIRECTS_MAX),
                 }
             }

@@ -25,6 +25,8 @@ pub struct ClientSettings {
     pub follow_lookups: bool,
     /// Enables batch index acks. Otherwise a batch is acked once all its messages are.
     pub batch_index_acks: bool,
+    /// Whether connections use TLS, and so the TLS addresses from lookups.
+    pub use_tls: bool,
 }
 
 impl Default for ClientSettings {
@@ -39,6 +41,7 @@ impl Default for ClientSettings {
             pending_sends_max: 1000,
             follow_lookups: false,
             batch_index_acks: true,
+            use_tls: false,
         }
     }
 }

@@ -281,7 +281,7 @@ proptest! {
                         prop_assert_eq!(matches!(command, Cmd::Send(_)), frame.payload.is_some());
                     }
                     ClientEffect::WakeAt(deadline) => wake = deadline,
-                    ClientEffect::Event(_) | ClientEffect::Close { .. } => {}
+                    ClientEffect::Event(_) | ClientEffect::Close { .. } | ClientEffect::AuthChallenge => {}
                     ClientEffect::Reconnect { .. } => is_connected = false,
                 }
             }

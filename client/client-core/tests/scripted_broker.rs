@@ -793,7 +793,7 @@ fn lookup_and_producer_can_use_different_connections() {
         unreachable!()
     };
     assert_eq!(
-        lookup.handle_response(&response),
+        lookup.handle_response(&response, false),
         Some(LookupOutcome::Found)
     );
     assert_eq!(lookup.route().unwrap().broker(), "other:6650");
@@ -815,4 +815,35 @@ fn lookup_and_producer_can_use_different_connections() {
     };
     assert_eq!(commands(to_service), ["PARTITIONED_METADATA", "LOOKUP"]);
     assert_eq!(commands(to_owner), ["PRODUCER", "SEND"]);
+}
+
+#[test]
+fn credentials_go_into_connect_and_answer_a_challenge() {
+    let token = |data: &'static str| hulse_client_core::AuthData {
+        method: "token".to_owned(),
+        data: data.into(),
+    };
+    let mut fixture = Fixture::with_settings(ClientSettings::default());
+    fixture.client.set_auth_data(Some(token("old")));
+    fixture.handle(ClientInput::Connected);
+    let Cmd::Connect(connect) = fixture.last() else {
+        panic!("expected CONNECT");
+    };
+    assert_eq!(connect.auth_method_name(), "token");
+    assert_eq!(connect.auth_data(), b"old");
+    assert!(
+        connect
+            .feature_flags
+            .as_ref()
+            .unwrap()
+            .supports_auth_refresh()
+    );
+    fixture.receive(connected());
+    fixture.receive(Cmd::AuthChallenge(Default::default()));
+    assert_eq!(fixture.challenges, 1);
+    fixture.handle(ClientInput::AuthResponse(token("new")));
+    let Cmd::AuthResponse(response) = fixture.last() else {
+        panic!("expected AUTH_RESPONSE");
+    };
+    assert_eq!(response.response.as_ref().unwrap().auth_data(), b"new");
 }

@@ -6,8 +6,10 @@ mod address;
 pub use address::parse_service_url;
 use bytes::{BufMut, BytesMut};
 use hulse_client_core::{
-    Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest, ClientSettings,
+    AuthData, Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest,
+    ClientSettings,
 };
+use hulse_credentials::{Credentials, CredentialsError};
 use hulse_model::{Now, WallTime};
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
 use std::collections::VecDeque;
@@ -66,12 +68,36 @@ pub enum ConnectionError {
     /// The connection was lost and could not be re-established in time.
     #[error("the broker at {0} has been unreachable for {RETRY_TIMEOUT:?}; giving up")]
     ReconnectTimeout(String),
+    /// The credentials could not be obtained.
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
+}
+
+/// The options of a connection.
+#[derive(Clone, Debug)]
+pub struct ConnectionSettings {
+    /// The limit of pending sends per producer.
+    pub pending_sends_max: usize,
+    /// What the connection presents to the broker.
+    pub credentials: Credentials,
+}
+
+impl Default for ConnectionSettings {
+    fn default() -> ConnectionSettings {
+        ConnectionSettings {
+            pending_sends_max: ClientSettings::default().pending_sends_max,
+            credentials: Credentials::none(),
+        }
+    }
 }
 
 /// A client session with its connection.
 pub struct Connection {
     address: String,
     client: Client,
+    credentials: Credentials,
+    /// Whether the broker waits for new credentials.
+    is_challenged: bool,
     /// The origin of the monotonic time that the client is given.
     started: Instant,
     socket: Option<TcpStream>,
@@ -91,7 +117,7 @@ pub struct Connection {
 impl Connection {
     /// Connects. A failure of the first connection is an error; later failures are retried.
     pub async fn open(url: &str) -> Result<Connection, ConnectionError> {
-        Connection::open_with(url, ClientSettings::default().pending_sends_max).await
+        Connection::open_with_settings(url, ConnectionSettings::default()).await
     }
 
     /// Like [`Connection::open`], with a limit of pending sends per producer.
@@ -99,7 +125,20 @@ impl Connection {
         url: &str,
         pending_sends_max: usize,
     ) -> Result<Connection, ConnectionError> {
+        let settings = ConnectionSettings {
+            pending_sends_max,
+            ..ConnectionSettings::default()
+        };
+        Connection::open_with_settings(url, settings).await
+    }
+
+    /// Like [`Connection::open`], with options.
+    pub async fn open_with_settings(
+        url: &str,
+        settings: ConnectionSettings,
+    ) -> Result<Connection, ConnectionError> {
         let address = parse_service_url(url)?;
+        let auth_data = auth_data(&settings.credentials).await?;
         let socket = connect(&address)
             .await
             .map_err(|reason| ConnectionError::Unreachable {
@@ -112,9 +151,11 @@ impl Connection {
                 open_retry_timeout: Some(RETRY_TIMEOUT),
                 follow_lookups: true,
                 backoff_max: BACKOFF_MAX,
-                pending_sends_max,
+                pending_sends_max: settings.pending_sends_max,
                 ..ClientSettings::default()
             }),
+            credentials: settings.credentials,
+            is_challenged: false,
             started: Instant::now(),
             socket: Some(socket),
             inbound: BytesMut::new(),
@@ -127,6 +168,7 @@ impl Connection {
             was_ready: false,
             connect_error: None,
         };
+        connection.client.set_auth_data(auth_data);
         connection.handle_input(ClientInput::Connected);
         Ok(connection)
     }
@@ -171,6 +213,9 @@ impl Connection {
 
     /// Waits for one I/O or timer event and passes it to the client.
     async fn step(&mut self) -> Result<(), ConnectionError> {
+        if self.is_challenged {
+            self.respond_to_challenge().await;
+        }
         let timer = self.wake_at.map(|deadline| {
             let left = deadline.since(self.monotonic_now());
             Instant::now() + left.min(Duration::from_secs(3600))
@@ -205,6 +250,16 @@ impl Connection {
         Ok(())
     }
 
+    async fn respond_to_challenge(&mut self) {
+        let auth_data = auth_data(&self.credentials).await;
+        self.is_challenged = false;
+        match auth_data {
+            Ok(Some(data)) => self.handle_input(ClientInput::AuthResponse(data)),
+            Ok(None) => {}
+            Err(error) => self.handle_disconnect(&error.to_string()),
+        }
+    }
+
     /// Reconnects to the original broker, or to the one it redirected to.
     async fn reconnect(&mut self) -> Result<(), ConnectionError> {
         if let Some(at) = self.reconnect_at {
@@ -215,6 +270,14 @@ impl Connection {
             return Err(ConnectionError::ReconnectTimeout(self.address.clone()));
         }
         self.reconnect_at = None;
+        match auth_data(&self.credentials).await {
+            Ok(auth_data) => self.client.set_auth_data(auth_data),
+            Err(error) => {
+                tracing::warn!("{error}");
+                self.handle_input(ClientInput::Disconnected);
+                return Ok(());
+            }
+        }
         let address = self
             .client
             .target_broker()
@@ -286,6 +349,7 @@ impl Connection {
                     }
                     self.events.push_back(event);
                 }
+                ClientEffect::AuthChallenge => self.is_challenged = true,
                 ClientEffect::WakeAt(deadline) => self.wake_at = Some(deadline),
                 ClientEffect::Close { reason } => {
                     if !self.client.is_switching_broker() {
@@ -302,9 +366,17 @@ impl Connection {
 
     fn drop_connection(&mut self) {
         self.socket = None;
+        self.is_challenged = false;
         self.inbound.clear();
         self.outbound.clear();
     }
+}
+
+/// The current credentials for CONNECT or AUTH_RESPONSE.
+pub async fn auth_data(credentials: &Credentials) -> Result<Option<AuthData>, CredentialsError> {
+    let method = credentials.method_name().to_owned();
+    let data = credentials.auth_data().await?;
+    Ok(data.map(|data| AuthData { method, data }))
 }
 
 fn write(frame: &ClientFrame, into: &mut BytesMut) {

@@ -301,6 +301,7 @@ impl SimClient {
         for effect in effects.drain(..) {
             match effect {
                 ClientEffect::SendFrame(frame) => encode(&frame, &mut outbound),
+                ClientEffect::AuthChallenge => unreachable!("the client has no credentials"),
                 ClientEffect::Event(event) => events.push(event),
                 ClientEffect::WakeAt(instant) => {
                     self.outputs.push(SimClientEffect::WakeAt(instant))

@@ -132,6 +132,7 @@ impl Fixture {
                         .push_back(PendingInput::Session(SessionInput::Frame(frame)));
                 }
                 ClientEffect::SendFrame(_) | ClientEffect::Reconnect { .. } => {}
+                ClientEffect::AuthChallenge => unreachable!("the client has no credentials"),
                 ClientEffect::Event(event) => self.events.push(event),
                 ClientEffect::WakeAt(deadline) => self.deadlines[0] = Some(deadline),
                 ClientEffect::Close { .. } => self.closes += 1,

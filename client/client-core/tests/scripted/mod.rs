@@ -21,6 +21,7 @@ pub struct Fixture {
     pub events: Vec<ClientEvent>,
     pub reconnects: Vec<Duration>,
     pub closes: Vec<String>,
+    pub challenges: usize,
 }
 
 impl Fixture {
@@ -32,6 +33,7 @@ impl Fixture {
             events: vec![],
             reconnects: vec![],
             closes: vec![],
+            challenges: 0,
         }
     }
 
@@ -63,6 +65,7 @@ impl Fixture {
                 ClientEffect::Event(event) => self.events.push(event),
                 ClientEffect::Reconnect { after } => self.reconnects.push(after),
                 ClientEffect::Close { reason } => self.closes.push(reason),
+                ClientEffect::AuthChallenge => self.challenges += 1,
                 ClientEffect::WakeAt(_) => {}
             }
         }

@@ -1,0 +1,101 @@
+//! Requests to an OAuth 2.0 or OpenID Connect issuer. They follow no redirect and use no proxy, and
+//! their time and response size are limited.
+
+use crate::url::read_file;
+use reqwest::{Certificate, Client, RequestBuilder, Url, redirect};
+use serde_json::Value;
+use std::error::Error;
+use std::path::Path;
+use std::time::Duration;
+
+/// The size limit of a response.
+const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
+
+/// An HTTP client for issuers.
+#[derive(Clone, Debug)]
+pub struct IssuerClient(Client);
+
+impl IssuerClient {
+    /// Trusts the certificates in a PEM file, or else the system's. A request may take the sum of
+    /// the timeouts.
+    pub fn new(
+        trust_certificates: Option<&Path>,
+        connect_timeout: Duration,
+        read_timeout: Duration,
+    ) -> Result<IssuerClient, String> {
+        let mut builder = Client::builder()
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .pool_max_idle_per_host(0)
+            .connect_timeout(connect_timeout)
+            .timeout(connect_timeout.saturating_add(read_timeout));
+        if let Some(path) = trust_certificates {
+            let pem = read_file(path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let certificates = Certificate::from_pem_bundle(&pem).map_err(describe)?;
+            builder = builder.tls_certs_only(certificates);
+        }
+        builder.build().map(IssuerClient).map_err(describe)
+    }
+
+    /// Gets a JSON document.
+    pub async fn get(&self, url: &str) -> Result<Value, String> {
+        send(self.0.get(parse_url(url)?)).await
+    }
+
+    /// Gets the issuer's discovery document.
+    pub async fn discover(&self, issuer: &str) -> Result<Value, String> {
+        let issuer = issuer.trim_end_matches('/');
+        self.get(&format!("{issuer}/.well-known/openid-configuration"))
+            .await
+    }
+
+    pub(crate) async fn post(&self, url: &str, form: &[(&str, &str)]) -> Result<Value, String> {
+        send(self.0.post(parse_url(url)?).form(form)).await
+    }
+}
+
+/// Whether `url` is an `https` URL; an error if it is not an `http` URL either.
+pub fn is_https(url: &str) -> Result<bool, String> {
+    Ok(parse_url(url)?.scheme() == "https")
+}
+
+fn parse_url(url: &str) -> Result<Url, String> {
+    Url::parse(url)
+        .ok()
+        .filter(|url| matches!(url.scheme(), "http" | "https"))
+        .ok_or_else(|| "expected an http:// or https:// URL".to_owned())
+}
+
+async fn send(request: RequestBuilder) -> Result<Value, String> {
+    let request = request.header("Accept", "application/json");
+    let mut response = request.send().await.map_err(describe)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(describe)? {
+        if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+            return Err("the response is larger than 1 MiB".to_owned());
+        }
+        body.extend_from_slice(&chunk);
+    }
+    let document: Option<Value> = serde_json::from_slice(&body).ok();
+    let status = response.status();
+    if status.is_success() {
+        return document.ok_or_else(|| "the response is not JSON".to_owned());
+    }
+    // Only the error code is quoted, because a description may repeat the request.
+    let is_code = |code: &&str| {
+        code.len() <= 40 && code.bytes().all(|it| it.is_ascii_lowercase() || it == b'_')
+    };
+    let code = document.as_ref().and_then(|it| it["error"].as_str());
+    Err(match code.filter(is_code) {
+        Some(code) => format!("HTTP {status} ({code})"),
+        None => format!("HTTP {status}"),
+    })
+}
+
+/// The error with its causes.
+fn describe(error: reqwest::Error) -> String {
+    let error = error.without_url();
+    let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+    let causes: Vec<String> = causes.map(ToString::to_string).collect();
+    causes.join(": ")
+}
