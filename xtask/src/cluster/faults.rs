@@ -160,7 +160,9 @@ fn run_round(
         Fault::KillBookie => {
             cluster.bookies[bookie].kill()?;
             progress()?;
-            cluster.bookies[bookie].restart()?;
+            cluster
+                .metadata
+                .restart_bookie(&mut cluster.bookies[bookie])?;
         }
         Fault::PauseBookie => {
             cluster.bookies[bookie].pause()?;

@@ -1,17 +1,19 @@
 //! Apache BookKeeper's bookies and shell.
 
 use crate::metadata::{Metadata, MetadataKind};
-use crate::network::free_port;
+use crate::network::{free_port, http};
 use crate::script;
 use crate::server::{Server, all_ready};
-use anyhow::Result;
+use anyhow::{Context, Result};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 
 impl Metadata {
     /// Starts `count` bookies in parallel, after [`Metadata::initialize`]. `settings` are
     /// `key=value` lines of `bookkeeper.conf`, such as `autoRecoveryDaemonEnabled=true`.
     ///
-    /// The registration of a killed bookie expires after `zkTimeout`, 10 s, and a restart waits
-    /// for that.
+    /// The registration of a killed bookie expires after `zkTimeout`, 10 s. See
+    /// [`Metadata::restart_bookie`].
     pub fn start_bookies(&self, count: usize, settings: &[&str]) -> Result<Vec<Server>> {
         let bookies = (0..count).map(|_| self.spawn_bookie(settings));
         all_ready(bookies.collect::<Result<_>>()?)
@@ -34,6 +36,19 @@ impl Metadata {
         };
         let (address, proxies) = (format!("{host}:{port}"), options.proxies(&[port])?);
         Server::spawn(command, directory, address, proxies, Box::new(is_ready))
+    }
+
+    /// Starts a killed bookie again. On ZooKeeper, the bookie waits for its old registration to
+    /// expire. On etcd it would give up, so the registration is deleted first.
+    pub fn restart_bookie(&self, bookie: &mut Server) -> Result<()> {
+        if self.url().starts_with("etcd:") {
+            let key = STANDARD.encode(format!("/ledgers/available/{}", bookie.address()));
+            let body = format!(r#"{{"key":"{key}"}}"#);
+            let delete = |address: &String| http(address, "POST /v3/kv/deleterange", &body);
+            (self.addresses().iter().find_map(delete))
+                .context("no etcd server deleted the bookie's registration")?;
+        }
+        bookie.restart()
     }
 
     /// Runs a command of BookKeeper's shell and returns its output.

@@ -42,7 +42,13 @@ pub(crate) fn exchange(address: &str, request: &str) -> Result<String> {
 
 /// The whole response to an HTTP GET, if its status is 200.
 pub(crate) fn http_get(address: &str, path: &str) -> Option<String> {
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    http(address, &format!("GET {path}"), "")
+}
+
+/// Like [`http_get`], for a request of the form `METHOD PATH`.
+pub(crate) fn http(address: &str, request: &str, body: &str) -> Option<String> {
+    let headers = format!("Host: {address}\r\nContent-Length: {}", body.len());
+    let request = format!("{request} HTTP/1.0\r\n{headers}\r\n\r\n{body}");
     let response = exchange(address, &request).ok()?;
     (response.split(' ').nth(1) == Some("200")).then_some(response)
 }
