@@ -10,15 +10,18 @@ use hulse_model::TopicName;
 use hulse_model::name::url_decode;
 use serde_json::{Value, json};
 
-/// Lists the intents whose operation is not running.
+/// Lists the topics with an intent whose operation is not running. It reads no partition record, so a
+/// damaged one does not hold up the other topics.
 pub(crate) fn list_unleased(view: &mut View) -> Result<Outcome, Halt> {
     let mut found = Vec::new();
     for leaf in view.children(paths::DELETIONS)? {
         let topic = url_decode(&leaf).and_then(|name| TopicName::parse(&name).ok());
         let Some(topic) = topic else { continue };
         // The lease is read first: a completed operation releases it after clearing its intent.
-        if view.children(&paths::topic_leases(&topic))?.is_empty() {
-            found.extend(Some(get(view, &topic)?.response).filter(|intent| !intent.is_null()));
+        if view.children(&paths::topic_leases(&topic))?.is_empty()
+            && view.node(&paths::deletion(&topic))?.is_some()
+        {
+            found.push(json!({ "topic": topic.as_str() }));
         }
     }
     respond(found)

@@ -248,7 +248,7 @@ pub enum ResourceRequest {
         lease: String,
         request: Box<ResourceRequest>,
     },
-    /// The intents that have no lease, each as `Intent` returns it.
+    /// The intents that have no lease, each as `{"topic": name}`.
     Intents,
     /// A topic's unfinished deletion or partition increase, or null: `{"topic": name, "isMarked":
     /// …, "partitions": …}`. `isMarked` is the partitioned topic's `deleted` flag and `partitions`

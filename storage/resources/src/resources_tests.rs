@@ -417,10 +417,12 @@ fn prepared_partitions_are_tracked_until_committed() {
         fixture.rejected(prepare("p", 3)).0,
         ResourceErrorKind::Unprocessable
     );
-    let intents = fixture.run(ResourceRequest::Intents).unwrap();
     let topic = topic("p");
-    let expected = json!([{"topic": topic.as_str(), "isMarked": false, "partitions": 4}]);
-    assert_eq!(intents, expected);
+    let intent = fixture.run(ResourceRequest::Intent {
+        topic: topic.clone(),
+    });
+    let expected = json!({"topic": topic.as_str(), "isMarked": false, "partitions": 4});
+    assert_eq!(intent.unwrap(), expected);
     // Deleting the topic includes the prepared partitions.
     let mark = |deleted| ResourceRequest::MarkPartitionedDeleted {
         topic: topic.clone(),
@@ -434,6 +436,21 @@ fn prepared_partitions_are_tracked_until_committed() {
     };
     fixture.run(update).unwrap();
     assert_eq!(fixture.run(count()).unwrap(), json!(4));
+}
+
+#[test]
+fn a_damaged_partition_record_does_not_hide_other_intents() {
+    let mut fixture = Fixture::new();
+    for name in ["a", "b"] {
+        fixture.run(partitioned(name, 2)).unwrap();
+        fixture.run(prepare(name, 4)).unwrap();
+    }
+    fixture.put("/admin/partitioned-topics/public/default/persistent/a", "{");
+    let expected = ["a", "b"].map(|name| json!({ "topic": topic(name).as_str() }));
+    assert_eq!(
+        fixture.run(ResourceRequest::Intents).unwrap(),
+        json!(expected)
+    );
 }
 
 #[test]
