@@ -15,7 +15,7 @@ use hulse_shard::{ShardInput, ShardRequest};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout_at;
 
 /// Commands taken at once. Their metadata replies form one input.
@@ -92,6 +92,7 @@ pub(crate) fn start(
         metadata.watch(prefix, Arc::new(watcher))?;
     }
     let cluster = &settings.cluster_settings;
+    let waiting_max = cluster.ownership.waiting_requests_max;
     let (status, status_receiver) = watch::channel(ClusterStatus::default());
     let handle = ClusterHandle(Arc::new(Shared {
         id: address.id.clone(),
@@ -99,6 +100,7 @@ pub(crate) fn start(
         commands,
         status: status_receiver,
         prober: Prober::new(cluster.session_timeout),
+        waiting_lookups: Semaphore::new(waiting_max.min(Semaphore::MAX_PERMITS)),
         lookups: Default::default(),
         shard_client,
         inboxes,

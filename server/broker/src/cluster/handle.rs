@@ -14,7 +14,7 @@ use hulse_ownership::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 /// This broker's view of its cluster. Clones share it.
@@ -27,6 +27,8 @@ pub(super) struct Shared {
     pub commands: UnboundedSender<Command>,
     pub status: watch::Receiver<ClusterStatus>,
     pub prober: Prober,
+    /// A permit for each lookup that may wait for the successor of a dead broker.
+    pub waiting_lookups: Semaphore,
     /// Only its lookup counts are used.
     pub lookups: Mutex<ClusterCounters>,
     pub shard_client: Arc<ShardClient>,
@@ -132,6 +134,10 @@ impl ClusterHandle {
                 let text = format!("Broker {} refuses connections, try again", broker.id);
                 return Err(ClusterError::Unavailable(text));
             }
+            let _waiting = self.0.waiting_lookups.try_acquire().map_err(|_| {
+                let text = "Too many lookups are waiting (maxConcurrentLookupRequest), try again";
+                ClusterError::TooManyRequests(text.to_owned())
+            })?;
             dead = Some(Arc::clone(broker));
             sleep(Prober::INTERVAL).await;
         }

@@ -362,6 +362,30 @@ async fn a_broker_that_refuses_connections_appears_dead_for_one_session() {
 }
 
 #[tokio::test]
+async fn lookups_that_wait_for_a_dead_owner_are_limited() {
+    let stores = initialized().await;
+    let owner = Member::start(&stores).await;
+    let mut limited = settings();
+    limited.cluster_settings.ownership.waiting_requests_max = 1;
+    let other = Member::start_with(&stores, limited).await;
+    owner.acquire().await;
+    let target = Target::Topic(TopicName::parse(TOPIC).unwrap());
+    let lookup = || other.cluster.lookup(target.clone(), Assign::Yes);
+    lookup().await.unwrap();
+    drop(owner._web);
+    // The last probe's result is used for a while.
+    let refusal = loop {
+        if let Err(error) =
+            tokio::select! { first = lookup() => first, second = lookup() => second }
+        {
+            break error;
+        }
+    };
+    let is_limited = matches!(refusal, hulse_ownership::ClusterError::TooManyRequests(_));
+    assert!(is_limited, "{refusal}");
+}
+
+#[tokio::test]
 async fn a_dead_letter_reaches_a_topic_on_another_broker() {
     const TARGET: &str = "persistent://pulsar/system/dead";
     let stores = initialized().await;
