@@ -29,6 +29,22 @@ impl AckTracker {
         }
     }
 
+    /// Notes the indexes of a redelivered batch that are still unacked.
+    pub fn record_delivery(&mut self, position: Position, mut unacked: AckSet, size: u32) {
+        unacked.truncate(size);
+        if let Some(known) = self.partly_acked.remove(&position) {
+            unacked.intersect(&known);
+        }
+        if !unacked.is_empty() {
+            self.partly_acked.insert(position, unacked);
+        }
+    }
+
+    /// Forgets a batch whose next delivery tells what is unacked, possibly to another consumer.
+    pub fn forget(&mut self, position: Position) {
+        self.partly_acked.remove(&position);
+    }
+
     /// Returns the id that acks these messages of one entry, if any. Without batch index acks, a batch
     /// is acked only with its last outstanding message.
     fn individual_ack_id(

@@ -1,6 +1,9 @@
 //! A client for one connection: passes each input to the state machine that it concerns.
 
+mod pool;
 mod routing;
+
+pub use pool::{ConnectionId, Pool};
 
 use crate::connection::{CloseReason, Connection, Incoming};
 use crate::consumer::{Consumer, reject_ack};
@@ -17,6 +20,7 @@ use bytes::Bytes;
 use hulse_model::{ConsumerId, Instant, Now, ProducerId, RequestId};
 use hulse_pulsar_wire::frame::{Frame, max_frame_size};
 use hulse_pulsar_wire::proto::base_command::Cmd;
+use pool::Handover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -34,6 +38,8 @@ pub struct Client {
     /// The route of the last failed connection attempt.
     failed_route: Option<Route>,
     wake_at: Option<Instant>,
+    /// Set in a [`Pool`], which starts the lookups and decides what follows them.
+    handovers: Option<Vec<(Handle, Handover)>>,
 }
 
 impl Client {
@@ -49,12 +55,18 @@ impl Client {
             route: None,
             failed_route: None,
             wake_at: None,
+            handovers: None,
         }
     }
 
     /// Handles one input and appends the resulting effects to `effects`.
     pub fn handle(&mut self, now: Now, input: ClientInput, effects: &mut Vec<ClientEffect>) {
         let ctx = &mut Context::new(now, effects);
+        self.apply(ctx, input);
+        self.update_timer(ctx);
+    }
+
+    fn apply(&mut self, ctx: &mut Context<'_>, input: ClientInput) {
         match input {
             ClientInput::Connected => {
                 let proxy_target = self.route.as_ref().and_then(Route::proxy_target);
@@ -73,7 +85,6 @@ impl Client {
             ClientInput::Request(request) => self.handle_request(ctx, request),
             ClientInput::AuthResponse(data) => self.connection.send_auth_response(ctx, data),
         }
-        self.update_timer(ctx);
     }
 
     /// Sets the credentials that the next `Connected` presents.
@@ -189,6 +200,14 @@ impl Client {
         command: Cmd,
         entry: &Bytes,
     ) -> Result<(), CloseReason> {
+        if let Some(id) = response_id(&command)
+            && let Some(Request::Call(token)) = self.connection.request(id)
+        {
+            self.connection.take_request(id);
+            let result = Ok(Box::new(command));
+            ctx.emit(ClientEvent::Response { token, result });
+            return Ok(());
+        }
         match command {
             Cmd::PartitionMetadataResponse(response) => {
                 if let Some(handle) = self.take_lookup_request(response.request_id())
@@ -239,7 +258,7 @@ impl Client {
             }
             Cmd::Message(message) => {
                 if let Some(consumer) = self.consumers.get_mut(&message.consumer_id()) {
-                    consumer.handle_message(ctx, &message, entry)?;
+                    consumer.handle_message(ctx, &mut self.connection, &message, entry)?;
                 }
             }
             Cmd::AckResponse(response) => {
@@ -266,6 +285,8 @@ impl Client {
             }),
             // CLOSE_PRODUCER or CLOSE_CONSUMER follows.
             Cmd::TopicMigrated(_) => {}
+            // The call has timed out.
+            other if self.handovers.is_some() && response_id(&other).is_some() => {}
             other => {
                 let name = other.command_type().as_str_name();
                 return Err(CloseReason(format!("the broker sent an unexpected {name}")));
@@ -306,8 +327,12 @@ impl Client {
             (Request::Reopen(producer_id), _) => {
                 self.advance(ctx, Handle::Producer(producer_id), completed)
             }
-            // These have their own response commands.
-            (Request::Lookup(_), None) | (Request::Ack { .. }, _) => {}
+            (Request::Ack { consumer_id, token }, error) => {
+                ctx.finish_ack(consumer_id, token, error)
+            }
+            (Request::Call(token), Some(error)) => ctx.fail_call(token, error),
+            // Neither is answered by SUCCESS here.
+            (Request::Lookup(_) | Request::Call(_), None) => {}
         }
     }
 
@@ -332,6 +357,12 @@ impl Client {
                     let error = ClientError::local("The broker did not confirm the ack in time");
                     ctx.finish_ack(consumer_id, token, Some(error));
                 }
+                Request::Call(token) => {
+                    ctx.fail_call(
+                        token,
+                        ClientError::local("The broker did not respond in time"),
+                    );
+                }
             }
         }
         self.start_due_lookups(ctx);
@@ -352,6 +383,10 @@ impl Client {
                 Request::Ack { consumer_id, token } => {
                     let text = "The connection was lost before the ack was confirmed";
                     ctx.finish_ack(consumer_id, token, Some(ClientError::local(text)));
+                }
+                Request::Call(token) => {
+                    let text = "The connection was lost before the broker responded";
+                    ctx.fail_call(token, ClientError::local(text));
                 }
                 Request::Close(handle) => self.close(ctx, handle),
                 Request::Lookup(_) | Request::Open(_) | Request::Reopen(_) => {}
@@ -374,7 +409,9 @@ impl Client {
 
     fn add_lookup(&mut self, ctx: &mut Context<'_>, handle: Handle, topic: String) {
         self.lookups.insert(handle, Lookup::new(handle, topic));
-        self.start_due_lookups(ctx);
+        if self.handovers.is_none() {
+            self.start_due_lookups(ctx);
+        }
     }
 
     fn is_looking_up(&self, handle: Handle, id: RequestId) -> bool {
@@ -385,8 +422,13 @@ impl Client {
         let due = self.scheduled().filter(|(_, at)| *at <= ctx.instant());
         for (handle, _) in due.collect::<Vec<_>>() {
             self.advance(ctx, handle, LifecycleInput::LookupStarted);
-            if let Some(lookup) = self.lookups.get_mut(&handle) {
-                lookup.start(ctx, &mut self.connection);
+            match (self.lookups.get_mut(&handle), &self.handovers) {
+                (Some(lookup), None) => lookup.start(ctx, &mut self.connection),
+                (Some(lookup), Some(_)) => {
+                    lookup.reset();
+                    lookup.start_without_metadata(ctx, &mut self.connection);
+                }
+                (None, _) => {}
             }
         }
     }
@@ -454,5 +496,19 @@ impl Client {
             ctx.push(ClientEffect::WakeAt(next));
         }
         self.wake_at = next;
+    }
+}
+
+/// The request id of a command that may be the response to a [`Pool::call`], other than ERROR.
+fn response_id(command: &Cmd) -> Option<RequestId> {
+    match command {
+        Cmd::Success(it) => it.request_id,
+        Cmd::PartitionMetadataResponse(it) => it.request_id,
+        Cmd::GetTopicsOfNamespaceResponse(it) => it.request_id,
+        Cmd::GetSchemaResponse(it) => it.request_id,
+        Cmd::GetOrCreateSchemaResponse(it) => it.request_id,
+        Cmd::GetLastMessageIdResponse(it) => it.request_id,
+        Cmd::ConsumerStatsResponse(it) => it.request_id,
+        _ => None,
     }
 }

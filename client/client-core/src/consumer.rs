@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::interface::{Ack, ClientError, ClientEvent, Subscribe};
 use crate::lifecycle::{Lifecycle, LifecycleInput, Stage, Transition};
 use crate::outgoing::properties;
-use crate::received::{InvalidPermits, decode_entry};
+use crate::received::{DecodeFailure, InvalidPermits, decode_entry, decode_whole};
 use crate::requests::{Handle, Request};
 use crate::settings::ClientSettings;
 use bytes::Bytes;
@@ -28,8 +28,10 @@ pub struct Consumer {
     options: Subscribe,
     /// Incremented on every successful SUBSCRIBE. Permits are valid for one incarnation only.
     incarnation: u64,
-    /// Permits to return with the next FLOW.
-    returned_permits: u32,
+    /// The most permits that may be granted and not yet returned.
+    window: u32,
+    /// Permits granted and not yet returned. It is negative after a batch above the window.
+    outstanding: i64,
     /// Consumer epoch (Exclusive and Failover), incremented by each request to redeliver
     /// everything. Messages with an older epoch are stale.
     epoch: u64,
@@ -45,7 +47,8 @@ impl Consumer {
             settings,
             options,
             incarnation: 0,
-            returned_permits: 0,
+            window: 0,
+            outstanding: 0,
             epoch: 0,
             acks: AckTracker::default(),
         }
@@ -91,6 +94,11 @@ impl Consumer {
             metadata: properties(options.properties.clone()),
             subscription_properties: properties(options.subscription_properties.clone()),
             consumer_epoch: self.has_epochs().then_some(self.epoch),
+            read_compacted: options.read_compacted.then_some(true),
+            schema: options.schema.clone(),
+            durable: options.start.map(|_| false),
+            start_message_id: options.start.map(to_wire_id),
+            force_topic_creation: options.must_exist.then_some(false),
             ..Default::default()
         }));
     }
@@ -98,70 +106,172 @@ impl Consumer {
     fn handle_subscribed(&mut self, ctx: &mut Context<'_>) {
         self.lifecycle.set_open();
         self.incarnation += 1;
-        self.returned_permits = 0;
+        self.outstanding = 0;
+        self.window = match self.options.whole_entries {
+            true => 0,
+            false => self.options.queue_size,
+        };
         self.acks = AckTracker::default();
         let (consumer_id, incarnation) = (self.options.consumer_id, self.incarnation);
         ctx.emit(ClientEvent::Subscribed {
             consumer_id,
             incarnation,
         });
-        send_flow(ctx, consumer_id, self.options.queue_size);
+        self.return_permits(ctx, 0);
     }
 
     /// Emits the messages of an entry.
     pub fn handle_message(
         &mut self,
         ctx: &mut Context<'_>,
+        connection: &mut Connection,
         command: &CommandMessage,
         entry: &Bytes,
     ) -> Result<(), CloseReason> {
         if !self.lifecycle.is_open() {
             return Ok(());
         }
-        let consumer_id = self.options.consumer_id;
         let invalid = |InvalidPermits(permits)| {
             CloseReason(format!(
                 "the broker sent a MESSAGE with an invalid permit count: {permits}"
             ))
         };
-        let decoded = decode_entry(command, entry, self.incarnation).map_err(invalid)?;
+        let is_wanted = self.accept(command);
+        let decoded = if self.options.whole_entries {
+            match decode_whole(command, entry, self.incarnation).map_err(invalid)? {
+                Ok(whole) if is_wanted => {
+                    if let Some(unacked) = whole.ack_set.clone() {
+                        let size = whole.metadata.num_messages_in_batch().unsigned_abs();
+                        self.acks.record_delivery(whole.id.position, unacked, size);
+                    }
+                    ctx.emit(ClientEvent::Message(Box::new(whole)));
+                    return Ok(());
+                }
+                Ok(whole) => {
+                    self.return_permits(ctx, whole.permits.into());
+                    return Ok(());
+                }
+                Err(unreadable) => unreadable,
+            }
+        } else {
+            decode_entry(command, entry, self.incarnation).map_err(invalid)?
+        };
         let mut remaining = decoded.permits;
-        let outdated = self.has_epochs()
-            && command
-                .consumer_epoch
-                .is_some_and(|epoch| epoch < self.epoch);
-        if outdated {
-            self.return_permits(ctx, remaining);
-            return Ok(());
-        }
-        for message in decoded.messages {
-            if self.options.manual_permits {
-                remaining = remaining.saturating_sub(message.permits);
+        if is_wanted {
+            for message in decoded.messages {
+                if self.options.manual_permits {
+                    remaining = remaining.saturating_sub(message.permits);
+                }
+                ctx.emit(ClientEvent::Message(Box::new(message)));
             }
-            ctx.emit(ClientEvent::Message(Box::new(message)));
-        }
-        if let Some(problem) = decoded.problem {
-            let id = command.message_id.clone().unwrap_or_default();
-            if let Some(error) = problem.validation_error {
-                ack_unreadable(ctx, consumer_id, id.clone(), error);
+            if let Some(problem) = decoded.problem {
+                self.report_unreadable(ctx, command, problem);
             }
-            let position = Position::from_wire(id.ledger_id(), id.entry_id());
-            ctx.emit(ClientEvent::Unreadable {
-                consumer_id,
-                position,
-                problem: problem.text,
-            });
         }
-        if remaining > 0 {
-            self.return_permits(ctx, remaining);
+        if decoded.is_debit_unknown && self.options.whole_entries {
+            // The broker forgets its count with the incarnation. Others on the connection go on.
+            self.reopen(ctx, connection);
+        } else if remaining > 0 {
+            self.return_permits(ctx, remaining.into());
         }
         Ok(())
+    }
+
+    /// Whether an entry is neither from an earlier epoch nor before a reader's start, which it then
+    /// advances.
+    fn accept(&mut self, command: &CommandMessage) -> bool {
+        let is_outdated = command.consumer_epoch.is_some_and(|it| it < self.epoch);
+        if self.has_epochs() && is_outdated {
+            return false;
+        }
+        // The entries of a non-persistent topic have no positions.
+        if let Some(start) = &mut self.options.start
+            && let Some(id) = &command.message_id
+            && !self.options.topic.starts_with("non-persistent://")
+        {
+            let position = Position::from_wire(id.ledger_id(), id.entry_id());
+            if position < *start && *start != Position::LATEST {
+                return false;
+            }
+            *start = position.after();
+        }
+        true
+    }
+
+    fn report_unreadable(
+        &self,
+        ctx: &mut Context<'_>,
+        command: &CommandMessage,
+        problem: DecodeFailure,
+    ) {
+        let consumer_id = self.options.consumer_id;
+        let id = command.message_id.clone().unwrap_or_default();
+        let position = Position::from_wire(id.ledger_id(), id.entry_id());
+        if let Some(error) = problem.validation_error {
+            ack_unreadable(ctx, consumer_id, id, error);
+        }
+        ctx.emit(ClientEvent::Unreadable {
+            consumer_id,
+            position,
+            problem: problem.text,
+        });
+    }
+
+    /// Returns permits and sets the window, unless the incarnation has ended. A smaller window
+    /// sends nothing: it withholds returned permits. The result is the number of further permits
+    /// that would cause a FLOW, if any would.
+    pub fn update_permits(
+        &mut self,
+        ctx: &mut Context<'_>,
+        incarnation: u64,
+        permits: u64,
+        window: u32,
+    ) -> Option<u64> {
+        if !self.lifecycle.is_open() || self.incarnation != incarnation {
+            return None;
+        }
+        // The broker counts permits in a signed 32-bit integer.
+        self.window = window.min(i32::MAX.unsigned_abs() / 2);
+        self.return_permits(ctx, permits);
+        (window > 0).then(|| (self.flow_threshold() - self.free_permits()).unsigned_abs())
+    }
+
+    /// Closes an open consumer at the broker and subscribes again, as a new incarnation.
+    pub fn reopen(&mut self, ctx: &mut Context<'_>, connection: &mut Connection) {
+        if self.lifecycle.is_open() {
+            self.lifecycle.reopen(ctx, connection);
+        }
+    }
+
+    /// The entry at which a non-durable subscription continues.
+    pub fn start(&self) -> Option<Position> {
+        self.options.start
+    }
+
+    /// Changes [`Consumer::start`] for the next incarnation. A durable subscription has none.
+    pub fn set_start(&mut self, position: Position) {
+        self.options.start = self.options.start.map(|_| position);
+    }
+
+    /// Replaces a non-durable subscription by a new one at `position`.
+    pub fn restart(
+        &mut self,
+        ctx: &mut Context<'_>,
+        connection: &mut Connection,
+        subscription: String,
+        position: Position,
+    ) {
+        self.options.subscription = subscription;
+        self.set_start(position);
+        if matches!(self.stage(), Stage::Open | Stage::Opening(_)) {
+            self.lifecycle.reopen(ctx, connection);
+        }
     }
 
     /// See [`ClientRequest::ReleasePermits`](crate::ClientRequest::ReleasePermits).
     pub fn release_permits(&mut self, ctx: &mut Context<'_>, incarnation: u64, permits: u32) {
         if self.lifecycle.is_open() && self.incarnation == incarnation {
-            self.return_permits(ctx, permits);
+            self.return_permits(ctx, permits.into());
         }
     }
 
@@ -199,6 +309,9 @@ impl Consumer {
             // The broker redelivers all unacked messages after a reconnect anyway.
             return;
         }
+        if self.options.whole_entries {
+            positions.iter().for_each(|it| self.acks.forget(*it));
+        }
         let starts_new_epoch = positions.is_empty() && self.has_epochs();
         if starts_new_epoch {
             self.epoch += 1;
@@ -222,16 +335,23 @@ impl Consumer {
         )
     }
 
-    /// Sends FLOW once half of the receiver queue is free.
-    fn return_permits(&mut self, ctx: &mut Context<'_>, permits: u32) {
-        self.returned_permits = self.returned_permits.saturating_add(permits);
-        if self.returned_permits >= (self.options.queue_size / 2).max(1) {
-            send_flow(
-                ctx,
-                self.options.consumer_id,
-                std::mem::take(&mut self.returned_permits),
-            );
+    /// Sends FLOW once half of the window is free.
+    fn return_permits(&mut self, ctx: &mut Context<'_>, permits: u64) {
+        self.outstanding = self.outstanding.saturating_sub_unsigned(permits);
+        let free = self.free_permits();
+        if self.window > 0 && free >= self.flow_threshold() {
+            let permits = u32::try_from(free).unwrap_or(u32::MAX);
+            self.outstanding += i64::from(permits);
+            send_flow(ctx, self.options.consumer_id, permits);
         }
+    }
+
+    fn free_permits(&self) -> i64 {
+        i64::from(self.window).saturating_sub(self.outstanding)
+    }
+
+    fn flow_threshold(&self) -> i64 {
+        (self.window / 2).max(1).into()
     }
 }
 

@@ -51,6 +51,11 @@ impl<'a> Context<'a> {
         });
     }
 
+    pub(crate) fn fail_call(&mut self, token: u64, error: ClientError) {
+        let result = Err(error);
+        self.emit(ClientEvent::Response { token, result });
+    }
+
     pub(crate) fn finish_ack(
         &mut self,
         consumer_id: ConsumerId,

@@ -4,8 +4,11 @@ use crate::received::Received;
 use bytes::Bytes;
 use hulse_model::{ConsumerId, Instant, Position, ProducerId};
 use hulse_pulsar_wire::frame::{Frame, FrameError};
+use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::command_subscribe::{InitialPosition, SubType};
-use hulse_pulsar_wire::proto::{BaseCommand, KeySharedMeta, ServerError};
+use hulse_pulsar_wire::proto::{
+    BaseCommand, KeySharedMeta, ProducerAccessMode, Schema, ServerError,
+};
 use std::time::Duration;
 
 /// An input to the client state machine.
@@ -123,15 +126,25 @@ pub struct CreateProducer {
     pub properties: Vec<(String, String)>,
     /// A subscription that the broker creates before it accepts the producer.
     pub initial_subscription: Option<String>,
+    /// The schema to register with the topic.
+    pub schema: Option<Schema>,
+    /// Whether other producers may publish at the same time.
+    pub access_mode: ProducerAccessMode,
+    /// Whether its entries are encrypted, which a topic may require.
+    pub is_encrypted: bool,
 }
 
 /// An entry in the form that SEND carries: checksum, metadata and payload.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct EncodedEntry {
     /// The sequence id in its metadata.
     pub sequence_id: u64,
+    /// The sequence id of the last message of a batch.
+    pub highest_sequence_id: Option<u64>,
     /// The number of messages in it.
     pub messages: u32,
+    /// Whether it is a chunk of a message.
+    pub is_chunk: bool,
     /// The bytes.
     pub bytes: Bytes,
 }
@@ -164,6 +177,20 @@ pub struct Subscribe {
     /// If true, the application returns permits with `ReleasePermits`. Otherwise they are returned
     /// when the message event is emitted.
     pub manual_permits: bool,
+    /// If true, each entry is one `Message` that the application unpacks, and the application sets
+    /// the window of each incarnation with
+    /// [`Consumer::update_permits`](crate::Consumer::update_permits). `queue_size` and
+    /// `manual_permits` are not used.
+    pub whole_entries: bool,
+    /// Whether to read the compacted view of the topic.
+    pub read_compacted: bool,
+    /// The schema to check against the topic's.
+    pub schema: Option<Schema>,
+    /// Makes the subscription non-durable, starting at this entry. After a reconnect it continues
+    /// after the last entry received.
+    pub start: Option<Position>,
+    /// Whether to fail rather than create the topic.
+    pub must_exist: bool,
 }
 
 /// A message to send.
@@ -372,6 +399,13 @@ pub enum ClientEvent {
         consumer_id: ConsumerId,
         /// Whether it is the active one now.
         is_active: bool,
+    },
+    /// The response to a [`Pool::call`](crate::Pool::call).
+    Response {
+        /// The token of the call.
+        token: u64,
+        /// An error if the broker sent ERROR or did not respond.
+        result: Result<Box<Cmd>, ClientError>,
     },
     /// The topic is terminated and all its messages were delivered.
     ReachedEndOfTopic {

@@ -15,7 +15,7 @@
 //!
 //! [`Client`] composes them for one connection. Its caller supplies frames, timeouts and application
 //! requests as [`ClientInput`], and gets frames and events back as [`ClientEffect`]. Start with
-//! [`interface`], then [`client`].
+//! [`interface`], then [`client`]. [`Pool`] has a [`Client`] for each broker.
 #![cfg_attr(
     not(test),
     deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::expect_used)
@@ -37,7 +37,7 @@ mod outgoing;
 mod producer;
 mod requests;
 
-pub use client::Client;
+pub use client::{Client, ConnectionId, Pool};
 pub use connection::{CloseReason, Connection, Incoming};
 pub use consumer::Consumer;
 pub use context::Context;

@@ -134,6 +134,18 @@ impl Lookup {
         if response.partitions() > 0 {
             return Some(LookupOutcome::Partitioned(response.partitions()));
         }
+        self.start_without_metadata(ctx, connection);
+        None
+    }
+
+    /// Forgets the redirects and the broker of earlier attempts.
+    pub fn reset(&mut self) {
+        (self.redirects, self.authoritative, self.route) = (0, false, None);
+    }
+
+    /// Starts an attempt for a topic that is known to have no partitions, or continues one after a
+    /// redirect.
+    pub fn start_without_metadata(&mut self, ctx: &mut Context<'_>, connection: &mut Connection) {
         self.pending = Some(connection.add_request(ctx, Request::Lookup(self.handle)));
         ctx.send(Cmd::LookupTopic(CommandLookupTopic {
             topic: Some(self.topic.clone()),
@@ -141,7 +153,6 @@ impl Lookup {
             authoritative: self.authoritative.then_some(true),
             ..Default::default()
         }));
-        None
     }
 
     /// Ends the attempt. Ignores a stale response.

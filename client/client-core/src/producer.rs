@@ -12,7 +12,7 @@ use hulse_model::{Now, Position, ProducerId, RequestId};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{
     CommandProducer, CommandProducerSuccess, CommandSend, CommandSendError, CommandSendReceipt,
-    KeyValue, ServerError,
+    KeyValue, ProducerAccessMode, Schema, ServerError,
 };
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -32,11 +32,19 @@ pub struct Producer {
     name: Option<String>,
     properties: Vec<KeyValue>,
     initial_subscription: Option<String>,
+    schema: Option<Schema>,
+    schema_version: Option<Bytes>,
+    access_mode: ProducerAccessMode,
+    /// The epoch of its exclusive access, which tells the broker whether another has had it since.
+    topic_epoch: Option<u64>,
+    is_encrypted: bool,
     /// Incremented with each PRODUCER command, starting at 0.
     epoch: u64,
     next_sequence_id: u64,
     /// Sent but unconfirmed; resent unchanged after a reconnect.
     in_flight: VecDeque<InFlightSend>,
+    /// The sequence ids of abandoned sends whose responses precede those of `in_flight`.
+    abandoned: VecDeque<[u64; 2]>,
     /// Not yet sent or assigned a sequence id.
     queued: VecDeque<QueuedSend>,
 }
@@ -48,7 +56,16 @@ struct InFlightSend {
     /// Set for batches only.
     highest_sequence_id: Option<u64>,
     messages: i32,
+    is_chunk: bool,
     entry: Bytes,
+}
+
+impl InFlightSend {
+    /// Its first and last sequence id. Pulsar names either in SEND_ERROR, depending on the error.
+    fn ids(&self) -> [u64; 2] {
+        let first = self.sequence_id;
+        [first, self.highest_sequence_id.unwrap_or(first)]
+    }
 }
 
 #[derive(Debug)]
@@ -71,9 +88,15 @@ impl Producer {
             name: options.name,
             properties: properties(options.properties),
             initial_subscription: options.initial_subscription,
+            schema: options.schema,
+            schema_version: None,
+            access_mode: options.access_mode,
+            topic_epoch: None,
+            is_encrypted: options.is_encrypted,
             epoch: 0,
             next_sequence_id: 0,
             in_flight: VecDeque::new(),
+            abandoned: VecDeque::new(),
             queued: VecDeque::new(),
         }
     }
@@ -86,6 +109,26 @@ impl Producer {
     /// Number of unconfirmed sends.
     pub fn pending(&self) -> usize {
         self.in_flight.len() + self.queued.len()
+    }
+
+    /// The size limit of the broker that it was last opened on.
+    pub fn max_message_size(&self) -> u32 {
+        self.max_message_size
+    }
+
+    /// The version that the broker gave its schema.
+    pub fn schema_version(&self) -> Option<&Bytes> {
+        self.schema_version.as_ref()
+    }
+
+    /// Forgets all unconfirmed sends, without events. They are not resent, but may be stored.
+    pub fn abandon_sends(&mut self) {
+        if matches!(self.stage(), Stage::Open | Stage::Closing(_)) {
+            self.abandoned
+                .extend(self.in_flight.iter().map(InFlightSend::ids));
+        }
+        self.in_flight.clear();
+        self.queued.clear();
     }
 
     /// Opens, reopens or closes the producer. `connection` is used only to open it and while it is
@@ -122,6 +165,11 @@ impl Producer {
             initial_subscription_name: self.initial_subscription.clone(),
             epoch: Some(self.epoch),
             user_provided_producer_name: Some(self.user_named),
+            schema: self.schema.clone(),
+            producer_access_mode: (self.access_mode != ProducerAccessMode::Shared)
+                .then_some(self.access_mode as i32),
+            topic_epoch: self.topic_epoch,
+            encrypted: self.is_encrypted.then_some(true),
             ..Default::default()
         }));
         self.epoch += 1;
@@ -141,6 +189,11 @@ impl Producer {
         if !success.producer_ready() {
             let request = Request::Open(Handle::Producer(producer_id));
             return connection.keep_request(request_id, request);
+        }
+        self.abandoned.clear();
+        self.schema_version = success.schema_version.clone().filter(|it| !it.is_empty());
+        if self.access_mode != ProducerAccessMode::Shared {
+            self.topic_epoch = success.topic_epoch.or(self.topic_epoch);
         }
         if self.lifecycle.was_open() {
             for sent in &self.in_flight {
@@ -200,8 +253,9 @@ impl Producer {
         let sent = InFlightSend {
             token,
             sequence_id: entry.sequence_id,
-            highest_sequence_id: None,
+            highest_sequence_id: entry.highest_sequence_id,
             messages: entry.messages.cast_signed(),
+            is_chunk: entry.is_chunk,
             entry: entry.bytes,
         };
         if self.lifecycle.is_open() {
@@ -254,6 +308,7 @@ impl Producer {
             sequence_id,
             highest_sequence_id,
             messages: count as i32,
+            is_chunk: false,
             entry,
         })
     }
@@ -265,6 +320,9 @@ impl Producer {
         ctx: &mut Context<'_>,
         receipt: &CommandSendReceipt,
     ) -> Result<(), CloseReason> {
+        if self.take_abandoned(receipt.sequence_id()) {
+            return Ok(());
+        }
         let Some(head) = self.awaited_send() else {
             return Ok(());
         };
@@ -301,10 +359,13 @@ impl Producer {
         connection: &mut Connection,
         response: &CommandSendError,
     ) {
+        if self.take_abandoned(response.sequence_id()) {
+            return;
+        }
         let Some(head) = self.awaited_send() else {
             return;
         };
-        if response.sequence_id() != head.highest_sequence_id.unwrap_or(head.sequence_id) {
+        if !head.ids().contains(&response.sequence_id()) {
             return;
         }
         let token = head.token;
@@ -323,6 +384,14 @@ impl Producer {
         }
         self.in_flight.pop_front();
         ctx.fail_send(self.id, token, error);
+    }
+
+    /// Whether a response is for an abandoned send. The application may have reused its id.
+    fn take_abandoned(&mut self, sequence_id: u64) -> bool {
+        let found = (self.abandoned.iter()).position(|ids| ids.contains(&sequence_id));
+        self.abandoned
+            .drain(..found.map_or(self.abandoned.len(), |at| at + 1));
+        found.is_some()
     }
 
     /// The oldest send, if the producer accepts send responses: it is open, or in its final close.
@@ -356,6 +425,7 @@ fn send(ctx: &mut Context<'_>, producer_id: ProducerId, sent: &InFlightSend) {
         sequence_id: Some(sent.sequence_id),
         num_messages: Some(sent.messages),
         highest_sequence_id: sent.highest_sequence_id,
+        is_chunk: sent.is_chunk.then_some(true),
         ..Default::default()
     };
     ctx.send_frame(Cmd::Send(command), Some(sent.entry.clone()));

@@ -81,6 +81,8 @@ impl Received {
 pub(crate) struct DecodedEntry {
     /// Permits debited by the broker.
     pub permits: u32,
+    /// Whether `permits` is only a guess.
+    pub is_debit_unknown: bool,
     /// The deliverable messages; their permits sum to at most `permits`.
     pub messages: Vec<Received>,
     /// Set if the entry or the remainder of its batch could not be decoded.
@@ -98,29 +100,70 @@ pub(crate) struct DecodeFailure {
 #[derive(Debug)]
 pub(crate) struct InvalidPermits(pub u32);
 
+/// Decodes an entry, and splits it if it is a batch that is neither compressed nor encrypted.
 pub(crate) fn decode_entry(
     command: &CommandMessage,
     entry: &Bytes,
     incarnation: u64,
 ) -> Result<DecodedEntry, InvalidPermits> {
+    let whole = match decode_whole(command, entry, incarnation)? {
+        Ok(whole) => whole,
+        Err(unreadable) => return Ok(unreadable),
+    };
+    let size = whole.metadata.num_messages_in_batch.map(i32::unsigned_abs);
+    let (permits, expected) = (whole.permits, message_count(whole.ack_set.as_ref(), size));
+    if permits != expected {
+        let text =
+            format!("the broker debited {permits} permits for an entry with {expected} messages");
+        let problem = Some(DecodeFailure {
+            text,
+            validation_error: None,
+        });
+        return Ok(DecodedEntry {
+            permits,
+            is_debit_unknown: false,
+            messages: Vec::new(),
+            problem,
+        });
+    }
+    Ok(match size {
+        Some(size) if is_plain(&whole.metadata) => unbatch(whole, size),
+        _ => DecodedEntry {
+            permits,
+            is_debit_unknown: false,
+            messages: vec![whole],
+            problem: None,
+        },
+    })
+}
+
+/// Checks an entry and reads its metadata. The inner error is an entry without messages.
+pub(crate) fn decode_whole(
+    command: &CommandMessage,
+    entry: &Bytes,
+    incarnation: u64,
+) -> Result<Result<Received, DecodedEntry>, InvalidPermits> {
     let explicit = command.message_permits;
     if let Some(permits) = explicit
         && (permits == 0 || i32::try_from(permits).is_err())
     {
         return Err(InvalidPermits(permits));
     }
+    let ack_set = (!command.ack_set.is_empty()).then(|| AckSet::from_wire(&command.ack_set));
     let corrupt = |text: String, error| {
-        // Without `message_permits` or readable metadata the cost is unknown. Assume 1, as other
-        // clients do.
+        // Without `message_permits`, an ack set or readable metadata the cost is unknown. Assume 1,
+        // as other clients do.
+        let permits = explicit.or(ack_set.as_ref().map(|set| set.count_within(MESSAGES_MAX)));
         let problem = DecodeFailure {
             text,
             validation_error: Some(error),
         };
-        Ok(DecodedEntry {
-            permits: explicit.unwrap_or(1),
+        Ok(Err(DecodedEntry {
+            permits: permits.unwrap_or(1),
+            is_debit_unknown: permits.is_none(),
             messages: Vec::new(),
             problem: Some(problem),
-        })
+        }))
     };
     let headers = match EntryHeaders::parse(entry) {
         Ok(headers) => headers,
@@ -141,26 +184,9 @@ pub(crate) fn decode_entry(
             return corrupt(text, ValidationError::BatchDeSerializeError);
         }
     };
-    let ack_set = (!command.ack_set.is_empty()).then(|| AckSet::from_wire(&command.ack_set));
-    let expected = ack_set
-        .as_ref()
-        .map_or(size.unwrap_or(1), |set| set.count_within(size.unwrap_or(1)));
-    let permits = explicit.unwrap_or(expected);
-    if permits != expected {
-        let text =
-            format!("the broker debited {permits} permits for an entry with {expected} messages");
-        let problem = Some(DecodeFailure {
-            text,
-            validation_error: None,
-        });
-        return Ok(DecodedEntry {
-            permits,
-            messages: Vec::new(),
-            problem,
-        });
-    }
+    let permits = explicit.unwrap_or_else(|| message_count(ack_set.as_ref(), size));
     let id = command.message_id.as_ref();
-    let whole = Received {
+    Ok(Ok(Received {
         consumer_id: command.consumer_id(),
         incarnation,
         id: MessageId {
@@ -175,15 +201,13 @@ pub(crate) fn decode_entry(
         single: None,
         payload: entry.slice_ref(headers.payload),
         metadata: Arc::new(metadata),
-    };
-    Ok(match size {
-        Some(size) if is_plain(&whole.metadata) => unbatch(whole, size),
-        _ => DecodedEntry {
-            permits,
-            messages: vec![whole],
-            problem: None,
-        },
-    })
+    }))
+}
+
+/// The messages that a delivery contains, which is what the broker debits.
+fn message_count(ack_set: Option<&AckSet>, batch_size: Option<u32>) -> u32 {
+    let size = batch_size.unwrap_or(1);
+    ack_set.map_or(size, |set| set.count_within(size))
 }
 
 fn is_plain(metadata: &MessageMetadata) -> bool {
@@ -206,6 +230,7 @@ fn unbatch(whole: Received, size: u32) -> DecodedEntry {
                 });
                 return DecodedEntry {
                     permits,
+                    is_debit_unknown: false,
                     messages,
                     problem,
                 };
@@ -229,6 +254,7 @@ fn unbatch(whole: Received, size: u32) -> DecodedEntry {
     }
     DecodedEntry {
         permits,
+        is_debit_unknown: false,
         messages,
         problem: None,
     }

@@ -32,6 +32,8 @@ pub enum Request {
         /// The token for `AckConfirmed`.
         token: u64,
     },
+    /// A [`Pool::call`](crate::Pool::call), with the token for `Response`.
+    Call(u64),
 }
 
 #[derive(Debug, Default)]

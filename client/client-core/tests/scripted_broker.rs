@@ -711,6 +711,7 @@ fn encoded_entries_are_sent_unchanged_by_a_producer_with_properties_and_initial_
             sequence_id: 41,
             messages: 2,
             bytes: bytes.clone(),
+            ..Default::default()
         },
     };
     fixture.request(send_entry(6));

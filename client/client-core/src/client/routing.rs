@@ -4,7 +4,7 @@
 //! than the application used. It then switches to the broker from the lookup, unless another
 //! producer or consumer uses the connection.
 
-use super::Client;
+use super::{Client, Handover};
 use crate::connection::CloseReason;
 use crate::context::Context;
 use crate::interface::ClientError;
@@ -31,6 +31,9 @@ impl Client {
         handle: Handle,
         outcome: LookupOutcome,
     ) {
+        if let Some(handovers) = &mut self.handovers {
+            return handovers.push((handle, Handover::LookedUp(outcome)));
+        }
         let input = match outcome {
             LookupOutcome::Found => LifecycleInput::Open,
             LookupOutcome::Failed(error) => LifecycleInput::Rejected(error),
@@ -63,6 +66,9 @@ impl Client {
         handle: Handle,
         mut error: ClientError,
     ) {
+        if let Some(handovers) = &mut self.handovers {
+            return handovers.push((handle, Handover::Rejected(error)));
+        }
         let current = self.route.as_ref().map(Route::broker);
         if let Some(route) = self.lookups.get_mut(&handle).and_then(Lookup::take_route)
             && self.settings.follow_lookups

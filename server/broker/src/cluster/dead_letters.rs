@@ -135,6 +135,7 @@ impl Forwarder {
                     name: add.name,
                     properties: vec![(DEAD_LETTER_PRODUCER_PROPERTY.to_owned(), "true".to_owned())],
                     initial_subscription: add.initial_subscription,
+                    ..CreateProducer::default()
                 })
             }
             TopicCommand::Publish(publish) => ClientRequest::SendEntry {
@@ -144,6 +145,7 @@ impl Forwarder {
                     sequence_id: publish.sequence_id,
                     messages: publish.messages,
                     bytes: publish.entry,
+                    ..EncodedEntry::default()
                 },
             },
             TopicCommand::CloseProducer { producer_id, .. } => {

@@ -93,7 +93,7 @@ impl SimConsumer {
                 .then(|| key_shared_meta(self.plan.keys)),
             properties: self.plan.filter.property(false).into_iter().collect(),
             subscription_properties: subscription_properties.collect(),
-            manual_permits: false,
+            ..Subscribe::default()
         })
     }
 
