@@ -1,11 +1,78 @@
-//! A memory-aware Apache Pulsar client.
+//! A memory-aware client for Apache Pulsar and Hulse, on tokio.
+//!
+//! ```no_run
+//! use hulse_client::schema::Utf8;
+//! use hulse_client::{Client, SubscriptionType};
+//!
+//! #[tokio::main]
+//! async fn main() -> hulse_client::Result<()> {
+//!     let client = Client::connect("pulsar://localhost:6650").await?;
+//!     let consumer = client
+//!         .consumer("billing")
+//!         .topic("orders")
+//!         .schema(Utf8)
+//!         .subscription_type(SubscriptionType::Shared)
+//!         .subscribe()
+//!         .await?;
+//!     let producer = client.producer("orders").schema(Utf8).create().await?;
+//!     producer.message("one coffee").key("table-4").send().await?;
+//!
+//!     let message = consumer.receive().await?;
+//!     println!("{}", message.value()?);
+//!     consumer.ack(&message)?;
+//!     client.close().await;
+//!     Ok(())
+//! }
+//! ```
+//!
+//! A [`Client`] makes [`Producer`]s, [`Consumer`]s, [`Reader`]s and [`TableView`]s. All are cheap to
+//! clone and reconnect by themselves. Each method says what happens if its future is dropped, and
+//! each [`Error`] says whether to retry. Reconnects and skipped messages are logged with `tracing`.
+//!
+//! # Memory
+//!
+//! A producer holds at most [`max_pending_bytes`](ProducerBuilder::max_pending_bytes). A consumer
+//! prefetches [`prefetch_bytes`](ConsumerBuilder::prefetch_bytes) over all its partitions, and keeps
+//! them compressed until they are received. With [`Staging`] it also watches the memory of the
+//! process, and takes only as many partitions as fit.
+//!
+//! # Features
+//!
+//! `avro` and `protobuf` add those [`schema`]s.
 
+mod client;
+mod consumer;
+mod driver;
 mod encryption;
+mod error;
 mod memory;
+mod message;
+mod message_id;
+mod producer;
+mod reader;
+mod requests;
 pub mod schema;
+mod security;
+mod service_url;
 mod staging;
+mod table_view;
+mod util;
 
+pub use bytes::Bytes;
+pub use client::{Client, ClientBuilder};
+pub use consumer::{
+    Consumer, ConsumerBuilder, DeadLetter, InitialPosition, OnUnreadable, SubscriptionType,
+};
 pub use encryption::{EncryptionError, KeyReader, Keys};
+pub use error::{Error, ErrorKind, Result};
 pub use memory::{Memory, MemoryUsage};
+pub use message::Message;
+pub use message_id::{MessageId, Position};
+pub use producer::{
+    AccessMode, Batching, Compression, KeyHash, MessageBuilder, Producer, ProducerBuilder, Receipt,
+};
+pub use reader::{Reader, ReaderBuilder};
 pub use schema::Schema;
+pub use security::{Credentials, OAuth2, Tls};
 pub use staging::{Coverage, CoverageState, Staging};
+pub use table_view::{TableView, TableViewBuilder};

@@ -1,0 +1,263 @@
+//! The client and its options.
+
+use crate::driver::{self, DriverHandle};
+use crate::service_url::ServiceUrl;
+use crate::util::random;
+use crate::{
+    ConsumerBuilder, Credentials, Error, ProducerBuilder, ReaderBuilder, Result, TableViewBuilder,
+    Tls,
+};
+use hulse_client_core::ClientSettings;
+use hulse_model::TopicName;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+/// The longest wait before a reconnect or another attempt to open a producer or consumer.
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(5);
+
+/// A connection to a Pulsar cluster. Clones share one connection per broker.
+///
+/// The client reconnects by itself. It runs on the tokio runtime that it was created on, until it
+/// is closed or until it and all its producers and consumers are dropped.
+#[derive(Clone)]
+pub struct Client(Arc<Shared>);
+
+struct Shared {
+    driver: DriverHandle,
+    runtime: Handle,
+    operation_timeout: Duration,
+    discovery_interval: Duration,
+    last_id: AtomicU64,
+    /// The task of each producer and consumer holds a receiver until it has closed.
+    is_closing: watch::Sender<bool>,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        self.driver.run(|state| state.stop(Error::closed("client")));
+    }
+}
+
+/// The options of a [`Client`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct ClientBuilder {
+    url: String,
+    credentials: Credentials,
+    tls: Tls,
+    operation_timeout: Duration,
+    reconnect_timeout: Option<Duration>,
+    discovery_interval: Duration,
+    prefer_service_url: bool,
+}
+
+impl Client {
+    /// Connects with the default options; see [`Client::builder`].
+    pub async fn connect(url: impl Into<String>) -> Result<Client> {
+        Client::builder(url).connect().await
+    }
+
+    /// Starts a client for a broker or proxy at `pulsar://host:port` or `pulsar+ssl://host:port`.
+    /// Several hosts, separated by commas, are tried in turn.
+    pub fn builder(url: impl Into<String>) -> ClientBuilder {
+        ClientBuilder {
+            url: url.into(),
+            credentials: Credentials::default(),
+            tls: Tls::default(),
+            operation_timeout: Duration::from_secs(30),
+            reconnect_timeout: None,
+            discovery_interval: Duration::from_secs(60),
+            prefer_service_url: false,
+        }
+    }
+
+    /// Starts a producer for a topic, which may have partitions.
+    pub fn producer(&self, topic: impl Into<String>) -> ProducerBuilder {
+        ProducerBuilder::new(self.clone(), topic.into())
+    }
+
+    /// Starts a consumer of a subscription, which is created if it does not exist.
+    pub fn consumer(&self, subscription: impl Into<String>) -> ConsumerBuilder {
+        ConsumerBuilder::new(self.clone(), subscription.into())
+    }
+
+    /// Starts a reader of a topic, which may have partitions.
+    pub fn reader(&self, topic: impl Into<String>) -> ReaderBuilder {
+        ReaderBuilder::new(self.clone(), topic.into())
+    }
+
+    /// Starts a view of the latest value of each key in a topic.
+    pub fn table_view(&self, topic: impl Into<String>) -> TableViewBuilder {
+        TableViewBuilder::new(self.clone(), topic.into())
+    }
+
+    /// The number of partitions of a topic; 0 if it is not partitioned.
+    pub async fn partitions(&self, topic: &str) -> Result<u32> {
+        self.partition_count(&parse_topic(topic)?).await
+    }
+
+    /// Closes all producers and consumers as their own `close` does, and then the connections.
+    /// Call it before the runtime ends, or queued messages and acknowledgements are not sent.
+    pub async fn close(&self) {
+        let client = self.clone();
+        let closing = self.0.runtime.spawn(async move {
+            client.0.is_closing.send_replace(true);
+            client.0.is_closing.closed().await;
+            let driver = client.driver();
+            driver.run(|state| state.stop(Error::closed("client")));
+            driver.stopped().await;
+        });
+        // The task fails only if its runtime has ended, and the connections with it.
+        let _ = closing.await;
+    }
+
+    pub(crate) fn driver(&self) -> &DriverHandle {
+        &self.0.driver
+    }
+
+    pub(crate) fn operation_timeout(&self) -> Duration {
+        self.0.operation_timeout
+    }
+
+    /// A producer or consumer id.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.0.last_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.runtime.spawn(task);
+    }
+
+    pub(crate) fn close_signal(&self) -> CloseSignal {
+        CloseSignal(self.0.is_closing.subscribe())
+    }
+
+    pub(crate) fn discovery_timer(&self) -> DiscoveryTimer {
+        DiscoveryTimer {
+            interval: self.0.discovery_interval,
+            reconnects: self.0.driver.reconnects(),
+        }
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
+    }
+}
+
+impl ClientBuilder {
+    /// The credentials to present. Default: none.
+    pub fn credentials(mut self, credentials: Credentials) -> Self {
+        self.credentials = credentials;
+        self
+    }
+
+    /// The options of `pulsar+ssl://` connections.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = tls;
+        self
+    }
+
+    /// How long to wait for a response, and how long to retry a request, or the creation of a
+    /// producer or consumer, that the broker cannot serve yet. Default: 30 s.
+    pub fn operation_timeout(mut self, timeout: Duration) -> Self {
+        self.operation_timeout = timeout;
+        self
+    }
+
+    /// Makes the client fail, with all its producers and consumers, once it has had no connection
+    /// for this long. By default it reconnects for ever.
+    pub fn reconnect_timeout(mut self, timeout: Duration) -> Self {
+        self.reconnect_timeout = Some(timeout);
+        self
+    }
+
+    /// How often to look for added partitions and for topics that match a pattern. The client also
+    /// looks after each reconnect. Default: 60 s.
+    pub fn discovery_interval(mut self, interval: Duration) -> Self {
+        self.discovery_interval = interval;
+        self
+    }
+
+    /// Whether to try each topic at the service URL before the address that its broker advertises.
+    /// This reaches a single broker behind a forwarded port. Default: false.
+    pub fn prefer_service_url(mut self, prefer: bool) -> Self {
+        self.prefer_service_url = prefer;
+        self
+    }
+
+    /// Connects. Each host of the URL is tried once; if none accepts, the last error is returned.
+    ///
+    /// # Panics
+    /// If it is not called on a tokio runtime with I/O and time enabled.
+    pub async fn connect(self) -> Result<Client> {
+        let url = ServiceUrl::parse(&self.url)?;
+        if self.operation_timeout.is_zero() || self.discovery_interval.is_zero() {
+            let text = "operation_timeout and discovery_interval must be above zero";
+            return Err(Error::invalid(text));
+        }
+        let tls = url.is_tls.then(|| self.tls.connector(&self.credentials));
+        let (driver, connected) = driver::start(driver::Settings {
+            protocol: ClientSettings {
+                operation_timeout: self.operation_timeout,
+                open_retry_timeout: Some(self.operation_timeout),
+                // Clients that lose a broker together do not return together.
+                backoff_initial: Duration::from_millis(100 + random() % 50),
+                backoff_max: BACKOFF_MAX,
+                // Producers limit their pending bytes.
+                pending_sends_max: usize::MAX,
+                use_tls: url.is_tls,
+                ..ClientSettings::default()
+            },
+            addresses: url.addresses,
+            tls: tls.transpose()?,
+            credentials: self.credentials,
+            reconnect_timeout: self.reconnect_timeout,
+            prefer_service_url: self.prefer_service_url,
+        });
+        let client = Client(Arc::new(Shared {
+            driver,
+            runtime: Handle::current(),
+            operation_timeout: self.operation_timeout,
+            discovery_interval: self.discovery_interval,
+            last_id: AtomicU64::new(0),
+            is_closing: watch::Sender::new(false),
+        }));
+        connected.await?;
+        Ok(client)
+    }
+}
+
+/// Tells the task of a producer or consumer to close. `Client::close` waits until it is dropped.
+pub(crate) struct CloseSignal(watch::Receiver<bool>);
+
+impl CloseSignal {
+    pub async fn wait(&mut self) {
+        // The sender lives as long as the client that the task holds.
+        let _ = self.0.wait_for(|is_closing| *is_closing).await;
+    }
+}
+
+/// Tells when to look for new partitions and topics.
+pub(crate) struct DiscoveryTimer {
+    interval: Duration,
+    reconnects: watch::Receiver<()>,
+}
+
+impl DiscoveryTimer {
+    pub async fn tick(&mut self) {
+        tokio::select! {
+            () = tokio::time::sleep(self.interval) => {}
+            Ok(()) = self.reconnects.changed() => {}
+        }
+    }
+}
+
+pub(crate) fn parse_topic(topic: &str) -> Result<TopicName> {
+    TopicName::parse(topic).map_err(Error::invalid)
+}

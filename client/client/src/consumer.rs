@@ -1,0 +1,294 @@
+//! Consumers.
+//!
+//! ```text
+//! driver ─entries─▶ queue ─▶ unpack ─▶ application
+//!    ▲                         │           │
+//!    └───────permits───────────┴───acks────┘
+//! ```
+//!
+//! The driver queues whole entries, and the receiving task unpacks them. `permits` and `window`
+//! control the prefetch, and `supervisor` opens and closes the partitions.
+
+mod chunks;
+mod coverage;
+mod dead_letter;
+mod envelope;
+mod options;
+mod partition;
+mod permits;
+mod queue;
+mod subscription;
+mod supervisor;
+mod topics;
+mod unpack;
+mod window;
+mod writer_schemas;
+
+pub use dead_letter::DeadLetter;
+pub use options::{ConsumerBuilder, InitialPosition, OnUnreadable, SubscriptionType};
+
+pub(crate) use envelope::Envelope;
+pub(crate) use options::Options;
+pub(crate) use partition::Partition;
+pub(crate) use permits::Credit;
+pub(crate) use queue::{Entry, Queue};
+pub(crate) use subscription::Subscription;
+pub(crate) use unpack::Unpacker;
+pub(crate) use window::Window;
+
+use crate::schema::Raw;
+use crate::util::lock;
+use crate::{Coverage, Error, ErrorKind, Message, Position, Result};
+use futures_util::Stream;
+use futures_util::future::join_all;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use supervisor::{Handle, Operation};
+use tokio::sync::futures::OwnedNotified;
+use tokio::task::coop;
+use tokio::time::timeout;
+
+/// Receives the messages of a subscription; see [`Client::consumer`](crate::Client::consumer).
+///
+/// Clones share one queue, and each message goes to one of them. The consumer closes in the
+/// background when the last is dropped. As a `Stream` it ends when it is closed.
+///
+/// ```no_run
+/// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {
+/// use hulse_client::{DeadLetter, SubscriptionType};
+///
+/// let consumer = client
+///     .consumer("billing")
+///     .topics(["orders", "refunds"])
+///     .subscription_type(SubscriptionType::Shared)
+///     .dead_letter(DeadLetter::after(5))
+///     .subscribe()
+///     .await?;
+/// loop {
+///     let message = consumer.receive().await?;
+///     match std::str::from_utf8(message.payload()) {
+///         Ok(_) => consumer.ack(&message)?,
+///         Err(_) => consumer.nack(&message),
+///     }
+/// }
+/// # }
+/// ```
+pub struct Consumer<S = Raw> {
+    handle: Handle,
+    schema: Arc<S>,
+    /// What the stream waits for.
+    changed: Option<Pin<Box<OwnedNotified>>>,
+    has_stream_ended: bool,
+}
+
+impl<S> Consumer<S> {
+    fn new(handle: Handle, schema: S) -> Consumer<S> {
+        Consumer {
+            handle,
+            schema: Arc::new(schema),
+            changed: None,
+            has_stream_ended: false,
+        }
+    }
+
+    /// Waits for the next message. Cancel safe: a dropped call loses nothing.
+    ///
+    /// An error with [`Error::message_id`] concerns one message. After any other the consumer is
+    /// closed.
+    pub async fn receive(&self) -> Result<Message<S>> {
+        Ok(self.message(self.wait_for(Unpacker::take).await?))
+    }
+
+    /// Waits until there are `max_messages` messages or `max_wait` has passed, and returns those
+    /// that there are, possibly none. Cancel safe: a dropped call leaves them for the next.
+    pub async fn receive_batch(
+        &self,
+        max_messages: usize,
+        max_wait: Duration,
+    ) -> Result<Vec<Message<S>>> {
+        if max_messages == 0 {
+            return Err(Error::invalid("max_messages must be at least 1"));
+        }
+        let full = self.wait_for(|unpacker| unpacker.take_batch(max_messages, false));
+        let batch = timeout(max_wait, full).await.unwrap_or_else(|_| {
+            let batch = lock(&self.subscription().unpacker).take_batch(max_messages, true);
+            batch.unwrap_or(Ok(Vec::new()))
+        });
+        Ok(batch?.into_iter().map(|it| self.message(it)).collect())
+    }
+
+    /// Acknowledges a message. The acknowledgement is queued and sent with others, after a
+    /// reconnect if necessary; [`Consumer::flush`] confirms it.
+    ///
+    /// It fails with [`ErrorKind::Revoked`] if the partition was shed or a seek has happened since
+    /// the message arrived. The consumer is still usable then.
+    pub fn ack(&self, message: &Message<S>) -> Result<()> {
+        message.envelope.ack()
+    }
+
+    /// Acknowledges a message and all before it in its partition. Only for Exclusive and Failover
+    /// subscriptions.
+    pub fn ack_cumulative(&self, message: &Message<S>) -> Result<()> {
+        if message.envelope.delivery.partition.options.is_shared() {
+            let text = "a cumulative ack needs an Exclusive or Failover subscription";
+            return Err(Error::invalid(text));
+        }
+        message.envelope.ack_cumulative()
+    }
+
+    /// Has a message redelivered after the [backoff](ConsumerBuilder::nack_backoff). On an
+    /// Exclusive or Failover subscription, all unacknowledged messages of its partition are.
+    pub fn nack(&self, message: &Message<S>) {
+        message.envelope.delivery.nack();
+    }
+
+    /// Publishes a copy of a message to the [retry topic](DeadLetter::with_retry_topic), to be
+    /// received after `delay`, and then acknowledges it. Unlike a nack, this survives a restart. If
+    /// the call is dropped, both may be received.
+    pub async fn retry_later(&self, message: &Message<S>, delay: Duration) -> Result<()> {
+        let dead_letters = self.subscription().dead_letters.as_ref();
+        let dead_letters = dead_letters.ok_or_else(dead_letter::no_retry_topic)?;
+        dead_letters.retry_later(&message.envelope, delay).await
+    }
+
+    /// Sends the queued acknowledgements and waits until the broker has confirmed all so far.
+    /// After an error, some of their messages may be redelivered.
+    pub async fn flush(&self) -> Result<()> {
+        let subscription = self.subscription();
+        let partitions = subscription.partitions();
+        let confirmed = (partitions.iter()).map(|it| subscription.confirm_acks(it.id, true));
+        join_all(confirmed)
+            .await
+            .into_iter()
+            .collect::<Result<()>>()?;
+        subscription.queue.end_error().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Stops asking the broker for messages, and for partitions with staging. Those already asked
+    /// for still arrive.
+    pub fn pause(&self) {
+        self.set_paused(true);
+    }
+
+    /// Ends a [`pause`](Consumer::pause).
+    pub fn resume(&self) {
+        self.set_paused(false);
+    }
+
+    fn set_paused(&self, is_paused: bool) {
+        let subscription = self.subscription();
+        let mut planner = subscription.planner.as_ref().map(lock);
+        subscription.queue.is_paused.store(is_paused, SeqCst);
+        planner
+            .iter_mut()
+            .for_each(|it| it.set_saturated(is_paused));
+        drop(planner);
+        (subscription.partitions().iter()).for_each(|partition| partition.replenish());
+    }
+
+    /// The partitions and the memory pressure of a consumer with
+    /// [staging](ConsumerBuilder::staging).
+    pub fn coverage(&self) -> Option<Coverage> {
+        Some(lock(self.subscription().planner.as_ref()?).coverage())
+    }
+
+    /// Moves the subscription, for all its consumers. A message id moves only its own partition.
+    /// No message from before the seek is received after it. If the call is dropped, the seek
+    /// still happens.
+    pub async fn seek(&self, position: Position) -> Result<()> {
+        let result = self.handle.run(Operation::Seek(position)).await;
+        result.unwrap_or_else(|| Err(Error::closed("consumer")))
+    }
+
+    /// Deletes the subscription and closes the consumer. It fails while the subscription has other
+    /// consumers. If the call is dropped, it goes on in the background.
+    pub async fn unsubscribe(&self) -> Result<()> {
+        let result = self.handle.run(Operation::Unsubscribe).await;
+        result.unwrap_or_else(|| Err(Error::closed("consumer")))
+    }
+
+    /// Confirms the queued acknowledgements and closes the consumer with all its clones. If the
+    /// call is dropped, it goes on in the background.
+    pub async fn close(&self) -> Result<()> {
+        self.handle.run(Operation::Close).await.unwrap_or(Ok(()))
+    }
+
+    pub(crate) fn subscription(&self) -> &Subscription {
+        &self.handle.subscription
+    }
+
+    pub(crate) fn message(&self, envelope: Envelope) -> Message<S> {
+        let schema = self.schema.clone();
+        Message { envelope, schema }
+    }
+
+    /// Calls `take` whenever the queue may have changed, until it returns a value.
+    pub(crate) async fn wait_for<T>(&self, mut take: impl FnMut(&mut Unpacker) -> Option<T>) -> T {
+        let subscription = self.subscription();
+        // A loop that never waits must still let the driver run.
+        coop::consume_budget().await;
+        let mut changed = None;
+        loop {
+            if let Some(value) = take(&mut lock(&subscription.unpacker)) {
+                return value;
+            }
+            match changed.take() {
+                None => changed = Some(subscription.queue.changed.notified()),
+                Some(changed) => changed.await,
+            }
+        }
+    }
+}
+
+impl<S> Stream for Consumer<S> {
+    type Item = Result<Message<S>>;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        let subscription = &*this.handle.subscription;
+        if this.has_stream_ended {
+            return Poll::Ready(None);
+        }
+        let budget = ready!(coop::poll_proceed(cx));
+        let item = loop {
+            if let Some(item) = lock(&subscription.unpacker).take() {
+                break item;
+            }
+            if let Some(changed) = &mut this.changed {
+                ready!(changed.as_mut().poll(cx));
+            }
+            let changed = subscription.queue.changed.clone();
+            this.changed = Some(Box::pin(changed.notified_owned()));
+        };
+        budget.made_progress();
+        this.changed = None;
+        this.has_stream_ended = item.as_ref().is_err_and(|it| it.message_id().is_none());
+        Poll::Ready(match item {
+            Err(error) if error.kind() == ErrorKind::Closed => None,
+            item => Some(item.map(|envelope| this.message(envelope))),
+        })
+    }
+}
+
+impl<S> Clone for Consumer<S> {
+    fn clone(&self) -> Consumer<S> {
+        Consumer {
+            handle: self.handle.clone(),
+            schema: self.schema.clone(),
+            changed: None,
+            has_stream_ended: false,
+        }
+    }
+}
+
+impl<S> fmt::Debug for Consumer<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Consumer")
+            .field("subscription", &self.subscription().options.subscription)
+            .finish_non_exhaustive()
+    }
+}

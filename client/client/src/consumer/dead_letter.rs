@@ -1,0 +1,270 @@
+//! Dead-letter and retry topics. The topic names and properties are those of the Java client.
+
+use super::{Envelope, Options};
+use crate::client::parse_topic;
+use crate::producer::Draft;
+use crate::util::{set_property, unix_millis};
+use crate::{Client, Error, ErrorKind, KeyReader, Producer, Receipt, Result};
+use bytes::Bytes;
+use hulse_pulsar_wire::proto::SingleMessageMetadata;
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::sync::Mutex;
+use tokio::sync::mpsc::UnboundedReceiver;
+
+/// Dead letters that are published together.
+const GROUP_MAX: usize = 1000;
+
+/// Open producers, one for each topic and schema version. Beyond it all are closed.
+const PRODUCERS_MAX: usize = 256;
+
+/// The property that counts the calls of `retry_later` for a message.
+const RETRIES: &str = "RECONSUMETIMES";
+
+/// Moves a message that fails too often to a dead-letter topic, and acknowledges it once it is
+/// stored there. It keeps its payload, key, properties and schema, and gains the properties
+/// `REAL_TOPIC` and `ORIGIN_MESSAGE_ID`.
+///
+/// A topic without a subscription keeps no messages unless it has retention; see
+/// [`DeadLetter::initial_subscription`].
+#[derive(Clone)]
+#[must_use]
+pub struct DeadLetter {
+    pub(super) max_redeliveries: u32,
+    topic: Option<String>,
+    has_retry_topic: bool,
+    retry_topic: Option<String>,
+    initial_subscription: Option<String>,
+    encryption: Option<(Arc<dyn KeyReader>, Vec<String>)>,
+}
+
+impl DeadLetter {
+    /// The application receives a message once, and again after each of this many nacks or calls
+    /// of [`retry_later`](crate::Consumer::retry_later). The next one makes it a dead letter.
+    pub fn after(max_redeliveries: u32) -> DeadLetter {
+        DeadLetter {
+            max_redeliveries,
+            topic: None,
+            has_retry_topic: false,
+            retry_topic: None,
+            initial_subscription: None,
+            encryption: None,
+        }
+    }
+
+    /// The dead-letter topic. Default: `TOPIC-SUBSCRIPTION-DLQ`.
+    pub fn topic(mut self, topic: impl Into<String>) -> DeadLetter {
+        self.topic = Some(topic.into());
+        self
+    }
+
+    /// A subscription to create on the dead-letter topic before the first message.
+    pub fn initial_subscription(mut self, name: impl Into<String>) -> DeadLetter {
+        self.initial_subscription = Some(name.into());
+        self
+    }
+
+    /// Enables [`retry_later`](crate::Consumer::retry_later). The consumer also subscribes to
+    /// `TOPIC-SUBSCRIPTION-RETRY`. Both default names then use its first topic.
+    pub fn with_retry_topic(mut self) -> DeadLetter {
+        self.has_retry_topic = true;
+        self
+    }
+
+    /// Like [`DeadLetter::with_retry_topic`], with another name.
+    pub fn retry_topic(mut self, topic: impl Into<String>) -> DeadLetter {
+        self.retry_topic = Some(topic.into());
+        self.with_retry_topic()
+    }
+
+    /// Encrypts the moved messages as [`encryption`](crate::ProducerBuilder::encryption) does. A
+    /// consumer that decrypts requires it.
+    pub fn encryption(
+        mut self,
+        keys: impl KeyReader + 'static,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> DeadLetter {
+        let names = names.into_iter().map(Into::into).collect();
+        self.encryption = Some((Arc::new(keys), names));
+        self
+    }
+}
+
+impl fmt::Debug for DeadLetter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("DeadLetter")
+            .field("max_redeliveries", &self.max_redeliveries)
+            .field("topic", &self.topic)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Publishes a consumer's dead letters and retries.
+pub(super) struct DeadLetters {
+    client: Client,
+    subscription: String,
+    /// `retry_topic` is set if and only if retries are enabled.
+    policy: DeadLetter,
+    /// By destination, source topic and schema version.
+    producers: Mutex<HashMap<(String, String, Option<Bytes>), Producer>>,
+}
+
+impl DeadLetters {
+    pub fn new(client: &Client, options: &Options) -> Result<Option<DeadLetters>> {
+        let Some(mut policy) = options.dead_letter.clone() else {
+            return Ok(None);
+        };
+        if options.keys.is_some() && policy.encryption.is_none() {
+            let text = "a consumer that decrypts needs DeadLetter::encryption, or it would \
+                        publish the plain text";
+            return Err(Error::invalid(text));
+        }
+        if policy.has_retry_topic {
+            let name = |suffix| {
+                let text = "a pattern consumer must name its retry and dead-letter topics";
+                let topic = options.topics.first().ok_or_else(|| Error::invalid(text))?;
+                let (topic, subscription) = (parse_topic(topic)?, &options.subscription);
+                Ok::<_, Error>(format!("{}-{subscription}-{suffix}", topic.base()))
+            };
+            policy.topic = Some(policy.topic.map_or_else(|| name("DLQ"), Ok)?);
+            policy.retry_topic = Some(policy.retry_topic.map_or_else(|| name("RETRY"), Ok)?);
+        }
+        for topic in [&mut policy.topic, &mut policy.retry_topic] {
+            let name = topic.as_deref().map(parse_topic).transpose()?;
+            *topic = name.map(|name| name.to_string());
+        }
+        Ok(Some(DeadLetters {
+            client: client.clone(),
+            subscription: options.subscription.clone(),
+            policy,
+            producers: Mutex::default(),
+        }))
+    }
+
+    pub fn retry_topic(&self) -> Option<&str> {
+        self.policy.retry_topic.as_deref()
+    }
+
+    /// A pattern must not match such a topic, or dead letters would come back.
+    pub fn is_dead_letter_topic(&self, topic: &str) -> bool {
+        match &self.policy.topic {
+            Some(name) => name == topic,
+            None => topic.ends_with(&format!("-{}-DLQ", self.subscription)),
+        }
+    }
+
+    /// Moves the messages that the unpacker finds. One that cannot be moved is redelivered.
+    pub async fn run(&self, messages: &mut UnboundedReceiver<Envelope>) {
+        let mut group = Vec::new();
+        while messages.recv_many(&mut group, GROUP_MAX).await > 0 {
+            let mut receipts = Vec::new();
+            for message in &group {
+                receipts.push(match receipts.last() {
+                    // Each attempt could take the whole operation timeout.
+                    Some(Err(error)) if Error::is_retryable(error) => Err(error.clone()),
+                    _ => self.publish(message, self.draft(message), None).await,
+                });
+            }
+            for (message, receipt) in group.drain(..).zip(receipts) {
+                if let Err(error) = async { receipt?.await.and_then(|_| message.ack()) }.await {
+                    let (id, topic) = (message.id(), &message.delivery.partition.name);
+                    tracing::warn!("the dead letter {id} of {topic} will be redelivered: {error}");
+                    message.delivery.nack();
+                }
+            }
+        }
+    }
+
+    pub async fn retry_later(&self, message: &Envelope, delay: Duration) -> Result<()> {
+        let retry_topic = self.retry_topic().ok_or_else(no_retry_topic)?;
+        let earlier = message.property(RETRIES).and_then(|it| it.parse().ok());
+        let retries = earlier.unwrap_or(0_u32).saturating_add(1);
+        let mut draft = self.draft(message);
+        for (key, value) in [
+            (RETRIES, retries.to_string()),
+            ("DELAY_TIME", delay.as_millis().to_string()),
+        ] {
+            set_property(&mut draft.metadata.properties, key.to_owned(), value);
+        }
+        let topic = (retries <= self.policy.max_redeliveries).then_some(retry_topic);
+        let due = SystemTime::now().checked_add(delay);
+        draft.deliver_at = topic.map(|_| due.map_or(u64::MAX, unix_millis));
+        self.publish(message, draft, topic).await?.await?;
+        message.ack()
+    }
+
+    fn draft(&self, message: &Envelope) -> Draft {
+        let mut metadata = SingleMessageMetadata {
+            sequence_id: None,
+            ..message.metadata.clone()
+        };
+        let source = &message.delivery.partition.name;
+        let is_retry = self.retry_topic() == Some(source.base());
+        for (key, value) in [
+            ("REAL_TOPIC", source.base().to_owned()),
+            ("REAL_SUBSCRIPTION", self.subscription.clone()),
+            ("ORIGIN_MESSAGE_ID", message.id().to_string()),
+        ] {
+            if !is_retry || message.property(key).is_none() {
+                set_property(&mut metadata.properties, key.to_owned(), value);
+            }
+        }
+        Draft {
+            metadata,
+            ..Draft::new(message.payload.clone())
+        }
+    }
+
+    /// Publishes to the retry topic if it is given, and otherwise to the dead-letter topic.
+    async fn publish(
+        &self,
+        message: &Envelope,
+        draft: Draft,
+        retry_topic: Option<&str>,
+    ) -> Result<Receipt> {
+        let source = message.delivery.partition.name.base();
+        let topic = retry_topic.or(self.policy.topic.as_deref());
+        let default = || format!("{source}-{}-DLQ", self.subscription);
+        let topic = topic.map_or_else(default, str::to_owned);
+        let version = message.delivery.metadata.schema_version.clone();
+        let key = (
+            topic,
+            source.to_owned(),
+            version.filter(|it| !it.is_empty()),
+        );
+        let mut producers = self.producers.lock().await;
+        if let Some(producer) = producers.get(&key).filter(|it| !it.has_failed()).cloned() {
+            drop(producers);
+            return producer.enqueue(draft).await;
+        }
+        let mut builder = self.client.producer(&key.0).batching(None).chunking(true);
+        builder.options.encryption = self.policy.encryption.clone();
+        if retry_topic.is_none() {
+            builder.options.initial_subscription = self.policy.initial_subscription.clone();
+        }
+        if let Some(version) = &key.2 {
+            builder.options.wire_schema = match self.client.schema(source, version).await {
+                Err(error) if error.kind() == ErrorKind::NotFound => None,
+                schema => Some(schema?),
+            };
+        }
+        let producer = builder.create().await?;
+        if producers.len() >= PRODUCERS_MAX {
+            producers.clear();
+        }
+        producers.insert(key, producer.clone());
+        drop(producers);
+        producer.enqueue(draft).await
+    }
+
+    /// The producers close in the background.
+    pub async fn close(&self) {
+        self.producers.lock().await.clear();
+    }
+}
+
+pub(super) fn no_retry_topic() -> Error {
+    Error::invalid("retry_later needs DeadLetter::with_retry_topic")
+}

@@ -1,0 +1,207 @@
+//! The task of a consumer. It opens and closes partitions, moves dead letters, and runs the
+//! operations that must finish even if their caller stops waiting. Messages do not pass through it.
+
+use super::dead_letter::DeadLetters;
+use super::topics::Topics;
+use super::writer_schemas::WriterSchemas;
+use super::{Envelope, Options, Partition, Queue, Subscription, Unpacker, coverage};
+use crate::client::{CloseSignal, DiscoveryTimer};
+use crate::driver::Reply;
+use crate::staging::Planner;
+use crate::util::{lock, random};
+use crate::{Client, Error, Position, Result};
+use futures_util::future::join_all;
+use hulse_pulsar_wire::proto;
+use std::future::pending;
+use std::sync::{Arc, Mutex};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+pub(super) enum Operation {
+    Seek(Position),
+    Unsubscribe,
+    Close,
+}
+
+/// The consumer closes when the last of these is dropped.
+#[derive(Clone)]
+pub(super) struct Handle {
+    pub subscription: Arc<Subscription>,
+    operations: UnboundedSender<(Operation, Reply<()>)>,
+}
+
+impl Handle {
+    /// Returns `None` if the consumer closed without running it.
+    pub async fn run(&self, operation: Operation) -> Option<Result<()>> {
+        let (reply, result) = Reply::new();
+        self.operations.send((operation, reply)).ok()?;
+        result.await
+    }
+}
+
+/// Starts the task, and waits until it has subscribed.
+pub(super) async fn start(
+    client: Client,
+    options: Options,
+    wire_schema: Option<proto::Schema>,
+    needs_writer_schema: bool,
+) -> Result<Handle> {
+    let (options, queue) = (Arc::new(options), Arc::new(Queue::default()));
+    let dead_letters = DeadLetters::new(&client, &options)?;
+    let retry_topic = dead_letters.as_ref().and_then(DeadLetters::retry_topic);
+    let names = options.topics.iter().map(String::as_str).chain(retry_topic);
+    let topics = Topics::new(names, options.pattern.as_deref())?;
+    let (dead_letter_sender, dead_letter_receiver) = unbounded_channel();
+    let schemas = needs_writer_schema.then(|| WriterSchemas::new(client.clone(), queue.clone()));
+    let unpacker = Unpacker::new(queue.clone(), options.clone(), schemas, dead_letter_sender);
+    let planner = |staging| Planner::new(staging, &options.subscription, options.prefetch_messages);
+    let subscription = Arc::new(Subscription {
+        consumer_name: (options.name.clone()).unwrap_or_else(|| format!("{:05x}", random() >> 44)),
+        planner: options.staging.as_ref().map(planner).map(Mutex::new),
+        client: client.clone(),
+        options: options.clone(),
+        wire_schema,
+        queue,
+        unpacker: Mutex::new(unpacker),
+        partitions: Mutex::default(),
+        dead_letters,
+    });
+    let (operations, receiver) = unbounded_channel();
+    let (started, result) = Reply::new();
+    let supervisor = Supervisor {
+        subscription: subscription.clone(),
+        topics,
+        discovery: client.discovery_timer(),
+        dead_letters: dead_letter_receiver,
+    };
+    client.spawn(supervisor.run(started, receiver, client.close_signal()));
+    result
+        .await
+        .unwrap_or_else(|| Err(Error::closed("client")))?;
+    Ok(Handle {
+        subscription,
+        operations,
+    })
+}
+
+struct Supervisor {
+    subscription: Arc<Subscription>,
+    topics: Topics,
+    discovery: DiscoveryTimer,
+    dead_letters: UnboundedReceiver<Envelope>,
+}
+
+impl Supervisor {
+    async fn run(
+        mut self,
+        started: Reply<()>,
+        mut operations: UnboundedReceiver<(Operation, Reply<()>)>,
+        mut client_close: CloseSignal,
+    ) {
+        let subscription = &*self.subscription.clone();
+        let mut started = Some(started);
+        let (mut error, mut closed) = (Error::closed("consumer"), None);
+        tokio::select! {
+            biased;
+            () = client_close.wait() => error = Error::closed("client"),
+            () = subscription.queue.ended() => {}
+            reply = run_operations(subscription, &mut operations) => closed = reply,
+            failure = self.serve(&mut started) => error = failure,
+        }
+        subscription.queue.end(error.clone());
+        let partitions = subscription.partitions();
+        let results = join_all(partitions.iter().map(|it| subscription.close_partition(it))).await;
+        if let Some(dead_letters) = &subscription.dead_letters {
+            dead_letters.close().await;
+        }
+        started
+            .into_iter()
+            .for_each(|it| it.send(Err(error.clone())));
+        if let Some(closed) = closed {
+            closed.send(results.into_iter().collect());
+        }
+    }
+
+    /// Returns only if the consumer cannot be started.
+    async fn serve(&mut self, started: &mut Option<Reply<()>>) -> Error {
+        let (subscription, topics) = (&*self.subscription, &mut self.topics);
+        if let Err(error) = update(subscription, topics, subscription.options.start).await {
+            return error;
+        }
+        started.take().into_iter().for_each(|it| it.send(Ok(())));
+        let discover = async {
+            loop {
+                self.discovery.tick().await;
+                // Messages may have been published before the partition was found.
+                if let Err(error) = update(subscription, topics, Position::Earliest).await {
+                    let name = &subscription.options.subscription;
+                    tracing::warn!("cannot update the partitions of subscription {name}: {error}");
+                }
+            }
+        };
+        let move_dead_letters = async {
+            if let Some(dead_letters) = &subscription.dead_letters {
+                dead_letters.run(&mut self.dead_letters).await;
+            }
+        };
+        let _: ((), (), ()) =
+            tokio::join!(discover, move_dead_letters, coverage::run(subscription));
+        pending().await
+    }
+}
+
+/// Returns when the consumer is to be closed, with the reply for that.
+async fn run_operations(
+    subscription: &Subscription,
+    operations: &mut UnboundedReceiver<(Operation, Reply<()>)>,
+) -> Option<Reply<()>> {
+    loop {
+        match operations.recv().await? {
+            (Operation::Seek(position), reply) => reply.send(subscription.seek(position).await),
+            (Operation::Unsubscribe, reply) => match subscription.unsubscribe().await {
+                Ok(()) => return Some(reply),
+                Err(error) => reply.send(Err(error)),
+            },
+            (Operation::Close, reply) => return Some(reply),
+        }
+    }
+}
+
+/// Opens the partitions that have appeared, and closes those that are gone. One that cannot be
+/// opened is tried again by the next call.
+async fn update(subscription: &Subscription, topics: &mut Topics, start: Position) -> Result<()> {
+    let [mut wanted, mut matching] = topics.list(&subscription.client).await?;
+    if let Some(dead_letters) = &subscription.dead_letters {
+        matching.retain(|topic| !dead_letters.is_dead_letter_topic(topic.base()));
+    }
+    wanted.append(&mut matching);
+    if wanted.len() > 1 && matches!(start, Position::At(_) | Position::After(_)) {
+        let text = "to start at a message, a reader must name a single partition";
+        return Err(Error::invalid(text));
+    }
+    for partition in subscription.partitions() {
+        let was_deleted = subscription.planner.is_none() && !partition.is_open();
+        if was_deleted || !wanted.remove(&partition.name) {
+            remove(subscription, &partition).await;
+        }
+    }
+    let added = wanted.into_iter().map(|name| async move {
+        let partition = subscription.add_partition(name);
+        let started = subscription.start(&partition, start).await;
+        if started.is_err() {
+            remove(subscription, &partition).await;
+        }
+        started
+    });
+    join_all(added).await.into_iter().collect()
+}
+
+async fn remove(subscription: &Subscription, partition: &Partition) {
+    if let Some(planner) = &subscription.planner {
+        lock(planner).remove(partition.id);
+    }
+    // The acks of a topic that is gone need no confirmation.
+    let id = partition.id;
+    let driver = subscription.client.driver();
+    let _ = (driver.ask(move |state, reply| state.close_consumer(id, reply))).await;
+    lock(&subscription.partitions).remove(&id);
+}

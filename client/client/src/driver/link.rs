@@ -1,0 +1,214 @@
+//! One socket: connecting, TLS, credentials, and its buffers.
+
+use super::Settings;
+use super::outbound::Outbound;
+use crate::service_url::host;
+use crate::{Credentials, Error, ErrorKind, Result};
+use bytes::BytesMut;
+use futures_util::future::BoxFuture;
+use hulse_client_core::{AuthData, ClientFrame, ClientInput};
+use hulse_pulsar_wire::frame::{decode_frame, missing_bytes};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_tls::{Connector, Stream};
+use std::fmt::Display;
+use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+/// Timeout of one connection attempt, including the TLS handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The size of a read buffer. Large entries keep the one that they were read into.
+const READ_BYTES: usize = 256 * 1024;
+
+/// A read buffer with less room than this is replaced.
+const READ_BYTES_MIN: usize = 16 * 1024;
+
+pub(super) struct Link {
+    address: String,
+    socket: Socket,
+    inbound: BytesMut,
+    outbound: Outbound,
+    /// The rest of the frame that `inbound` starts with.
+    missing_bytes: usize,
+    credentials: Option<BoxFuture<'static, Result<Option<AuthData>>>>,
+    is_ready: bool,
+    /// Why the handshake failed.
+    rejection: Option<Error>,
+}
+
+enum Socket {
+    Connecting(BoxFuture<'static, Result<(Stream, Option<AuthData>)>>),
+    Open(Box<Stream>),
+}
+
+pub(super) enum LinkEvent {
+    Connected(Option<AuthData>),
+    /// The credentials that the broker asked for.
+    Credentials(AuthData),
+    /// Bytes arrived; see `Link::next_input`.
+    Read,
+}
+
+impl Link {
+    pub fn connect(address: &str, delay: Duration, settings: &Settings) -> Link {
+        let (tls, credentials) = (settings.tls.clone(), settings.credentials.clone());
+        let target = address.to_owned();
+        let connecting = async move {
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+            let auth_data = credentials.auth_data().await?;
+            let stream = timeout(CONNECT_TIMEOUT, open(&target, tls)).await;
+            let too_slow = |_| unreachable(&target, format!("timed out after {CONNECT_TIMEOUT:?}"));
+            Ok((stream.map_err(too_slow)??, auth_data))
+        };
+        Link {
+            address: address.to_owned(),
+            socket: Socket::Connecting(Box::pin(connecting)),
+            inbound: BytesMut::new(),
+            outbound: Outbound::default(),
+            missing_bytes: 0,
+            credentials: None,
+            is_ready: false,
+            rejection: None,
+        }
+    }
+
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Whether the Pulsar handshake has completed.
+    pub fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    pub fn set_ready(&mut self) {
+        self.is_ready = true;
+    }
+
+    pub fn refresh_credentials(&mut self, credentials: Credentials) {
+        self.credentials = Some(Box::pin(async move { credentials.auth_data().await }));
+    }
+
+    /// After an error the link must be dropped.
+    pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<LinkEvent>> {
+        if let Some(credentials) = &mut self.credentials
+            && let Poll::Ready(data) = credentials.as_mut().poll(cx)
+        {
+            self.credentials = None;
+            if let Some(data) = data? {
+                return Poll::Ready(Ok(LinkEvent::Credentials(data)));
+            }
+        }
+        let stream = match &mut self.socket {
+            Socket::Open(stream) => stream,
+            Socket::Connecting(connecting) => {
+                let (stream, auth_data) = ready!(connecting.as_mut().poll(cx))?;
+                self.socket = Socket::Open(Box::new(stream));
+                return Poll::Ready(Ok(LinkEvent::Connected(auth_data)));
+            }
+        };
+        let room = self.inbound.capacity() - self.inbound.len();
+        if room < self.missing_bytes.max(READ_BYTES_MIN) {
+            self.inbound.reserve(self.missing_bytes.max(READ_BYTES));
+        }
+        let read = ready!(pin!(stream.read_buf(&mut self.inbound)).poll(cx));
+        Poll::Ready(match read {
+            Ok(0) => Err(self.close_error("connection closed by the broker")),
+            Ok(_) => Ok(LinkEvent::Read),
+            Err(error) => Err(self.io_error(&error)),
+        })
+    }
+
+    /// Decodes the next complete frame.
+    pub fn next_input(&mut self, max_frame_size: u32) -> Option<ClientInput> {
+        match decode_frame(&mut self.inbound, max_frame_size) {
+            Ok(Some(frame)) => {
+                if let (false, Some(Cmd::Error(error))) = (self.is_ready, &frame.command.cmd) {
+                    let reason = format!("the broker rejected the connection: {}", error.message());
+                    let text = self.close_error(&reason).to_string();
+                    self.rejection = Some(Error::from_broker(error.error, &text));
+                }
+                Some(ClientInput::Frame(frame))
+            }
+            Ok(None) => {
+                self.missing_bytes = missing_bytes(&self.inbound, max_frame_size).unwrap_or(0);
+                None
+            }
+            Err(error) => {
+                self.inbound.clear();
+                if !self.is_ready {
+                    let text = format!(
+                        "the server at {} does not speak the Pulsar protocol; is this the web \
+                         port? pulsar:// needs the brokerServicePort",
+                        self.address
+                    );
+                    self.rejection = Some(Error::new(ErrorKind::Unavailable, text));
+                }
+                Some(ClientInput::InvalidFrame(error))
+            }
+        }
+    }
+
+    pub fn send(&mut self, frame: ClientFrame) {
+        self.outbound.push(frame);
+    }
+
+    /// Writes as much as the socket takes.
+    pub fn write(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        if let Socket::Open(stream) = &mut self.socket
+            && let Poll::Ready(Err(error)) = self.outbound.poll_write(cx, stream)
+        {
+            return Err(self.io_error(&error));
+        }
+        Ok(())
+    }
+
+    /// The error for a connection that ends for this reason.
+    pub fn close_error(&self, reason: &str) -> Error {
+        let text = match self.is_ready {
+            true => format!("disconnected from the broker at {}: {reason}", self.address),
+            false => format!("cannot use the broker at {}: {reason}", self.address),
+        };
+        let rejection = self.rejection.clone();
+        rejection.unwrap_or_else(|| Error::new(ErrorKind::Unavailable, text))
+    }
+
+    fn io_error(&self, error: &io::Error) -> Error {
+        let closed = self.close_error(&format!("connection error: {error}"));
+        // With TLS 1.3, the refusal of a client certificate arrives after the handshake.
+        match error.kind() {
+            io::ErrorKind::InvalidData if !self.is_ready => {
+                Error::new(ErrorKind::Authentication, closed)
+            }
+            _ => closed,
+        }
+    }
+}
+
+async fn open(address: &str, tls: Option<Connector>) -> Result<Stream> {
+    let socket = TcpStream::connect(address).await;
+    let socket = socket.and_then(|socket| socket.set_nodelay(true).map(|()| socket));
+    let socket = socket.map_err(|error| unreachable(address, error))?;
+    let Some(tls) = tls else {
+        return Ok(Stream::from(socket));
+    };
+    tls.connect(host(address), socket).await.map_err(|error| {
+        let kind = match error.kind() {
+            io::ErrorKind::InvalidData => ErrorKind::Authentication,
+            _ => ErrorKind::Unavailable,
+        };
+        Error::new(kind, format!("cannot use the broker at {address}: {error}"))
+    })
+}
+
+fn unreachable(address: &str, reason: impl Display) -> Error {
+    let text = format!("cannot reach the broker at {address}: {reason}");
+    Error::new(ErrorKind::Unreachable, text)
+}

@@ -1,0 +1,209 @@
+//! The driver's side of each partition's producer: receipts and send timeouts.
+
+use super::{Reply, State};
+use crate::producer::{PendingSend, Registration};
+use crate::util::lock;
+use crate::{Error, ErrorKind, Result};
+use hulse_client_core::{ClientRequest, CreateProducer, EncodedEntry};
+use hulse_model::{Instant, Position, ProducerId};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// A producer that the broker has accepted.
+pub(crate) struct OpenedProducer {
+    pub id: ProducerId,
+    pub name: String,
+    /// The highest sequence id that the broker has from a producer of this name.
+    pub last_sequence_id: Option<u64>,
+    /// Updated on each reconnect.
+    pub registration: Arc<Mutex<Registration>>,
+}
+
+#[derive(Default)]
+pub(super) struct Producers {
+    slots: BTreeMap<ProducerId, Slot>,
+    /// No send expires before this.
+    next_deadline: Option<Instant>,
+}
+
+struct Slot {
+    topic: String,
+    send_timeout: Option<Duration>,
+    registration: Arc<Mutex<Registration>>,
+    /// In the order of sending.
+    pending: VecDeque<Pending>,
+    opened: Option<Reply<OpenedProducer>>,
+    closed: Option<Reply<()>>,
+    failure: Option<Error>,
+    has_warned: bool,
+}
+
+struct Pending {
+    token: u64,
+    deadline: Option<Instant>,
+    send: PendingSend,
+}
+
+impl Slot {
+    fn fail_sends(&mut self, error: &Error) {
+        for pending in self.pending.drain(..) {
+            pending.send.complete(Err(error.clone()));
+        }
+    }
+
+    fn fail(&mut self, error: Error) {
+        self.fail_sends(&error);
+        if let Some(opened) = self.opened.take() {
+            opened.send(Err(error.clone()));
+        }
+        self.failure = Some(error);
+    }
+}
+
+impl State {
+    /// `close_producer` must follow, also after a failure.
+    pub fn open_producer(
+        &mut self,
+        options: CreateProducer,
+        send_timeout: Option<Duration>,
+        reply: Reply<OpenedProducer>,
+    ) {
+        let slot = Slot {
+            topic: options.topic.clone(),
+            send_timeout,
+            registration: Arc::default(),
+            pending: VecDeque::new(),
+            opened: Some(reply),
+            closed: None,
+            failure: None,
+            has_warned: false,
+        };
+        self.producers.slots.insert(options.producer_id, slot);
+        (self.pool).request(self.now, ClientRequest::CreateProducer(options));
+    }
+
+    pub fn close_producer(&mut self, id: ProducerId, reply: Reply<()>) {
+        let Some(slot) = self.producers.slots.get_mut(&id) else {
+            return reply.send(Ok(()));
+        };
+        slot.closed = Some(reply);
+        (self.pool).request(self.now, ClientRequest::CloseProducer(id));
+    }
+
+    pub(super) fn send(&mut self, producer_id: ProducerId, entry: EncodedEntry, send: PendingSend) {
+        let token = self.next_token();
+        let Some(slot) = self.producers.slots.get_mut(&producer_id) else {
+            return send.complete(Err(Error::closed("producer")));
+        };
+        if let Some(error) = &slot.failure {
+            return send.complete(Err(error.clone()));
+        }
+        let deadline = slot.send_timeout.map(|it| self.now.instant.after(it));
+        slot.pending.push_back(Pending {
+            token,
+            deadline,
+            send,
+        });
+        let next = &mut self.producers.next_deadline;
+        *next = Instant::earliest(&[*next, deadline]);
+        let request = ClientRequest::SendEntry {
+            producer_id,
+            token,
+            entry,
+        };
+        self.pool.request(self.now, request);
+    }
+
+    pub(super) fn handle_producer_created(&mut self, id: ProducerId, name: String, last: i64) {
+        self.update_registration(id);
+        if let Some(slot) = self.producers.slots.get_mut(&id)
+            && let Some(opened) = slot.opened.take()
+        {
+            opened.send(Ok(OpenedProducer {
+                id,
+                name,
+                last_sequence_id: last.try_into().ok(),
+                registration: slot.registration.clone(),
+            }));
+        }
+    }
+
+    pub(super) fn update_registration(&mut self, id: ProducerId) {
+        let Some(slot) = self.producers.slots.get_mut(&id) else {
+            return;
+        };
+        slot.has_warned = false;
+        if let Some(producer) = self.pool.producer(id) {
+            *lock(&slot.registration) = Registration {
+                max_message_size: producer.max_message_size() as usize,
+                schema_version: producer.schema_version().cloned(),
+            };
+        }
+    }
+
+    /// When a producer's oldest send expires, all its sends fail, so that none is resent without
+    /// those before it.
+    pub(super) fn expire_sends(&mut self) {
+        let now = self.now.instant;
+        if self.producers.next_deadline.is_none_or(|next| now < next) {
+            return;
+        }
+        let mut next = None;
+        for (id, slot) in &mut self.producers.slots {
+            let deadline = slot.pending.front().and_then(|oldest| oldest.deadline);
+            if deadline.is_none_or(|deadline| now < deadline) {
+                next = Instant::earliest(&[next, deadline]);
+                continue;
+            }
+            let (topic, timeout) = (&slot.topic, slot.send_timeout.unwrap_or_default());
+            let text = format!("the broker did not confirm a message to {topic} in {timeout:?}");
+            slot.fail_sends(&Error::new(ErrorKind::Timeout, text));
+            self.pool.abandon_sends(*id);
+        }
+        self.producers.next_deadline = next;
+    }
+}
+
+impl Producers {
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.next_deadline
+    }
+
+    pub fn complete(&mut self, id: ProducerId, token: u64, result: Result<Position>) {
+        if let Some(slot) = self.slots.get_mut(&id)
+            && let Some(index) = slot.pending.iter().position(|it| it.token == token)
+            && let Some(pending) = slot.pending.remove(index)
+        {
+            pending.send.complete(result);
+        }
+    }
+
+    /// Logs the first of consecutive rejections.
+    pub fn warn(&mut self, id: ProducerId, text: impl FnOnce(&str) -> String) {
+        if let Some(slot) = self.slots.get_mut(&id)
+            && !std::mem::replace(&mut slot.has_warned, true)
+        {
+            tracing::warn!("{}", text(&slot.topic));
+        }
+    }
+
+    pub fn fail(&mut self, id: ProducerId, error: Error) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.fail(error);
+        }
+    }
+
+    pub fn fail_all(&mut self, error: &Error) {
+        for slot in self.slots.values_mut() {
+            slot.fail(error.clone());
+        }
+    }
+
+    pub fn remove(&mut self, id: ProducerId) {
+        if let Some(mut slot) = self.slots.remove(&id) {
+            slot.fail(Error::closed("producer"));
+            slot.closed.into_iter().for_each(|it| it.send(Ok(())));
+        }
+    }
+}

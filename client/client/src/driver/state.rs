@@ -1,0 +1,156 @@
+//! The driver's state apart from its sockets. It does no I/O and is told the time.
+
+use super::consumers::Consumers;
+use super::producers::Producers;
+use crate::{Error, Result};
+use hulse_client_core::{ClientEvent, Pool};
+use hulse_model::{ConsumerId, Instant, Now, RequestId};
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+
+type Continuation = Box<dyn FnOnce(&mut State, Result<Cmd>) + Send>;
+
+pub(crate) struct State {
+    pub(super) pool: Pool,
+    pub(super) now: Now,
+    pub(super) producers: Producers,
+    pub(super) consumers: Consumers,
+    calls: BTreeMap<u64, Continuation>,
+    last_token: u64,
+    end: Arc<OnceLock<Error>>,
+}
+
+impl State {
+    pub(super) fn new(pool: Pool, end: Arc<OnceLock<Error>>) -> State {
+        State {
+            pool,
+            now: Now::default(),
+            producers: Producers::default(),
+            consumers: Consumers::default(),
+            calls: BTreeMap::new(),
+            last_token: 0,
+            end,
+        }
+    }
+
+    /// Ends the driver after this round. Whatever is still open fails with `error`.
+    pub fn stop(&mut self, error: Error) {
+        let _ = self.end.set(error);
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        self.end.get().is_some()
+    }
+
+    pub(super) fn next_token(&mut self) -> u64 {
+        self.last_token += 1;
+        self.last_token
+    }
+
+    /// Sends a request, and passes its response to `then`.
+    pub fn call(
+        &mut self,
+        consumer: Option<ConsumerId>,
+        build: impl FnOnce(Option<RequestId>) -> Cmd,
+        then: impl FnOnce(&mut State, Result<Cmd>) + Send + 'static,
+    ) {
+        let token = self.next_token();
+        match (self.pool).call(self.now, consumer, token, |id| build(Some(id))) {
+            Ok(()) => drop(self.calls.insert(token, Box::new(then))),
+            Err(error) => then(self, Err(Error::from_core(error))),
+        }
+    }
+
+    pub(super) fn handle_event(&mut self, event: ClientEvent) {
+        use ClientEvent as Event;
+        match event {
+            Event::Message(entry) => self.handle_entry(entry),
+            Event::Sent {
+                producer_id,
+                token,
+                position,
+                ..
+            } => self.producers.complete(producer_id, token, Ok(position)),
+            Event::SendFailed {
+                producer_id,
+                token,
+                error,
+            } => (self.producers).complete(producer_id, token, Err(Error::from_core(error))),
+            Event::ProducerCreated {
+                producer_id,
+                name,
+                last_sequence_id,
+            } => self.handle_producer_created(producer_id, name, last_sequence_id),
+            Event::ProducerReopened { producer_id } => self.update_registration(producer_id),
+            Event::ProducerBlocked { producer_id, error } => {
+                self.producers.warn(producer_id, |topic| {
+                    format!(
+                        "publishing to {topic} is blocked: {error}; waiting until some of its \
+                         backlog is acknowledged"
+                    )
+                });
+            }
+            Event::ProducerRetrying { producer_id, error } => {
+                self.producers.warn(producer_id, |topic| {
+                    format!("cannot create a producer on {topic} now: {error}; trying again")
+                });
+            }
+            Event::ProducerFailed { producer_id, error } => {
+                self.producers.fail(producer_id, Error::from_core(error));
+            }
+            Event::ProducerClosed { producer_id } => self.producers.remove(producer_id),
+            Event::Subscribed {
+                consumer_id,
+                incarnation,
+            } => self.handle_subscribed(consumer_id, incarnation),
+            Event::ConsumerRetrying { consumer_id, error } => {
+                self.consumers.warn(consumer_id, &error);
+            }
+            Event::SubscribeFailed { consumer_id, error } => {
+                (self.consumers).remove(consumer_id, Some(Error::from_core(error)));
+            }
+            Event::ConsumerClosed { consumer_id } => self.consumers.remove(consumer_id, None),
+            Event::Unreadable {
+                consumer_id,
+                position,
+                problem,
+            } => self.handle_unreadable(consumer_id, position, &problem),
+            Event::AckConfirmed { token, error, .. } => {
+                self.consumers.confirm(token, error.map(Error::from_core));
+            }
+            Event::Response { token, result } => {
+                if let Some(then) = self.calls.remove(&token) {
+                    then(self, result.map(|it| *it).map_err(Error::from_core));
+                }
+            }
+            Event::Disconnected => self.discard_entries_of_detached(),
+            Event::Ready { .. }
+            | Event::ActiveConsumerChanged { .. }
+            | Event::ReachedEndOfTopic { .. } => {}
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        Instant::earliest(&[
+            self.pool.next_deadline(),
+            self.producers.next_deadline(),
+            self.consumers.next_deadline(),
+        ])
+    }
+
+    pub(super) fn handle_deadlines(&mut self) {
+        self.pool.handle_timeout(self.now);
+        self.expire_sends();
+        self.handle_consumer_deadlines();
+    }
+}
+
+/// The state is also dropped when the runtime ends.
+impl Drop for State {
+    fn drop(&mut self) {
+        let error = self.end.get_or_init(|| Error::closed("client"));
+        self.producers.fail_all(error);
+        self.consumers.fail_all(error);
+    }
+}

@@ -1,0 +1,132 @@
+//! Received messages.
+
+use crate::consumer::Envelope;
+use crate::schema::{Raw, Schema};
+use crate::{Error, ErrorKind, MessageId, Result};
+use bytes::Bytes;
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// A received message. Its payload shares the memory of its batch.
+///
+/// A consumer that sheds a partition waits for its messages to be dropped, so drop a message once
+/// it is acknowledged.
+pub struct Message<S = Raw> {
+    pub(crate) envelope: Envelope,
+    pub(crate) schema: Arc<S>,
+}
+
+impl<S: Schema> Message<S> {
+    /// Decodes the payload. A message that does not decode can still be acknowledged.
+    pub fn value(&self) -> Result<S::Value> {
+        self.decode(self.payload())
+    }
+
+    pub(crate) fn decode(&self, payload: &Bytes) -> Result<S::Value> {
+        let writer = self.envelope.delivery.writer_schema.as_ref();
+        let writer = writer.map(Result::as_deref).transpose();
+        let value = writer.map_err(Error::clone).and_then(|writer| {
+            let value = self.schema.decode(payload, writer);
+            value.map_err(|error| Error::new(ErrorKind::Schema, error))
+        });
+        value.map_err(|error| error.for_message(self.id()))
+    }
+}
+
+impl<S> Message<S> {
+    /// The payload, decrypted and decompressed.
+    pub fn payload(&self) -> &Bytes {
+        &self.envelope.payload
+    }
+
+    /// The message's id.
+    pub fn id(&self) -> MessageId {
+        self.envelope.id()
+    }
+
+    /// The full name of the topic or partition that it came from.
+    pub fn topic(&self) -> &str {
+        self.envelope.delivery.partition.name.as_str()
+    }
+
+    /// The partition key.
+    pub fn key(&self) -> Option<&str> {
+        self.envelope.metadata.partition_key.as_deref()
+    }
+
+    /// The key that a Key_Shared subscription uses instead of the partition key.
+    pub fn ordering_key(&self) -> Option<&[u8]> {
+        self.envelope.metadata.ordering_key.as_deref()
+    }
+
+    /// The value of a property.
+    pub fn property(&self, key: &str) -> Option<&str> {
+        self.envelope.property(key)
+    }
+
+    /// The properties, as key and value.
+    pub fn properties(&self) -> impl Iterator<Item = (&str, &str)> {
+        let properties = self.envelope.metadata.properties.iter();
+        properties.map(|pair| (pair.key(), pair.value()))
+    }
+
+    /// When it was sent, by the producer's clock.
+    pub fn publish_time(&self) -> SystemTime {
+        time(self.envelope.delivery.metadata.publish_time())
+    }
+
+    /// The time that the producing application gave it.
+    pub fn event_time(&self) -> Option<SystemTime> {
+        let millis = self.envelope.metadata.event_time;
+        millis.filter(|millis| *millis != 0).map(time)
+    }
+
+    /// The name of its producer.
+    pub fn producer_name(&self) -> &str {
+        self.envelope.delivery.metadata.producer_name()
+    }
+
+    /// Its number among the messages that its producer sent to this partition.
+    pub fn sequence_id(&self) -> u64 {
+        self.envelope.metadata.sequence_id.unwrap_or_else(|| {
+            let index = self.envelope.batch.map_or(0, |(index, _)| index);
+            let first = self.envelope.delivery.metadata.sequence_id();
+            first.saturating_add(index.into())
+        })
+    }
+
+    /// How often it was redelivered. Only Shared and Key_Shared subscriptions count.
+    pub fn redelivery_count(&self) -> u32 {
+        self.envelope.delivery.redelivery_count
+    }
+
+    /// Whether the payload is null or empty, which deletes the key from a compacted topic or a
+    /// table view.
+    pub fn is_tombstone(&self) -> bool {
+        self.envelope.metadata.null_value() || self.payload().is_empty()
+    }
+
+    /// Whether it can no longer be acknowledged; see [`ErrorKind::Revoked`]. Work on it can be
+    /// abandoned.
+    pub fn is_revoked(&self) -> bool {
+        let delivery = &self.envelope.delivery;
+        delivery.partition.is_revoked(delivery.generation)
+    }
+}
+
+impl<S> fmt::Debug for Message<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Message")
+            .field("topic", &self.topic())
+            .field("id", &self.id())
+            .field("key", &self.key())
+            .field("bytes", &self.payload().len())
+            .finish_non_exhaustive()
+    }
+}
+
+fn time(millis: u64) -> SystemTime {
+    let time = UNIX_EPOCH.checked_add(Duration::from_millis(millis));
+    time.unwrap_or(UNIX_EPOCH)
+}

@@ -1,0 +1,132 @@
+//! Message ids, and positions to read from.
+
+use crate::{Error, Result};
+use hulse_model::Position as EntryPosition;
+use hulse_pulsar_wire::Message as _;
+use hulse_pulsar_wire::proto::MessageIdData;
+use std::fmt;
+use std::time::SystemTime;
+
+/// Identifies a message within a topic. The ids of one partition are ordered as its messages are.
+///
+/// It is displayed as the Java client prints it: `ledger:entry:partition`, followed by
+/// `:batch_index` for a message in a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MessageId {
+    pub(crate) position: EntryPosition,
+    pub(crate) batch_index: Option<u32>,
+    pub(crate) partition: Option<u32>,
+    /// Set for a chunked message, whose `position` is that of its last chunk.
+    pub(crate) first_chunk: Option<EntryPosition>,
+}
+
+impl MessageId {
+    /// The ledger that stores the message; -1 if the broker dropped it as a duplicate.
+    pub fn ledger(&self) -> i64 {
+        self.position.ledger
+    }
+
+    /// The entry within the ledger. The messages of a batch share it.
+    pub fn entry(&self) -> i64 {
+        self.position.entry
+    }
+
+    /// The partition, if the topic has partitions.
+    pub fn partition(&self) -> Option<u32> {
+        self.partition
+    }
+
+    /// The index within the batch, if the message was batched.
+    pub fn batch_index(&self) -> Option<u32> {
+        self.batch_index
+    }
+
+    /// Serializes the id in the format of the Java client's `MessageId.toByteArray`.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let partition = self.partition.map(u32::cast_signed);
+        let first_chunk = self.first_chunk.map(|position| MessageIdData {
+            partition,
+            ..to_wire(position)
+        });
+        let data = MessageIdData {
+            partition,
+            batch_index: self.batch_index.map(u32::cast_signed),
+            first_chunk_message_id: first_chunk.map(Box::new),
+            ..to_wire(self.position)
+        };
+        data.encode_to_vec()
+    }
+
+    /// Reads what [`MessageId::to_bytes`] or the Java client wrote.
+    pub fn from_bytes(bytes: &[u8]) -> Result<MessageId> {
+        let data = MessageIdData::decode(bytes)
+            .ok()
+            .filter(|data| data.ledger_id.is_some() && data.entry_id.is_some())
+            .ok_or_else(|| Error::invalid("the bytes are not a serialized message id"))?;
+        Ok(MessageId {
+            position: from_wire(&data),
+            batch_index: data.batch_index().try_into().ok(),
+            partition: data.partition().try_into().ok(),
+            first_chunk: data.first_chunk_message_id.as_deref().map(from_wire),
+        })
+    }
+}
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let partition = self.partition.map_or(-1, i64::from);
+        write!(f, "{}:{partition}", self.position)?;
+        self.batch_index.map_or(Ok(()), |at| write!(f, ":{at}"))
+    }
+}
+
+/// Where a reader starts, or where a seek goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Position {
+    /// The oldest message that is still stored.
+    Earliest,
+    /// The next message to be published.
+    Latest,
+    /// This message.
+    At(MessageId),
+    /// The message that follows this one.
+    After(MessageId),
+    /// The first message published at or after this time.
+    Time(SystemTime),
+}
+
+pub(crate) fn to_wire(position: EntryPosition) -> MessageIdData {
+    let (ledger, entry) = position.to_wire();
+    MessageIdData {
+        ledger_id: Some(ledger),
+        entry_id: Some(entry),
+        ..MessageIdData::default()
+    }
+}
+
+pub(crate) fn from_wire(id: &MessageIdData) -> EntryPosition {
+    EntryPosition::from_wire(id.ledger_id(), id.entry_id())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_survive_serialization() {
+        let batched = MessageId::from_bytes(&[8, 7, 16, 9, 24, 2, 32, 3, 48, 5]).unwrap();
+        assert_eq!(batched.to_string(), "7:9:2:3");
+        let chunked = MessageId {
+            batch_index: None,
+            partition: None,
+            first_chunk: Some(EntryPosition::new(7, 1)),
+            ..batched
+        };
+        assert_eq!(chunked.to_string(), "7:9:-1");
+        for id in [batched, chunked] {
+            assert_eq!(MessageId::from_bytes(&id.to_bytes()).unwrap(), id);
+        }
+        assert!(MessageId::from_bytes(&[8, 7]).is_err());
+    }
+}

@@ -1,0 +1,181 @@
+//! Table views.
+
+use crate::driver::Reply;
+use crate::schema::{Raw, Schema};
+use crate::{Client, Error, KeyReader, Message, Position, Reader, ReaderBuilder, Result};
+use bytes::Bytes;
+use std::collections::HashMap;
+use std::fmt;
+use tokio::sync::{mpsc, watch};
+
+/// The latest value of each key in a topic, kept in memory and up to date; see
+/// [`Client::table_view`]. A [tombstone](Message::is_tombstone) removes its key, and messages
+/// without a key are ignored.
+///
+/// If the topic can no longer be read, or a message cannot be decrypted or decompressed, every call
+/// returns that error rather than an outdated value. The view closes when its last clone is
+/// dropped.
+///
+/// ```no_run
+/// # async fn example(client: hulse_client::Client) -> hulse_client::Result<()> {
+/// use hulse_client::schema::Utf8;
+///
+/// let mut prices = client.table_view("prices").schema(Utf8).open().await?;
+/// while prices.get("coffee")?.is_none() {
+///     prices.changed().await?;
+/// }
+/// # Ok(()) }
+/// ```
+pub struct TableView<S: Schema = Raw> {
+    table: watch::Receiver<Result<Table<S>>>,
+    refreshes: mpsc::UnboundedSender<Reply<()>>,
+}
+
+/// A value that does not decode is kept as its error.
+type Table<S> = HashMap<String, Result<<S as Schema>::Value>>;
+
+/// The options of a [`TableView`].
+#[derive(Debug)]
+#[must_use]
+pub struct TableViewBuilder<S = Raw>(Client, ReaderBuilder<S>);
+
+impl TableViewBuilder {
+    pub(crate) fn new(client: Client, topic: String) -> TableViewBuilder {
+        let reader = client.reader(topic).start(Position::Earliest);
+        TableViewBuilder(client, reader.read_compacted(true))
+    }
+}
+
+impl<S: Schema> TableViewBuilder<S> {
+    /// The schema that decodes values. Default: [`Raw`].
+    pub fn schema<T: Schema>(self, schema: T) -> TableViewBuilder<T> {
+        TableViewBuilder(self.0, self.1.schema(schema))
+    }
+
+    /// The source of the private keys for encrypted messages.
+    pub fn decryption(self, keys: impl KeyReader + 'static) -> Self {
+        TableViewBuilder(self.0, self.1.decryption(keys))
+    }
+
+    /// Opens the view and reads the messages that are stored.
+    pub async fn open(self) -> Result<TableView<S>>
+    where
+        S::Value: Clone + Send + Sync,
+    {
+        let reader = self.1.open().await?;
+        let (sender, table) = watch::channel(Ok(HashMap::new()));
+        let (refreshes, mut requests) = mpsc::unbounded_channel();
+        self.0.spawn(async move {
+            tokio::select! {
+                () = sender.closed() => {}
+                Err(error) = follow(&reader, &sender, &mut requests) => {
+                    sender.send_modify(|table| *table = Err(error));
+                }
+            }
+        });
+        let mut view = TableView { table, refreshes };
+        view.refresh().await?;
+        view.table.mark_unchanged();
+        Ok(view)
+    }
+}
+
+impl<S: Schema<Value: Clone>> TableView<S> {
+    /// The value of a key. It is an error if that value does not decode.
+    pub fn get(&self, key: &str) -> Result<Option<S::Value>> {
+        self.read(|table| table.get(key).cloned().transpose())
+    }
+
+    /// A copy of all keys and values. It is an error if any value does not decode.
+    pub fn snapshot(&self) -> Result<HashMap<String, S::Value>> {
+        let copy = |(key, value): (&String, &Result<S::Value>)| Ok((key.clone(), value.clone()?));
+        self.read(|table| table.iter().map(copy).collect())
+    }
+
+    /// Waits until the view includes all messages that are stored now. Cancel safe.
+    pub async fn refresh(&self) -> Result<()> {
+        let (reply, result) = Reply::new();
+        // If the task has ended, the reply is dropped.
+        let _ = self.refreshes.send(reply);
+        result.await.unwrap_or_else(|| Err(self.end_error()))
+    }
+
+    /// Waits until a key has been set or removed since the view was opened or this method last
+    /// returned. Cancel safe.
+    pub async fn changed(&mut self) -> Result<()> {
+        match self.table.changed().await {
+            Ok(()) => self.read(|_| Ok(())),
+            Err(_) => Err(self.end_error()),
+        }
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Table<S>) -> Result<T>) -> Result<T> {
+        read(self.table.borrow().as_ref().map_err(Error::clone)?)
+    }
+
+    fn end_error(&self) -> Error {
+        let error = self.read(|_| Ok(())).err();
+        error.unwrap_or_else(|| Error::closed("client"))
+    }
+}
+
+async fn follow<S: Schema>(
+    reader: &Reader<S>,
+    table: &watch::Sender<Result<Table<S>>>,
+    refreshes: &mut mpsc::UnboundedReceiver<Reply<()>>,
+) -> Result<()> {
+    loop {
+        let reply = tokio::select! {
+            biased;
+            Some(reply) = refreshes.recv() => reply,
+            message = reader.receive() => {
+                apply(table, &message?);
+                continue;
+            }
+        };
+        let mut ends = match reader.ends().await {
+            Ok(ends) => ends,
+            Err(error) => {
+                reply.send(Err(error));
+                continue;
+            }
+        };
+        loop {
+            match reader.receive_until(&mut ends).await {
+                Ok(Some(message)) => apply(table, &message),
+                Ok(None) => break reply.send(Ok(())),
+                Err(error) => {
+                    reply.send(Err(error.clone()));
+                    return Err(error);
+                }
+            }
+        }
+    }
+}
+
+fn apply<S: Schema>(table: &watch::Sender<Result<Table<S>>>, message: &Message<S>) {
+    let Some(key) = message.key() else { return };
+    // A value that shared its batch would keep all of it in memory.
+    let value = (!message.is_tombstone())
+        .then(|| message.decode(&Bytes::copy_from_slice(message.payload())));
+    table.send_modify(|table| match (table, value) {
+        (Ok(table), Some(value)) => drop(table.insert(key.to_owned(), value)),
+        (Ok(table), None) => drop(table.remove(key)),
+        (Err(_), _) => {}
+    });
+}
+
+impl<S: Schema> Clone for TableView<S> {
+    fn clone(&self) -> TableView<S> {
+        TableView {
+            table: self.table.clone(),
+            refreshes: self.refreshes.clone(),
+        }
+    }
+}
+
+impl<S: Schema> fmt::Debug for TableView<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TableView").finish_non_exhaustive()
+    }
+}
