@@ -12,8 +12,8 @@ use crate::transfer::{Stage, Transfer};
 use bytes::Bytes;
 use hulse_events::{
     AddProducer, BrokerError, DeadLetterError, DeadLetterRequest, DeadLetterResponse, ErrorCode,
-    Publish, SchemaRequest, SessionEvent, StoredEntry, ToTopic, TopicCommand, VersionedSchema,
-    schema_owner,
+    Publish, SchemaPurpose, SchemaRequest, SessionEvent, StoredEntry, ToTopic, TopicCommand,
+    VersionedSchema, schema_owner,
 };
 use hulse_model::hash::java_string_hash;
 use hulse_model::{Now, RequestId, ShardId, TopicName};
@@ -256,9 +256,10 @@ impl DeadLetterProducer {
         match (transfer.stage, found, schema_owner(&transfer.target)) {
             (Stage::ReadingSchema, Some(found), Ok(schema_topic)) => {
                 transfer.stage = Stage::RegisteringSchema;
-                let request = SchemaRequest::Put {
+                let request = SchemaRequest::Check {
                     schema: found.schema,
-                    may_register: true,
+                    purpose: SchemaPurpose::Register,
+                    strategy: None,
                 };
                 effects.push(self.schema_command(id, &schema_topic, request));
             }

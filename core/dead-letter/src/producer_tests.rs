@@ -326,7 +326,11 @@ fn schema_is_registered_with_target() {
             (
                 home,
                 TopicCommand::Schema {
-                    request: SchemaRequest::Put { .. },
+                    request:
+                        SchemaRequest::Check {
+                            purpose: hulse_events::SchemaPurpose::Register,
+                            ..
+                        },
                     ..
                 },
             ),

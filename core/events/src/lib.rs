@@ -28,7 +28,9 @@ pub use policies::{
     AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
     InactiveTopicPolicy, Policies, Rate, Retention,
 };
-pub use schema::{SchemaData, SchemaRequest, VersionedSchema, schema_owner};
+pub use schema::{
+    CompatibilityStrategy, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema, schema_owner,
+};
 pub use to_session::{ConsumerReport, Delivery, MigratedClient, SessionEvent, ToSession};
 pub use to_topic::{
     AccessMode, AckId, AckKind, AddConsumer, AddProducer, InitialPosition, KeySharedPolicy,

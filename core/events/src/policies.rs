@@ -1,6 +1,6 @@
 //! Namespace and topic policies, which override the broker's settings.
 
-use crate::SubscriptionType;
+use crate::{CompatibilityStrategy, SubscriptionType};
 use hulse_entry_filter::Filter;
 use hulse_model::ledger::Quorum;
 use serde::{Deserialize, Serialize};
@@ -58,6 +58,8 @@ pub struct Policies {
     pub schema_validation_enforced: Option<bool>,
     /// `is_allow_auto_update_schema`.
     pub schema_updates_allowed: Option<bool>,
+    /// `schema_compatibility_strategy`, or else `schema_auto_update_compatibility_strategy`.
+    pub schema_strategy: Option<CompatibilityStrategy>,
     /// `deduplicationEnabled`.
     pub deduplication: Option<bool>,
     /// `deduplicationSnapshotIntervalSeconds`; zero disables time-based snapshots.

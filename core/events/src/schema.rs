@@ -18,15 +18,102 @@ pub struct SchemaData {
     pub properties: Vec<(String, String)>,
 }
 
+/// Which changes to a topic's schema are allowed: Pulsar's `SchemaCompatibilityStrategy`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CompatibilityStrategy {
+    /// No change.
+    AlwaysIncompatible,
+    /// Any change, even of the type.
+    AlwaysCompatible,
+    /// The new schema can read data written with the latest version.
+    Backward,
+    /// The latest version can read data written with the new schema.
+    Forward,
+    /// `Backward` and `Forward`.
+    #[default]
+    Full,
+    /// `Backward` for all versions.
+    BackwardTransitive,
+    /// `Forward` for all versions.
+    ForwardTransitive,
+    /// `Full` for all versions.
+    FullTransitive,
+}
+
+impl CompatibilityStrategy {
+    /// Every strategy.
+    pub const ALL: [CompatibilityStrategy; 8] = [
+        Self::AlwaysIncompatible,
+        Self::AlwaysCompatible,
+        Self::Backward,
+        Self::Forward,
+        Self::Full,
+        Self::BackwardTransitive,
+        Self::ForwardTransitive,
+        Self::FullTransitive,
+    ];
+
+    /// Pulsar's name, such as `FULL_TRANSITIVE`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        self.names().0
+    }
+
+    /// Parses Pulsar's name. `None` for `UNDEFINED`.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<CompatibilityStrategy> {
+        Self::ALL.into_iter().find(|one| one.name() == name)
+    }
+
+    /// Parses a value of the deprecated `schema_auto_update_compatibility_strategy` policy.
+    #[must_use]
+    pub fn from_auto_update_name(name: &str) -> Option<CompatibilityStrategy> {
+        Self::ALL.into_iter().find(|one| one.names().1 == name)
+    }
+
+    fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::AlwaysIncompatible => ("ALWAYS_INCOMPATIBLE", "AutoUpdateDisabled"),
+            Self::AlwaysCompatible => ("ALWAYS_COMPATIBLE", "AlwaysCompatible"),
+            Self::Backward => ("BACKWARD", "Backward"),
+            Self::Forward => ("FORWARD", "Forward"),
+            Self::Full => ("FULL", "Full"),
+            Self::BackwardTransitive => ("BACKWARD_TRANSITIVE", "BackwardTransitive"),
+            Self::ForwardTransitive => ("FORWARD_TRANSITIVE", "ForwardTransitive"),
+            Self::FullTransitive => ("FULL_TRANSITIVE", "FullTransitive"),
+        }
+    }
+}
+
+/// What a schema is checked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SchemaPurpose {
+    /// Returns the version of an equal schema, or else registers a compatible one.
+    Register,
+    /// Returns the version of an equal schema, which must exist.
+    Find,
+    /// Checks that the schema could follow the stored versions. No version is returned.
+    Test,
+    /// Checks that a consumer can read the topic with the schema. No version is returned.
+    Consume {
+        /// The topic has no entries and no other clients, so the schema becomes its first.
+        is_unused: bool,
+        /// Whether clients may register a schema.
+        may_register: bool,
+    },
+}
+
 /// A request to the schema registry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SchemaRequest {
-    /// Returns the version of an equal schema.
-    Put {
-        /// The schema to find or register.
+    /// Compares a schema with the stored versions. A refusal is an `IncompatibleSchema` error.
+    Check {
+        /// The schema to compare.
         schema: SchemaData,
-        /// Whether to register the schema if the topic has none. Otherwise an equal one must exist.
-        may_register: bool,
+        /// What it is compared for.
+        purpose: SchemaPurpose,
+        /// `None`: the strategy of the topic that the request is addressed to.
+        strategy: Option<CompatibilityStrategy>,
     },
     /// Returns a stored version.
     Get {

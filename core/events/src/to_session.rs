@@ -1,6 +1,9 @@
 //! Events sent from topics to sessions.
 
-use crate::{AddProducer, AdminResult, BrokerError, ClusterUrl, SubscriptionType, VersionedSchema};
+use crate::{
+    AddProducer, AdminResult, BrokerError, ClusterUrl, CompatibilityStrategy, SubscriptionType,
+    VersionedSchema,
+};
 use bytes::Bytes;
 use hulse_model::{
     AckSet, ConsumerId, Position, ProducerId, RequestId, SessionId, TopicName, WallTime,
@@ -55,9 +58,11 @@ pub enum SessionEvent {
         /// Whether the topic has no entries, producers or consumers. AUTO_CONSUME consumers do not
         /// count.
         is_unused: Result<bool, BrokerError>,
-        /// A policy forbids clients to register a schema.
+        /// Clients may not register a schema.
         #[serde(default)]
         schema_updates_disabled: bool,
+        /// The topic's compatibility strategy, if it is open.
+        schema_strategy: Option<CompatibilityStrategy>,
     },
     /// Response to an `AddProducer` without `is_schema_checked` if a policy enforces schema
     /// validation. The session checks the topic's schema and repeats the command.

@@ -4,6 +4,13 @@
 //! Validation is lenient. Names are resolved across the whole definition, ignoring namespaces, and
 //! defaults are not checked against their types (Pulsar's broker does not check them either).
 
+mod resolution;
+#[cfg(test)]
+mod resolution_tests;
+mod types;
+
+pub(crate) use resolution::can_read;
+
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 

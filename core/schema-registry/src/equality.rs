@@ -42,7 +42,7 @@ fn normalized(data: &[u8]) -> Option<Value> {
 /// schema.
 fn schema(value: &Value, namespace: &str) -> Value {
     match value {
-        Value::String(name) => json!(full_name(name, namespace)),
+        Value::String(name) => json!(relative_name(name, None, namespace)),
         Value::Array(union) => union.iter().map(|one| schema(one, namespace)).collect(),
         Value::Object(object) => normalize_object(object, namespace),
         other => other.clone(),
@@ -59,14 +59,14 @@ fn normalize_object(object: &Map<String, Value>, enclosing: &str) -> Value {
     let mut normalized = Map::new();
     let mut namespace = enclosing;
     if is_named {
-        if let Some(own) = object.get("namespace").and_then(Value::as_str) {
-            namespace = own;
-        }
+        let own = object.get("namespace").and_then(Value::as_str);
         let name = object.get("name").and_then(Value::as_str).unwrap_or("");
-        normalized.insert("name".to_owned(), json!(full_name(name, namespace)));
-        if let Some((own, _)) = name.rsplit_once('.') {
-            namespace = own;
-        }
+        normalized.insert(
+            "name".to_owned(),
+            json!(relative_name(name, own, enclosing)),
+        );
+        let own = name.rsplit_once('.').map(|(own, _)| own).or(own);
+        namespace = own.unwrap_or(enclosing);
     }
     for (key, value) in object {
         let value = match (kind, key.as_str()) {
@@ -80,7 +80,7 @@ fn normalize_object(object: &Map<String, Value>, enclosing: &str) -> Value {
         normalized.insert(key.clone(), value);
     }
     match normalized.len() {
-        1 => json!(full_name(kind, enclosing)),
+        1 => json!(relative_name(kind, None, enclosing)),
         _ => Value::Object(normalized),
     }
 }
@@ -112,9 +112,17 @@ fn normalize_field(field: &Value, namespace: &str) -> Value {
     Value::Object(normalized)
 }
 
-fn full_name(name: &str, namespace: &str) -> String {
-    match is_primitive(name) || name.contains('.') || namespace.is_empty() {
-        true => name.to_owned(),
-        false => format!("{namespace}.{name}"),
+/// A name with its namespace only if that differs from the enclosing one. Full names could take
+/// memory quadratic in the size of the definition.
+fn relative_name(name: &str, namespace: Option<&str>, enclosing: &str) -> String {
+    let qualified = name
+        .rsplit_once('.')
+        .or(namespace.map(|namespace| (namespace, name)));
+    match qualified {
+        None => name.to_owned(),
+        Some((namespace, local)) if namespace == enclosing && !is_primitive(local) => {
+            local.to_owned()
+        }
+        Some((namespace, local)) => format!("{namespace}.{local}"),
     }
 }

@@ -74,3 +74,17 @@ fn empty_and_null_string_definitions_are_equal() {
         "only STRING treats null as an empty definition"
     );
 }
+
+#[test]
+fn a_nested_name_is_compared_with_its_namespace() {
+    let outer = |inner: &str| {
+        format!(
+            r#"{{"type":"record","name":"a.R","fields":[{{"name":"f","type":{{"type":"fixed","size":1,{inner}}}}}]}}"#
+        )
+    };
+    let inherited = outer(r#""name":"F""#);
+    assert!(avro(&inherited, &outer(r#""name":"a.F""#)));
+    assert!(avro(&inherited, &outer(r#""name":"F","namespace":"a""#)));
+    assert!(!avro(&inherited, &outer(r#""name":"F","namespace":"""#)));
+    assert!(!avro(&inherited, &outer(r#""name":"b.F","namespace":"a""#)));
+}

@@ -196,7 +196,8 @@ impl StoredSchema {
         let pairs = info.props.into_iter();
         let schema = SchemaData {
             kind,
-            data: info.schema.unwrap_or_default(),
+            // A slice would keep the whole entry, with its index, in memory.
+            data: Bytes::copy_from_slice(&info.schema.unwrap_or_default()),
             properties: pairs
                 .map(|pair| (pair.key.unwrap_or_default(), pair.value.unwrap_or_default()))
                 .collect(),

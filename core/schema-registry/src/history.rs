@@ -3,17 +3,17 @@
 //! A new version is written in this order: create a ledger, append, seal, then add it to the
 //! locator by compare-and-set. A crash in between leaves an unreferenced ledger.
 
-use crate::equality::are_equal;
+use crate::evolution::{Decision, Evaluation, Progress, TURN_WORK_MAX, Version};
 use crate::formats::{Locator, StoredSchema, VersionLocation};
 use crate::registry::Context;
-use crate::schema_type::kind_name;
+use crate::validation::validate_new_version;
 use bytes::Bytes;
 use hulse_events::{BrokerError, ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
 use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
 use hulse_model::metadata::{
     Condition, Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest, Stat,
 };
-use hulse_model::{RequestId, SessionId, paths};
+use hulse_model::{Instant, NamespaceName, RequestId, SessionId, paths};
 use std::collections::VecDeque;
 
 /// Consecutive storage failures before the pending requests fail.
@@ -23,6 +23,9 @@ const TRIES_MAX: u32 = 3;
 /// locator, which must fit a ZooKeeper node.
 pub(crate) const VERSIONS_MAX: usize = 10_000;
 
+/// The most bytes of one topic's schemas, including deleted ones. A request holds them in memory.
+pub(crate) const BYTES_MAX: u64 = 64 * 1024 * 1024;
+
 /// A request and its caller.
 #[derive(Debug)]
 pub(crate) struct PendingRequest {
@@ -31,6 +34,11 @@ pub(crate) struct PendingRequest {
     pub request: SchemaRequest,
     /// It arrived after the last read of the locator began, so that read may be out of date.
     pub needs_new_read: bool,
+    pub namespace: NamespaceName,
+    pub arrived: Instant,
+    /// The request has led to a write.
+    pub is_write: bool,
+    pub progress: Progress,
 }
 
 #[derive(Debug)]
@@ -63,12 +71,6 @@ enum Step {
     /// Deleting the locator and all versions.
     Purging,
     Done,
-}
-
-enum Decision {
-    Found(i64),
-    Register,
-    Reject(String),
 }
 
 impl SchemaHistory {
@@ -132,7 +134,7 @@ impl SchemaHistory {
                         self.locator.locations.push(location);
                         self.stored.push(stored);
                         self.delete_unlisted_ledgers(ctx);
-                        self.confirm_delete(version, ctx);
+                        self.confirm_write(version, ctx);
                         self.process_queue(ctx);
                     }
                     // A concurrent write, or an unknown outcome: read the locator and decide again.
@@ -210,10 +212,14 @@ impl SchemaHistory {
             },
         }
         let locations = &self.locator.locations;
+        let has_changed = !locations.iter().map(|at| &at.ledger).eq(&read_before);
         // A version's ledger never changes.
         let unchanged = locations.iter().zip(read_before);
         let unchanged = unchanged.take_while(|(location, ledger)| location.ledger == *ledger);
         self.stored.truncate(unchanged.count());
+        if has_changed && let Some(pending) = self.waiting.front_mut() {
+            pending.progress = Progress::default();
+        }
         if self.node_version != version_before {
             self.delete_unlisted_ledgers(ctx);
         }
@@ -246,6 +252,9 @@ impl SchemaHistory {
         let Some(pending) = found.and_then(|at| self.waiting.remove(at)) else {
             return false;
         };
+        if let Some(overtaken) = self.waiting.front_mut() {
+            overtaken.progress = Progress::default();
+        }
         self.waiting.push_front(pending);
         self.purge(expect, ctx);
         true
@@ -295,11 +304,13 @@ impl SchemaHistory {
         }
     }
 
-    /// Serves queued requests in order until one needs a write.
+    /// Serves queued requests in order until one needs a write. After a turn's worth of work it reads
+    /// the locator again, which lets the shard do other work.
     fn process_queue(&mut self, ctx: &mut Context<'_>) {
         let is_full = self.locator.locations.len() >= VERSIONS_MAX;
-        while let Some(pending) = self.waiting.pop_front() {
-            if pending.needs_new_read {
+        let mut work = 0;
+        while let Some(mut pending) = self.waiting.pop_front() {
+            if pending.needs_new_read || work > TURN_WORK_MAX {
                 self.waiting.push_front(pending);
                 return self.read_locator(ctx);
             }
@@ -327,20 +338,55 @@ impl SchemaHistory {
                         }
                     }
                 }
-                SchemaRequest::Put {
+                SchemaRequest::Check {
                     schema,
-                    may_register,
-                } => match self.check_compatibility(schema, *may_register) {
-                    Decision::Found(version) => Ok(self.get(Some(version))),
-                    Decision::Reject(text) => {
-                        Err(BrokerError::new(ErrorCode::IncompatibleSchema, text))
+                    purpose,
+                    strategy,
+                } => {
+                    let live = self
+                        .live()
+                        .filter_map(|(version, stored)| Some((version, stored.schema.as_ref()?)));
+                    let versions: Vec<Version<'_>> = live.collect();
+                    let mut evaluation = Evaluation {
+                        schema_id: &self.id,
+                        versions: &versions,
+                        schema,
+                        strategy: strategy.unwrap_or_default(),
+                        progress: &mut pending.progress,
+                        work: &mut work,
+                        is_compatible: None,
+                    };
+                    let decision = evaluation.decide(*purpose);
+                    if decision != Decision::Unfinished
+                        && let Some(is_compatible) = evaluation.is_compatible
+                    {
+                        ctx.count_verdict(&pending.namespace, is_compatible);
                     }
-                    Decision::Register if is_full => Err(self.too_many_versions()),
-                    Decision::Register => {
-                        self.waiting.push_front(pending);
-                        return self.create(ctx);
+                    // For the search for identical bytes.
+                    work += versions.len() * (1 + schema.data.len() / 1024);
+                    match decision {
+                        Decision::Found(version) => Ok(self.get(Some(version))),
+                        Decision::Accept => Ok(None),
+                        Decision::Reject(text) => {
+                            Err(BrokerError::new(ErrorCode::IncompatibleSchema, text))
+                        }
+                        Decision::Unfinished => {
+                            self.waiting.push_front(pending);
+                            return self.read_locator(ctx);
+                        }
+                        Decision::Register => match self.check_new_version(schema) {
+                            Ok(()) => {
+                                pending.is_write = true;
+                                self.waiting.push_front(pending);
+                                return self.create(ctx);
+                            }
+                            Err(error) => {
+                                work += schema.data.len();
+                                Err(error)
+                            }
+                        },
                     }
-                },
+                }
             };
             ctx.respond(&pending, result);
         }
@@ -380,33 +426,24 @@ impl SchemaHistory {
         stored.to_versioned(version)
     }
 
-    fn check_compatibility(&self, schema: &SchemaData, may_register: bool) -> Decision {
-        let mut live = self
-            .live()
-            .filter_map(|(version, stored)| Some((version, stored.schema.as_ref()?)));
-        if let Some((version, _)) = live.find(|(_, known)| are_equal(known, schema)) {
-            return Decision::Found(version);
+    fn check_new_version(&self, schema: &SchemaData) -> Result<(), BrokerError> {
+        if self.locator.locations.len() >= VERSIONS_MAX {
+            return Err(self.too_many_versions());
         }
-        let newest = self
-            .live()
-            .next_back()
-            .and_then(|(_, stored)| stored.schema.as_ref());
-        let kind = kind_name(schema.kind);
-        match newest {
-            None if may_register => Decision::Register,
-            None => Decision::Reject(format!(
-                "Failed to add schema to an active topic with empty(BYTES) schema: new schema type {kind}"
-            )),
-            Some(known) if known.kind != schema.kind => Decision::Reject(format!(
-                "Incompatible schema: exists schema type {}, new schema type {kind}",
-                kind_name(known.kind)
-            )),
-            Some(_) => Decision::Reject(format!(
-                "Incompatible schema: the {kind} schema differs from the one that {} has, and \
-                 this broker does not support schema evolution yet",
+        let stored = self
+            .stored
+            .iter()
+            .filter_map(|stored| stored.schema.as_ref());
+        if stored.chain([schema]).map(SchemaData::bytes).sum::<u64>() > BYTES_MAX {
+            let text = format!(
+                "the schema versions of {} would have more than {BYTES_MAX} bytes, including deleted \
+                 ones; delete its schemas with force",
                 self.id
-            )),
+            );
+            return Err(BrokerError::new(ErrorCode::NotAllowedError, text));
         }
+        validate_new_version(schema)
+            .map_err(|error| BrokerError::new(ErrorCode::IncompatibleSchema, error.to_string()))
     }
 
     fn create(&mut self, ctx: &mut Context<'_>) {
@@ -423,16 +460,18 @@ impl SchemaHistory {
         });
     }
 
-    /// Responds to the first queued request if it is the delete whose tombstone was just stored.
-    fn confirm_delete(&mut self, version: i64, ctx: &mut Context<'_>) {
-        let is_delete =
-            |pending: &mut PendingRequest| matches!(pending.request, SchemaRequest::Delete { .. });
-        if let Some(pending) = self.waiting.pop_front_if(is_delete) {
-            let found = VersionedSchema {
-                version,
-                schema: SchemaData::default(),
-                stored_ms: i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX),
-            };
+    /// Responds to the first queued request, whose version or tombstone was just stored.
+    fn confirm_write(&mut self, version: i64, ctx: &mut Context<'_>) {
+        let found = VersionedSchema {
+            version,
+            schema: self
+                .schema_to_store()
+                .flatten()
+                .cloned()
+                .unwrap_or_default(),
+            stored_ms: i64::try_from(ctx.now.wall.0).unwrap_or(i64::MAX),
+        };
+        if let Some(pending) = self.waiting.pop_front() {
             ctx.respond(&pending, Ok(Some(found)));
         }
     }
@@ -478,7 +517,7 @@ impl SchemaHistory {
     /// What the first queued request stores: a schema, or a tombstone (`Some(None)`).
     fn schema_to_store(&self) -> Option<Option<&SchemaData>> {
         match &self.waiting.front()?.request {
-            SchemaRequest::Put { schema, .. } => Some(Some(schema)),
+            SchemaRequest::Check { schema, .. } => Some(Some(schema)),
             SchemaRequest::Delete { .. } => Some(None),
             SchemaRequest::Get { .. } | SchemaRequest::All | SchemaRequest::Purge { .. } => None,
         }

@@ -5,12 +5,14 @@
 //! meanwhile are served from the same read, in arrival order. On shared stores they cause another
 //! read of the locator, because another broker may have changed it before they arrived.
 
+use crate::evolution::Progress;
 use crate::history::{PendingRequest, SchemaHistory};
+use crate::metrics::{Metrics, NamespaceMetrics};
 use hulse_events::{BrokerError, ErrorCode, SchemaRequest, VersionedSchema};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::name::url_encode;
-use hulse_model::{Now, OpId, RequestId, SessionId, TopicName};
+use hulse_model::{NamespaceName, Now, OpId, RequestId, SessionId, TopicName};
 use std::collections::BTreeMap;
 
 /// An action for the registry's driver to perform.
@@ -47,6 +49,7 @@ pub struct Registry {
     histories: BTreeMap<String, SchemaHistory>,
     pub(crate) calls: PendingCalls,
     has_shared_stores: bool,
+    metrics: Metrics,
 }
 
 /// Storage calls in flight.
@@ -82,6 +85,7 @@ pub(crate) struct Context<'a> {
     pub now: Now,
     pub calls: &'a mut PendingCalls,
     pub effects: &'a mut Vec<Effect>,
+    metrics: &'a mut Metrics,
 }
 
 impl Context<'_> {
@@ -113,11 +117,31 @@ impl Context<'_> {
             .push(Effect::Ledger(LedgerRequest::Delete { op_id, ledger }));
     }
 
+    pub fn count_verdict(&mut self, namespace: &NamespaceName, is_compatible: bool) {
+        let metrics = self.metrics.of(namespace, self.now.instant);
+        metrics.compatible += u64::from(is_compatible);
+        metrics.incompatible += u64::from(!is_compatible);
+    }
+
+    fn count_response(&mut self, pending: &PendingRequest, error: Option<&BrokerError>) {
+        let metrics = self.metrics.of(&pending.namespace, self.now.instant);
+        let operation = match pending.request {
+            SchemaRequest::Delete { .. } | SchemaRequest::Purge { .. } => &mut metrics.delete,
+            _ if pending.is_write => &mut metrics.put,
+            _ => &mut metrics.get,
+        };
+        match error {
+            Some(error) if error.code != ErrorCode::IncompatibleSchema => operation.failed += 1,
+            _ => operation.record(pending.arrived, self.now.instant),
+        }
+    }
+
     pub fn respond(
         &mut self,
         pending: &PendingRequest,
         result: Result<Option<VersionedSchema>, BrokerError>,
     ) {
+        self.count_response(pending, result.as_ref().err());
         let (session, request_id) = (pending.session, pending.request_id);
         self.effects.push(match (&pending.request, result) {
             (SchemaRequest::All, Err(error)) => Effect::RespondAll {
@@ -134,6 +158,7 @@ impl Context<'_> {
     }
 
     pub fn respond_all(&mut self, pending: &PendingRequest, all: Vec<VersionedSchema>) {
+        self.count_response(pending, None);
         self.effects.push(Effect::RespondAll {
             session: pending.session,
             request_id: pending.request_id,
@@ -184,7 +209,12 @@ impl Registry {
         self.calls.writers.contains_key(&ledger)
     }
 
-    /// Handles a session's schema request.
+    /// The metrics of the namespaces that had requests recently.
+    pub fn metrics(&mut self, now: Now) -> Vec<(NamespaceName, NamespaceMetrics)> {
+        self.metrics.snapshot(now.instant)
+    }
+
+    /// Handles a session's schema request. Without a strategy, `FULL` applies.
     pub fn handle_request(
         &mut self,
         now: Now,
@@ -200,13 +230,18 @@ impl Registry {
             request_id,
             request,
             needs_new_read: self.has_shared_stores,
+            namespace: base_topic.namespace().clone(),
+            arrived: now.instant,
+            is_write: false,
+            progress: Progress::default(),
         };
         let ctx = &mut Context {
             now,
             calls: &mut self.calls,
+            metrics: &mut self.metrics,
             effects,
         };
-        if let SchemaRequest::Put { schema, .. } = &pending.request
+        if let SchemaRequest::Check { schema, .. } = &pending.request
             && let Err(error) = crate::validate(schema)
         {
             let error = BrokerError::new(ErrorCode::IncompatibleSchema, error.to_string());
@@ -259,6 +294,7 @@ impl Registry {
         let ctx = &mut Context {
             now,
             calls: &mut self.calls,
+            metrics: &mut self.metrics,
             effects,
         };
         input(history, ctx);

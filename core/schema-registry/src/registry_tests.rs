@@ -1,10 +1,12 @@
 //! Registry tests on scripted storage.
 
+mod evolution;
+
 use crate::formats::Locator;
 use crate::history::VERSIONS_MAX;
 use crate::registry::{Effect, Registry};
 use bytes::Bytes;
-use hulse_events::{ErrorCode, SchemaData, SchemaRequest, schema_owner};
+use hulse_events::{ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, schema_owner};
 use hulse_model::ledger::{Entry, LedgerError, LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataError, MetadataReply, MetadataRequest, Stat, check_expect};
 use hulse_model::{Now, SessionId, TopicName, WallTime};
@@ -57,15 +59,12 @@ impl Fixture {
     }
 
     fn put(&mut self, request_id: u64, schema: SchemaData) {
-        let may_register = true;
-        self.send(
-            request_id,
-            "t",
-            SchemaRequest::Put {
-                schema,
-                may_register,
-            },
-        );
+        let request = SchemaRequest::Check {
+            schema,
+            purpose: SchemaPurpose::Register,
+            strategy: None,
+        };
+        self.send(request_id, "t", request);
     }
 
     fn apply_effects(&mut self, effects: Vec<Effect>) {
@@ -266,7 +265,7 @@ fn partitions_and_both_domains_share_their_topics_schema() {
 }
 
 #[test]
-fn a_different_schema_is_rejected_and_not_stored() {
+fn an_incompatible_schema_is_rejected_and_not_stored() {
     let mut fixture = Fixture::default();
     fixture.put(1, schema_data(4, INT));
     fixture.put(2, schema_data(1, ""));
@@ -277,9 +276,10 @@ fn a_different_schema_is_rejected_and_not_stored() {
         responses[1],
         "2: Incompatible schema: exists schema type AVRO, new schema type STRING"
     );
-    assert!(
-        responses[2].starts_with("3: Incompatible schema: the AVRO schema differs"),
-        "{responses:?}"
+    assert_eq!(
+        responses[2],
+        "3: Incompatible schema: version 0 of public/default/t cannot read data written with it \
+         (strategy FULL): long cannot be read as int"
     );
     assert_eq!(fixture.ledgers.len(), 1);
 }
@@ -287,17 +287,15 @@ fn a_different_schema_is_rejected_and_not_stored() {
 #[test]
 fn without_registration_an_equal_schema_must_exist() {
     let mut fixture = Fixture::default();
-    let (schema, may_register) = (schema_data(4, INT), false);
-    let request = SchemaRequest::Put {
-        schema,
-        may_register,
+    let request = SchemaRequest::Check {
+        schema: schema_data(4, INT),
+        purpose: SchemaPurpose::Find,
+        strategy: None,
     };
     fixture.send(1, "t", request.clone());
     assert_eq!(
         fixture.settle(),
-        [
-            "1: Failed to add schema to an active topic with empty(BYTES) schema: new schema type AVRO"
-        ]
+        ["1: Schema not found and schema auto updating is disabled."]
     );
     fixture.put(2, schema_data(4, INT));
     fixture.send(3, "t", request);

@@ -11,6 +11,8 @@ pub const STRING: i32 = 1;
 pub(crate) const JSON: i32 = 2;
 const PROTOBUF: i32 = 3;
 pub(crate) const AVRO: i32 = 4;
+pub(crate) const KEY_VALUE: i32 = 15;
+pub(crate) const PROTOBUF_NATIVE: i32 = 20;
 
 /// Pulsar's names, by the protocol's numbers.
 const NAMES: [&str; 21] = [

@@ -1,14 +1,12 @@
 //! Validates the definition of a schema for each type, as Pulsar's `SchemaDataValidator` does.
 
-use crate::avro;
 use crate::equality::is_plain_string;
-use crate::schema_type::{AUTO_CONSUME, AVRO, JSON, kind_name, kind_of};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD_NO_PAD;
+use crate::schema_type::{
+    AUTO_CONSUME, AVRO, JSON, KEY_VALUE, PROTOBUF_NATIVE, kind_name, kind_of,
+};
+use crate::{avro, protobuf};
 use bytes::{Buf, Bytes};
 use hulse_events::SchemaData;
-use prost::Message;
-use prost_types::FileDescriptorSet;
 use serde_json::Value;
 
 /// Why a schema cannot be registered.
@@ -42,11 +40,11 @@ pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
             "Schema {name} is a client-side schema type"
         ))),
         "JSON" | "PROTOBUF" | "AVRO" => validate_avro(schema).map_err(invalid),
-        "PROTOBUF_NATIVE" => validate_protobuf_native(&schema.data).map_err(invalid),
+        "PROTOBUF_NATIVE" => protobuf::root_message(&schema.data)
+            .map(drop)
+            .map_err(invalid),
         "KEY_VALUE" => {
-            let mut rest = schema.data.clone();
-            let key = take_part(schema, "key.schema.type", &mut rest)?;
-            let value = take_part(schema, "value.schema.type", &mut rest)?;
+            let [key, value] = key_value_parts(schema)?;
             validate(&key).and_then(|()| validate(&value))
         }
         "STRING" if !is_plain_string(schema) => {
@@ -59,6 +57,28 @@ pub fn validate(schema: &SchemaData) -> Result<(), ValidationError> {
         ))),
         _ => Ok(()),
     }
+}
+
+/// The checks that only a new version must pass, so that stored versions stay usable.
+pub(crate) fn validate_new_version(schema: &SchemaData) -> Result<(), ValidationError> {
+    match schema.kind {
+        PROTOBUF_NATIVE => protobuf::resolve_types(&schema.data).map_err(|problem| {
+            Invalid(format!(
+                "Invalid schema definition data for PROTOBUF_NATIVE schema: {problem}"
+            ))
+        }),
+        KEY_VALUE => key_value_parts(schema)?
+            .iter()
+            .try_for_each(validate_new_version),
+        _ => Ok(()),
+    }
+}
+
+/// The key schema and the value schema of a KEY_VALUE schema.
+pub(crate) fn key_value_parts(schema: &SchemaData) -> Result<[SchemaData; 2], ValidationError> {
+    let mut rest = schema.data.clone();
+    let key = take_part(schema, "key.schema.type", &mut rest)?;
+    Ok([key, take_part(schema, "value.schema.type", &mut rest)?])
 }
 
 /// Reads the key or value schema of a KEY_VALUE schema: a 32-bit length (-1 if empty) and the
@@ -87,34 +107,6 @@ fn take_part(
         data: rest.split_to(length),
         properties: Vec::new(),
     })
-}
-
-/// Requires a JSON object with a Base64 `FileDescriptorSet` that contains the root message.
-fn validate_protobuf_native(data: &[u8]) -> Result<(), String> {
-    let definition: Value = serde_json::from_slice(data).map_err(|error| error.to_string())?;
-    let field = |name: &str| {
-        let text = definition.get(name).and_then(Value::as_str);
-        text.ok_or_else(|| format!("{name} is missing"))
-    };
-    let encoded = field("fileDescriptorSet")?.trim_end_matches('=');
-    let set = STANDARD_NO_PAD
-        .decode(encoded)
-        .ok()
-        .and_then(|bytes| FileDescriptorSet::decode(&*bytes).ok());
-    let set = set.ok_or("fileDescriptorSet is not a FileDescriptorSet in Base64")?;
-    let file_name = field("rootFileDescriptorName")?;
-    let file = set.file.iter().find(|file| file.name() == file_name);
-    let file = file.ok_or("rootFileDescriptorName is not in fileDescriptorSet")?;
-    let root = field("rootMessageTypeName")?;
-    let path = root.strip_prefix(file.package()).unwrap_or(root);
-    let mut messages = &file.message_type;
-    for name in path.trim_start_matches('.').split('.') {
-        let message = messages.iter().find(|message| message.name() == name);
-        messages = &message
-            .ok_or("rootMessageTypeName is not in the root file")?
-            .nested_type;
-    }
-    Ok(())
 }
 
 /// Requires an Avro schema. The JSON type also accepts a JSON Schema, which early clients sent.

@@ -30,7 +30,15 @@ pub(crate) fn dispatch(session: &mut Session, ctx: &mut Context<'_>, event: Sess
             request_id,
             is_unused,
             schema_updates_disabled,
-        } => schema::on_prepared(session, ctx, request_id, is_unused, schema_updates_disabled),
+            schema_strategy,
+        } => schema::on_prepared(
+            session,
+            ctx,
+            request_id,
+            is_unused,
+            !schema_updates_disabled,
+            schema_strategy,
+        ),
         SessionEvent::SchemaCheckRequired(add) => schema::on_check_required(session, ctx, add),
         SessionEvent::Schema { request_id, result } => {
             schema::on_registry_response(session, ctx, request_id, result)

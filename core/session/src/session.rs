@@ -3,7 +3,7 @@
 use crate::authorization::{Action, AuthorizationProvider, Resource};
 use crate::backpressure::{Backpressure, Change};
 use crate::commands;
-use crate::commands::schema::PendingSchemaCheck;
+use crate::commands::schema::SchemaCheck;
 use crate::event_dispatch;
 use crate::handles::{Consumers, HandleState, Producers};
 use crate::interface::{
@@ -40,7 +40,7 @@ pub struct Session {
     pub(crate) probes: Probes,
     pub(crate) pending: PendingRequests,
     /// Requests waiting for the schema registry before they are sent to their topic.
-    pub(crate) schema_checks: BTreeMap<OpId, PendingSchemaCheck>,
+    pub(crate) schema_checks: BTreeMap<OpId, SchemaCheck>,
     pub(crate) producers: Producers,
     pub(crate) consumers: Consumers,
     pub(crate) backpressure: Backpressure,
@@ -396,11 +396,9 @@ impl Session {
         pending
     }
 
-    pub(crate) fn take_schema_check(&mut self, op_id: OpId) -> Option<PendingSchemaCheck> {
+    pub(crate) fn take_schema_check(&mut self, op_id: OpId) -> Option<SchemaCheck> {
         let pending = self.schema_checks.remove(&op_id)?;
-        self.backpressure
-            .publish_bytes
-            .decrease(pending.check.bytes());
+        self.backpressure.publish_bytes.decrease(pending.bytes());
         Some(pending)
     }
 

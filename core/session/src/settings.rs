@@ -55,8 +55,6 @@ pub struct SessionSettings {
     /// Whether unloading a topic sends clients the broker URL, which saves a lookup:
     /// `loadManagerClassName` and `loadBalancerMultiPhaseBundleUnload`.
     pub send_assigned_broker_url: bool,
-    /// Whether producers may register a schema: `isAllowAutoUpdateSchemaEnabled`.
-    pub schema_updates_allowed: bool,
     /// Whether topics with a schema reject producers without one: `isSchemaValidationEnforced`.
     pub schema_validation_enforced: bool,
     /// Whether MESSAGE includes its permit cost (PIP-491).
@@ -93,7 +91,6 @@ impl SessionSettings {
             }),
             is_clustered: false,
             send_assigned_broker_url: false,
-            schema_updates_allowed: true,
             schema_validation_enforced: false,
             message_permits_enabled: true,
         }

@@ -3,8 +3,8 @@
 use hulse_entry_filter::Filter;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 use hulse_events::{
-    BacklogQuota, ClusterUrl, DelayedDelivery, InactiveTopicPolicy, Policies, Rate,
-    SubscriptionType,
+    BacklogQuota, ClusterUrl, CompatibilityStrategy, DelayedDelivery, InactiveTopicPolicy,
+    Policies, Rate, SubscriptionType,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -101,8 +101,12 @@ pub struct TopicSettings {
     /// Producers without a schema are rejected if the topic has one. Set only by policies; sessions
     /// apply the broker's setting.
     pub schema_validation_enforced: bool,
-    /// Clients may register a schema. Cleared only by policies; sessions apply the broker's setting.
+    /// `isAllowAutoUpdateSchemaEnabled`: clients may register a schema.
     pub schema_updates_allowed: bool,
+    /// `schemaCompatibilityStrategy`.
+    pub schema_strategy: CompatibilityStrategy,
+    /// `systemTopicSchemaCompatibilityStrategy`: replaces `schema_strategy` for system topics.
+    pub system_schema_strategy: CompatibilityStrategy,
     /// `subscriptionBacklogScanMaxEntries`: the most entries that a backlog analysis reads.
     pub backlog_scan_entries_max: u64,
     /// `brokerDeduplicationEnabled` and related settings.
@@ -288,6 +292,8 @@ impl Default for TopicSettings {
             encryption_required: false,
             schema_validation_enforced: false,
             schema_updates_allowed: true,
+            schema_strategy: CompatibilityStrategy::Full,
+            system_schema_strategy: CompatibilityStrategy::AlwaysCompatible,
             backlog_scan_entries_max: 10_000,
             deduplication: DeduplicationSettings::default(),
             backlog_bytes: BacklogQuota::UNLIMITED,
@@ -390,6 +396,7 @@ impl TopicSettings {
             &mut settings.schema_updates_allowed,
             &policies.schema_updates_allowed,
         );
+        apply_override(&mut settings.schema_strategy, &policies.schema_strategy);
         apply_override(
             &mut settings.deduplication.is_enabled,
             &policies.deduplication,

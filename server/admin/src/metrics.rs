@@ -8,6 +8,7 @@ mod managed_ledgers;
 mod process;
 mod rates;
 mod samples;
+mod schemas;
 #[cfg(test)]
 mod scrape_tests;
 mod storage;
@@ -71,6 +72,7 @@ impl MetricsManager {
         let labels = samples.common_labels();
         let mut histograms = publish_latency_summary(&broker.publish_latency().await, &labels);
         cluster::add_cluster_metrics(broker, &mut samples, &mut histograms).await;
+        schemas::write_schema_metrics(&broker.schema_metrics().await, &labels, &mut histograms);
         let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),

@@ -27,7 +27,6 @@ pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> Sess
         topic_watchers_enabled: settings.topic_watchers_enabled,
         send_assigned_broker_url: settings.load_manager == EXTENSIBLE_LOAD_MANAGER
             && settings.multi_phase_unload,
-        schema_updates_allowed: settings.schema_updates_allowed,
         schema_validation_enforced: settings.schema_validation_enforced,
         message_permits_enabled: settings.message_permits,
         listeners,

@@ -72,8 +72,6 @@ pub struct BrokerSettings {
     /// Whether the extensible load manager sends that address
     /// (`loadBalancerMultiPhaseBundleUnload`).
     pub multi_phase_unload: bool,
-    /// Whether clients may register schemas (`isAllowAutoUpdateSchemaEnabled`).
-    pub schema_updates_allowed: bool,
     /// Whether topics with a schema reject producers without one (`isSchemaValidationEnforced`).
     pub schema_validation_enforced: bool,
     /// Whether topic-level policies are enabled (`topicLevelPoliciesEnabled`).
@@ -201,7 +199,6 @@ impl Default for BrokerSettings {
             topic_watchers_enabled: true,
             load_manager: "org.apache.pulsar.broker.loadbalance.impl.ModularLoadManagerImpl".into(),
             multi_phase_unload: true,
-            schema_updates_allowed: true,
             schema_validation_enforced: false,
             topic_policies_enabled: true,
             topics: TopicSettings::default(),

@@ -72,6 +72,7 @@ impl ShardClient {
             | ShardResponse::Stats { id, .. }
             | ShardResponse::KnownTopics { id, .. }
             | ShardResponse::PublishLatency { id, .. }
+            | ShardResponse::SchemaMetrics { id, .. }
             | ShardResponse::LoadedTopics { id, .. }
             | ShardResponse::Topic { id, .. }
             | ShardResponse::NonPersistentTopics { id, .. }

@@ -3,6 +3,7 @@
 use crate::{BundleLoad, Shard, ShardOutputs, Work};
 use hulse_managed_ledger::LogDetails;
 use hulse_model::{Bundle, NamespaceName, Now, TopicName};
+use hulse_schema_registry::NamespaceMetrics;
 use hulse_topic::{Topic, TopicDetails, TopicStats};
 use hulse_topic_log::Stats as TopicLogStats;
 use hulse_topic_manager::{ManagerInput, PublishLatency, TopicStatsEntry};
@@ -30,6 +31,8 @@ pub enum ShardRequest {
     KnownTopics { id: u64, last: Option<TopicName> },
     /// The publish latency of all topics. Response: `PublishLatency`.
     PublishLatency { id: u64 },
+    /// The schema registry's metrics. Response: `SchemaMetrics`.
+    SchemaMetrics { id: u64 },
     /// The names of all loaded topics. Response: `LoadedTopics`.
     LoadedTopics { id: u64 },
     /// Detailed statistics of one topic. Response: `Topic`.
@@ -69,6 +72,11 @@ pub enum ShardResponse {
     KnownTopics { id: u64, topics: Vec<TopicName> },
     /// Response to `PublishLatency`.
     PublishLatency { id: u64, latency: PublishLatency },
+    /// Response to `SchemaMetrics`.
+    SchemaMetrics {
+        id: u64,
+        namespaces: Vec<(NamespaceName, NamespaceMetrics)>,
+    },
     /// Response to `LoadedTopics`, sorted.
     LoadedTopics { id: u64, topics: Vec<TopicName> },
     /// Response to `Topic`; `None` if the topic is not loaded.
@@ -141,6 +149,12 @@ impl Shard {
                 outputs
                     .responses
                     .push(ShardResponse::PublishLatency { id, latency });
+            }
+            ShardRequest::SchemaMetrics { id } => {
+                let namespaces = self.schemas.metrics(now);
+                outputs
+                    .responses
+                    .push(ShardResponse::SchemaMetrics { id, namespaces });
             }
             ShardRequest::LoadedTopics { id } => {
                 let names = self.manager.topics().map(|topic| topic.name().clone());

@@ -24,9 +24,16 @@ impl Shard {
         owner: &TopicName,
         session: SessionId,
         request_id: RequestId,
-        request: SchemaRequest,
+        mut request: SchemaRequest,
         outputs: &mut ShardOutputs,
     ) {
+        if let SchemaRequest::Check { strategy, .. } = &mut request {
+            let settings = self.manager.settings_for(owner);
+            *strategy = Some(match hulse_resources::is_system_topic(owner.local()) {
+                true => settings.system_schema_strategy,
+                false => strategy.unwrap_or(settings.schema_strategy),
+            });
+        }
         let mut effects = Vec::new();
         self.schemas
             .handle_request(now, owner, session, request_id, request, &mut effects);

@@ -1,10 +1,12 @@
 //! Parses stored namespace and topic policies into the policies that topics enforce.
 
+use crate::policies::AUTO_UPDATE_IS_SET;
 use crate::topic_policies;
 use hulse_entry_filter::Filter;
 use hulse_events::{
-    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, DelayedDelivery, InactiveTopicMode,
-    InactiveTopicPolicy, Policies, Rate, Retention, SubscriptionType,
+    AutoTopics, BacklogQuota, BacklogQuotaPolicy, ClusterUrl, CompatibilityStrategy,
+    DelayedDelivery, InactiveTopicMode, InactiveTopicPolicy, Policies, Rate, Retention,
+    SubscriptionType,
 };
 use hulse_model::ledger::Quorum;
 use serde_json::Value;
@@ -42,6 +44,8 @@ const ENFORCED: &[&str] = &[
     "publishMaxMessageRate",
     "replication_clusters",
     "retention_policies",
+    "schema_auto_update_compatibility_strategy",
+    "schema_compatibility_strategy",
     "schema_validation_enforced",
     "subscriptionDispatchRate",
     "subscriptionDispatchRates",
@@ -95,7 +99,9 @@ pub fn policies(stored: &[u8], cluster: &str, cluster_policies: &[u8]) -> Result
         // Every namespace stores these switches, so their default values mean that they are unset.
         encryption_required: policies.encryption_required.filter(|is_on| *is_on),
         schema_validation_enforced: policies.schema_validation_enforced.filter(|is_on| *is_on),
-        schema_updates_allowed: policies.schema_updates_allowed.filter(|is_on| !is_on),
+        schema_updates_allowed: policies
+            .schema_updates_allowed
+            .filter(|is_on| !is_on || stored.get(AUTO_UPDATE_IS_SET).is_some()),
         ..policies
     })
 }
@@ -168,6 +174,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
         encryption_required: switch("encryption_required"),
         schema_validation_enforced: switch("schema_validation_enforced"),
         schema_updates_allowed: switch("is_allow_auto_update_schema"),
+        schema_strategy: schema_strategy(stored),
         deduplication: switch("deduplicationEnabled"),
         deduplication_snapshot_interval: stored
             .get("deduplicationSnapshotIntervalSeconds")
@@ -270,6 +277,16 @@ fn rate(value: &Value, messages: &str, bytes: Option<&str>, seconds: u64) -> Opt
         period: Duration::from_secs(period),
     };
     (rate.messages > 0 || rate.bytes > 0).then_some(rate)
+}
+
+/// The schema compatibility strategy in a namespace's policies or in one scope of a topic's.
+#[must_use]
+pub fn schema_strategy(stored: &Value) -> Option<CompatibilityStrategy> {
+    let name = |field: &str| stored.get(field)?.as_str();
+    let deprecated = name("schema_auto_update_compatibility_strategy");
+    name("schema_compatibility_strategy")
+        .and_then(CompatibilityStrategy::from_name)
+        .or_else(|| deprecated.and_then(CompatibilityStrategy::from_auto_update_name))
 }
 
 fn backlog_quota(value: &Value, limit: Option<u64>) -> Option<BacklogQuota> {

@@ -58,6 +58,7 @@ fn all_enforced_policies_are_parsed() {
             "maxInactiveDurationSeconds":90,"deleteWhileInactive":true},
         "subscription_expiration_time_minutes":2,"max_message_size":1000,"encryption_required":true,
         "schema_validation_enforced":true,"is_allow_auto_update_schema":false,
+        "schema_compatibility_strategy":"UNDEFINED","schema_auto_update_compatibility_strategy":"Backward",
         "message_ttl_in_seconds":60,"deduplicationEnabled":true,"deduplicationSnapshotIntervalSeconds":7,
         "delayed_delivery_policies":{"tickTime":500,"active":true,"maxDeliveryDelayInMillis":9000},
         "backlog_quota_map":{
@@ -103,6 +104,7 @@ fn all_enforced_policies_are_parsed() {
         encryption_required: Some(true),
         schema_validation_enforced: Some(true),
         schema_updates_allowed: Some(false),
+        schema_strategy: Some(hulse_events::CompatibilityStrategy::Backward),
         delayed_delivery: Some(DelayedDelivery {
             is_active: true,
             tick: Duration::from_millis(500),

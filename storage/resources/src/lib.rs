@@ -42,7 +42,7 @@ mod topics;
 pub use operation::{ResourceOp, Step};
 pub use permissions::TopicGrant;
 pub use placement::PlacementRequest;
-pub use policies::{exceeds_retention, is_default};
+pub use policies::{AUTO_UPDATE_IS_SET, exceeds_retention, is_default};
 pub use topics::{TOPIC_EXISTS, is_system_topic, partitions_max};
 pub use view::{ResourceError, ResourceErrorKind};
 pub use watchers::Watchers;

@@ -15,6 +15,10 @@ const RETENTION: &str = "retention_policies";
 
 const QUOTAS: &str = "backlog_quota_map";
 
+/// Present once `is_allow_auto_update_schema` has been set. Namespaces are created with that policy
+/// true, which must not override the broker's setting.
+pub const AUTO_UPDATE_IS_SET: &str = "hulse.is_allow_auto_update_schema.is_set";
+
 /// The kind of quota that limits bytes.
 const SIZE_QUOTA: &str = "destination_storage";
 
@@ -55,6 +59,7 @@ pub fn is_default(field: &str, value: &Value) -> bool {
 pub(crate) fn get_all(view: &mut View, namespace: &NamespaceName) -> Result<Outcome, Halt> {
     let (stored, _) = stored(view, namespace)?;
     let mut policies = with_defaults(stored);
+    put_field(&mut policies, AUTO_UPDATE_IS_SET, Value::Null);
     bundles::apply_local(view, namespace, &mut policies)?;
     // Pulsar returns this field if the namespace is in a single cluster. It is never stored.
     let clusters = policies.get("replication_clusters");
@@ -102,6 +107,9 @@ pub(crate) fn set(
     if field == RETENTION && quota.is_some_and(|quota| exceeds_retention(quota, value)) {
         let text = "Retention Quota must exceed configured backlog quota for namespace.";
         return reject(ResourceErrorKind::Precondition, text);
+    }
+    if field == "is_allow_auto_update_schema" {
+        put_field(&mut policies, AUTO_UPDATE_IS_SET, json!(true));
     }
     put_field(&mut policies, field, value.clone());
     write(namespace, &policies, version)

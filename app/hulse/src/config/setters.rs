@@ -172,7 +172,13 @@ pub const SETTERS: &[(&str, Setter)] = &[
         set(&mut s.tail_cache_bytes, megabytes(v))
     }),
     ("isAllowAutoUpdateSchemaEnabled", |s, v| {
-        set(&mut s.schema_updates_allowed, boolean(v))
+        set(&mut s.topics.schema_updates_allowed, boolean(v))
+    }),
+    ("schemaCompatibilityStrategy", |s, v| {
+        set(&mut s.topics.schema_strategy, schema_strategy(v))
+    }),
+    ("systemTopicSchemaCompatibilityStrategy", |s, v| {
+        set(&mut s.topics.system_schema_strategy, schema_strategy(v))
     }),
     ("isSchemaValidationEnforced", |s, v| {
         set(&mut s.schema_validation_enforced, boolean(v))
@@ -445,6 +451,11 @@ fn partitioned(value: TypedValue<'_>) -> Option<bool> {
 fn quota_policy(value: TypedValue<'_>) -> Option<BacklogQuotaPolicy> {
     let name = text(value)?.to_ascii_lowercase();
     BacklogQuotaPolicy::from_name(&name)
+}
+
+/// `UNDEFINED` means `FULL`.
+fn schema_strategy(value: TypedValue<'_>) -> Option<hulse_events::CompatibilityStrategy> {
+    text(value).map(|name| hulse_events::CompatibilityStrategy::from_name(name).unwrap_or_default())
 }
 
 fn inactive_mode(value: TypedValue<'_>) -> Option<InactiveTopicMode> {

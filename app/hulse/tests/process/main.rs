@@ -26,6 +26,7 @@ mod produce;
 mod pulsar_flags;
 mod recording;
 mod round_trips;
+mod schemas;
 mod stale_metadata;
 mod start_and_stop;
 mod support;

@@ -13,8 +13,8 @@ use crate::pending::{OpId, PendingRequest};
 use crate::session::{Context, Session};
 use bytes::Bytes;
 use hulse_events::{
-    AddConsumer, AddProducer, BrokerError, ErrorCode, SchemaData, SchemaRequest, TopicCommand,
-    VersionedSchema, schema_owner,
+    AddConsumer, AddProducer, BrokerError, CompatibilityStrategy, ErrorCode, SchemaData,
+    SchemaPurpose, SchemaRequest, TopicCommand, VersionedSchema, schema_owner,
 };
 use hulse_model::TopicName;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -32,14 +32,6 @@ pub(crate) enum SchemaCheck {
     Consumer(TopicName, Box<AddConsumer>, SchemaData),
     /// GET_OR_CREATE_SCHEMA.
     Create(TopicName, SchemaData),
-}
-
-/// A schema check in progress.
-#[derive(Debug)]
-pub(crate) struct PendingSchemaCheck {
-    pub check: SchemaCheck,
-    /// Both the broker and the topic's policies let clients register a schema.
-    updates_allowed: bool,
 }
 
 impl SchemaCheck {
@@ -88,12 +80,7 @@ pub(crate) fn begin_check(
     };
     let topic = check.topic().clone();
     session.backpressure.publish_bytes.increase(check.bytes());
-    let updates_allowed = session.settings.schema_updates_allowed;
-    let pending = PendingSchemaCheck {
-        check,
-        updates_allowed,
-    };
-    session.schema_checks.insert(op_id, pending);
+    session.schema_checks.insert(op_id, check);
     session.send_to_topic(
         ctx,
         &topic,
@@ -127,13 +114,12 @@ pub(crate) fn on_prepared(
     ctx: &mut Context<'_>,
     op_id: OpId,
     is_unused: Result<bool, BrokerError>,
-    updates_disabled: bool,
+    may_register: bool,
+    strategy: Option<CompatibilityStrategy>,
 ) {
-    let Some(pending) = session.schema_checks.get_mut(&op_id) else {
+    let Some(check) = session.schema_checks.get(&op_id) else {
         return session.counters.events_dropped += 1;
     };
-    pending.updates_allowed &= !updates_disabled;
-    let (check, updates_allowed) = (&pending.check, pending.updates_allowed);
     // The Java client sends this for raw bytes, and expects no version.
     if matches!(check, SchemaCheck::Create(_, schema) if schema.kind == NONE) {
         return respond_to_get_or_create(session, ctx, op_id, is_unused.map(|_| None));
@@ -141,10 +127,17 @@ pub(crate) fn on_prepared(
     let schema_topic = schema_owner(check.topic());
     let request = is_unused.map(|is_unused| match check.schema() {
         None => SchemaRequest::Get { version: None },
-        Some(schema) => SchemaRequest::Put {
+        Some(schema) => SchemaRequest::Check {
             schema: schema.clone(),
-            may_register: updates_allowed
-                && (is_unused || !matches!(check, SchemaCheck::Consumer(..))),
+            purpose: match check {
+                SchemaCheck::Consumer(..) => SchemaPurpose::Consume {
+                    is_unused,
+                    may_register,
+                },
+                _ if may_register => SchemaPurpose::Register,
+                _ => SchemaPurpose::Find,
+            },
+            strategy,
         },
     });
     match (request, schema_topic) {
@@ -170,11 +163,7 @@ pub(crate) fn on_registry_response(
     op_id: OpId,
     result: Result<Option<VersionedSchema>, BrokerError>,
 ) {
-    let Some(PendingSchemaCheck {
-        check,
-        updates_allowed,
-    }) = session.take_schema_check(op_id)
-    else {
+    let Some(check) = session.take_schema_check(op_id) else {
         return respond_to_get(session, ctx, op_id, result);
     };
     let result = match (&check, result) {
@@ -182,13 +171,6 @@ pub(crate) fn on_registry_response(
             "Producers cannot connect or send message without a schema to topics with a schema \
              when SchemaValidationEnforced is enabled",
         )),
-        (SchemaCheck::Producer(..) | SchemaCheck::Create(..), Err(error))
-            if error.code == ErrorCode::IncompatibleSchema && !updates_allowed =>
-        {
-            Err(incompatible(
-                "Schema not found and schema auto updating is disabled.",
-            ))
-        }
         (_, result) => result,
     };
     let version = match result {

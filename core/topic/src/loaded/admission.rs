@@ -53,6 +53,7 @@ impl LoadedTopic {
                 request_id,
                 is_unused,
                 schema_updates_disabled: !ctx.config.settings.schema_updates_allowed,
+                schema_strategy: Some(ctx.config.settings.schema_strategy),
             },
         );
     }

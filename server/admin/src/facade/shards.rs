@@ -4,6 +4,7 @@ use super::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
 use hulse_broker::handle::ReplicationStats;
 use hulse_model::{NamespaceName, TopicName};
+use hulse_schema_registry::NamespaceMetrics;
 use hulse_shard::{
     DetailedTopicStats, PublishLatency, ShardRequest, ShardResponse, TopicStatsEntry,
 };
@@ -56,6 +57,22 @@ impl BrokerFacade {
                 .await;
             if let Ok(ShardResponse::PublishLatency { latency, .. }) = response {
                 all.merge(&latency);
+            }
+        }
+        all
+    }
+
+    /// The metrics of the shards' schema registries. Unresponsive shards are skipped.
+    pub async fn schema_metrics(&self) -> BTreeMap<NamespaceName, NamespaceMetrics> {
+        let mut all: BTreeMap<NamespaceName, NamespaceMetrics> = BTreeMap::new();
+        for shard in 0..self.shard_count() {
+            let response = self
+                .ask(shard, |id| ShardRequest::SchemaMetrics { id })
+                .await;
+            if let Ok(ShardResponse::SchemaMetrics { namespaces, .. }) = response {
+                for (namespace, metrics) in namespaces {
+                    all.entry(namespace).or_default().merge(&metrics);
+                }
             }
         }
         all

@@ -5,7 +5,9 @@ use super::backlog_quota::{QUOTA_TYPES, QUOTAS, quota_json};
 use crate::facade::BrokerFacade;
 use crate::http::error::ApiResult;
 use hulse_broker::BrokerSettings;
+use hulse_events::CompatibilityStrategy;
 use hulse_model::TopicName;
+use hulse_resources::{enforced, is_system_topic};
 use serde_json::{Map, Value, json};
 
 /// The field that holds dispatch rates by subscription name.
@@ -69,6 +71,25 @@ pub async fn applied_offload_policies(
         }
     }
     Ok((!merged.is_empty()).then_some(Value::Object(merged)))
+}
+
+/// The schema compatibility strategy in effect. Fails if the namespace does not exist.
+pub async fn applied_schema_strategy(
+    broker: &BrokerFacade,
+    topic: &TopicName,
+) -> ApiResult<CompatibilityStrategy> {
+    let settings = broker.settings();
+    let inherited = broker.namespace_policies(topic.namespace()).await?;
+    if is_system_topic(topic.local()) {
+        return Ok(settings.topics.system_schema_strategy);
+    }
+    let own = match TopicName::parse(topic.base()) {
+        Ok(base) if settings.topic_policies_enabled => broker.topic_policies(&base).await?,
+        _ => Value::Null,
+    };
+    let mut levels = [&own["local"], &own["global"], &inherited].into_iter();
+    let found = levels.find_map(enforced::schema_strategy);
+    Ok(found.unwrap_or(settings.topics.schema_strategy))
 }
 
 /// Resolves the effective value. `stored` holds the topic's own policies by scope.

@@ -8,6 +8,7 @@ use crate::policies::backlog_quota::{QUOTAS, check_quota_type, normalize_quota, 
 use crate::policies::validation::validate_namespace_policy;
 use crate::policies::{LEGACY_ALIAS, Policy, warn_if_unenforced};
 use hulse_model::NamespaceName;
+use hulse_resources::AUTO_UPDATE_IS_SET;
 use serde_json::{Map, Value};
 
 #[rustfmt::skip]
@@ -71,6 +72,12 @@ async fn get(
     match policy.namespace_path {
         "schemaValidationEnforced" if query.applied.is_true() && value == false => {
             value = broker.settings().schema_validation_enforced.into();
+        }
+        "isAllowAutoUpdateSchema" if value == true => {
+            let is_set: Option<bool> = broker
+                .namespace_policy(&namespace, AUTO_UPDATE_IS_SET)
+                .await?;
+            value = (is_set.is_some() || broker.settings().topics.schema_updates_allowed).into();
         }
         // The Java client reads this one as a primitive.
         "maxTopicsPerNamespace" if value.is_null() => value = 0.into(),

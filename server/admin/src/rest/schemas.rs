@@ -3,8 +3,9 @@
 mod key_value;
 
 use super::prelude::*;
+use crate::policies::applied::applied_schema_strategy;
 use axum::http::StatusCode;
-use hulse_events::{ErrorCode, SchemaData, SchemaRequest, VersionedSchema};
+use hulse_events::{ErrorCode, SchemaData, SchemaPurpose, SchemaRequest, VersionedSchema};
 use hulse_model::TopicName;
 use hulse_schema_registry::{kind_name, kind_of};
 use std::collections::BTreeMap;
@@ -21,9 +22,6 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/compatibility", TenantAdmin, TopicOwner, test_compatibility)
         .route(POST, "/version", may_read, TopicOwner, find_version);
 }
-
-/// The strategy that is reported regardless of the configured one.
-const COMPATIBILITY_STRATEGY: &str = "FULL";
 
 #[derive(Default, Deserialize)]
 struct PostSchemaPayload {
@@ -63,6 +61,9 @@ struct PostSchemaResponse {
 struct IsCompatibilityResponse {
     compatibility: bool,
     schema_compatibility_strategy: &'static str,
+    /// Why the schema is incompatible. Pulsar has no such field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
 }
 
 async fn latest(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Json<GetSchemaResponse>> {
@@ -104,12 +105,11 @@ async fn upload(
     Topic(topic): Topic,
     JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
 ) -> ApiResult<Json<PostSchemaResponse>> {
-    let request = SchemaRequest::Put {
+    let request = SchemaRequest::Check {
         schema: to_schema(payload)?,
-        may_register: true,
+        purpose: SchemaPurpose::Register,
+        strategy: Some(applied_schema_strategy(&broker, &topic).await?),
     };
-    // The namespace must exist.
-    broker.namespace_policies(topic.namespace()).await?;
     match broker.schema(&topic, request).await {
         Ok(Some(VersionedSchema { version, .. })) => Ok(Json(PostSchemaResponse {
             version: SchemaVersion { version },
@@ -140,11 +140,23 @@ async fn test_compatibility(
     JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
 ) -> ApiResult<(StatusCode, Json<IsCompatibilityResponse>)> {
     let schema = to_schema(payload)?;
-    let latest = SchemaRequest::Get { version: None };
+    let strategy = applied_schema_strategy(&broker, &topic).await?;
+    let request = SchemaRequest::Check {
+        schema,
+        purpose: SchemaPurpose::Test,
+        strategy: Some(strategy),
+    };
+    let reason = match broker.schema(&topic, request).await {
+        Ok(_) => None,
+        Err(error) if error.has_code(ErrorCode::IncompatibleSchema) => {
+            Some(error.reason().to_owned())
+        }
+        Err(error) => return Err(error),
+    };
     let response = IsCompatibilityResponse {
-        compatibility: broker.schema(&topic, latest).await?.is_none()
-            || version_of(&broker, &topic, schema).await?.is_some(),
-        schema_compatibility_strategy: COMPATIBILITY_STRATEGY,
+        compatibility: reason.is_none(),
+        schema_compatibility_strategy: strategy.name(),
+        reason,
     };
     Ok((StatusCode::ACCEPTED, Json(response)))
 }
@@ -154,25 +166,17 @@ async fn find_version(
     Topic(topic): Topic,
     JsonBody(payload): JsonBody<Option<PostSchemaPayload>>,
 ) -> ApiResult<Json<SchemaVersion>> {
-    let found = version_of(&broker, &topic, to_schema(payload)?).await?;
-    let version = found.unwrap_or(-1);
-    Ok(Json(SchemaVersion { version }))
-}
-
-/// The version of an equal schema.
-async fn version_of(
-    broker: &BrokerFacade,
-    topic: &TopicName,
-    schema: SchemaData,
-) -> ApiResult<Option<i64>> {
-    let request = SchemaRequest::Put {
-        schema,
-        may_register: false,
+    let request = SchemaRequest::Check {
+        schema: to_schema(payload)?,
+        purpose: SchemaPurpose::Find,
+        strategy: None,
     };
-    match broker.schema(topic, request).await {
-        Err(error) if error.has_code(ErrorCode::IncompatibleSchema) => Ok(None),
-        found => Ok(found?.map(|found| found.version)),
-    }
+    let found = match broker.schema(&topic, request).await {
+        Err(error) if error.has_code(ErrorCode::IncompatibleSchema) => None,
+        found => found?,
+    };
+    let version = found.map_or(-1, |found| found.version);
+    Ok(Json(SchemaVersion { version }))
 }
 
 fn to_schema(payload: Option<PostSchemaPayload>) -> ApiResult<SchemaData> {

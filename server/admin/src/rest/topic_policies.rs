@@ -6,6 +6,7 @@ use super::prelude::*;
 use crate::http::json;
 use crate::policies::applied::{
     PolicyEntry, SUBSCRIPTION_RATES, applied_offload_policies, applied_policy,
+    applied_schema_strategy,
 };
 use crate::policies::backlog_quota::{QUOTAS, quota_type};
 use crate::policies::validation::{check, validate_topic_policy};
@@ -78,6 +79,12 @@ async fn get(
             applied_offload_policies(&broker, &topic, own).await?
         }
         (Some(own), _) => return Ok(Json(own).into_response()),
+        (None, true) if policy.field == "schema_compatibility_strategy" => Some(
+            applied_schema_strategy(&broker, &topic)
+                .await?
+                .name()
+                .into(),
+        ),
         (None, true) if !policy.broker.is_null() || policy.field == QUOTAS => {
             applied_policy(&broker, &topic, &entry, &stored).await?
         }

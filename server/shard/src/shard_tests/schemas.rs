@@ -2,7 +2,7 @@
 
 use super::Fixture;
 use bytes::Bytes;
-use hulse_events::{SchemaData, SchemaRequest, SessionEvent, TopicCommand};
+use hulse_events::{SchemaData, SchemaPurpose, SchemaRequest, SessionEvent, TopicCommand};
 
 impl Fixture {
     fn request_schema(&mut self, request: SchemaRequest) -> Option<i64> {
@@ -27,10 +27,10 @@ impl Fixture {
             data: Bytes::new(),
             properties: Vec::new(),
         };
-        let may_register = true;
-        let put = SchemaRequest::Put {
+        let put = SchemaRequest::Check {
             schema,
-            may_register,
+            purpose: SchemaPurpose::Register,
+            strategy: None,
         };
         assert_eq!(fixture.request_schema(put), Some(0));
         fixture.rejects_writes = rejects_writes;

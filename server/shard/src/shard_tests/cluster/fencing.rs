@@ -1,7 +1,7 @@
 //! A broker that has lost its lease without knowing it changes nothing.
 
 use super::*;
-use hulse_events::{SchemaData, SchemaRequest};
+use hulse_events::{SchemaData, SchemaPurpose, SchemaRequest};
 
 fn delete() -> TopicCommand {
     TopicCommand::DeleteTopic {
@@ -22,9 +22,10 @@ fn put_schema() -> TopicCommand {
         kind: 1,
         ..SchemaData::default()
     };
-    schema(SchemaRequest::Put {
+    schema(SchemaRequest::Check {
         schema: data,
-        may_register: true,
+        purpose: SchemaPurpose::Register,
+        strategy: None,
     })
 }
 
