@@ -1,7 +1,7 @@
 //! `cargo xtask oracle`: sends the same requests to Apache Pulsar 4.0.8 and Hulse. Pulsar must
 //! match the recorded responses. Hulse must too, except for the differences listed in
 //! `docs/differences.md`. Then [`crate::pulsar_admin_clients`] compares the two through real admin
-//! clients.
+//! clients, and [`schema_verdicts`] on generated schema changes.
 //!
 //! The script in `oracle/` fetches Pulsar's jars with Maven once. They are only a reference and are
 //! not part of the product.
@@ -14,11 +14,12 @@ use crate::run::run_checked;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, anyhow, ensure};
 use hulse_admin_compare::protocol::{self, Transcript};
+use hulse_admin_compare::schema_verdicts;
 use hulse_admin_compare::{AdminClient, Differences, Response, Row, Table, mismatches, normalize};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Admin requests with Pulsar's responses.
 const TABLE: &str = "app/hulse/tests/data/admin-of-pulsar-4.0.8.tsv";
@@ -28,6 +29,12 @@ const TRANSCRIPTS: &str = "conversations/oracle/pulsar-4.0.8.txt";
 
 /// The list of known differences.
 const DIFFERENCES: &str = "docs/differences.md";
+
+/// Avro schema changes with their verdicts.
+const SCHEMA_CASES: &str = "core/schema-registry/src/avro/cases.tsv";
+
+/// The number of generated schema changes.
+const SCHEMA_PAIRS: usize = 320;
 
 /// Timeout of a `hulse` command.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,6 +52,9 @@ pub struct Options {
     /// calls, in new tenants; the recorded requests need an empty broker and go to Hulse alone.
     #[arg(long, num_args = 2, value_names = ["SERVICE_URL", "WEB_URL"], conflicts_with = "write")]
     reference: Vec<String>,
+    /// Compare only schema verdicts, on this many generated changes.
+    #[arg(long, conflicts_with = "write")]
+    schema_pairs: Option<usize>,
 }
 
 /// Compares the brokers, or records Pulsar's responses.
@@ -58,6 +68,22 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
         [url, web] => Some(Endpoints::new(url, web)),
         _ => None,
     };
+    let compare_schemas = |pulsar: &Endpoints, pairs: usize, report: &mut Report| {
+        report.step("schema changes get the same verdicts from both", || {
+            compare_schema_verdicts(workspace, pulsar, &start_hulse(workspace, &tool)?, pairs)
+        });
+    };
+    if let Some(pairs) = options.schema_pairs {
+        let pulsar = match reference {
+            Some(running) => running,
+            None => {
+                let pulsar = started.insert(Pulsar::start(workspace, &[])?);
+                Endpoints::new(&pulsar.url, &pulsar.web)
+            }
+        };
+        compare_schemas(&pulsar, pairs, report);
+        return Ok(());
+    }
     report.step("Hulse's responses match Apache Pulsar's", || {
         let mut recordings = Recordings::read(workspace, &tool)?;
         let mut problems = Vec::new();
@@ -89,7 +115,34 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
             let endpoints = Endpoints::new(&hulse.url, &hulse.http);
             pulsar_admin_clients::compare(workspace, &pulsar, &endpoints)
         });
+        compare_schemas(&pulsar, SCHEMA_PAIRS, report);
     }
+    Ok(())
+}
+
+fn compare_schema_verdicts(
+    workspace: &Workspace,
+    pulsar: &Endpoints,
+    hulse: &Broker,
+    pairs: usize,
+) -> Result<()> {
+    let hulse = Endpoints::new(&hulse.url, &hulse.http);
+    // A reference that is already running keeps the tenants of earlier runs.
+    let tenant = format!("schemas{}", SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
+    let mut comparison = schema_verdicts::Comparison::new(&pulsar.web, &hulse.web, &tenant)?;
+    comparison.listed(&std::fs::read_to_string(workspace.root.join(SCHEMA_CASES))?)?;
+    comparison.generated(pairs)?;
+    let (accepted, refused) = (comparison.accepted, comparison.refused);
+    println!("both accepted {accepted} generated schema changes and refused {refused}");
+    ensure!(
+        comparison.problems.is_empty(),
+        "{}",
+        comparison.problems.join("\n")
+    );
+    ensure!(
+        accepted.min(refused) >= pairs / 5,
+        "the generated changes are too one-sided"
+    );
     Ok(())
 }
 

@@ -36,6 +36,7 @@ public final class AdminScenario {
             Map.entry("stats", StatsCalls::run),
             Map.entry("partitions", PartitionCalls::run),
             Map.entry("schemas", SchemaCalls::run),
+            Map.entry("evolution", EvolutionCalls::run),
             Map.entry("http", HttpCalls::run));
 
     private AdminScenario() {}

@@ -5,13 +5,16 @@
 //! response is correct.
 //!
 //! Start with [`table`], then [`protocol`], [`compare`], [`differences`] and [`http`].
-//! [`client_output`] compares what the real admin clients return.
+//! [`client_output`] compares what the real admin clients return, and [`schema_verdicts`] the
+//! compatibility of generated schemas.
 
+pub mod avro_generator;
 pub mod client_output;
 pub mod compare;
 pub mod differences;
 pub mod http;
 pub mod protocol;
+pub mod schema_verdicts;
 pub mod table;
 
 pub use client_output::ClientOutput;
