@@ -30,7 +30,7 @@ pub struct BenchArguments {
     /// Measure a running broker, Hulse or any other that speaks the Pulsar protocol. It uses its
     /// own data directory
     #[arg(long, value_name = "URL", requires = "pid", conflicts_with = "sets")]
-    pub(crate) url: Option<String>,
+    pub url: Option<String>,
     /// The local process id of the broker at --url
     #[arg(long, value_name = "PID", requires = "url")]
     pub(crate) pid: Option<u32>,

@@ -93,7 +93,7 @@ pub struct Producer {
 impl Producer {
     /// Connects and creates the producer.
     pub async fn open(config: &ProducerConfig) -> Result<Producer, BenchError> {
-        let mut connection = Connection::open(&config.url).await?;
+        let mut connection = crate::connect::open(&config.url).await?;
         connection.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: config.topic.clone(),
@@ -202,7 +202,7 @@ pub struct Consumer {
 impl Consumer {
     /// Connects and subscribes at the earliest position.
     pub async fn open(url: &str, topic: &str) -> Result<Consumer, BenchError> {
-        let mut connection = Connection::open(url).await?;
+        let mut connection = crate::connect::open(url).await?;
         connection.request(ClientRequest::Subscribe(Subscribe {
             consumer_id: 1,
             topic: topic.to_owned(),

@@ -4,7 +4,6 @@ use super::BenchError;
 use super::topic_setup::{await_events, open_clients};
 use bytes::Bytes;
 use hulse_client_core::{ClientEvent, ClientRequest, OutMessage};
-use hulse_connection::Connection;
 
 const MESSAGE_BYTES: usize = 1024;
 
@@ -15,7 +14,7 @@ pub async fn publish_interleaved(
     entries: usize,
     batch: usize,
 ) -> Result<(), BenchError> {
-    let mut connection = Connection::open(url).await?;
+    let mut connection = crate::connect::open(url).await?;
     open_clients(&mut connection, topics, 1).await?;
     let text: Vec<u8> = (0..MESSAGE_BYTES).map(|at| (at * 7 % 253) as u8).collect();
     let message = OutMessage {

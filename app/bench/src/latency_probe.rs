@@ -44,7 +44,7 @@ impl LatencyProbe {
     /// Starts the probe.
     pub async fn start(url: &str) -> Result<LatencyProbe, BenchError> {
         let reader = Consumer::open(url, TOPIC).await?;
-        let mut connection = Connection::open(url).await?;
+        let mut connection = crate::connect::open(url).await?;
         connection.request(ClientRequest::CreateProducer(CreateProducer {
             producer_id: 1,
             topic: TOPIC.to_owned(),

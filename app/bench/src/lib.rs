@@ -10,6 +10,7 @@ mod arguments;
 mod broker;
 mod clients;
 mod compare;
+mod connect;
 mod disk;
 mod interleaving;
 mod latency_probe;
@@ -23,7 +24,7 @@ mod usage;
 mod workloads;
 
 pub use arguments::BenchArguments;
-use hulse_connection::ConnectionError;
+use hulse_connection::{ConnectionError, ConnectionSettings};
 use report::Report;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -65,7 +66,12 @@ pub enum BenchError {
 /// `standalone` of the current executable.
 ///
 /// SIGINT and SIGTERM end the process after cleaning up and calling `before_exit`.
-pub fn run(arguments: &BenchArguments, before_exit: fn()) -> Result<(), BenchError> {
+pub fn run(
+    arguments: &BenchArguments,
+    connection: ConnectionSettings,
+    before_exit: fn(),
+) -> Result<(), BenchError> {
+    connect::configure(connection);
     match arguments.compare.as_slice() {
         [before, after] => compare::files(before, after).and_then(|text| print(text.trim_end())),
         _ => measure(arguments, before_exit),

@@ -6,7 +6,7 @@ use super::clients::{ProducerConfig, Schedule};
 use super::report::Latencies;
 use super::ticker::Ticker;
 use bytes::{Buf, Bytes, BytesMut};
-use hulse_connection::{ConnectionError, connect, parse_service_url};
+use hulse_connection::{ConnectionError, auth_data, connect, is_tls, parse_service_url};
 use hulse_pulsar_wire::batch::BatchBuilder;
 use hulse_pulsar_wire::entry::encode_entry;
 use hulse_pulsar_wire::frame::{
@@ -17,16 +17,16 @@ use hulse_pulsar_wire::proto::{
     BaseCommand, CommandConnect, CommandLookupTopic, CommandProducer, CommandSend, MessageMetadata,
     SingleMessageMetadata,
 };
+use hulse_tls::Stream;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 const FRAME_MAX: u32 = 5 * 1024 * 1024;
 
 /// A connected load producer.
 pub struct LoadProducer {
-    socket: TcpStream,
+    socket: Stream,
     inbound: BytesMut,
     entry: Bytes,
     batch: usize,
@@ -37,9 +37,13 @@ impl LoadProducer {
     /// Connects and creates the producer.
     pub async fn open(config: &ProducerConfig) -> Result<LoadProducer, BenchError> {
         let address = parse_service_url(&config.url)?;
-        let socket = connect(&address).await;
+        let settings = crate::connect::settings();
+        let auth = auth_data(&settings.credentials)
+            .await
+            .map_err(ConnectionError::from)?;
+        let (auth_method_name, auth_data) = auth.map(|auth| (auth.method, auth.data)).unzip();
         let mut producer = LoadProducer {
-            socket: socket.map_err(|reason| ConnectionError::Unreachable { address, reason })?,
+            socket: connect(&address, is_tls(&config.url).then_some(&settings.tls)).await?,
             inbound: BytesMut::new(),
             entry: build_entry(config),
             batch: config.batch,
@@ -49,6 +53,8 @@ impl LoadProducer {
             .request(Cmd::Connect(CommandConnect {
                 client_version: Some("hulse bench".to_owned()),
                 protocol_version: Some(19),
+                auth_method_name,
+                auth_data,
                 ..CommandConnect::default()
             }))
             .await?;
@@ -138,17 +144,23 @@ impl LoadProducer {
         };
         let mut head = BytesMut::new();
         encode_payload_header(&Cmd::Send(command).into(), self.entry.len(), &mut head);
-        let mut frame = head.freeze().chain(self.entry.clone());
-        let written = self.socket.write_all_buf(&mut frame).await;
-        written.map_err(|error| BenchError::Rejected(error.to_string()))
+        self.write(head.freeze().chain(self.entry.clone())).await
+    }
+
+    async fn write(&mut self, mut bytes: impl Buf) -> Result<(), BenchError> {
+        let failed = |error: std::io::Error| BenchError::Rejected(error.to_string());
+        self.socket
+            .write_all_buf(&mut bytes)
+            .await
+            .map_err(failed)?;
+        self.socket.flush().await.map_err(failed)
     }
 
     /// Sends a command and accepts any success response.
     async fn request(&mut self, command: Cmd) -> Result<(), BenchError> {
         let mut bytes = BytesMut::new();
         encode_command(&command.into(), &mut bytes);
-        let written = self.socket.write_all_buf(&mut bytes).await;
-        written.map_err(|error| BenchError::Rejected(error.to_string()))?;
+        self.write(bytes).await?;
         match self.receive().await? {
             Cmd::Connected(_) | Cmd::LookupTopicResponse(_) | Cmd::ProducerSuccess(_) => Ok(()),
             other => Err(BenchError::Rejected(format!("{other:?}"))),

@@ -237,7 +237,7 @@ async fn connect_all(broker: &Broker) -> Result<Vec<Connection>, BenchError> {
     for number in 0..CLIENTS {
         let url = broker.url.clone();
         connecting.spawn(async move {
-            let mut connection = Connection::open(&url).await?;
+            let mut connection = crate::connect::open(&url).await?;
             let topic = format!("persistent://public/default/storm-{}", number % 100);
             connection.request(ClientRequest::Subscribe(Subscribe {
                 consumer_id: 1,

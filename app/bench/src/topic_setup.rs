@@ -12,7 +12,7 @@ const TOPICS_PER_CONNECTION: u64 = 1000;
 /// Creates topics `0..count` and disconnects.
 pub async fn create_topics(url: &str, count: u64) -> Result<(), BenchError> {
     for first in (0..count).step_by(TOPICS_PER_CONNECTION as usize) {
-        let mut connection = Connection::open(url).await?;
+        let mut connection = crate::connect::open(url).await?;
         let range = first..(first + TOPICS_PER_CONNECTION).min(count);
         let topics: Vec<String> = range
             .map(|number| format!("persistent://public/default/topic-{number}"))

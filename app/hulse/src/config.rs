@@ -22,6 +22,7 @@ mod secrets;
 mod setters;
 mod spelling;
 mod table;
+mod tls;
 
 pub use check::{ValidConfig, check};
 pub use cluster::StoreSettings;
@@ -46,3 +47,5 @@ mod listing_tests;
 mod properties_tests;
 #[cfg(test)]
 mod table_tests;
+#[cfg(test)]
+mod tls_tests;

@@ -39,6 +39,8 @@ enum ConsumeError {
     Topic(#[from] NameError),
     #[error("{0}")]
     Connection(#[from] ConnectionError),
+    #[error("{0}")]
+    Options(String),
     #[error("cannot subscribe to subscription {0} of {1}: {2}")]
     Rejected(String, String, ClientError),
     #[error("{0} was left unacknowledged: {1}")]
@@ -66,7 +68,8 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
         }
         Err(
             error @ (ConsumeError::Topic(_)
-            | ConsumeError::Connection(ConnectionError::BadUrl(_) | ConnectionError::Tls(_))),
+            | ConsumeError::Connection(ConnectionError::BadUrl(_))
+            | ConsumeError::Options(_)),
         ) => exit::with_error(exit::USAGE, &error),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
@@ -74,7 +77,11 @@ pub fn run(arguments: &ConsumeArguments) -> ExitCode {
 
 async fn consume(arguments: &ConsumeArguments) -> Result<(), ConsumeError> {
     let topic = TopicName::parse(&arguments.topic)?;
-    let mut connection = Connection::open(&arguments.url).await?;
+    let settings = arguments
+        .connection
+        .settings(&arguments.url)
+        .map_err(ConsumeError::Options)?;
+    let mut connection = Connection::open_with_settings(&arguments.url, settings).await?;
     let limit = arguments.messages.unwrap_or(u64::MAX);
     let position = initial_position(arguments.position);
     connection.request(subscribe(arguments, CONSUMER, &topic, position, limit));

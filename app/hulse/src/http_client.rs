@@ -1,27 +1,37 @@
 //! Requests to the broker's `/hulse/` topic endpoints.
 
+use crate::connection_options::ConnectionOptions;
 use crate::exit;
+use hulse_connection::ConnectionSettings;
 use hulse_model::name::url_encode;
 use hulse_model::{NameError, TopicName};
+use reqwest::header::LOCATION;
+use reqwest::redirect::Policy;
 use serde_json::Value;
+use std::error::Error;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 use thiserror::Error;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a response body.
-const RESPONSE_BYTES_MAX: u64 = 256 * 1024 * 1024;
+const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+const REDIRECTS_MAX: usize = 10;
 
 /// A failed request.
 #[derive(Debug, Error)]
 pub enum HttpError {
     #[error("{0}")]
     Topic(#[from] NameError),
-    #[error("'{0}' is not a valid broker HTTP URL; expected http://HOST:PORT")]
+    #[error("'{0}' is not a valid broker HTTP URL; expected http://HOST:PORT or https://HOST:PORT")]
     Url(String),
     #[error("no response from {0}: {1}; is the broker running, and is this its webServicePort?")]
-    Io(String, std::io::Error),
+    Io(String, String),
+    #[error("{0}")]
+    Options(String),
     #[error("{0}")]
     Rejected(String),
 }
@@ -30,7 +40,7 @@ pub enum HttpError {
 pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
     match lines {
         Ok(lines) => exit::print_lines(&lines),
-        Err(error @ (HttpError::Topic(_) | HttpError::Url(_))) => {
+        Err(error @ (HttpError::Topic(_) | HttpError::Url(_) | HttpError::Options(_))) => {
             exit::with_error(exit::USAGE, &error)
         }
         Err(error) => exit::with_error(exit::FAILED, &error),
@@ -40,6 +50,7 @@ pub fn print(lines: Result<Vec<String>, HttpError>) -> ExitCode {
 /// Queries an endpoint under `/hulse/` for a topic and returns its JSON array.
 pub fn query_topic(
     url: &str,
+    options: &ConnectionOptions,
     endpoint: &str,
     topic: &TopicName,
     query: &[(&str, &Option<String>)],
@@ -59,7 +70,12 @@ pub fn query_topic(
             path += &format!("{name}={}&", url_encode(value));
         }
     }
-    let (status, body) = get(url, &path)?;
+    let settings = options.settings(url).map_err(HttpError::Options)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| HttpError::Rejected(format!("cannot start: {error}")))?;
+    let (status, body) = runtime.block_on(get(url, &path, &settings))?;
     match serde_json::from_slice(&body).unwrap_or_default() {
         Value::Array(all) => Ok(all),
         other => {
@@ -74,27 +90,72 @@ pub fn query_topic(
 }
 
 /// Sends a GET request and returns the status and body.
-fn get(url: &str, path: &str) -> Result<(u16, Vec<u8>), HttpError> {
-    let address = url
+async fn get(
+    url: &str,
+    path: &str,
+    settings: &ConnectionSettings,
+) -> Result<(u16, Vec<u8>), HttpError> {
+    let base = url.trim_end_matches('/');
+    let address = base
         .strip_prefix("http://")
-        .map(|rest| rest.trim_end_matches('/'));
-    let Some(address) = address.filter(|rest| !rest.is_empty() && !rest.contains('/')) else {
+        .or(base.strip_prefix("https://"));
+    if address.is_none_or(|address| address.contains('/')) {
         return Err(HttpError::Url(url.to_owned()));
-    };
-    let failed = |error| match error {
-        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HttpError::Url(url.to_owned()),
-        ureq::Error::Protocol(_) => HttpError::Rejected(format!("{url} does not speak HTTP")),
-        other => HttpError::Io(url.to_owned(), other.into_io()),
-    };
-    let request = ureq::get(format!("http://{address}{path}"))
-        .config()
+    }
+    let failed = |error| explain(url, &error);
+    let client = reqwest::Client::builder()
+        .tls_backend_preconfigured(Arc::unwrap_or_clone(settings.tls.config()))
         // The binary protocol ignores `http_proxy`, so requests to the same broker do too.
-        .proxy(None)
-        .http_status_as_error(false)
-        .timeout_global(Some(REQUEST_TIMEOUT))
-        .build();
-    let mut response = request.call().map_err(failed)?;
-    let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
-    let body = body.read_to_vec().map_err(failed)?;
-    Ok((response.status().as_u16(), body))
+        .no_proxy()
+        // The built-in policy drops the credentials when a broker redirects to another.
+        .redirect(Policy::none())
+        .timeout(REQUEST_TIMEOUT)
+        .build()
+        .map_err(failed)?;
+    let headers = settings.credentials.http_headers().await;
+    let headers = headers.map_err(|error| HttpError::Rejected(error.to_string()))?;
+    let mut target = format!("{base}{path}");
+    for _ in 0..REDIRECTS_MAX {
+        let mut request = client.get(&target);
+        for (name, value) in &headers {
+            request = request.header(*name, value);
+        }
+        let mut response = request.send().await.map_err(failed)?;
+        let location = response.headers().get(LOCATION);
+        let location =
+            location.and_then(|location| response.url().join(location.to_str().ok()?).ok());
+        if let Some(next) = location.filter(|_| response.status().is_redirection()) {
+            if response.url().scheme() == "https" && next.scheme() != "https" {
+                return Err(HttpError::Rejected(format!(
+                    "{url} redirects to {next}, without TLS"
+                )));
+            }
+            target = next.into();
+            continue;
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(failed)? {
+            body.extend_from_slice(&chunk);
+            if body.len() > RESPONSE_BYTES_MAX {
+                return Err(HttpError::Rejected(format!(
+                    "the response exceeds {RESPONSE_BYTES_MAX} bytes"
+                )));
+            }
+        }
+        return Ok((response.status().as_u16(), body));
+    }
+    Err(HttpError::Rejected(format!(
+        "{url} redirects more than {REDIRECTS_MAX} times"
+    )))
+}
+
+fn explain(url: &str, error: &reqwest::Error) -> HttpError {
+    let causes = || std::iter::successors(Some::<&dyn Error>(error), |&error| error.source());
+    if error.is_builder() {
+        HttpError::Url(url.to_owned())
+    } else if causes().any(|cause| cause.downcast_ref().is_some_and(hyper::Error::is_parse)) {
+        HttpError::Rejected(format!("{url} does not speak HTTP"))
+    } else {
+        HttpError::Io(url.to_owned(), causes().last().unwrap_or(error).to_string())
+    }
 }

@@ -14,7 +14,8 @@ pub fn run(arguments: &LagArguments) -> ExitCode {
 fn lags(arguments: &LagArguments) -> Result<Vec<String>, HttpError> {
     let topic = TopicName::parse(&arguments.topic)?;
     let query = [("subscription", &arguments.subscription)];
-    let all = http_client::query_topic(&arguments.url, "lag", &topic, &query)?;
+    let all =
+        http_client::query_topic(&arguments.url, &arguments.connection, "lag", &topic, &query)?;
     if all.is_empty() {
         return Ok(vec![format!("{topic}: there are no subscriptions")]);
     }

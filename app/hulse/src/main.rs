@@ -16,6 +16,7 @@ mod standalone;
 mod stores;
 mod wipe;
 
+mod connection_options;
 mod consume;
 mod http_client;
 mod lag;
@@ -27,6 +28,7 @@ mod why;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use connection_options::ConnectionOptions;
 use hulse_bench::{BenchArguments, BenchError};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -65,7 +67,12 @@ enum Command {
     /// Proxy clients to a broker and record a protocol transcript
     Record(RecordArguments),
     /// Benchmark a broker against the raw disk and network, or compare two results
-    Bench(BenchArguments),
+    Bench {
+        #[command(flatten)]
+        arguments: BenchArguments,
+        #[command(flatten)]
+        connection: ConnectionOptions,
+    },
     /// Print a shell completion script
     #[command(alias = "completion")]
     Completions {
@@ -143,6 +150,8 @@ pub struct ProduceArguments {
     /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     url: String,
+    #[command(flatten)]
+    connection: ConnectionOptions,
 }
 
 /// Arguments of `hulse consume`.
@@ -173,6 +182,8 @@ pub struct ConsumeArguments {
     /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     url: String,
+    #[command(flatten)]
+    connection: ConnectionOptions,
 }
 
 /// Arguments of `hulse why`.
@@ -187,6 +198,8 @@ pub struct WhyArguments {
     /// The broker's HTTP URL
     #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
     url: String,
+    #[command(flatten)]
+    connection: ConnectionOptions,
 }
 
 /// Arguments of `hulse lag`.
@@ -199,6 +212,8 @@ pub struct LagArguments {
     /// The broker's HTTP URL
     #[arg(long, value_name = "URL", default_value = "http://localhost:8080")]
     url: String,
+    #[command(flatten)]
+    connection: ConnectionOptions,
 }
 
 /// Arguments of `hulse record`.
@@ -213,6 +228,8 @@ pub struct RecordArguments {
     /// The output file; must not exist [default: stdout]
     #[arg(short, long, value_name = "FILE")]
     file: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionOptions,
 }
 
 /// The subscription type.
@@ -268,11 +285,23 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Lag(arguments)) => lag::run(&arguments),
         Some(Command::Record(arguments)) => record::run(&arguments),
         Some(Command::Completions { shell }) => print_completions(shell),
-        Some(Command::Bench(arguments)) => match hulse_bench::run(&arguments, log::flush) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
-            Err(error) => exit::with_error(exit::FAILED, &error),
-        },
+        Some(Command::Bench {
+            arguments,
+            connection,
+        }) => bench(&arguments, &connection),
+    }
+}
+
+fn bench(arguments: &BenchArguments, options: &ConnectionOptions) -> ExitCode {
+    let url = arguments.url.as_deref().unwrap_or(DEFAULT_URL);
+    let connection = match options.settings(url) {
+        Ok(connection) => connection,
+        Err(error) => return exit::with_error(exit::USAGE, &error),
+    };
+    match hulse_bench::run(arguments, connection, log::flush) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error @ BenchError::InMemory(_)) => exit::with_error(exit::USAGE, &error),
+        Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 

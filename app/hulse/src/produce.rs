@@ -27,6 +27,8 @@ enum ProduceError {
     Topic(#[from] NameError),
     #[error("{0}")]
     Connection(#[from] ConnectionError),
+    #[error("{0}")]
+    Options(String),
     #[error("cannot create a producer on {0}: {1}")]
     Rejected(String, ClientError),
     #[error("{stored} messages were stored, then one failed: {error}")]
@@ -66,7 +68,8 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
         Ok(line) => exit::print_lines(&[line]),
         Err(
             error @ (ProduceError::Topic(_)
-            | ProduceError::Connection(ConnectionError::BadUrl(_) | ConnectionError::Tls(_))),
+            | ProduceError::Connection(ConnectionError::BadUrl(_))
+            | ProduceError::Options(_)),
         ) => exit::with_error(exit::USAGE, &error),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
@@ -74,7 +77,11 @@ pub fn run(arguments: &ProduceArguments) -> ExitCode {
 
 async fn produce(arguments: &ProduceArguments) -> Result<String, ProduceError> {
     let topic = TopicName::parse(&arguments.topic)?;
-    let mut connection = Connection::open(&arguments.url).await?;
+    let settings = arguments
+        .connection
+        .settings(&arguments.url)
+        .map_err(ProduceError::Options)?;
+    let mut connection = Connection::open_with_settings(&arguments.url, settings).await?;
     let mut progress = Progress::default();
     let sent = send_all(arguments, &topic, &mut connection, &mut progress).await;
     match sent {

@@ -31,17 +31,21 @@ pub fn run(arguments: &RecordArguments) -> ExitCode {
     match runtime.block_on(record(arguments)) {
         Ok(ExitCode::SUCCESS) => ExitCode::SUCCESS,
         Ok(code) => code,
-        Err(error @ (RecordError::Tls(_) | RecordError::BadUrl(_))) => {
-            exit::with_error(exit::USAGE, &error)
-        }
+        Err(error @ RecordError::BadUrl(_)) => exit::with_error(exit::USAGE, &error),
         Err(error) => exit::with_error(exit::FAILED, &error),
     }
 }
 
 async fn record(arguments: &RecordArguments) -> Result<ExitCode, RecordError> {
+    let connection = match arguments.connection.settings(&arguments.to) {
+        Ok(connection) => connection,
+        Err(error) => return Ok(exit::with_error(exit::USAGE, &error)),
+    };
     let recorder = Recorder::bind(&RecordSettings {
         listen: arguments.listen.clone(),
         to: arguments.to.clone(),
+        tls: connection.tls,
+        credentials: connection.credentials,
     })
     .await?;
     let transcript = match open(arguments) {

@@ -60,8 +60,7 @@ where
             return exit::with_error(exit::FAILED, &format!("cannot start threads: {error}"));
         }
     };
-    let host = settings.advertised_address.clone();
-    let code = runtime.block_on(serve(start(settings), &host, storage, started));
+    let code = runtime.block_on(serve(start(settings), storage, started));
     // A task stuck on the disk must not prevent exit.
     runtime.shutdown_background();
     code
@@ -102,7 +101,6 @@ pub fn runtime() -> std::io::Result<Runtime> {
 
 async fn serve<E: Display + Send + 'static>(
     start: impl Future<Output = Result<Broker, E>> + Send + 'static,
-    host: &str,
     storage: &str,
     started: Instant,
 ) -> ExitCode {
@@ -129,9 +127,8 @@ async fn serve<E: Display + Send + 'static>(
         Err(error) => return exit::with_error(exit::FAILED, &error),
     };
     announce(&format!(
-        "hulse is ready: {} {} ({storage}, started in {} ms)",
-        hulse_broker::url("pulsar", host, broker.binary_address().port()),
-        hulse_broker::url("http", host, broker.web_address().port()),
+        "hulse is ready: {} ({storage}, started in {} ms)",
+        broker.urls().join(" "),
         started.elapsed().as_millis(),
     ));
     let name = tokio::select! {

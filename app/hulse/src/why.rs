@@ -17,7 +17,8 @@ fn reasons(arguments: &WhyArguments) -> Result<Vec<String>, HttpError> {
         ("subscription", &arguments.subscription),
         ("message", &arguments.message),
     ];
-    let all = http_client::query_topic(&arguments.url, "why", &topic, &query)?;
+    let all =
+        http_client::query_topic(&arguments.url, &arguments.connection, "why", &topic, &query)?;
     if all.is_empty() {
         return Ok(vec![format!("{topic}: nothing is blocked")]);
     }

@@ -32,7 +32,7 @@ struct Tls {
     certificate: Option<PeerCertificate>,
     /// Plaintext that did not fit the reader's buffer: at most two records.
     overflow: BytesMut,
-    /// The peer has sent `close_notify`.
+    /// Nothing more can be read from the peer.
     is_closed: bool,
     /// Plaintext bytes that are encrypted but not yet reported as written.
     unreported: usize,
@@ -44,11 +44,11 @@ impl From<TcpStream> for Socket {
     }
 }
 
-impl Socket {
-    /// Takes over a stream that has not been read or written since its handshake.
-    pub fn new(stream: Stream) -> io::Result<Socket> {
+/// Takes over a stream that has not been read or written since its handshake.
+impl From<Stream> for Socket {
+    fn from(stream: Stream) -> Socket {
         let (buffered, connection) = match stream.transport {
-            Transport::Plain(tcp) => return Ok(tcp.into()),
+            Transport::Plain(tcp) => return tcp.into(),
             Transport::Tls(stream) => match *stream {
                 TlsStream::Server(stream) => {
                     let (buffered, connection) = stream.into_inner();
@@ -68,13 +68,20 @@ impl Socket {
             unreported: 0,
         });
         // The first data may have arrived with the end of the handshake.
-        tls.decrypt(buffered.buffer(), &mut BytesMut::new())?;
-        Ok(Socket {
+        if tls
+            .decrypt(buffered.buffer(), &mut BytesMut::new())
+            .is_err()
+        {
+            tls.is_closed = true;
+        }
+        Socket {
             tcp: buffered.into_inner(),
             tls: Some(tls),
-        })
+        }
     }
+}
 
+impl Socket {
     /// The verified certificate of the client, on an accepted connection.
     pub fn peer_certificate(&self) -> Option<&PeerCertificate> {
         self.tls.as_ref()?.certificate.as_ref()

@@ -357,7 +357,7 @@ async fn socket_and_stream() -> (Socket, Stream) {
     let acceptor = Acceptor::new(&ca.server_settings()).unwrap();
     let connector = Connector::new(&ca.client_settings(None)).unwrap();
     let (server, client) = connect(&acceptor, &connector, "localhost").await.unwrap();
-    (Socket::new(server).unwrap(), client)
+    (Socket::from(server), client)
 }
 
 fn pattern(bytes: u32) -> Vec<u8> {

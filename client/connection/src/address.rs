@@ -1,9 +1,17 @@
-//! Parsing of `pulsar://` service URLs.
+//! Parsing of `pulsar://` and `pulsar+ssl://` service URLs.
 
 use crate::ConnectionError;
 
 /// Pulsar's default binary protocol port.
 const DEFAULT_PORT: u16 = 6650;
+
+/// Pulsar's default TLS port.
+const DEFAULT_TLS_PORT: u16 = 6651;
+
+/// Whether a service URL asks for TLS.
+pub fn is_tls(url: &str) -> bool {
+    url.starts_with("pulsar+ssl://")
+}
 
 /// Returns the `host:port` of a service URL.
 pub fn parse_service_url(url: &str) -> Result<String, ConnectionError> {
@@ -11,17 +19,17 @@ pub fn parse_service_url(url: &str) -> Result<String, ConnectionError> {
     let Some((scheme, authority)) = url.split_once("://") else {
         return Err(bad());
     };
-    match scheme {
-        "pulsar" => {}
-        "pulsar+ssl" => return Err(ConnectionError::Tls(url.to_owned())),
+    let default_port = match scheme {
+        "pulsar" => DEFAULT_PORT,
+        "pulsar+ssl" => DEFAULT_TLS_PORT,
         _ => return Err(bad()),
-    }
+    };
     let authority = authority.trim_end_matches('/');
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => {
             (host, port.parse::<u16>().map_err(|_| bad())?)
         }
-        _ => (authority, DEFAULT_PORT),
+        _ => (authority, default_port),
     };
     let bare = host
         .strip_prefix('[')
@@ -42,6 +50,7 @@ mod tests {
             ("pulsar://localhost:6650", "localhost:6650"),
             ("pulsar://broker.example/", "broker.example:6650"),
             ("pulsar://[::1]:7000", "[::1]:7000"),
+            ("pulsar+ssl://a", "a:6651"),
             ("pulsar://[::1]", "[::1]:6650"),
         ] {
             assert_eq!(
@@ -60,11 +69,5 @@ mod tests {
         ] {
             assert!(parse_service_url(url).is_err(), "{url}");
         }
-        assert!(
-            parse_service_url("pulsar+ssl://a:6651")
-                .unwrap_err()
-                .to_string()
-                .contains("TLS")
-        );
     }
 }

@@ -3,7 +3,7 @@
 
 mod address;
 
-pub use address::parse_service_url;
+pub use address::{is_tls, parse_service_url};
 use bytes::{BufMut, BytesMut};
 use hulse_client_core::{
     AuthData, Client, ClientEffect, ClientEvent, ClientFrame, ClientInput, ClientRequest,
@@ -12,8 +12,12 @@ use hulse_client_core::{
 use hulse_credentials::{Credentials, CredentialsError};
 use hulse_model::{Now, WallTime};
 use hulse_pulsar_wire::frame::{decode_frame, encode_command, encode_payload_header};
+use hulse_tls::{Connector, Stream};
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, UNIX_EPOCH};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -36,11 +40,18 @@ const READ_BYTES: usize = 64 * 1024;
 #[derive(Debug, Error)]
 pub enum ConnectionError {
     /// The URL is invalid.
-    #[error("--url {0}: expected pulsar://host:port, as in pulsar://localhost:6650")]
+    #[error(
+        "--url {0}: expected pulsar://host:port or pulsar+ssl://host:port, as in pulsar://localhost:6650"
+    )]
     BadUrl(String),
-    /// TLS is not supported.
-    #[error("--url {0}: this command does not support TLS yet; use a pulsar:// address")]
-    Tls(String),
+    /// The TLS handshake failed.
+    #[error("cannot use the broker at {address}: {reason}")]
+    Handshake {
+        /// Host and port.
+        address: String,
+        /// The TLS error.
+        reason: io::Error,
+    },
     /// The TCP connection failed.
     #[error(
         "cannot reach the broker at {address}: {reason}; is it running? `hulse standalone` starts one"
@@ -62,7 +73,7 @@ pub enum ConnectionError {
     /// The server does not speak the Pulsar protocol.
     #[error(
         "the server at {0} does not speak the Pulsar protocol; is this the web port? pulsar:// \
-         needs the brokerServicePort"
+         needs the brokerServicePort, and a TLS port needs pulsar+ssl://"
     )]
     WrongProtocol(String),
     /// The connection was lost and could not be re-established in time.
@@ -80,6 +91,8 @@ pub struct ConnectionSettings {
     pub pending_sends_max: usize,
     /// What the connection presents to the broker.
     pub credentials: Credentials,
+    /// Used for a `pulsar+ssl://` URL.
+    pub tls: Connector,
 }
 
 impl Default for ConnectionSettings {
@@ -87,6 +100,7 @@ impl Default for ConnectionSettings {
         ConnectionSettings {
             pending_sends_max: ClientSettings::default().pending_sends_max,
             credentials: Credentials::none(),
+            tls: Connector::default(),
         }
     }
 }
@@ -100,7 +114,9 @@ pub struct Connection {
     is_challenged: bool,
     /// The origin of the monotonic time that the client is given.
     started: Instant,
-    socket: Option<TcpStream>,
+    /// Set if the connection uses TLS.
+    tls: Option<Connector>,
+    socket: Option<Stream>,
     inbound: BytesMut,
     outbound: BytesMut,
     effects: Vec<ClientEffect>,
@@ -139,17 +155,14 @@ impl Connection {
     ) -> Result<Connection, ConnectionError> {
         let address = parse_service_url(url)?;
         let auth_data = auth_data(&settings.credentials).await?;
-        let socket = connect(&address)
-            .await
-            .map_err(|reason| ConnectionError::Unreachable {
-                address: address.clone(),
-                reason,
-            })?;
+        let tls = is_tls(url).then_some(settings.tls);
+        let socket = connect(&address, tls.as_ref()).await?;
         let mut connection = Connection {
             address,
             client: Client::new(ClientSettings {
                 open_retry_timeout: Some(RETRY_TIMEOUT),
                 follow_lookups: true,
+                use_tls: tls.is_some(),
                 backoff_max: BACKOFF_MAX,
                 pending_sends_max: settings.pending_sends_max,
                 ..ClientSettings::default()
@@ -157,6 +170,7 @@ impl Connection {
             credentials: settings.credentials,
             is_challenged: false,
             started: Instant::now(),
+            tls,
             socket: Some(socket),
             inbound: BytesMut::new(),
             outbound: BytesMut::new(),
@@ -208,6 +222,11 @@ impl Connection {
                 self.handle_disconnect(&format!("connection error: {error}"));
             }
         }
+        if let Some(socket) = &mut self.socket
+            && let Err(error) = socket.flush().await
+        {
+            self.handle_disconnect(&format!("connection error: {error}"));
+        }
         std::future::pending().await
     }
 
@@ -229,12 +248,24 @@ impl Connection {
         let Some(socket) = &mut self.socket else {
             return self.reconnect().await;
         };
-        let (mut reader, mut writer) = socket.split();
         self.inbound.reserve(READ_BYTES);
+        // Yields `None` after a write and the byte count after a read.
+        let transfer = poll_fn(|context| {
+            if self.outbound.is_empty() {
+                let _ = pin!(socket.flush()).poll(context)?;
+            } else if pin!(socket.write_buf(&mut self.outbound))
+                .poll(context)?
+                .is_ready()
+            {
+                return Poll::Ready(io::Result::Ok(None));
+            }
+            pin!(socket.read_buf(&mut self.inbound))
+                .poll(context)
+                .map_ok(Some)
+        });
         let result = tokio::select! {
             biased;
-            written = writer.write_buf(&mut self.outbound), if !self.outbound.is_empty() => written.map(|_| None),
-            read = reader.read_buf(&mut self.inbound) => read.map(Some),
+            result = transfer => result,
             () = timer => {
                 self.wake_at = None;
                 self.handle_input(ClientInput::Timeout);
@@ -283,13 +314,18 @@ impl Connection {
             .target_broker()
             .unwrap_or(&self.address)
             .to_owned();
-        match connect(&address).await {
+        match connect(&address, self.tls.as_ref()).await {
             Ok(socket) => {
                 self.socket = Some(socket);
                 self.handle_input(ClientInput::Connected);
             }
             Err(error) => {
-                tracing::warn!("cannot reach the broker at {address}: {error}");
+                match error {
+                    ConnectionError::Unreachable { reason, .. } => {
+                        tracing::warn!("cannot reach the broker at {address}: {reason}")
+                    }
+                    error => tracing::warn!("{error}"),
+                }
                 self.handle_input(ClientInput::Disconnected);
             }
         }
@@ -389,8 +425,34 @@ fn write(frame: &ClientFrame, into: &mut BytesMut) {
     }
 }
 
-/// Opens a TCP connection with a timeout and `TCP_NODELAY`.
-pub async fn connect(address: &str) -> io::Result<TcpStream> {
+/// Connects to `host:port` with a timeout, and starts TLS if there is a connector.
+pub async fn connect(address: &str, tls: Option<&Connector>) -> Result<Stream, ConnectionError> {
+    let socket = connect_tcp(address)
+        .await
+        .map_err(|reason| ConnectionError::Unreachable {
+            address: address.to_owned(),
+            reason,
+        })?;
+    let Some(connector) = tls else {
+        return Ok(socket.into());
+    };
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let stream = timeout(CONNECT_TIMEOUT, connector.connect(host, socket)).await;
+    let timed_out = |_| {
+        Err(io::Error::new(
+            io::ErrorKind::TimedOut,
+            "TLS handshake timed out",
+        ))
+    };
+    stream
+        .unwrap_or_else(timed_out)
+        .map_err(|reason| ConnectionError::Handshake {
+            address: address.to_owned(),
+            reason,
+        })
+}
+
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
     let socket = timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
         .await
         .map_err(|_| {

@@ -156,7 +156,8 @@ impl Ownership {
             None if self.is_active() => {
                 let leader = Leader {
                     broker_id: self.address.id.clone(),
-                    service_url: self.address.web_url.clone(),
+                    service_url: (self.address.web_url.clone())
+                        .or(self.address.web_url_tls.clone()),
                     instance: Some(self.instance),
                 };
                 let mode = (Expect::Absent, KeyKind::Ephemeral);

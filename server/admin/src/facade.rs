@@ -20,7 +20,7 @@ use crate::http::error::{ApiError, ApiResult};
 use broker_client::BrokerClient;
 use hulse_broker::BrokerSettings;
 use hulse_broker::authorization::AuthorizationService;
-use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient};
+use hulse_broker::handle::{BrokerContext, BrokerHandle, Counters, TopicAdminClient, Urls};
 use hulse_model::Now;
 use keyed_limiter::KeyedLimiter;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct BrokerFacade(Arc<Inner>);
 struct Inner {
     context: Arc<BrokerContext>,
     topic_admin: Arc<TopicAdminClient>,
-    web_urls: (String, Option<String>),
+    web_urls: Urls,
     brokers: BrokerClient,
     /// Runs the steps of workflows one at a time per topic.
     leased_calls: KeyedLimiter,
@@ -42,9 +42,9 @@ impl BrokerFacade {
     pub fn new(handle: BrokerHandle) -> BrokerFacade {
         BrokerFacade(Arc::new(Inner {
             topic_admin: TopicAdminClient::start(Arc::clone(&handle.context)),
+            brokers: BrokerClient::new(handle.context.tls_connector.clone()),
             context: handle.context,
             web_urls: handle.web_urls,
-            brokers: BrokerClient::new(),
             leased_calls: KeyedLimiter::new(1),
         }))
     }
@@ -92,14 +92,14 @@ impl BrokerFacade {
         self.0.context.registry.connections()
     }
 
-    /// The advertised HTTP URL.
+    /// The advertised HTTP URL, or else the HTTPS URL.
     pub fn web_url(&self) -> &str {
-        &self.0.web_urls.0
+        self.0.web_urls.select(false).unwrap_or_default()
     }
 
-    /// The advertised HTTPS URL, if a proxy provides one.
-    pub fn web_url_tls(&self) -> Option<&str> {
-        self.0.web_urls.1.as_deref()
+    /// The advertised HTTP and HTTPS URLs.
+    pub fn web_urls(&self) -> &Urls {
+        &self.0.web_urls
     }
 
     /// The broker id in Pulsar's format: the HTTP host and port.
@@ -108,7 +108,7 @@ impl BrokerFacade {
             return cluster.broker_id();
         }
         let url = self.web_url();
-        url.strip_prefix("http://").unwrap_or(url)
+        url.split_once("://").map_or(url, |(_, address)| address)
     }
 
     /// The plain and TLS service URLs of a listener, or of the default listener for "".

@@ -17,3 +17,4 @@ pub(crate) mod router;
 pub(crate) mod server;
 pub(crate) mod streaming_body;
 pub(crate) mod target;
+mod transport;

@@ -30,13 +30,12 @@ use authorization::Authorizer;
 use facade::BrokerFacade;
 use http::limiter::RequestLimiter;
 use hulse_broker::Budget;
-use hulse_broker::handle::BrokerHandle;
+use hulse_broker::handle::{BrokerHandle, Port};
 use metrics::MetricsManager;
 use ownership::Ownership;
 use rest::messages::{MESSAGES_BYTES_MAX, MESSAGES_MAX};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::time::timeout;
 use workflows::Workflows;
 
@@ -72,7 +71,7 @@ struct Api {
 }
 
 /// Resumes interrupted admin operations, then serves HTTP in the background until the broker stops.
-pub async fn start(broker: BrokerHandle, listener: TcpListener) {
+pub async fn start(broker: BrokerHandle, listener: Vec<Port>) {
     let authorizer = Arc::clone(&broker.context.authorization);
     start_api(broker, listener, authorizer, None).await;
 }
@@ -80,7 +79,7 @@ pub async fn start(broker: BrokerHandle, listener: TcpListener) {
 /// `ownership` replaces the lookup of owners in tests.
 async fn start_api(
     broker: BrokerHandle,
-    listener: TcpListener,
+    listener: Vec<Port>,
     authorizer: Arc<dyn Authorizer>,
     ownership: Option<Arc<dyn Ownership>>,
 ) -> Api {

@@ -1,8 +1,8 @@
 //! Which broker must handle a route, and the lookup of that broker.
 
 use crate::facade::BrokerFacade;
-use crate::http::error::{ApiError, ApiResult};
-use hulse_broker::handle::{Assign, ClusterError, Route, Target};
+use crate::http::error::ApiResult;
+use hulse_broker::handle::{Assign, ClusterError, Route, Target, Urls};
 use hulse_model::{NamespaceName, TopicName};
 use std::pin::Pin;
 
@@ -37,8 +37,8 @@ pub enum Owner {
     Local,
     /// The request is redirected (307).
     Remote {
-        /// The HTTP URL of the owner, of the broker that assigns one, or of a peer cluster.
-        url: String,
+        /// The HTTP and HTTPS URLs of the owner, of the broker that assigns one, or of a peer cluster.
+        urls: Urls,
         /// Tells that broker to acquire the bundle.
         authoritative: bool,
     },
@@ -46,22 +46,19 @@ pub enum Owner {
 
 impl Owner {
     /// Where a lookup's result sends an HTTP request.
-    pub fn of(route: Route) -> ApiResult<Owner> {
+    pub fn of(route: Route) -> Owner {
         let (broker, authoritative) = match route {
-            Route::Local | Route::Unowned => return Ok(Owner::Local),
+            Route::Local | Route::Unowned => return Owner::Local,
             Route::Owner(broker) | Route::PeerCluster(broker) => (broker, false),
             Route::Redirect {
                 broker,
                 authoritative,
             } => (broker, authoritative),
         };
-        match broker
-            .web_url
-            .clone()
-            .or_else(|| broker.web_url_tls.clone())
-        {
-            Some(url) => Ok(Owner::Remote { url, authoritative }),
-            None => Err(ApiError::new(412, format!("{} has no HTTP URL", broker.id))),
+        let urls = Urls::web_of(&broker);
+        Owner::Remote {
+            urls,
+            authoritative,
         }
     }
 }
@@ -103,7 +100,7 @@ impl Ownership for BrokerFacade {
             match route {
                 // Pulsar's answer for a missing namespace differs by route, so the handler gives it.
                 Err(ClusterError::NotFound(_)) => Ok(Owner::Local),
-                route => Owner::of(route?),
+                route => Ok(Owner::of(route?)),
             }
         })
     }

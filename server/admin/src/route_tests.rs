@@ -137,8 +137,16 @@ struct OwnedElsewhere;
 
 impl Ownership for OwnedElsewhere {
     fn owner_of<'a>(&'a self, _: ServiceUnit<'a>, authoritative: bool) -> OwnerLookup<'a> {
-        let url = "http://owner.invalid".to_owned();
-        Box::pin(async move { Ok(Owner::Remote { url, authoritative }) })
+        let urls = hulse_broker::handle::Urls {
+            plain: Some("http://owner.invalid".to_owned()),
+            tls: None,
+        };
+        Box::pin(async move {
+            Ok(Owner::Remote {
+                urls,
+                authoritative,
+            })
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Advertised listeners and their bind addresses.
 
 use crate::BrokerSettings;
+use hulse_ownership::BrokerAddress;
 use hulse_session::{Listeners, ServiceAddress};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,11 +14,11 @@ pub struct AdvertisedListener {
     pub name: String,
     /// `pulsar://host:port`.
     pub binary: Option<String>,
-    /// `pulsar+ssl://host:port` of a TLS-terminating proxy.
+    /// `pulsar+ssl://host:port`.
     pub binary_tls: Option<String>,
     /// `http://host:port`.
     pub web: Option<String>,
-    /// `https://host:port` of a TLS-terminating proxy.
+    /// `https://host:port`.
     pub web_tls: Option<String>,
 }
 
@@ -30,6 +31,41 @@ pub struct BindAddress {
     pub host: String,
     /// The port; 0 picks a free one.
     pub port: u16,
+    /// Whether the port uses TLS.
+    pub is_tls: bool,
+}
+
+/// The URLs of one service of a broker or a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Urls {
+    /// The URL without TLS.
+    pub plain: Option<String>,
+    /// The URL with TLS.
+    pub tls: Option<String>,
+}
+
+impl Urls {
+    /// The HTTP and HTTPS URLs.
+    pub fn web_of(broker: &BrokerAddress) -> Urls {
+        Urls {
+            plain: broker.web_url.clone(),
+            tls: broker.web_url_tls.clone(),
+        }
+    }
+
+    /// The binary protocol's URLs.
+    pub fn binary_of(broker: &BrokerAddress) -> Urls {
+        Urls {
+            plain: broker.binary_url.clone(),
+            tls: broker.binary_url_tls.clone(),
+        }
+    }
+
+    /// The URL for a client. One that needs TLS never gets the plain URL; any other prefers it.
+    pub fn select(&self, needs_tls: bool) -> Option<&str> {
+        let plain = self.plain.as_deref().filter(|_| !needs_tls);
+        plain.or(self.tls.as_deref())
+    }
 }
 
 /// The address for clients that specify no listener: the internal listener's, else the first
@@ -49,14 +85,18 @@ fn main_address(
 }
 
 /// The advertised binary protocol addresses. `fallback` applies if no listener has one.
-pub fn binary(settings: &BrokerSettings, fallback: String) -> Listeners {
+pub fn binary(settings: &BrokerSettings, fallback: Urls) -> Listeners {
     let mut listeners = Listeners::single(ServiceAddress {
         url: main_address(
             settings,
             |listener| listener.binary.as_ref(),
-            Some(fallback),
+            fallback.plain,
         ),
-        url_tls: main_address(settings, |listener| listener.binary_tls.as_ref(), None),
+        url_tls: main_address(
+            settings,
+            |listener| listener.binary_tls.as_ref(),
+            fallback.tls,
+        ),
     });
     let named = settings.advertised_listeners.iter();
     let named = named.filter(|listener| listener.binary.is_some() || listener.binary_tls.is_some());
@@ -72,13 +112,12 @@ pub fn binary(settings: &BrokerSettings, fallback: String) -> Listeners {
     listeners
 }
 
-/// The advertised HTTP and HTTPS URLs. `fallback` applies if no listener has an HTTP URL.
-pub fn web(settings: &BrokerSettings, fallback: String) -> (String, Option<String>) {
-    let url = main_address(settings, |listener| listener.web.as_ref(), None).unwrap_or(fallback);
-    (
-        url,
-        main_address(settings, |listener| listener.web_tls.as_ref(), None),
-    )
+/// The advertised HTTP and HTTPS URLs. `fallback` applies if no listener has one.
+pub fn web(settings: &BrokerSettings, fallback: Urls) -> Urls {
+    Urls {
+        plain: main_address(settings, |listener| listener.web.as_ref(), fallback.plain),
+        tls: main_address(settings, |listener| listener.web_tls.as_ref(), fallback.tls),
+    }
 }
 
 #[cfg(test)]

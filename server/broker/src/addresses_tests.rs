@@ -9,8 +9,15 @@ fn listener(name: &str, binary: Option<&str>, binary_tls: Option<&str>) -> Adver
     }
 }
 
+fn own() -> Urls {
+    Urls {
+        plain: Some("own".to_owned()),
+        tls: None,
+    }
+}
+
 fn main_of(settings: &BrokerSettings) -> (Option<String>, Option<String>) {
-    let main = binary(settings, "own".to_owned()).main;
+    let main = binary(settings, own()).main;
     (main.url.clone(), main.url_tls.clone())
 }
 
@@ -27,10 +34,23 @@ fn default_address_prefers_the_internal_listener() {
     assert_eq!(main_of(&settings), (some("out"), some("out-tls")));
     settings.internal_listener = some("inside");
     assert_eq!(main_of(&settings), (some("in"), some("out-tls")));
-    let named = binary(&settings, "own".to_owned()).named;
+    let named = binary(&settings, own()).named;
     // A listener without a binary protocol URL cannot be selected.
     assert_eq!(named.keys().collect::<Vec<_>>(), ["inside", "outside"]);
-    assert_eq!(web(&settings, "own".to_owned()), ("own".to_owned(), None));
+    assert_eq!(web(&settings, own()), own());
     settings.advertised_listeners[2].web = some("pages");
-    assert_eq!(web(&settings, "own".to_owned()).0, "pages");
+    assert_eq!(web(&settings, own()).plain, some("pages"));
+}
+
+#[test]
+fn a_client_that_needs_tls_never_gets_a_plain_url() {
+    let mut urls = own();
+    assert_eq!((urls.select(false), urls.select(true)), (Some("own"), None));
+    urls.tls = Some("tls".to_owned());
+    assert_eq!(
+        (urls.select(false), urls.select(true)),
+        (Some("own"), Some("tls"))
+    );
+    urls.plain = None;
+    assert_eq!(urls.select(false), Some("tls"));
 }

@@ -18,6 +18,7 @@ pub use handle::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub(crate) use lookup::answer_lookup;
 
 use crate::BrokerSettings;
+use crate::addresses::Urls;
 use crate::metadata::MetadataClient;
 use crate::start_error::StartError;
 use bytes::Bytes;
@@ -91,7 +92,7 @@ pub(crate) fn own_address(
     settings: &BrokerSettings,
     web_port: u16,
     binary: &ServiceAddress,
-    (web_url, web_url_tls): (String, Option<String>),
+    web: Urls,
 ) -> BrokerAddress {
     let listeners = settings.advertised_listeners.iter().map(|listener| {
         let urls = ListenerUrls {
@@ -106,8 +107,8 @@ pub(crate) fn own_address(
         id: format!("{}:{web_port}", settings.advertised_address),
         binary_url: binary.url.clone(),
         binary_url_tls: binary.url_tls.clone(),
-        web_url: Some(web_url),
-        web_url_tls,
+        web_url: web.plain,
+        web_url_tls: web.tls,
         listeners: listeners.collect(),
     }
 }

@@ -13,6 +13,7 @@ mod outbox;
 pub(crate) mod refusal_log;
 mod reservation;
 
+use crate::admission::{Ticket, evicted};
 use crate::context::{BrokerContext, to_std_instant};
 use crate::counters::add;
 use crate::inline_poll::yield_if_inline;
@@ -26,6 +27,7 @@ use hulse_pulsar_wire::frame::max_frame_size;
 use hulse_session::{
     CloseReason, Session, SessionEffect, SessionInput, SessionSettings, WrittenFrames,
 };
+use hulse_tls::Socket;
 pub use inbound::READ_BYTES_MAX as CONNECTION_READ_BYTES_MAX;
 use inbound::{Inbound, ReadOutcome};
 use memory::wait_writable;
@@ -34,7 +36,6 @@ use reservation::MemoryReservation;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -62,7 +63,7 @@ pub enum BrokerStage {
 /// A binary protocol connection.
 pub struct Connection {
     broker: Arc<BrokerContext>,
-    socket: TcpStream,
+    socket: Socket,
     peer: SocketAddr,
     id: SessionId,
     session: Session,
@@ -85,6 +86,8 @@ pub struct Connection {
     closing: Option<CloseReason>,
     abort_reason: Option<String>,
     stage: watch::Receiver<BrokerStage>,
+    /// Held until the peer has authenticated.
+    ticket: Option<Ticket>,
 }
 
 enum WakeReason {
@@ -121,7 +124,7 @@ impl Connection {
     pub fn new(
         broker: Arc<BrokerContext>,
         settings: Arc<SessionSettings>,
-        socket: TcpStream,
+        socket: Socket,
         peer: SocketAddr,
         id: SessionId,
         mailbox: Mailbox,
@@ -159,7 +162,13 @@ impl Connection {
             closing: None,
             abort_reason: None,
             stage,
+            ticket: None,
         }
+    }
+
+    /// Counts the connection towards its port's limit of unauthenticated ones.
+    pub fn with_ticket(self, ticket: Option<Ticket>) -> Connection {
+        Connection { ticket, ..self }
     }
 
     /// Serves the peer until one side closes.
@@ -189,7 +198,7 @@ impl Connection {
         self.broker.resources.watchers.remove_session(self.id);
         self.record_counters();
         if matches!(end, ExitReason::Closed(_)) {
-            linger(self.socket).await;
+            linger(self.socket.into_tcp()).await;
         }
     }
 
@@ -305,6 +314,7 @@ impl Connection {
         sleep: std::pin::Pin<&mut Sleep>,
         has_deadline: bool,
     ) -> Result<WakeReason, ExitReason> {
+        self.ticket.take_if(|_| self.session.is_connected());
         self.is_throttled = self.reservation.should_throttle();
         let may_read = !self.reading_paused
             && !self.is_throttled
@@ -333,6 +343,7 @@ impl Connection {
                 Ok(()) => Ok(WakeReason::BrokerStage(*self.stage.borrow_and_update())),
                 Err(_) => Err(ExitReason::Shutdown),
             },
+            () = evicted(&mut self.ticket), if self.ticket.is_some() => Err(ExitReason::Disconnected(None)),
             events = self.mailbox.recv() => events.map(WakeReason::Events).ok_or(ExitReason::Shutdown),
             submitted = self.commands.submit_next(&self.broker) => {
                 submitted.map(|()| WakeReason::Submitted).map_err(|_| ExitReason::Shutdown)
@@ -357,7 +368,10 @@ impl Connection {
             self.reservation.has_permit(),
             self.reservation.is_publish_buffer_full(),
         );
-        match self.inbound.read(&self.socket, has_permit, is_memory_low)? {
+        match self
+            .inbound
+            .read(&mut self.socket, has_permit, is_memory_low)?
+        {
             ReadOutcome::Bytes(count) => {
                 self.reservation.record_read(count);
                 add(&self.broker.counters.bytes_read, count as u64);
@@ -437,7 +451,7 @@ impl Connection {
         }
         let before = self.outbox.written_bytes();
         let mut written = WrittenFrames::new();
-        let outcome = self.outbox.write(&self.socket, &mut written);
+        let outcome = self.outbox.write(&mut self.socket, &mut written);
         add(
             &self.broker.counters.bytes_written,
             self.outbox.written_bytes() - before,

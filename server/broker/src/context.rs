@@ -58,6 +58,8 @@ pub struct BrokerContext {
     pub resources: ResourcesClient,
     /// Bundle ownership. `None` for a standalone broker, which owns every topic.
     pub cluster: Option<ClusterHandle>,
+    /// Starts TLS on connections to other brokers.
+    pub tls_connector: hulse_tls::Connector,
     pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
     /// Sends requests to shards.

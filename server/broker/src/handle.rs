@@ -1,5 +1,7 @@
 //! Access to a running broker for the admin API.
 
+pub use crate::addresses::Urls;
+pub use crate::admission::{Admission, Ticket};
 pub use crate::cluster::{ClusterHandle, ClusterSnapshot, ClusterStatus};
 pub use crate::components::topic_settings;
 pub use crate::connection::BrokerStage;
@@ -7,6 +9,7 @@ pub use crate::context::BrokerContext;
 pub use crate::counters::{Counters, get};
 pub use crate::log_limiter::LogLimiter;
 pub use crate::metadata::change_feed::{ChangeFeed, Changes};
+pub use crate::sockets::Port;
 pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
 pub use hulse_ledger_store::ReplicationStats;
 pub use hulse_ownership::{
@@ -19,8 +22,8 @@ use tokio::sync::watch;
 pub struct BrokerHandle {
     /// Settings, sessions and shards.
     pub context: Arc<BrokerContext>,
-    /// The advertised HTTP URL, and the HTTPS URL if a proxy provides one.
-    pub web_urls: (String, Option<String>),
+    /// The advertised HTTP and HTTPS URLs.
+    pub web_urls: Urls,
     /// Changes when the broker stops.
     pub stage: watch::Receiver<BrokerStage>,
 }
@@ -28,7 +31,7 @@ pub struct BrokerHandle {
 impl BrokerHandle {
     pub(crate) fn new(
         context: Arc<BrokerContext>,
-        web_urls: (String, Option<String>),
+        web_urls: Urls,
         stage: watch::Receiver<BrokerStage>,
     ) -> BrokerHandle {
         BrokerHandle {

@@ -12,12 +12,14 @@ mod server;
 mod settings;
 mod sockets;
 mod start_error;
+mod tls;
 
 mod addresses;
 mod components;
 mod context;
 mod registry;
 
+mod admission;
 mod connection;
 mod inline_poll;
 mod listener;
@@ -50,6 +52,7 @@ pub use metadata::compatibility::{IncompatibleCluster, check_cluster};
 pub use server::{Broker, ShutdownOutcome, url};
 pub use settings::{BacklogQuotaSettings, BrokerSettings};
 pub use start_error::StartError;
+pub use tls::TlsSettings;
 
 #[cfg(test)]
 mod histogram_tests;

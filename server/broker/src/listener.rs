@@ -1,19 +1,22 @@
 //! The binary protocol listener, which accepts connections and enforces connection limits.
 
+use crate::admission::{Admission, Ticket, evicted};
 use crate::connection::{BrokerStage, Connection, linger};
 use crate::context::BrokerContext;
 use crate::counters::add;
 use crate::inline_poll;
 use crate::registry::ConnectionLimits;
+use crate::sockets::Port;
 use bytes::BytesMut;
 use hulse_events::ErrorCode;
 use hulse_session::SessionSettings;
+use hulse_tls::{Acceptor, Socket, Stream};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -29,20 +32,25 @@ const RESERVED_FILES: u64 = 512;
 /// Limit on unsent bytes in the kernel's socket buffer.
 const UNSENT_BYTES_MAX: u32 = 256 * 1024;
 
+/// Connections per port that have not completed CONNECT, with TLS or authentication on.
+const UNAUTHENTICATED_MAX: usize = 1024;
+
 /// Accepts connections until shutdown. `settings` apply to sessions on this port.
 pub async fn listen(
     broker: Arc<BrokerContext>,
     settings: Arc<SessionSettings>,
-    listener: TcpListener,
+    port: Port,
     mut stage: watch::Receiver<BrokerStage>,
 ) {
     let files = FileBudget::new(hulse_os_io::limits::open_files());
     let mut warned_at: Option<Instant> = None;
+    let is_limited = port.acceptor.is_some();
+    let admission = Admission::new(UNAUTHENTICATED_MAX);
     loop {
         let accepted = tokio::select! {
             biased;
             _ = stage.wait_for(|stage| *stage != BrokerStage::Serving) => return,
-            accepted = listener.accept() => accepted,
+            accepted = port.listener.accept() => accepted,
         };
         match accepted {
             Ok((socket, peer)) => {
@@ -54,7 +62,24 @@ pub async fn listen(
                     warn_rate_limited(&mut warned_at, &broker, &files.limit_message());
                     continue;
                 }
-                start_connection(&broker, &settings, socket, peer, &stage);
+                configure(&socket, peer);
+                let ticket = match is_limited {
+                    true => Some(admission.admit().await),
+                    false => None,
+                };
+                let incoming = Incoming {
+                    broker: Arc::clone(&broker),
+                    settings: Arc::clone(&settings),
+                    stage: stage.clone(),
+                    peer,
+                    ticket,
+                };
+                match port.acceptor.clone() {
+                    None => incoming.start(socket.into()),
+                    Some(acceptor) => {
+                        tokio::spawn(incoming.start_tls(socket, acceptor, Arc::clone(&admission)));
+                    }
+                }
             }
             Err(error) => {
                 warn_rate_limited(&mut warned_at, &broker, &format!("{error}"));
@@ -111,54 +136,68 @@ impl FileBudget {
     }
 }
 
-fn start_connection(
-    broker: &Arc<BrokerContext>,
-    settings: &Arc<SessionSettings>,
-    socket: TcpStream,
-    peer: SocketAddr,
-    stage: &watch::Receiver<BrokerStage>,
-) {
+fn configure(socket: &TcpStream, peer: SocketAddr) {
     // Avoids delaying small responses. The connection still works if this fails.
     if let Err(error) = socket.set_nodelay(true) {
         tracing::debug!("cannot set TCP_NODELAY for {peer}: {error}");
     }
-    if let Err(error) = hulse_os_io::socket::limit_unsent(&socket, UNSENT_BYTES_MAX) {
+    if let Err(error) = hulse_os_io::socket::limit_unsent(socket, UNSENT_BYTES_MAX) {
         tracing::debug!("cannot limit unsent socket bytes for {peer}: {error}");
     }
-    let limits = ConnectionLimits {
-        connections_max: broker.settings.connections_max,
-        per_address_max: broker.settings.connections_per_address_max,
-    };
-    match broker.registry.register(peer.ip(), limits) {
-        Ok((session, mailbox)) => {
-            add(&broker.counters.connections_opened, 1);
-            tracing::debug!("{peer} connected as {session}");
-            let connection = Connection::new(
-                Arc::clone(broker),
-                Arc::clone(settings),
-                socket,
-                peer,
-                session,
-                mailbox,
-                stage.clone(),
-            );
-            inline_poll::spawn(connection.serve());
+}
+
+/// An accepted connection that has no session yet.
+struct Incoming {
+    broker: Arc<BrokerContext>,
+    settings: Arc<SessionSettings>,
+    stage: watch::Receiver<BrokerStage>,
+    peer: SocketAddr,
+    ticket: Option<Ticket>,
+}
+
+impl Incoming {
+    async fn start_tls(mut self, socket: TcpStream, acceptor: Acceptor, admission: Arc<Admission>) {
+        let accepted = tokio::select! {
+            accepted = admission.accept_tls(&acceptor, socket, self.peer) => accepted.ok(),
+            () = evicted(&mut self.ticket) => None,
+        };
+        match accepted {
+            Some(stream) => self.start(stream),
+            None => add(&self.broker.counters.connections_rejected, 1),
         }
-        Err(reason) => {
-            add(&broker.counters.connections_rejected, 1);
-            tracing::warn!("rejected connection from {peer}: {reason}");
-            tokio::spawn(reject_connection(socket, reason));
+    }
+
+    fn start(self, stream: Stream) {
+        let Incoming { broker, peer, .. } = self;
+        let limits = ConnectionLimits {
+            connections_max: broker.settings.connections_max,
+            per_address_max: broker.settings.connections_per_address_max,
+        };
+        match broker.registry.register(peer.ip(), limits) {
+            Ok((session, mailbox)) => {
+                add(&broker.counters.connections_opened, 1);
+                tracing::debug!("{peer} connected as {session}");
+                let (settings, stage, socket) = (self.settings, self.stage, Socket::from(stream));
+                let connection =
+                    Connection::new(broker, settings, socket, peer, session, mailbox, stage);
+                inline_poll::spawn(connection.with_ticket(self.ticket).serve());
+            }
+            Err(reason) => {
+                add(&broker.counters.connections_rejected, 1);
+                tracing::warn!("rejected connection from {peer}: {reason}");
+                tokio::spawn(reject_connection(stream, reason));
+            }
         }
     }
 }
 
 /// Sends the error right after accept, without waiting for CONNECT.
-async fn reject_connection(mut socket: TcpStream, reason: String) {
+async fn reject_connection(mut stream: Stream, reason: String) {
     let frame = hulse_session::handshake_error(ErrorCode::NotAllowedError, &reason);
     let mut bytes = BytesMut::new();
     hulse_pulsar_wire::frame::encode_command(&frame.command, &mut bytes);
-    if socket.write_all(&bytes).await.is_ok() {
-        linger(socket).await;
+    if stream.write_all(&bytes).await.is_ok() {
+        linger(stream).await;
     }
 }
 

@@ -1,5 +1,6 @@
 //! Broker startup and shutdown.
 
+use crate::addresses::Urls;
 use crate::authorization::AuthorizationService;
 use crate::cluster::{self, ClusterStores};
 use crate::connection::BrokerStage;
@@ -14,7 +15,7 @@ use crate::metadata::topic_watch::TopicWatchManager;
 use crate::registry::SessionRegistry;
 use crate::resources_client::ResourcesClient;
 use crate::shard_client::ShardClient;
-use crate::sockets::Sockets;
+use crate::sockets::{Port, Sockets};
 use crate::start_error::StartError;
 use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
@@ -29,7 +30,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -59,6 +59,7 @@ pub struct Broker {
     stage: watch::Sender<BrokerStage>,
     binary_address: SocketAddr,
     web_address: SocketAddr,
+    urls: (Urls, Urls),
     shard_threads: Vec<JoinHandle<()>>,
     close_storage: Box<dyn FnOnce() + Send + Sync>,
 }
@@ -78,10 +79,10 @@ pub enum ShutdownOutcome {
 impl Broker {
     /// Opens the embedded storage, starts the threads and begins accepting connections.
     ///
-    /// `start_http` is given the bound HTTP port and completes before the first client is accepted.
+    /// `start_http` is given the bound HTTP ports and completes before the first client is accepted.
     pub async fn start<F: Future<Output = ()>>(
         mut settings: BrokerSettings,
-        start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
+        start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
     ) -> Result<Broker, StartError> {
         let directory = DataDirectory::lock(&settings)?;
         directory.fit(&mut settings)?;
@@ -95,7 +96,7 @@ impl Broker {
     pub async fn start_in_cluster<F: Future<Output = ()>>(
         mut settings: BrokerSettings,
         stores: ClusterStores,
-        start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
+        start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
     ) -> Result<Broker, StartError> {
         settings.ledgers.is_clustered = true;
         settings.ledgers.outage_timeout = settings.cluster_settings.session_timeout;
@@ -118,21 +119,27 @@ impl Broker {
             &Services,
             &[Arc<ShardInbox>],
         ) -> Result<Storage, StartError>,
-        start_http: impl FnOnce(BrokerHandle, TcpListener) -> F,
+        start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
     ) -> Result<Broker, StartError> {
         let sockets = Sockets::bind(&settings).await?;
-        let own_url = |scheme, at: SocketAddr| url(scheme, &settings.advertised_address, at.port());
-        let advertised = addresses::binary(&settings, own_url("pulsar", sockets.binary_address));
-        let web_urls = addresses::web(&settings, own_url("http", sockets.web_address));
+        let (binary_address, web_address) = (sockets.binary[0].address, sockets.web[0].address);
+        let urls = sockets.urls(&settings.advertised_address);
+        let advertised = addresses::binary(&settings, urls.0.clone());
+        let web_urls = addresses::web(&settings, urls.1.clone());
 
         let services = Services::new();
         let inboxes: Vec<Arc<ShardInbox>> = (0..settings.shards).map(|_| Arc::default()).collect();
         let storage = open_storage(&settings, &services, &inboxes)?;
+        let tls_connector = match storage.is_shared {
+            true => hulse_tls::Connector::new(&settings.tls.broker_client())
+                .map_err(|error| StartError::Tls("connections to other brokers", error))?,
+            false => hulse_tls::Connector::default(),
+        };
         let metadata = MetadataClient::new(Arc::clone(&storage.metadata));
         if !storage.is_shared {
             let urls = ClusterUrls {
-                web: web_urls.0.clone(),
-                binary: advertised.main.url.clone().unwrap_or_default(),
+                web: web_urls.clone(),
+                binary: binary_urls(&advertised.main),
             };
             initial::initialize(&metadata, &settings.cluster, &urls).await?;
         }
@@ -151,7 +158,7 @@ impl Broker {
             session_settings.is_clustered = true;
             // The next owner is not known yet when a topic's clients are told to reconnect.
             session_settings.send_assigned_broker_url = false;
-            let (port, binary) = (sockets.web_address.port(), &session_settings.listeners.main);
+            let (port, binary) = (web_address.port(), &session_settings.listeners.main);
             let address = cluster::own_address(&settings, port, binary, web_urls.clone());
             cluster = Some(cluster::start(
                 &settings,
@@ -168,6 +175,7 @@ impl Broker {
             resources: ResourcesClient::new(metadata, policies, topic_watches)
                 .with_permissions(authorization.changes()),
             authorization,
+            tls_connector,
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             shard_client,
@@ -187,13 +195,18 @@ impl Broker {
         let stage = watch::Sender::new(BrokerStage::Serving);
         let handle = BrokerHandle::new(Arc::clone(&context), web_urls, stage.subscribe());
         start_http(handle, sockets.web).await;
-        for (socket, listener_name) in sockets.binary {
+        let unnamed = sockets.binary.into_iter().map(|port| (port, None));
+        let named = sockets
+            .named
+            .into_iter()
+            .map(|(port, name)| (port, Some(name)));
+        for (port, listener_name) in unnamed.chain(named) {
             let mut session_settings = SessionSettings::clone(&context.session_settings);
             session_settings.listeners.port_listener = listener_name;
             tokio::spawn(listener::listen(
                 Arc::clone(&context),
                 Arc::new(session_settings),
-                socket,
+                port,
                 stage.subscribe(),
             ));
         }
@@ -212,21 +225,32 @@ impl Broker {
             context,
             supervisor: services.supervisor,
             stage,
-            binary_address: sockets.binary_address,
-            web_address: sockets.web_address,
+            binary_address,
+            web_address,
+            urls,
             shard_threads,
             close_storage: storage.close,
         })
     }
 
-    /// The bound address of the binary protocol listener.
+    /// The bound address of the binary protocol: its plain port, or else its TLS port.
     pub fn binary_address(&self) -> SocketAddr {
         self.binary_address
     }
 
-    /// The bound address of the HTTP server.
+    /// The bound address of the HTTP server: its plain port, or else its TLS port.
     pub fn web_address(&self) -> SocketAddr {
         self.web_address
+    }
+
+    /// The URLs of the bound ports. The first two are those of [`Broker::binary_address`] and
+    /// [`Broker::web_address`].
+    pub fn urls(&self) -> Vec<&str> {
+        let (binary, web) = &self.urls;
+        let both = [binary, web].into_iter();
+        let first = both.clone().filter_map(|urls| urls.select(false));
+        let second = both.filter_map(|urls| urls.plain.as_ref().and(urls.tls.as_deref()));
+        first.chain(second).collect()
     }
 
     /// Waits for a fatal error and returns its reason. The caller must then exit immediately,
@@ -280,6 +304,13 @@ impl Broker {
     }
 }
 
+fn binary_urls(address: &hulse_session::ServiceAddress) -> Urls {
+    Urls {
+        plain: address.url.clone(),
+        tls: address.url_tls.clone(),
+    }
+}
+
 fn start_shards(
     context: &BrokerContext,
     storage: &Storage,
@@ -296,10 +327,15 @@ fn start_shards(
         shard.set_dead_letter_authorizer(Box::new(move |topic, request| {
             authorization.authorize_dead_letter(topic, request)
         }));
-        let own_url = context.session_settings.listeners.main.url.clone();
-        let remote_dead_letters = context.cluster.clone().map(|cluster| {
-            cluster::dead_letters::start(cluster, own_url.unwrap_or_default(), Arc::clone(inbox))
-        });
+        let peers = cluster::dead_letters::Peers {
+            own_urls: binary_urls(&context.session_settings.listeners.main),
+            needs_tls: context.settings.tls.client_enabled,
+            connector: context.tls_connector.clone(),
+        };
+        let remote_dead_letters = context
+            .cluster
+            .clone()
+            .map(|cluster| cluster::dead_letters::start(cluster, peers, Arc::clone(inbox)));
         let shard_context = ShardContext {
             remote_dead_letters,
             inbox: Arc::clone(inbox),

@@ -5,6 +5,7 @@ use crate::addresses::{AdvertisedListener, BindAddress};
 use crate::authorization::AuthorizationSettings;
 use crate::cluster::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
+use crate::tls::TlsSettings;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
 use hulse_topic::TopicSettings;
 use std::path::PathBuf;
@@ -21,6 +22,12 @@ pub struct BrokerSettings {
     pub binary_port: u16,
     /// HTTP port; 0 picks a free one (`webServicePort`).
     pub web_port: u16,
+    /// False if `brokerServicePort` is empty, which leaves only the TLS port.
+    pub binary_port_enabled: bool,
+    /// False if `webServicePort` is empty, which leaves only the TLS port.
+    pub web_port_enabled: bool,
+    /// The TLS ports and certificates.
+    pub tls: TlsSettings,
     /// The host returned by lookups (`advertisedAddress`).
     pub advertised_address: String,
     /// The addresses returned by lookups per listener, in configured order (`advertisedListeners`).
@@ -177,6 +184,9 @@ impl Default for BrokerSettings {
             bind_address: "0.0.0.0".to_owned(),
             binary_port: 6650,
             web_port: 8080,
+            binary_port_enabled: true,
+            web_port_enabled: true,
+            tls: TlsSettings::default(),
             advertised_address: "localhost".to_owned(),
             advertised_listeners: Vec::new(),
             internal_listener: None,

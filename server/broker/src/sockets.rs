@@ -1,7 +1,10 @@
 //! Binds the configured ports.
 
 use crate::BrokerSettings;
+use crate::addresses::Urls;
+use crate::server::url;
 use crate::start_error::StartError;
+use hulse_tls::{Acceptor, ServerSettings};
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
@@ -10,39 +13,107 @@ use tokio::net::{TcpListener, TcpSocket, lookup_host};
 /// kernel caps it at `net.core.somaxconn`.
 const LISTEN_BACKLOG: u32 = 4096;
 
-/// The bound ports. Nothing accepts on them yet.
+/// A bound port. Nothing accepts on it yet.
+pub struct Port {
+    /// The listening socket.
+    pub listener: TcpListener,
+    /// Its address.
+    pub address: SocketAddr,
+    /// Set on a TLS port.
+    pub acceptor: Option<Acceptor>,
+}
+
+/// All bound ports.
 pub struct Sockets {
-    /// The binary protocol ports with their listener names. The first is `brokerServicePort`.
-    pub binary: Vec<(TcpListener, Option<String>)>,
-    /// The HTTP port.
-    pub web: TcpListener,
-    /// The address of the first binary protocol port.
-    pub binary_address: SocketAddr,
-    /// The address of the HTTP port.
-    pub web_address: SocketAddr,
+    /// The binary protocol's plain port, then its TLS port. There is at least one.
+    pub binary: Vec<Port>,
+    /// The same for HTTP.
+    pub web: Vec<Port>,
+    /// The ports of `bindAddresses`, with their listener names.
+    pub named: Vec<(Port, String)>,
 }
 
 impl Sockets {
-    /// Binds all ports.
+    /// Reads the certificates and binds all ports.
     pub async fn bind(settings: &BrokerSettings) -> Result<Sockets, StartError> {
-        let host = &settings.bind_address;
-        let (main, binary_address) = bind(host, settings.binary_port, "brokerServicePort").await?;
-        let (web, web_address) = bind(host, settings.web_port, "webServicePort").await?;
-        let mut binary = vec![(main, None)];
+        let (host, tls) = (&settings.bind_address, &settings.tls);
+        let plain = settings.binary_port_enabled.then_some(settings.binary_port);
+        let keys = ["brokerServicePort", "brokerServicePortTls"];
+        let binary = bind_pair(host, [plain, tls.binary_port], keys, &tls.server).await?;
+        let plain = settings.web_port_enabled.then_some(settings.web_port);
+        let keys = ["webServicePort", "webServicePortTls"];
+        let web = bind_pair(host, [plain, tls.web_port], keys, &tls.web_server()).await?;
+        let mut named = Vec::new();
         for address in &settings.bind_addresses {
-            let (socket, _) = bind(&address.host, address.port, "bindAddresses").await?;
-            binary.push((socket, Some(address.listener.clone())));
+            let tls = address.is_tls.then_some(&tls.server);
+            let port = Port::bind(&address.host, address.port, "bindAddresses", tls).await?;
+            named.push((port, address.listener.clone()));
         }
-        let listeners = binary.iter().map(|(socket, _)| socket).chain([&web]);
-        if let Some(warning) = exposure_warning(listeners.flat_map(TcpListener::local_addr)) {
+        let verifies_clients = tls.server.require_client_certificate && !tls.server.allow_insecure;
+        let all = binary
+            .iter()
+            .chain(named.iter().map(|(port, _)| port))
+            .chain(&web);
+        let open = all.filter(|port| port.acceptor.is_none() || !verifies_clients);
+        if let Some(warning) = exposure_warning(open.map(|port| port.address)) {
             tracing::warn!("{warning}");
         }
-        Ok(Sockets {
-            binary,
-            web,
-            binary_address,
-            web_address,
+        Ok(Sockets { binary, web, named })
+    }
+
+    /// The URLs of the binary protocol ports and of the HTTP ports on `host`.
+    pub fn urls(&self, host: &str) -> (Urls, Urls) {
+        let url_of = |ports: &[Port], scheme, is_tls| {
+            let port = ports
+                .iter()
+                .find(|port| port.acceptor.is_some() == is_tls)?;
+            Some(url(scheme, host, port.address.port()))
+        };
+        let urls = |ports, plain, tls| Urls {
+            plain: url_of(ports, plain, false),
+            tls: url_of(ports, tls, true),
+        };
+        (
+            urls(&self.binary, "pulsar", "pulsar+ssl"),
+            urls(&self.web, "http", "https"),
+        )
+    }
+}
+
+impl Port {
+    async fn bind(
+        host: &str,
+        port: u16,
+        key: &'static str,
+        tls: Option<&ServerSettings>,
+    ) -> Result<Port, StartError> {
+        let acceptor = tls.map(Acceptor::new).transpose();
+        let acceptor = acceptor.map_err(|error| StartError::Tls(key, error))?;
+        let (listener, address) = bind(host, port, key).await?;
+        Ok(Port {
+            listener,
+            address,
+            acceptor,
         })
+    }
+}
+
+/// Binds a protocol's plain and TLS ports.
+async fn bind_pair(
+    host: &str,
+    numbers: [Option<u16>; 2],
+    keys: [&'static str; 2],
+    tls: &ServerSettings,
+) -> Result<Vec<Port>, StartError> {
+    let mut ports = Vec::new();
+    for ((number, key), tls) in numbers.into_iter().zip(keys).zip([None, Some(tls)]) {
+        if let Some(number) = number {
+            ports.push(Port::bind(host, number, key, tls).await?);
+        }
+    }
+    match ports.is_empty() {
+        true => Err(StartError::NoPort(keys[0])),
+        false => Ok(ports),
     }
 }
 

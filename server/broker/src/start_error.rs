@@ -20,6 +20,12 @@ pub enum StartError {
         /// The operating system error.
         reason: io::Error,
     },
+    /// A certificate, a key or another TLS setting is unusable.
+    #[error("cannot set up TLS for {0}: {1}")]
+    Tls(&'static str, hulse_tls::Error),
+    /// Neither the plain nor the TLS port of a protocol is set.
+    #[error("{0} and {0}Tls are both empty: set one of them")]
+    NoPort(&'static str),
     /// The directory contains unrelated files and no broker data.
     #[error(
         "{directory} contains {holds} but no broker data; choose an empty or new directory with --data-dir"

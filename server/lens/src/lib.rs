@@ -16,6 +16,7 @@ mod frames;
 mod redirect;
 mod relay;
 mod secrets;
+mod upstream;
 mod writer;
 
 pub use record::{RecordError, RecordSettings, RecordSummary, Recorder};

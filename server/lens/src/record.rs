@@ -2,7 +2,10 @@
 
 use crate::address_rewrite::{AddressRewriter, host_and_port};
 use crate::relay::{self, Shared};
+use crate::upstream::Upstream;
 use crate::writer;
+use hulse_credentials::Credentials;
+use hulse_tls::Connector;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,12 +17,16 @@ use tokio::task::JoinSet;
 const CONNECTIONS_MAX: usize = 1024;
 
 /// Recorder settings.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct RecordSettings {
     /// Listen address, `host:port`. Port 0 selects a free port.
     pub listen: String,
-    /// The broker, `pulsar://host:port`.
+    /// The broker, `pulsar://host:port` or `pulsar+ssl://host:port`.
     pub to: String,
+    /// Used for a `pulsar+ssl://` broker.
+    pub tls: Connector,
+    /// Presented for clients that have no credentials of their own.
+    pub credentials: Credentials,
 }
 
 /// Recorder errors.
@@ -33,11 +40,10 @@ pub enum RecordError {
         /// The OS error.
         reason: io::Error,
     },
-    /// TLS is not supported.
-    #[error("--to {0}: the recorder does not support TLS; use the broker's pulsar:// address")]
-    Tls(String),
     /// The broker URL is invalid.
-    #[error("--to {0}: expected pulsar://host:port, as in pulsar://localhost:6650")]
+    #[error(
+        "--to {0}: expected pulsar://host:port or pulsar+ssl://host:port, as in pulsar://localhost:6650"
+    )]
     BadUrl(String),
     /// Writing the transcript failed.
     #[error("the transcript cannot be written: {0}")]
@@ -58,6 +64,7 @@ pub struct Recorder {
     listener: TcpListener,
     address: SocketAddr,
     target: String,
+    upstream: Upstream,
 }
 
 impl Recorder {
@@ -77,6 +84,13 @@ impl Recorder {
             listener,
             address,
             target,
+            upstream: Upstream {
+                tls: settings
+                    .to
+                    .starts_with("pulsar+ssl://")
+                    .then(|| settings.tls.clone()),
+                credentials: settings.credentials.clone(),
+            },
         })
     }
 
@@ -99,6 +113,7 @@ impl Recorder {
         let shared = Arc::new(Shared {
             rewriter: AddressRewriter::new(self.url(), self.target.clone()),
             target: self.target,
+            upstream: self.upstream,
         });
         let (sender, writer_thread) = writer::start(transcript);
         let mut connections = JoinSet::new();
@@ -136,11 +151,9 @@ impl Recorder {
 }
 
 fn parse_target(url: &str) -> Result<String, RecordError> {
-    if url.starts_with("pulsar+ssl://") || url.starts_with("https://") {
-        return Err(RecordError::Tls(url.to_owned()));
-    }
     let target = url
         .strip_prefix("pulsar://")
+        .or(url.strip_prefix("pulsar+ssl://"))
         .map(host_and_port)
         .filter(|target| !target.is_empty())
         .ok_or_else(|| RecordError::BadUrl(url.to_owned()))?;

@@ -3,7 +3,8 @@
 
 use crate::address_rewrite::host_and_port;
 use crate::frames::{Chunk, FrameReader};
-use crate::relay::{connect_with_retry, encode_frame};
+use crate::relay::{encode_frame, send};
+use crate::upstream::Upstream;
 use bytes::Bytes;
 use hulse_pulsar_wire::frame::Frame;
 use hulse_pulsar_wire::proto::base_command::Cmd;
@@ -13,7 +14,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 
 /// Maximum redirects per lookup, as in the Java client.
@@ -29,6 +29,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Lookups {
     /// The client's CONNECT frame.
     connect_frame: Bytes,
+    upstream: Upstream,
     pending: Mutex<BTreeMap<u64, CommandLookupTopic>>,
 }
 
@@ -36,8 +37,14 @@ impl Lookups {
     pub fn new(connect_frame: Bytes) -> Lookups {
         Lookups {
             connect_frame,
+            upstream: Upstream::default(),
             pending: Mutex::default(),
         }
+    }
+
+    /// Sets how other brokers are reached.
+    pub fn through(self, upstream: Upstream) -> Lookups {
+        Lookups { upstream, ..self }
     }
 
     /// Records a lookup request from the client.
@@ -50,7 +57,7 @@ impl Lookups {
         }
     }
 
-    /// Replaces a redirect with the final lookup response. Returns whether it did.
+    /// Replaces a redirect with the final lookup response. Returns whether `command` changed.
     ///
     /// # Errors
     /// A broker in the redirect chain could not be queried.
@@ -58,6 +65,7 @@ impl Lookups {
         let Some(Cmd::LookupTopicResponse(response)) = &mut command.cmd else {
             return Ok(false);
         };
+        let is_changed = self.upstream.use_tls_address(response);
         match self.take_pending(response.request_id()) {
             Some(lookup) if is_redirect(response) => {
                 let following = timeout(
@@ -67,7 +75,7 @@ impl Lookups {
                 *response = following.await.map_err(|_| io::ErrorKind::TimedOut)??;
                 Ok(true)
             }
-            _ => Ok(false),
+            _ => Ok(is_changed),
         }
     }
 
@@ -89,6 +97,7 @@ impl Lookups {
             response = self
                 .send_lookup(response.broker_service_url(), &lookup)
                 .await?;
+            self.upstream.use_tls_address(&mut response);
         }
         Err(io::Error::other("too many lookup redirects"))
     }
@@ -99,9 +108,9 @@ impl Lookups {
         lookup: &CommandLookupTopic,
     ) -> io::Result<CommandLookupTopicResponse> {
         let (from_broker, mut to_broker) =
-            connect_with_retry(host_and_port(url)).await?.into_split();
+            tokio::io::split(self.upstream.connect(host_and_port(url)).await?);
         let mut from_broker = FrameReader::new(from_broker);
-        to_broker.write_all(&self.connect_frame).await?;
+        send(&mut to_broker, &self.connect_frame).await?;
         loop {
             let Some(Chunk::Frame(frame, _)) = from_broker.next().await? else {
                 return Err(io::Error::other(format!("{url} closed the connection")));
@@ -110,9 +119,7 @@ impl Lookups {
                 Some(Cmd::Connected(_)) => {
                     let command = BaseCommand::new(Cmd::LookupTopic(lookup.clone()));
                     let payload = None;
-                    to_broker
-                        .write_all(&encode_frame(&Frame { command, payload }))
-                        .await?;
+                    send(&mut to_broker, &encode_frame(&Frame { command, payload })).await?;
                 }
                 Some(Cmd::LookupTopicResponse(response)) => return Ok(response),
                 Some(Cmd::Ping(_)) => {}

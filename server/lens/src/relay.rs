@@ -4,6 +4,7 @@ use crate::address_rewrite::AddressRewriter;
 use crate::frames::{Chunk, FrameReader};
 use crate::redirect::Lookups;
 use crate::secrets;
+use crate::upstream::Upstream;
 use crate::writer::LineSender;
 use bytes::{Bytes, BytesMut};
 use hulse_pulsar_wire::frame::{Frame, encode_command, encode_payload_header};
@@ -14,13 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
-
-/// Timeout for connecting to the broker.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Delay after a refused connection attempt.
-const CONNECT_RETRY_DELAY: Duration = Duration::from_millis(50);
+use tokio::time::timeout;
 
 /// Timeout for the client's first frame.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
@@ -30,6 +25,7 @@ pub struct Shared {
     /// The initial broker, `host:port`.
     pub target: String,
     pub rewriter: AddressRewriter,
+    pub upstream: Upstream,
 }
 
 /// Relays an accepted connection until either side closes it.
@@ -67,15 +63,16 @@ async fn relay_connection(
         return Ok(Endpoint::Client);
     };
     let (target, client_version) = route_first_frame(&mut first, shared)?;
-    let broker = connect_with_retry(&target).await?;
-    let (from_broker, mut to_broker) = broker.into_split();
+    let broker = shared.upstream.connect(&target).await?;
+    let (from_broker, mut to_broker) = tokio::io::split(broker);
     record_chunk(connection, Endpoint::Client, &first, sender).await;
+    shared.upstream.authenticate(&mut first).await?;
     let first = into_bytes(first);
-    to_broker.write_all(&first).await?;
+    send(&mut to_broker, &first).await?;
     let interceptor = Interceptor {
         rewriter: &shared.rewriter,
         client_version,
-        lookups: Lookups::new(first),
+        lookups: Lookups::new(first).through(shared.upstream.clone()),
     };
     let mut to_client = to_client;
     let up = forward(
@@ -101,27 +98,6 @@ async fn relay_connection(
         closed_by = down => Ok(closed_by),
         closed_by = up => Ok(closed_by),
     }
-}
-
-/// Connects to a broker, retrying while it refuses connections. Expectation: the Rust client
-/// retries a refused connection, but gives up on one that is accepted and then closed.
-pub(crate) async fn connect_with_retry(target: &str) -> io::Result<TcpStream> {
-    let connecting = async {
-        loop {
-            match TcpStream::connect(target).await {
-                Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                    sleep(CONNECT_RETRY_DELAY).await;
-                }
-                outcome => return outcome,
-            }
-        }
-    };
-    let connecting = timeout(CONNECT_TIMEOUT, connecting).await;
-    let connected = connecting.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let broker = connected
-        .map_err(|error| io::Error::new(error.kind(), format!("cannot reach {target}: {error}")))?;
-    broker.set_nodelay(true)?;
-    Ok(broker)
 }
 
 /// Returns the target broker and the client version.
@@ -186,6 +162,11 @@ pub(crate) fn encode_frame(frame: &Frame) -> Bytes {
     bytes.freeze()
 }
 
+pub(crate) async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    to.write_all(bytes).await?;
+    to.flush().await
+}
+
 fn into_bytes(chunk: Chunk) -> Bytes {
     match chunk {
         Chunk::Frame(_, bytes) | Chunk::Bytes(bytes) => bytes,
@@ -213,7 +194,7 @@ pub(crate) async fn forward(
         if let Some(interceptor) = interceptor {
             interceptor.intercept(speaker, connection, &mut chunk).await;
         }
-        if let Err(error) = to.write_all(&into_bytes(chunk)).await {
+        if let Err(error) = send(to, &into_bytes(chunk)).await {
             let receiver = match speaker {
                 Endpoint::Client => Endpoint::Broker,
                 Endpoint::Broker => Endpoint::Client,

@@ -1,6 +1,7 @@
 use crate::address_rewrite::host_and_port;
 use crate::frames::FrameReader;
-use crate::relay::{connect_with_retry, forward};
+use crate::relay::forward;
+use crate::upstream::Upstream;
 use crate::{RecordError, RecordSettings, Recorder, writer};
 use bytes::BytesMut;
 use hulse_pulsar_wire::frame::encode_command;
@@ -62,7 +63,8 @@ async fn refused_connection_is_retried() {
     let closed_listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = closed_listener.local_addr().unwrap().to_string();
     drop(closed_listener);
-    let mut call = Box::pin(connect_with_retry(&address));
+    let upstream = Upstream::default();
+    let mut call = Box::pin(upstream.connect(&address));
     let early = timeout(Duration::from_millis(20), &mut call).await;
     assert!(early.is_err(), "no listener yet: {early:?}");
     let _listener = TcpListener::bind(&address).await.unwrap();
@@ -104,6 +106,7 @@ async fn transcript_write_failure_stops_the_recorder() {
     let settings = RecordSettings {
         listen: "127.0.0.1:0".to_owned(),
         to: format!("pulsar://{}", broker.local_addr().unwrap()),
+        ..RecordSettings::default()
     };
     let recorder = Recorder::bind(&settings).await.unwrap();
     let url = recorder.url();

@@ -80,7 +80,7 @@ async fn open(
     subscription: &str,
     queue_size: u32,
 ) -> Result<Connection, BenchError> {
-    let mut connection = Connection::open(&broker.url).await?;
+    let mut connection = crate::connect::open(&broker.url).await?;
     connection.request(ClientRequest::Subscribe(Subscribe {
         consumer_id: 1,
         topic: topic.to_owned(),

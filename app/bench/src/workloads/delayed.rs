@@ -76,7 +76,7 @@ impl Bench {
 }
 
 async fn subscribe(url: &str, topic: &str) -> Result<Connection, BenchError> {
-    let mut connection = Connection::open(url).await?;
+    let mut connection = crate::connect::open(url).await?;
     connection.request(ClientRequest::Subscribe(Subscribe {
         consumer_id: 1,
         topic: topic.to_owned(),
@@ -113,7 +113,7 @@ async fn consume_due(mut connection: Connection) -> Result<(), BenchError> {
 }
 
 async fn publish(url: &str, topic: &str, number: u64, messages: u64) -> Result<(), BenchError> {
-    let mut connection = Connection::open(url).await?;
+    let mut connection = crate::connect::open(url).await?;
     connection.request(ClientRequest::CreateProducer(CreateProducer {
         producer_id: 1,
         topic: topic.to_owned(),

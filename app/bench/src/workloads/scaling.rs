@@ -79,7 +79,7 @@ fn measure_alternately(
         let mut workers = [Vec::new(), Vec::new()];
         for (set, workers) in sets.iter().zip(&mut workers) {
             for topics in set {
-                let mut connection = Connection::open(&broker.url).await?;
+                let mut connection = crate::connect::open(&broker.url).await?;
                 open_clients(&mut connection, topics, RECEIVER_QUEUE_SIZE).await?;
                 let producers = topics.len().min(publishing) as u64;
                 workers.push(Worker {

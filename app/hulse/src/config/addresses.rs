@@ -95,11 +95,12 @@ pub fn parse_advertised(text: &str) -> Option<Vec<AdvertisedListener>> {
 /// Parses `bindAddresses`.
 pub fn parse_bind_addresses(text: &str) -> Option<Vec<BindAddress>> {
     let convert = |part: Option<Address<'_>>| {
-        let part = part.filter(|part| part.scheme == "pulsar")?;
+        let part = part.filter(|part| ["pulsar", "pulsar+ssl"].contains(&&*part.scheme))?;
         Some(BindAddress {
             listener: part.listener.to_owned(),
             host: host(part.host)?,
             port: part.port,
+            is_tls: part.scheme == "pulsar+ssl",
         })
     };
     parts(text).map(convert).collect()
@@ -122,10 +123,10 @@ pub fn warnings(settings: &BrokerSettings) -> Vec<String> {
     let mut warnings = Vec::new();
     let encrypted = settings.advertised_listeners.iter();
     let encrypted = encrypted.flat_map(|one| one.binary_tls.iter().chain(&one.web_tls));
-    for url in encrypted {
+    for url in encrypted.filter(|_| !super::tls::has_tls_port(settings)) {
         warnings.push(format!(
-            "advertisedListeners sends clients to {url}: Hulse does not support TLS, so a proxy \
-             must terminate it there"
+            "advertisedListeners sends clients to {url}: no TLS port is set, so a proxy \
+             must terminate TLS there"
         ));
     }
     for address in &settings.bind_addresses {

@@ -35,11 +35,12 @@ fn invalid_or_unreachable_listeners_are_rejected() {
 }
 
 #[test]
-fn only_plain_ports_are_bound() {
+fn only_binary_protocol_ports_are_bound() {
     let address = |listener: &str, host: &str, port| BindAddress {
         listener: listener.to_owned(),
         host: host.to_owned(),
         port,
+        is_tls: false,
     };
     assert_eq!(
         parse_bind_addresses("external:pulsar://0.0.0.0:6652,internal:pulsar://[::]:0"),
@@ -48,8 +49,8 @@ fn only_plain_ports_are_bound() {
             address("internal", "::", 0)
         ])
     );
+    assert!(parse_bind_addresses("external:pulsar+ssl://0.0.0.0:6653").unwrap()[0].is_tls);
     for text in [
-        "external:pulsar+ssl://0.0.0.0:6653",
         "external:http://0.0.0.0:8081",
         "pulsar://0.0.0.0:6652",
         "external",

@@ -3,12 +3,12 @@
 use super::addresses;
 use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
-use super::kind::Kind;
 use super::layers::{RawConfig, Value};
 use super::secrets::{printable, redact};
 use super::setters;
 use super::spelling::nearest;
 use super::table::{self, Class, Deployment, Key};
+use super::tls;
 use hulse_broker::{BrokerSettings, DISK_BYTES_MIN};
 use std::time::Duration;
 
@@ -21,6 +21,20 @@ const DISK_SEGMENTS_MIN: u64 = 10;
 
 /// Maximum bytes that an entry adds to its message, on the wire and on disk.
 const ENTRY_OVERHEAD_BYTES: u32 = 16 * 1024;
+
+/// Keys that turn a protection on. A broker must not start without it because a variable lacks the
+/// prefix.
+const SECURITY_SWITCHES: [&str; 9] = [
+    "authenticationEnabled",
+    "authenticateMetricsEndpoint",
+    "authorizationEnabled",
+    "bookkeeperTLSClientAuthentication",
+    "brokerClientTlsEnabled",
+    "brokerServicePortTls",
+    "tlsEnabled",
+    "tlsRequireTrustedClientCertOnConnect",
+    "webServicePortTls",
+];
 
 /// A validated configuration.
 #[derive(Debug)]
@@ -54,6 +68,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
+        tls::check(config, &validator.settings)?;
         match deployment {
             Deployment::Standalone => check_disk(&validator.settings)?,
             Deployment::Cluster => cluster::check(&validator.settings, &validator.stores)?,
@@ -87,10 +102,13 @@ struct Validator {
 
 impl Validator {
     fn known(&mut self, key: &'static Key, value: &Value) {
-        // An empty port disables the listener in Pulsar, so it must not fall back to the default.
-        let disables_listener =
-            key.is_supported() && key.kind == Kind::Port && value.text.is_empty();
-        if key.is_unset(&value.text) && !disables_listener {
+        if key.is_unset(&value.text) {
+            // An empty port disables the listener in Pulsar; it does not fall back to the default.
+            match key.name {
+                "brokerServicePort" => self.settings.binary_port_enabled = false,
+                "webServicePort" => self.settings.web_port_enabled = false,
+                _ => {}
+            }
             return;
         }
         let Some(typed) = key.parse(&value.text) else {
@@ -183,6 +201,13 @@ impl Validator {
             .get(name)
             .map_or(key.default, |config| config.text.as_str());
         if !key.is_unset(&value.text) && !key.kind.is_equivalent(&value.text, effective) {
+            if SECURITY_SWITCHES.contains(&name) && !key.is_default(&value.text) {
+                self.errors.push(ConfigError::Conflict(format!(
+                    "{name}={} ({}) must not be ignored: name the variable PULSAR_PREFIX_{name}",
+                    printable(&value.text),
+                    value.origin
+                )));
+            }
             self.unprefixed.push(name.to_owned());
         }
     }

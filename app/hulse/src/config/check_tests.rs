@@ -262,9 +262,9 @@ fn listeners_must_have_addresses_and_a_proxy_where_they_are_encrypted() {
         "{output:?}"
     );
     assert!(output[1].contains("listener beside"), "{output:?}");
-    let output = error(&["bindAddresses=outside:pulsar+ssl://0.0.0.0:6653"]);
+    let output = error(&["bindAddresses=outside:http://0.0.0.0:6653"]);
     assert!(
-        output.starts_with("bindAddresses=outside:pulsar+ssl://0.0.0.0:6653 (--set) is not allowed: expected NAME:pulsar://"),
+        output.starts_with("bindAddresses=outside:http://0.0.0.0:6653 (--set) is not allowed: expected NAME:pulsar://"),
         "{output}"
     );
     assert!(error(&["advertisedListeners=b.example"]).contains("advertisedListeners=b.example"));

@@ -11,12 +11,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// Stores a value in the settings. Returns `None` if the value is invalid.
-type Setter = fn(&mut BrokerSettings, TypedValue<'_>) -> Option<()>;
+pub(super) type Setter = fn(&mut BrokerSettings, TypedValue<'_>) -> Option<()>;
 
 const MIB: u64 = 1024 * 1024;
 
 /// The setter of every supported key.
-pub const SETTERS: &[(&str, Setter)] = &[
+pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
+    let tables = [
+        // One table per feature.
+        SETTERS,
+        super::tls::SETTERS,
+    ];
+    tables.into_iter().flatten()
+}
+
+const SETTERS: &[(&str, Setter)] = &[
     ("brokerServicePort", |s, v| {
         set(&mut s.binary_port, number(v))
     }),
@@ -395,7 +404,7 @@ pub const SETTERS: &[(&str, Setter)] = &[
 
 /// Stores the value of a supported key. Returns `None` if the value is invalid.
 pub fn apply(key: &str, value: TypedValue<'_>, settings: &mut BrokerSettings) -> Option<()> {
-    let (_, apply) = SETTERS.iter().find(|(name, _)| *name == key)?;
+    let (_, apply) = all().find(|(name, _)| *name == key)?;
     apply(settings, value)
 }
 

@@ -1,5 +1,5 @@
 use super::kind::Kind;
-use super::setters::{SETTERS, apply};
+use super::setters::{all, apply};
 use super::table::{Class, find, keys};
 use hulse_broker::BrokerSettings;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ fn exactly_the_supported_keys_have_a_setter() {
         .filter(|key| key.is_supported())
         .map(|key| key.name)
         .collect();
-    let mut with_setter: Vec<&str> = SETTERS.iter().map(|(name, _)| *name).collect();
+    let mut with_setter: Vec<&str> = all().map(|(name, _)| *name).collect();
     supported.sort_unstable();
     with_setter.sort_unstable();
     assert_eq!(supported, with_setter);
@@ -42,9 +42,9 @@ fn exactly_the_supported_keys_have_a_setter() {
 #[test]
 fn the_defaults_of_the_table_are_those_of_the_broker() {
     let mut settings = BrokerSettings::default();
-    for (name, _) in SETTERS {
+    for (name, _) in all() {
         let key = find(name).unwrap();
-        if key.default.is_empty() && matches!(key.kind, Kind::Int) {
+        if key.default.is_empty() && matches!(key.kind, Kind::Int | Kind::Port) {
             // An unset number is never applied.
             continue;
         }
@@ -56,7 +56,7 @@ fn the_defaults_of_the_table_are_those_of_the_broker() {
 
 #[test]
 fn boundary_values_change_the_settings() {
-    for (name, _) in SETTERS {
+    for (name, _) in all() {
         let key = find(name).unwrap();
         let ends: Vec<String> = match key.kind {
             Kind::Bool => vec!["true".into(), "false".into()],

@@ -31,4 +31,5 @@ mod stale_metadata;
 mod start_and_stop;
 mod support;
 mod suspend;
+mod tls;
 mod transcripts;

@@ -7,8 +7,13 @@ use std::process::{Child, Command, Stdio};
 
 /// Starts a recorder on a free port and returns its URL.
 fn record(broker: &Broker, file: &Path) -> (Child, String) {
-    let mut command = hulse(&["record", "--listen", "127.0.0.1:0", "--to", &broker.url]);
+    record_with(&["--to", &broker.url], file)
+}
+
+pub fn record_with(options: &[&str], file: &Path) -> (Child, String) {
+    let mut command = hulse(&["record", "--listen", "127.0.0.1:0"]);
     let mut child = command
+        .args(options)
         .arg("--file")
         .arg(file)
         .stderr(Stdio::piped())
@@ -28,7 +33,7 @@ fn record(broker: &Broker, file: &Path) -> (Child, String) {
     (child, url)
 }
 
-fn stop(mut recorder: Child) {
+pub fn stop(mut recorder: Child) {
     let pid = recorder.id().to_string();
     let sent = Command::new("kill").args(["-INT", &pid]).status().unwrap();
     assert!(sent.success());
@@ -86,9 +91,9 @@ fn a_recorder_that_cannot_work_says_why() {
     let (code, text) = run_failing(&["record", "--to", "localhost"]);
     assert_eq!(code, Some(2));
     assert!(text.contains("expected pulsar://host:port"), "{text}");
-    let (code, text) = run_failing(&["record", "--to", "pulsar+ssl://localhost:6651"]);
+    let (code, text) = run_failing(&["record", "--tls-allow-insecure"]);
     assert_eq!(code, Some(2));
-    assert!(text.contains("does not support TLS"), "{text}");
+    assert!(text.contains("need a pulsar+ssl://"), "{text}");
     let (code, text) = run_failing(&["record", "--listen", "203.0.113.1:1"]);
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot listen on 203.0.113.1:1"), "{text}");

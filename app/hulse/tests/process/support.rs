@@ -19,6 +19,9 @@ pub struct Broker {
     pub binary: String,
     /// `127.0.0.1:PORT`
     pub web: String,
+    /// All URLs of the ready line. Without plain ports, the fields above have no host.
+    #[allow(dead_code, reason = "shared with another test suite")]
+    pub urls: Vec<String>,
 }
 
 /// `hulse`, with nothing on its stdin.
@@ -61,12 +64,12 @@ impl Broker {
         let mut out = BufReader::new(child.stdout.take().unwrap());
         let mut line = String::new();
         out.read_line(&mut line).unwrap();
+        let urls = line.split_whitespace().filter(|word| word.contains("://"));
+        let urls: Vec<String> = urls.map(str::to_owned).collect();
+        assert!(urls.len() >= 2, "expected the ready line, got {line:?}");
         let word = |scheme: &str| {
-            let word = line
-                .split_whitespace()
-                .find_map(|word| word.strip_prefix(scheme));
-            word.unwrap_or_else(|| panic!("expected the ready line, got {line:?}"))
-                .to_owned()
+            let word = urls.iter().find_map(|url| url.strip_prefix(scheme));
+            word.unwrap_or_default().to_owned()
         };
         let (binary, web) = (word("pulsar://"), word("http://"));
         Broker {
@@ -75,6 +78,7 @@ impl Broker {
             url: format!("pulsar://{binary}"),
             binary,
             web,
+            urls,
         }
     }
 

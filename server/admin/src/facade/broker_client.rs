@@ -4,9 +4,14 @@ use super::keyed_limiter::KeyedLimiter;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
+use hulse_tls::Connector;
+use hulse_tls::rustls::ClientConfig;
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use std::error::Error;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// Each takes one of the other broker's HTTP connections.
@@ -21,8 +26,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
+
 pub struct BrokerClient {
-    client: Client<HttpConnector, Body>,
+    tls: Connector,
+    /// With the TLS configuration that it was built from.
+    client: Mutex<(Arc<ClientConfig>, HttpClient)>,
     limiter: KeyedLimiter,
 }
 
@@ -36,18 +45,36 @@ pub enum SendError {
     Failed(String),
 }
 
+fn http_client(tls: Arc<ClientConfig>) -> (Arc<ClientConfig>, HttpClient) {
+    let mut connector = HttpConnector::new();
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    connector.set_nodelay(true);
+    connector.enforce_http(false);
+    let client = Client::builder(TokioExecutor::new())
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(IDLE_TIMEOUT)
+        .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_BROKER_MAX)
+        .build(HttpsConnector::from((connector, Arc::clone(&tls))));
+    (tls, client)
+}
+
 impl BrokerClient {
-    pub fn new() -> BrokerClient {
-        let mut connector = HttpConnector::new();
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        connector.set_nodelay(true);
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_BROKER_MAX)
-            .build(connector);
-        let limiter = KeyedLimiter::new(REQUESTS_PER_BROKER_MAX);
-        BrokerClient { client, limiter }
+    pub fn new(tls: Connector) -> BrokerClient {
+        BrokerClient {
+            client: Mutex::new(http_client(tls.config())),
+            tls,
+            limiter: KeyedLimiter::new(REQUESTS_PER_BROKER_MAX),
+        }
+    }
+
+    /// The client for the current certificates.
+    fn client(&self) -> HttpClient {
+        let config = self.tls.config();
+        let mut client = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        if !Arc::ptr_eq(&client.0, &config) {
+            *client = http_client(config);
+        }
+        client.1.clone()
     }
 
     /// Posts JSON and returns the body of a successful response. The caller sets the time limit.
@@ -58,11 +85,14 @@ impl BrokerClient {
             .map_err(|error| SendError::Failed(format!("invalid broker URL {url}: {error}")))?;
         let _permit = self.limiter.acquire(url).await;
         let response =
-            self.client
+            self.client()
                 .request(request)
                 .await
                 .map_err(|error| match error.is_connect() {
-                    true => SendError::NotSent(format!("cannot connect to {url}")),
+                    true => SendError::NotSent({
+                        let cause = error.source().map(|cause| format!(": {cause}"));
+                        format!("cannot connect to {url}{}", cause.unwrap_or_default())
+                    }),
                     false => SendError::NoResponse(format!("no response from {url}: {error}")),
                 })?;
         let (head, body) = response.into_parts();

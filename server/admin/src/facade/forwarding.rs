@@ -9,7 +9,9 @@ use super::topic_requests::{TopicCall, TopicReply, not_ready};
 use crate::http::error::{ApiError, ApiResult};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
-use hulse_broker::handle::{Assign, BrokerAddress, ClusterError, ClusterHandle, Route, Target};
+use hulse_broker::handle::{
+    Assign, BrokerAddress, ClusterError, ClusterHandle, Route, Target, Urls,
+};
 use hulse_events::{BrokerError, ErrorCode};
 use hulse_model::{Bundle, NamespaceName};
 use serde::{Deserialize, Serialize};
@@ -56,6 +58,8 @@ pub enum Answer {
     /// The request was not executed; it is for the broker at this URL.
     Redirect {
         url: String,
+        #[serde(default)]
+        url_tls: Option<String>,
         authoritative: bool,
     },
     /// The request was not executed and may be repeated.
@@ -80,13 +84,18 @@ impl BrokerFacade {
     async fn follow_redirects(&self, call: &TopicCall) -> Answer {
         let mut answer = self.answer_topic(call, false).await;
         for _ in 0..REDIRECTS_MAX {
-            let Answer::Redirect { url, authoritative } = answer else {
+            let Answer::Redirect {
+                url,
+                url_tls,
+                authoritative,
+            } = answer
+            else {
                 break;
             };
             let call = call.clone();
             answer = self
                 .send(
-                    &url,
+                    (url, url_tls),
                     Forwarded::Topic {
                         call,
                         authoritative,
@@ -195,13 +204,22 @@ impl BrokerFacade {
             return self.answer(request).await;
         }
         match redirect(broker, false) {
-            Answer::Redirect { url, .. } => self.send(&url, request).await,
+            Answer::Redirect { url, url_tls, .. } => self.send((url, url_tls), request).await,
             failure => failure,
         }
     }
 
-    async fn send(&self, url: &str, request: Forwarded) -> Answer {
+    async fn send(&self, (url, tls): (String, Option<String>), request: Forwarded) -> Answer {
         let failed = |reason| Answer::Failed(BrokerError::new(ErrorCode::UnknownError, reason));
+        let urls = Urls {
+            plain: Some(url.clone()),
+            tls,
+        };
+        let Some(url) = urls.select(self.settings().tls.client_enabled) else {
+            return failed(format!(
+                "the broker at {url} has no TLS port, but brokerClientTlsEnabled is set"
+            ));
+        };
         let json = match serde_json::to_vec(&request) {
             Ok(json) => json,
             Err(error) => return failed(format!("cannot encode the request: {error}")),
@@ -284,8 +302,12 @@ async fn retry<F: Future<Output = Answer>>(
 }
 
 fn redirect(broker: &BrokerAddress, authoritative: bool) -> Answer {
-    match broker.web_url.clone() {
-        Some(url) => Answer::Redirect { url, authoritative },
+    match Urls::web_of(broker).select(false) {
+        Some(url) => Answer::Redirect {
+            url: url.to_owned(),
+            url_tls: broker.web_url_tls.clone(),
+            authoritative,
+        },
         None => refusal(ClusterError::Precondition(format!(
             "broker {} has no HTTP URL",
             broker.id

@@ -3,22 +3,28 @@
 //!
 //! Each connection uses a file descriptor that binary protocol clients may need.
 
+use super::transport::Transport;
 use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
+use futures_util::future::select_all;
+use hulse_broker::handle::{Admission, Port, Ticket};
+use hulse_tls::PeerCertificate;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Further connections wait in the kernel's accept queue.
 pub(super) const HTTP_CONNECTIONS_MAX: usize = 256;
+
+/// The share of connections that may be unauthenticated, with TLS or authentication on.
+const UNAUTHENTICATED_MAX: usize = HTTP_CONNECTIONS_MAX / 2;
 
 /// How long a connection may go without reading or writing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +35,10 @@ const REQUEST_READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A listener with a connection limit.
 pub struct HttpListener {
-    listener: TcpListener,
+    ports: Vec<Port>,
     permits: Arc<Semaphore>,
+    admission: Arc<Admission>,
+    authenticates: bool,
 }
 
 /// A connection that enforces the timeouts.
@@ -51,6 +59,10 @@ pub struct ActiveRequests(Arc<ConnectionState>);
 struct ConnectionState {
     peer: SocketAddr,
     count: AtomicUsize,
+    /// Set when a TLS handshake completes, with the client's verified certificate.
+    tls: Arc<OnceLock<Option<PeerCertificate>>>,
+    /// Held until a request has authenticated.
+    ticket: Mutex<Option<Ticket>>,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -61,6 +73,31 @@ impl ActiveRequests {
     /// The client's address.
     pub fn peer(&self) -> SocketAddr {
         self.0.peer
+    }
+
+    /// Whether the connection uses TLS.
+    pub fn is_tls(&self) -> bool {
+        self.0.tls.get().is_some()
+    }
+
+    /// The common name of the client's verified certificate.
+    pub fn certificate_name(&self) -> Option<&str> {
+        self.0.tls.get()?.as_ref()?.common_name()
+    }
+
+    /// Exempts the connection from the limit of unauthenticated ones.
+    pub fn mark_authenticated(&self) {
+        self.ticket().take();
+    }
+
+    fn ticket(&self) -> MutexGuard<'_, Option<Ticket>> {
+        self.0.ticket.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Whether the connection must make room for a new one. Wakes the task when that changes.
+    fn is_evicted(&self, context: &mut Context<'_>) -> bool {
+        let mut ticket = self.ticket();
+        (ticket.as_mut()).is_some_and(|ticket| Pin::new(ticket).poll(context).is_ready())
     }
 
     /// Marks a request as in progress.
@@ -83,17 +120,19 @@ impl Connected<IncomingStream<'_, HttpListener>> for ActiveRequests {
 }
 
 impl HttpListener {
-    /// Wraps a TCP listener.
-    pub fn new(listener: TcpListener) -> HttpListener {
+    /// Accepts on all of `ports`, which share the limits.
+    pub fn new(ports: Vec<Port>, authenticates: bool) -> HttpListener {
         HttpListener {
-            listener,
+            ports,
+            admission: Admission::new(UNAUTHENTICATED_MAX),
+            authenticates,
             permits: Arc::new(Semaphore::new(HTTP_CONNECTIONS_MAX)),
         }
     }
 }
 
 impl Listener for HttpListener {
-    type Io = HttpConnection<TcpStream>;
+    type Io = HttpConnection<Transport>;
     type Addr = SocketAddr;
 
     async fn accept(&mut self) -> (Self::Io, SocketAddr) {
@@ -102,14 +141,38 @@ impl Listener for HttpListener {
             let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
                 continue;
             };
+            // Neither port may starve the other.
+            self.ports.rotate_left(1);
             // axum's `accept` retries on errors and backs off when file descriptors run out.
-            let (socket, address) = Listener::accept(&mut self.listener).await;
-            return (HttpConnection::new(socket, address, permit), address);
+            let accepts =
+                (self.ports.iter_mut()).map(|port| Box::pin(Listener::accept(&mut port.listener)));
+            let ((socket, address), index, others) = select_all(accepts).await;
+            drop(others);
+            let acceptor = self.ports[index].acceptor.clone();
+            let ticket = match self.authenticates || acceptor.is_some() {
+                true => Some(self.admission.admit().await),
+                false => None,
+            };
+            let mut connection = HttpConnection::new(Transport::Closed, address, permit);
+            *connection.active_requests.ticket() = ticket;
+            connection.socket = match acceptor {
+                None => Transport::Open(socket.into()),
+                Some(acceptor) => {
+                    let admission = Arc::clone(&self.admission);
+                    let tls = Arc::clone(&connection.active_requests.0.tls);
+                    Transport::Handshaking(Box::pin(async move {
+                        let stream = admission.accept_tls(&acceptor, socket, address).await?;
+                        tls.get_or_init(|| stream.peer_certificate().cloned());
+                        Ok(stream)
+                    }))
+                }
+            };
+            return (connection, address);
         }
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+        Ok(self.ports[0].address)
     }
 }
 
@@ -120,6 +183,8 @@ impl<Io> HttpConnection<Io> {
             active_requests: ActiveRequests(Arc::new(ConnectionState {
                 peer,
                 count: AtomicUsize::new(0),
+                tls: Arc::default(),
+                ticket: Mutex::default(),
                 _permit: permit,
             })),
             idle_timer: Box::pin(sleep(IDLE_TIMEOUT)),
@@ -146,6 +211,9 @@ impl<Io> HttpConnection<Io> {
         context: &mut Context<'_>,
         attempt: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
+        if self.active_requests.is_evicted(context) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         match attempt {
             Poll::Ready(outcome) => {
                 self.idle_timer
@@ -206,11 +274,16 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for HttpConnection<Io> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_flush(context)
+        // Only TLS can keep a flush waiting. A completed one does not count as activity.
+        match Pin::new(&mut self.socket).poll_flush(context) {
+            Poll::Pending => self.apply_idle_timeout(context, Poll::Pending),
+            flushed => flushed,
+        }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.socket).poll_shutdown(context)
+        let attempt = Pin::new(&mut self.socket).poll_shutdown(context);
+        self.apply_idle_timeout(context, attempt)
     }
 }
 
@@ -218,6 +291,7 @@ impl<Io: AsyncWrite + Unpin> AsyncWrite for HttpConnection<Io> {
 mod tests {
     use super::*;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio::net::{TcpListener, TcpStream};
 
     const PEER: SocketAddr =
         SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
@@ -278,10 +352,36 @@ mod tests {
         assert_eq!(permits.available_permits(), 1);
     }
 
+    async fn listener(authenticates: bool) -> HttpListener {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = Port {
+            address: listener.local_addr().unwrap(),
+            listener,
+            acceptor: None,
+        };
+        HttpListener::new(vec![port], authenticates)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_unauthenticated_connection_makes_room_for_a_new_one() {
+        let mut listener = listener(true).await;
+        listener.admission = Admission::new(1);
+        let address = listener.local_addr().unwrap();
+        let mut clients = [(); 3].map(|()| std::net::TcpStream::connect(address).unwrap());
+        let (mut known, _) = listener.accept().await;
+        known.active_requests.mark_authenticated();
+        let (mut unknown, _) = listener.accept().await;
+        let _newest = listener.accept().await;
+        let closed = unknown.read_u8().await.unwrap_err();
+        assert_eq!(closed.kind(), io::ErrorKind::ConnectionAborted);
+        std::io::Write::write_all(&mut clients[0], b"x").unwrap();
+        tokio::time::resume();
+        assert_eq!(known.read_u8().await.unwrap(), b'x');
+    }
+
     #[tokio::test]
     async fn accept_waits_at_the_connection_limit() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut http_listener = HttpListener::new(listener);
+        let mut http_listener = listener(false).await;
         http_listener.permits = Arc::new(Semaphore::new(1));
         let address = http_listener.local_addr().unwrap();
         let _clients = [

@@ -1,7 +1,13 @@
 //! Redirects (307) to other brokers, with Pulsar's `authoritative` query parameter.
 
-use axum::http::Uri;
+use super::connections::ActiveRequests;
+use super::error::{ApiError, ApiResult};
+use axum::extract::{ConnectInfo, FromRequestParts};
+use axum::http::request::Parts;
+use axum::http::{Extensions, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
+use hulse_broker::handle::Urls;
+use std::convert::Infallible;
 
 const PARAMETER: &str = "authoritative=";
 
@@ -16,12 +22,39 @@ pub fn is_authoritative(uri: &Uri) -> bool {
     value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-/// Redirects to the same path and query below `url`.
-pub fn to(url: &str, uri: &Uri, authoritative: bool) -> Response {
+/// Whether a request came over TLS.
+#[derive(Clone, Copy)]
+pub struct OverTls(bool);
+
+impl OverTls {
+    pub fn of(extensions: &Extensions) -> OverTls {
+        let connection = extensions.get::<ConnectInfo<ActiveRequests>>();
+        OverTls(connection.is_some_and(|connection| connection.is_tls()))
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for OverTls {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<OverTls, Infallible> {
+        Ok(OverTls::of(&parts.extensions))
+    }
+}
+
+/// Redirects to the same path and query below one of `urls`. A request never leaves TLS, because
+/// the client would repeat its credentials in the clear.
+pub fn to(urls: &Urls, over_tls: OverTls, uri: &Uri, authoritative: bool) -> ApiResult<Response> {
+    let url = urls.select(over_tls.0).ok_or_else(|| {
+        let scheme = if over_tls.0 { "HTTPS" } else { "HTTP" };
+        ApiError::new(
+            412,
+            format!("the broker or cluster that serves this request has no {scheme} URL"),
+        )
+    })?;
     let others = parameters(uri).filter(|parameter| !parameter.starts_with(PARAMETER));
     let others: String = others.flat_map(|parameter| [parameter, "&"]).collect();
     // A cluster's service URL may end with a slash, or list several hosts.
     let url = url.split(',').next().unwrap_or(url).trim_end_matches('/');
     let location = format!("{url}{}?{others}{PARAMETER}{authoritative}", uri.path());
-    Redirect::temporary(&location).into_response()
+    Ok(Redirect::temporary(&location).into_response())
 }

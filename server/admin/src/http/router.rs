@@ -68,8 +68,13 @@ async fn check_and_handle(
         .authorize(principal, route.permission, &target)?;
     let authoritative = redirect::is_authoritative(request.uri());
     let owner = owner(&api, route.runs_on, &target, authoritative).await?;
-    if let Owner::Remote { url, authoritative } = owner {
-        return Ok(redirect::to(&url, request.uri(), authoritative));
+    if let Owner::Remote {
+        urls,
+        authoritative,
+    } = owner
+    {
+        let over_tls = redirect::OverTls::of(request.extensions());
+        return redirect::to(&urls, over_tls, request.uri(), authoritative);
     }
     request.extensions_mut().insert(target);
     Ok((route.handler)(request, api).await)

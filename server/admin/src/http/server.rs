@@ -12,9 +12,8 @@ use axum::http::Uri;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::MethodRouter;
-use hulse_broker::handle::BrokerStage;
+use hulse_broker::handle::{BrokerStage, Port};
 use std::sync::Arc;
-use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
 /// Request body size limit. Namespace policies are the largest bodies.
@@ -47,9 +46,10 @@ struct BodyMemory {
 pub async fn serve(
     router: MethodRouter,
     broker: BrokerFacade,
-    listener: TcpListener,
+    ports: Vec<Port>,
     mut stage: watch::Receiver<BrokerStage>,
 ) {
+    let authenticates = false;
     let memory = BodyMemory {
         large: Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize)),
         parsed: Arc::new(Semaphore::new(PARSED_BODIES_BYTES_MAX as usize)),
@@ -59,7 +59,7 @@ pub async fn serve(
         .layer(from_fn_with_state(memory, read_body))
         .layer(from_fn_with_state(RequestLog::new(broker), log_request))
         .into_make_service_with_connect_info::<ActiveRequests>();
-    let served = axum::serve(HttpListener::new(listener), service)
+    let served = axum::serve(HttpListener::new(ports, authenticates), service)
         .with_graceful_shutdown(async move {
             let _ = stage.wait_for(|stage| *stage == BrokerStage::Stopped).await;
         })

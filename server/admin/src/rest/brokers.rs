@@ -5,6 +5,7 @@ use super::prelude::*;
 use crate::http::redirect;
 use axum::http::Uri;
 use hulse_broker::dynamic_configuration;
+use hulse_broker::handle::Urls;
 use hulse_model::Bundle;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,6 +66,7 @@ struct HealthQuery {
 #[serde(rename_all = "camelCase")]
 struct ClusterData {
     service_url: Option<String>,
+    service_url_tls: Option<String>,
 }
 
 async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
@@ -76,7 +78,12 @@ async fn list(broker: BrokerFacade) -> ApiResult<Json<Vec<String>>> {
 }
 
 /// Another cluster answers for itself. A standalone broker ignores the name, as in Pulsar.
-async fn list_of_cluster(broker: BrokerFacade, target: Target, uri: Uri) -> ApiResult<Response> {
+async fn list_of_cluster(
+    broker: BrokerFacade,
+    target: Target,
+    over_tls: redirect::OverTls,
+    uri: Uri,
+) -> ApiResult<Response> {
     let cluster = target.parameter("cluster").to_owned();
     if broker.cluster().is_none() || cluster == broker.settings().cluster {
         return Ok(list(broker).await?.into_response());
@@ -85,8 +92,12 @@ async fn list_of_cluster(broker: BrokerFacade, target: Target, uri: Uri) -> ApiR
     let data: ClusterData = broker
         .metadata(ResourceRequest::Cluster { cluster })
         .await?;
-    let url = data.service_url.filter(|url| !url.is_empty());
-    Ok(redirect::to(&url.ok_or(no_url)?, &uri, false))
+    let urls = Urls {
+        plain: data.service_url.filter(|url| !url.is_empty()),
+        tls: data.service_url_tls.filter(|url| !url.is_empty()),
+    };
+    urls.select(false).ok_or(no_url)?;
+    redirect::to(&urls, over_tls, &uri, false)
 }
 
 async fn leader(broker: BrokerFacade) -> ApiResult<Json<BrokerInfo>> {
@@ -100,7 +111,10 @@ async fn leader(broker: BrokerFacade) -> ApiResult<Json<BrokerInfo>> {
     let leader = leader.ok_or_else(|| ApiError::new(404, "Couldn't find leader broker"))?;
     Ok(Json(BrokerInfo {
         broker_id: leader.id.clone(),
-        service_url: leader.web_url.clone().unwrap_or_default(),
+        service_url: Urls::web_of(&leader)
+            .select(false)
+            .unwrap_or_default()
+            .to_owned(),
     }))
 }
 
@@ -148,15 +162,13 @@ fn unknown(id: &str) -> ApiError {
 async fn health(
     broker: BrokerFacade,
     Query(query): Query<HealthQuery>,
+    over_tls: redirect::OverTls,
     uri: Uri,
 ) -> ApiResult<Response> {
     let is_other = |id: &String| broker.cluster().is_some() && !id.is_empty() && id != broker.id();
     if let Some(id) = query.broker_id.filter(is_other) {
-        let url = broker
-            .find_broker(&id)
-            .await?
-            .and_then(|other| other.web_url.clone());
-        return Ok(redirect::to(&url.ok_or_else(|| unknown(&id))?, &uri, false));
+        let other = broker.find_broker(&id).await?.ok_or_else(|| unknown(&id))?;
+        return redirect::to(&Urls::web_of(&other), over_tls, &uri, false);
     }
     broker.check_health().await?;
     Ok("ok".into_response())

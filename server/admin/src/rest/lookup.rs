@@ -38,6 +38,7 @@ async fn lookup(
     Topic(topic): Topic,
     Query(query): Query<LookupQuery>,
     headers: HeaderMap,
+    over_tls: redirect::OverTls,
     mut uri: Uri,
 ) -> ApiResult<Response> {
     let header = headers.get("X-Pulsar-ListenerName");
@@ -51,13 +52,20 @@ async fn lookup(
         .route(target, redirect::is_authoritative(&uri))
         .await?;
     let (urls, web_urls) = match &route {
-        Route::Local => (own_urls, (Some(broker.web_url()), broker.web_url_tls())),
+        Route::Local => {
+            let web = broker.web_urls();
+            (own_urls, (web.plain.as_deref(), web.tls.as_deref()))
+        }
         Route::Owner(owner) => {
             let web_urls = (owner.web_url.as_deref(), owner.web_url_tls.as_deref());
             (service_urls(owner, listener)?, web_urls)
         }
         _ => {
-            let Owner::Remote { url, authoritative } = Owner::of(route)? else {
+            let Owner::Remote {
+                urls,
+                authoritative,
+            } = Owner::of(route)
+            else {
                 return Err(ApiError::new(
                     503,
                     format!("{topic} has no owner; try again"),
@@ -69,7 +77,7 @@ async fn lookup(
                 let with_listener = format!("{path}?listenerName={}&{query}", url_encode(listener));
                 uri = with_listener.parse().unwrap_or(uri);
             }
-            return Ok(redirect::to(&url, &uri, authoritative));
+            return redirect::to(&urls, over_tls, &uri, authoritative);
         }
     };
     match broker.lookup(&topic).await {

@@ -94,6 +94,7 @@ async fn split(
 async fn split_largest(
     api: Api,
     Namespace(namespace): Namespace,
+    over_tls: redirect::OverTls,
     uri: Uri,
     Query(query): Query<SplitQuery>,
     JsonBody(positions): JsonBody<Option<Vec<i64>>>,
@@ -103,7 +104,11 @@ async fn split_largest(
     let owner = api
         .ownership
         .owner_of(ServiceUnit::Bundle(&namespace, &range), false);
-    let Owner::Remote { url, authoritative } = owner.await? else {
+    let Owner::Remote {
+        urls,
+        authoritative,
+    } = owner.await?
+    else {
         return Ok(split_locally(&api.broker, bundle, query, positions)
             .await?
             .into_response());
@@ -113,11 +118,12 @@ async fn split_largest(
         "{namespace}{range}/split?{}",
         uri.query().unwrap_or_default()
     );
-    Ok(redirect::to(
-        &url,
+    redirect::to(
+        &urls,
+        over_tls,
         &named.parse().unwrap_or(uri),
         authoritative,
-    ))
+    )
 }
 
 async fn largest(broker: &BrokerFacade, namespace: &NamespaceName) -> ApiResult<Bundle> {

@@ -4,10 +4,10 @@
 //! dropped and its producers are rejected; the source topics keep the messages and try again. The
 //! queues are bounded by the shard's limits on dead letters in flight.
 
-use crate::handle::{Assign, ClusterHandle, Route, Target};
+use crate::handle::{Assign, ClusterHandle, Route, Target, Urls};
 use crate::threads::shard_inbox::ShardInbox;
 use hulse_client_core::{ClientEvent, ClientRequest, CreateProducer, EncodedEntry};
-use hulse_connection::Connection;
+use hulse_connection::{Connection, ConnectionSettings};
 use hulse_events::{BrokerError, ErrorCode, SessionEvent, ToTopic, TopicCommand};
 use hulse_model::{ProducerId, TopicName};
 use hulse_session::DEAD_LETTER_PRODUCER_PROPERTY;
@@ -22,10 +22,18 @@ use tokio::time::{Instant, sleep_until};
 /// A connection is dropped when it has been idle or without a response for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
+/// How to connect to the brokers of the cluster.
+#[derive(Clone)]
+pub(crate) struct Peers {
+    pub own_urls: Urls,
+    pub needs_tls: bool,
+    pub connector: hulse_tls::Connector,
+}
+
 /// Starts the task that takes one shard's `remote_dead_letters`.
 pub(crate) fn start(
     cluster: ClusterHandle,
-    own_url: String,
+    peers: Peers,
     inbox: Arc<ShardInbox>,
 ) -> UnboundedSender<ToTopic> {
     let (sender, mut commands) = unbounded_channel::<ToTopic>();
@@ -50,7 +58,7 @@ pub(crate) fn start(
                 inbox: Arc::clone(&inbox),
                 producers: BTreeSet::new(),
             };
-            tokio::spawn(forwarder.run(cluster.clone(), own_url.clone()));
+            tokio::spawn(forwarder.run(cluster.clone(), peers.clone()));
         }
     });
     sender
@@ -65,8 +73,8 @@ struct Forwarder {
 }
 
 impl Forwarder {
-    async fn run(mut self, cluster: ClusterHandle, own_url: String) {
-        let reason = match self.forward(&cluster, &own_url).await {
+    async fn run(mut self, cluster: ClusterHandle, peers: Peers) {
+        let reason = match self.forward(&cluster, &peers).await {
             Ok(()) => return,
             Err(error) => error.to_string(),
         };
@@ -85,18 +93,26 @@ impl Forwarder {
     async fn forward(
         &mut self,
         cluster: &ClusterHandle,
-        own_url: &str,
+        peers: &Peers,
     ) -> Result<(), Box<dyn Error + Send + Sync>> {
-        let url = match cluster
+        let urls = match cluster
             .lookup(Target::Topic(self.topic.clone()), Assign::Yes)
             .await?
         {
-            Route::Local => Some(own_url.to_owned()),
-            Route::Owner(broker) | Route::Redirect { broker, .. } => broker.binary_url.clone(),
-            Route::PeerCluster(_) | Route::Unowned => None,
+            Route::Local => peers.own_urls.clone(),
+            Route::Owner(broker) | Route::Redirect { broker, .. } => Urls::binary_of(&broker),
+            Route::PeerCluster(_) | Route::Unowned => {
+                return Err("no broker of this cluster serves the topic".into());
+            }
         };
-        let url = url.ok_or("no broker of this cluster serves the topic")?;
-        let mut connection = Connection::open_with(&url, usize::MAX).await?;
+        let url = urls.select(peers.needs_tls);
+        let url = url.ok_or("its broker has no TLS port, but brokerClientTlsEnabled is set")?;
+        let settings = ConnectionSettings {
+            pending_sends_max: usize::MAX,
+            tls: peers.connector.clone(),
+            ..ConnectionSettings::default()
+        };
+        let mut connection = Connection::open_with_settings(url, settings).await?;
         // The first producer may follow redirects, which needs the connection to itself.
         let mut has_found_owner = false;
         let mut deadline = Instant::now() + SILENCE_MAX;

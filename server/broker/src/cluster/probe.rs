@@ -73,5 +73,6 @@ impl Prober {
 }
 
 fn http_address(broker: &BrokerAddress) -> Option<&str> {
-    broker.web_url.as_deref()?.strip_prefix("http://")
+    let url = broker.web_url.as_ref().or(broker.web_url_tls.as_ref())?;
+    url.split_once("://").map(|(_, address)| address)
 }

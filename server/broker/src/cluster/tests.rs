@@ -25,7 +25,7 @@ struct Member {
     broker: Broker,
     cluster: ClusterHandle,
     /// Keeps the HTTP port open for the probes of other brokers.
-    _web: TcpListener,
+    _web: Vec<crate::handle::Port>,
 }
 
 struct Client {

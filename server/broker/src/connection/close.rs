@@ -4,7 +4,7 @@ use super::{Connection, ExitReason};
 use hulse_session::{CloseReason, WrittenFrames};
 use std::io;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
 
 /// How long the peer may take to read the final frames.
@@ -20,7 +20,7 @@ impl Connection {
             let mut written = WrittenFrames::new();
             // Frames queued after an evicted entry can no longer be sent.
             while !self.outbox.is_empty() && self.outbox.next_to_reload().is_none() {
-                self.outbox.write(&self.socket, &mut written)?;
+                self.outbox.write(&mut self.socket, &mut written)?;
                 if !self.outbox.is_empty() {
                     self.socket.writable().await?;
                 }
@@ -48,8 +48,7 @@ impl Connection {
 
 /// Shuts down the write side and briefly waits for the peer to close. Closing a socket with unread
 /// data resets the connection, which can make the peer lose the final frames.
-pub async fn linger(mut socket: TcpStream) {
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+pub async fn linger(mut socket: impl AsyncRead + AsyncWrite + Unpin) {
     let draining = async {
         socket.shutdown().await?;
         let mut discard = [0; 1024];

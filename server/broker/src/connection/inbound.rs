@@ -4,8 +4,8 @@ use bytes::BytesMut;
 use hulse_pulsar_wire::frame::{
     Frame, FrameError, check_command_size, decode_frame, missing_bytes,
 };
+use hulse_tls::Socket;
 use std::io;
-use tokio::net::TcpStream;
 
 /// Read size for a quiet connection.
 const READ_BYTES_MIN: usize = 4 * 1024;
@@ -92,7 +92,7 @@ impl Inbound {
     /// `is_memory_low` reduces the read size.
     pub fn read(
         &mut self,
-        socket: &TcpStream,
+        socket: &mut Socket,
         has_permit: bool,
         is_memory_low: bool,
     ) -> io::Result<ReadOutcome> {

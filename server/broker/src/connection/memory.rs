@@ -5,8 +5,8 @@ use super::Connection;
 use crate::memory_manager::{MemoryManager, WRITE_STALL_MAX};
 use hulse_events::{AdminOp, AdminResult, EntrySelector, ToTopic, TopicCommand};
 use hulse_session::entry_for_delivery;
+use hulse_tls::Socket;
 use std::io;
-use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 impl Connection {
@@ -91,7 +91,7 @@ impl Connection {
 /// Waits until the socket is writable and, if the next entry was evicted, until there is memory to
 /// reload it.
 pub(super) async fn wait_writable(
-    socket: &TcpStream,
+    socket: &Socket,
     is_evicted: bool,
     memory: &MemoryManager,
 ) -> io::Result<()> {

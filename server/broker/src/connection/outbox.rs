@@ -8,9 +8,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use hulse_model::{Position, TopicName};
 use hulse_pulsar_wire::frame::{encode_command, encode_payload_header};
 use hulse_session::{OutFrame, WriteToken, WrittenFrames};
+use hulse_tls::Socket;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use tokio::net::TcpStream;
 
 /// Slices per vectored write. Linux accepts up to 1024.
 const SLICES_MAX: usize = 64;
@@ -165,7 +165,7 @@ impl Outbox {
 
     /// Writes until the socket would block or nothing writable is left. Adds the tokens of fully
     /// written frames to `written`.
-    pub fn write(&mut self, socket: &TcpStream, written: &mut WrittenFrames) -> io::Result<()> {
+    pub fn write(&mut self, socket: &mut Socket, written: &mut WrittenFrames) -> io::Result<()> {
         self.finish_chunk();
         while self.chunks.front().is_some_and(|chunk| !chunk.is_empty()) {
             let sent = {

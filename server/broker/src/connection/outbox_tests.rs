@@ -10,12 +10,12 @@ use hulse_session::{OutFrame, WrittenFrames, handshake_error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-async fn pair() -> (TcpStream, TcpStream) {
+async fn pair() -> (hulse_tls::Socket, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap())
         .await
         .unwrap();
-    (listener.accept().await.unwrap().0, client)
+    (listener.accept().await.unwrap().0.into(), client)
 }
 
 fn send_command() -> BaseCommand {
@@ -36,7 +36,7 @@ fn with_payload(bytes: usize) -> OutFrame {
 
 #[tokio::test]
 async fn partial_writes_preserve_frames_and_order() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let sizes = [1, 512, 513, 300_000, 3, 4_000_000, 100];
     let mut outbox = Outbox::default();
     for size in sizes {
@@ -56,7 +56,7 @@ async fn partial_writes_preserve_frames_and_order() {
     });
     let mut written = WrittenFrames::new();
     while !outbox.is_empty() {
-        outbox.write(&ours, &mut written).unwrap();
+        outbox.write(&mut ours, &mut written).unwrap();
         if !outbox.is_empty() {
             ours.writable().await.unwrap();
         }
@@ -68,12 +68,12 @@ async fn partial_writes_preserve_frames_and_order() {
 
 #[tokio::test]
 async fn a_frame_counts_as_written_only_when_its_last_byte_is() {
-    let (ours, theirs) = pair().await;
+    let (mut ours, theirs) = pair().await;
     let mut outbox = Outbox::default();
     // Exceeds the socket buffers, and the peer does not read.
     outbox.push(with_payload(64_000_000));
     let mut written = WrittenFrames::new();
-    outbox.write(&ours, &mut written).unwrap();
+    outbox.write(&mut ours, &mut written).unwrap();
     assert!(written.is_empty());
     assert!(!outbox.is_empty());
     assert!(outbox.written_bytes() > 0);
@@ -82,7 +82,7 @@ async fn a_frame_counts_as_written_only_when_its_last_byte_is() {
 
 #[tokio::test]
 async fn fragmented_frames_are_reassembled() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 200_000, &mut bytes);
     bytes.extend_from_slice(&vec![9; 200_000]);
@@ -97,7 +97,10 @@ async fn fragmented_frames_are_reassembled() {
     let mut found = 0;
     while found < 2 {
         ours.readable().await.unwrap();
-        assert_ne!(inbound.read(&ours, false, false).unwrap(), ReadOutcome::Eof);
+        assert_ne!(
+            inbound.read(&mut ours, false, false).unwrap(),
+            ReadOutcome::Eof
+        );
         while let Some(frame) = inbound.next_frame(true).unwrap() {
             assert_eq!(frame.payload.unwrap().len(), 200_000);
             found += 1;
@@ -105,19 +108,22 @@ async fn fragmented_frames_are_reassembled() {
     }
     drop(writing.await.unwrap());
     ours.readable().await.unwrap();
-    assert_eq!(inbound.read(&ours, false, false).unwrap(), ReadOutcome::Eof);
+    assert_eq!(
+        inbound.read(&mut ours, false, false).unwrap(),
+        ReadOutcome::Eof
+    );
 }
 
 #[tokio::test]
 async fn large_frames_are_rejected_before_the_handshake() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 100_000, &mut bytes);
     theirs.write_all(&bytes).await.unwrap();
     let mut inbound = Inbound::new(max_frame_size(5_000_000));
     ours.readable().await.unwrap();
     assert_eq!(
-        inbound.read(&ours, false, false).unwrap(),
+        inbound.read(&mut ours, false, false).unwrap(),
         ReadOutcome::Bytes(bytes.len())
     );
     let rejected = inbound.next_frame(false);
@@ -130,7 +136,7 @@ async fn large_frames_are_rejected_before_the_handshake() {
 
 #[tokio::test]
 async fn evicted_entries_are_restored_in_order() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let topic = TopicName::parse("persistent://public/default/t").unwrap();
     // Exceeds the socket buffers.
     let sizes = [9_000_000, 100, 513, 2_000_000, 5, 700_000];
@@ -142,7 +148,7 @@ async fn evicted_entries_are_restored_in_order() {
         outbox.push(frame);
     }
     let mut written = WrittenFrames::new();
-    outbox.write(&ours, &mut written).unwrap();
+    outbox.write(&mut ours, &mut written).unwrap();
     let buffered = outbox.buffered_bytes();
     assert!(buffered > 2_700_000 && outbox.may_evict());
     let at = Position::new(7, 1);
@@ -168,7 +174,7 @@ async fn evicted_entries_are_restored_in_order() {
             assert_eq!((&evicted.topic, evicted.position), (&topic, at));
             assert!(outbox.restore(&entry(large.next().unwrap())));
         }
-        outbox.write(&ours, &mut written).unwrap();
+        outbox.write(&mut ours, &mut written).unwrap();
         if !outbox.is_empty() {
             ours.writable().await.unwrap();
         }
@@ -188,15 +194,15 @@ async fn restore_rejects_a_shorter_entry() {
     outbox.evict(|_| Some((topic.clone(), Position::new(7, 1))));
     // Its header goes first.
     assert_eq!(outbox.next_to_reload(), None);
-    let (ours, _theirs) = pair().await;
-    outbox.write(&ours, &mut WrittenFrames::new()).unwrap();
+    let (mut ours, _theirs) = pair().await;
+    outbox.write(&mut ours, &mut WrittenFrames::new()).unwrap();
     assert!(outbox.next_to_reload().is_some());
     assert!(!outbox.restore(&Bytes::from_static(b"short")));
 }
 
 #[tokio::test]
 async fn large_message_is_detected_once_its_prefix_arrives() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 1_000_000, &mut bytes);
     let mut inbound = Inbound::new(max_frame_size(5_000_000));
@@ -204,26 +210,26 @@ async fn large_message_is_detected_once_its_prefix_arrives() {
     inbound.next_frame(true).unwrap();
     theirs.write_all(&bytes).await.unwrap();
     ours.readable().await.unwrap();
-    inbound.read(&ours, false, false).unwrap();
+    inbound.read(&mut ours, false, false).unwrap();
     assert_eq!(inbound.large_message(false), None);
     theirs.write_all(&vec![7; 999_999]).await.unwrap();
     while inbound.large_message(false).is_none() {
         ours.readable().await.unwrap();
-        inbound.read(&ours, false, false).unwrap();
+        inbound.read(&mut ours, false, false).unwrap();
     }
     let all = bytes.len() as u32 + 1_000_000;
     assert_eq!(inbound.large_message(false), Some(all));
     theirs.write_all(&[7]).await.unwrap();
     while inbound.next_frame(true).unwrap().is_none() {
         ours.readable().await.unwrap();
-        inbound.read(&ours, true, false).unwrap();
+        inbound.read(&mut ours, true, false).unwrap();
     }
     assert_eq!(inbound.large_message(false), None);
 }
 
 #[tokio::test]
 async fn full_batch_counts_as_large_when_memory_is_low() {
-    let (ours, mut theirs) = pair().await;
+    let (mut ours, mut theirs) = pair().await;
     let mut bytes = BytesMut::new();
     encode_payload_header(&send_command(), 128 * 1024, &mut bytes);
     bytes.extend_from_slice(&[7; 100 * 1024]);
@@ -233,7 +239,7 @@ async fn full_batch_counts_as_large_when_memory_is_low() {
     let mut held = 0;
     while inbound.large_message(true).is_none() {
         ours.readable().await.unwrap();
-        if let ReadOutcome::Bytes(count) = inbound.read(&ours, false, true).unwrap() {
+        if let ReadOutcome::Bytes(count) = inbound.read(&mut ours, false, true).unwrap() {
             held += count;
         }
     }

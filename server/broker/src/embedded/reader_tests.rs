@@ -24,14 +24,14 @@ fn backlog_reads_yield_to_light_writes() {
 
 #[test]
 fn no_pause_without_writes() {
-    assert_eq!(pauses(QUICK, MIB, |_| 0), []);
+    assert_eq!(pauses(QUICK, MIB, |_| 0), [Duration::ZERO; 0]);
 }
 
 #[test]
 fn no_pause_under_heavy_writes() {
-    assert_eq!(pauses(QUICK, MIB, |_| MIB / 32), []);
+    assert_eq!(pauses(QUICK, MIB, |_| MIB / 32), [Duration::ZERO; 0]);
     let in_bursts = |number: u32| if number.is_multiple_of(32) { MIB } else { 1024 };
-    assert_eq!(pauses(QUICK, MIB, in_bursts), []);
+    assert_eq!(pauses(QUICK, MIB, in_bursts), [Duration::ZERO; 0]);
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn idle_reader_earns_no_credit() {
 
 #[test]
 fn no_pause_after_small_reads() {
-    assert_eq!(pauses(QUICK, 64 * 1024, |_| 100), []);
+    assert_eq!(pauses(QUICK, 64 * 1024, |_| 100), [Duration::ZERO; 0]);
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! later changes.
 
 use super::MetadataClient;
+use crate::addresses::Urls;
 use bytes::Bytes;
 use hulse_metadata_store::{Expect, KeyKind, MetadataError, MetadataReply, MetadataRequest};
 use hulse_model::{Bundles, paths};
@@ -14,10 +15,10 @@ const DEFAULT_BUNDLES: u32 = 4;
 
 /// The service URLs of this cluster.
 pub struct ClusterUrls {
-    /// `http://host:port`.
-    pub web: String,
-    /// `pulsar://host:port`.
-    pub binary: String,
+    /// The HTTP and HTTPS URLs.
+    pub web: Urls,
+    /// The binary protocol's URLs.
+    pub binary: Urls,
 }
 
 /// The namespaces of a new cluster, with their tenants.
@@ -30,9 +31,17 @@ pub async fn initialize(
     cluster: &str,
     urls: &ClusterUrls,
 ) -> Result<(), MetadataError> {
-    let cluster_data = json!({
-        "serviceUrl": urls.web, "brokerServiceUrl": urls.binary, "brokerClientTlsEnabled": false
-    });
+    let mut cluster_data = json!({"brokerClientTlsEnabled": false});
+    for (field, url) in [
+        ("serviceUrl", &urls.web.plain),
+        ("serviceUrlTls", &urls.web.tls),
+        ("brokerServiceUrl", &urls.binary.plain),
+        ("brokerServiceUrlTls", &urls.binary.tls),
+    ] {
+        if let Some(url) = url {
+            cluster_data[field] = json!(url);
+        }
+    }
     let mut keys = vec![(paths::cluster(cluster), cluster_data.to_string())];
     for (tenant_name, namespace_name) in DEFAULT_NAMESPACES {
         let path = paths::tenant(tenant_name);

@@ -5,9 +5,13 @@ use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use serde_json::Value;
 
 fn urls() -> ClusterUrls {
+    let plain = |url: &str| crate::addresses::Urls {
+        plain: Some(url.to_owned()),
+        tls: None,
+    };
     ClusterUrls {
-        web: "http://h:8080".to_owned(),
-        binary: "pulsar://h:6650".to_owned(),
+        web: plain("http://h:8080"),
+        binary: plain("pulsar://h:6650"),
     }
 }
 
