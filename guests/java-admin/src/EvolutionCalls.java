@@ -70,7 +70,7 @@ final class EvolutionCalls {
             }
             s.get("AUTO_CONSUME", () -> generic);
         }
-        s.run("a typed consumer without the default", () -> subscribe(s, topic, typed, "typed").close());
+        s.run("a consumer with the schema of a class", () -> subscribe(s, topic, typed, "typed").close());
         Schema<Order> withDefault = Schema.AVRO(SchemaDefinition.<Order>builder()
                 .withJsonDef(second.getSchemaInfo().getSchemaDefinition())
                 .withSupportSchemaVersioning(true).build());
