@@ -1,11 +1,12 @@
 //! Requests to an OAuth 2.0 or OpenID Connect issuer. They follow no redirect and use no proxy, and
 //! their time and response size are limited.
 
-use crate::url::read_file;
-use reqwest::{Certificate, Client, RequestBuilder, Url, redirect};
+use hulse_tls::ClientSettings;
+use reqwest::{Client, RequestBuilder, Url, redirect};
 use serde_json::Value;
 use std::error::Error;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The size limit of a response.
@@ -23,17 +24,18 @@ impl IssuerClient {
         connect_timeout: Duration,
         read_timeout: Duration,
     ) -> Result<IssuerClient, String> {
-        let mut builder = Client::builder()
+        let tls = ClientSettings {
+            trust_certificates: trust_certificates.map(Path::to_owned),
+            ..ClientSettings::default()
+        };
+        let tls = tls.config().map_err(|error| error.to_string())?;
+        let builder = Client::builder()
+            .tls_backend_preconfigured(Arc::unwrap_or_clone(tls))
             .no_proxy()
             .redirect(redirect::Policy::none())
             .pool_max_idle_per_host(0)
             .connect_timeout(connect_timeout)
             .timeout(connect_timeout.saturating_add(read_timeout));
-        if let Some(path) = trust_certificates {
-            let pem = read_file(path).map_err(|error| format!("{}: {error}", path.display()))?;
-            let certificates = Certificate::from_pem_bundle(&pem).map_err(describe)?;
-            builder = builder.tls_certs_only(certificates);
-        }
         builder.build().map(IssuerClient).map_err(describe)
     }
 
