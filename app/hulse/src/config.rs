@@ -11,6 +11,7 @@
 //! `cluster.rs`.
 
 mod addresses;
+mod authentication;
 mod check;
 mod cluster;
 mod error;

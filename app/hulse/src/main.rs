@@ -24,6 +24,7 @@ mod message_format;
 mod printer;
 mod produce;
 mod record;
+mod tokens;
 mod why;
 
 use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
@@ -64,6 +65,9 @@ enum Command {
     Why(WhyArguments),
     /// Show subscription backlogs and the estimated time to drain them
     Lag(LagArguments),
+    /// Create and check keys and tokens for authentication
+    #[command(subcommand)]
+    Tokens(tokens::TokensCommand),
     /// Proxy clients to a broker and record a protocol transcript
     Record(RecordArguments),
     /// Benchmark a broker against the raw disk and network, or compare two results
@@ -283,6 +287,7 @@ fn run(command: Option<Command>) -> ExitCode {
         Some(Command::Consume(arguments)) => consume::run(&arguments),
         Some(Command::Why(arguments)) => why::run(&arguments),
         Some(Command::Lag(arguments)) => lag::run(&arguments),
+        Some(Command::Tokens(command)) => tokens::run(&command),
         Some(Command::Record(arguments)) => record::run(&arguments),
         Some(Command::Completions { shell }) => print_completions(shell),
         Some(Command::Bench {

@@ -6,7 +6,11 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 /// Pulsar's options with one dash and several letters, which clap cannot parse.
-const LONG_FORMS: [(&str, &str); 18] = [
+const LONG_FORMS: [(&str, &str); 22] = [
+    ("-sk", "secret-key"),
+    ("-pk", "private-key"),
+    ("-pk", "public-key"),
+    ("-hs", "headers"),
     ("-nfw", "no-functions-worker"),
     ("-nss", "no-stream-storage"),
     ("-fwc", "functions-worker-conf"),
@@ -152,7 +156,15 @@ pub fn with_long_forms(program: &Command, mut arguments: Vec<OsString>) -> Vec<O
         .iter()
         .skip(1)
         .find_map(|word| program.find_subcommand(word));
-    let options = subcommand.into_iter().flat_map(Command::get_arguments);
+    let nested = subcommand.and_then(|parent| {
+        arguments
+            .iter()
+            .find_map(|word| parent.find_subcommand(word))
+    });
+    let options = nested
+        .or(subcommand)
+        .into_iter()
+        .flat_map(Command::get_arguments);
     let longs: Vec<&str> = options.filter_map(|option| option.get_long()).collect();
     for argument in &mut arguments {
         let text = argument.to_str().unwrap_or_default();

@@ -1,5 +1,6 @@
 //! The inputs and effects of a session.
 
+use crate::authentication::{Authenticated, AuthenticationRequest};
 use bytes::Bytes;
 use hulse_events::{OwnerRequest, SessionEvent, ToTopic, TopicListRequest};
 use hulse_model::{ConsumerId, Instant, Position, RequestId, TopicName};
@@ -20,6 +21,8 @@ pub enum SessionInput {
     Frame(Frame),
     /// The peer sent an invalid frame.
     InvalidFrame(FrameError),
+    /// The result of `Authenticate`. An error is the reason, for the log.
+    Authenticated(Result<Authenticated, &'static str>),
     /// An event from a topic.
     Event(SessionEvent),
     /// Frames from `SendFrame` were written to the socket.
@@ -51,6 +54,8 @@ pub enum SessionEffect {
     SendFrame(OutFrame),
     /// Send a command to its topic's shard.
     Command(ToTopic),
+    /// Check credentials and respond with `Authenticated`. At most one check is pending.
+    Authenticate(AuthenticationRequest),
     /// Ask the cluster for a topic's owner. Bounded by the limit on pending requests.
     FindOwner(OwnerRequest),
     /// List a namespace's topics. Bounded by the limit on pending requests.
@@ -164,10 +169,19 @@ pub enum CloseReason {
     /// CONNECT was rejected and the client was sent the error.
     #[error("CONNECT was rejected: {0}")]
     ConnectRejected(String),
-    /// AUTH_RESPONSE arrived without a challenge.
+    /// The credentials were rejected and the client was sent an error.
+    #[error("authentication failed: {0}")]
+    AuthenticationFailed(&'static str),
+    /// The credentials have expired.
+    #[error("the client's credentials have expired, and {0}")]
+    CredentialsExpired(&'static str),
+    /// A connection keeps its role.
+    #[error("the client refreshed its credentials with those of another role")]
+    RoleChanged,
+    /// AUTH_RESPONSE arrived although authentication is disabled.
     #[error("the client sent AUTH_RESPONSE and was not challenged")]
     UnexpectedAuthResponse,
-    /// No CONNECT within the keepalive interval.
+    /// No CONNECT, or no result of its authentication, within the keepalive interval.
     #[error("no CONNECT received within {0:?}")]
     ConnectTimeout(Duration),
     /// Nothing was received after a PING.

@@ -17,6 +17,7 @@ pub mod listeners;
 pub mod session;
 pub mod settings;
 
+mod authentication;
 mod backpressure;
 mod commands;
 mod error_responses;
@@ -29,6 +30,7 @@ mod probes;
 mod revocation;
 mod shutdown;
 
+pub use authentication::{Authenticated, AuthenticationPolicy, AuthenticationRequest};
 pub use authorization::{Action, AllowAll, AuthorizationProvider, Principal, Resource};
 pub use commands::message::entry_for_delivery;
 pub use commands::producer::DEAD_LETTER_PRODUCER_PROPERTY;

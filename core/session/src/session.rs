@@ -1,5 +1,6 @@
 //! Session state and input dispatch.
 
+use crate::authentication::{self, Authentication};
 use crate::authorization::{Action, AuthorizationProvider, Resource};
 use crate::backpressure::{Backpressure, Change};
 use crate::commands;
@@ -35,6 +36,8 @@ pub struct Session {
     pub(crate) settings: Arc<SessionSettings>,
     pub(crate) authorization: Arc<dyn AuthorizationProvider>,
     pub(crate) peer: Peer,
+    /// Set by CONNECT if authentication is enabled.
+    pub(crate) authentication: Option<Box<Authentication>>,
     pub(crate) phase: Phase,
     pub(crate) keepalive: Keepalive,
     pub(crate) probes: Probes,
@@ -68,6 +71,7 @@ pub struct SessionCounters {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
+    /// Lasts until the credentials in CONNECT have been accepted.
     AwaitingConnect,
     Connected,
     /// The broker is shutting down; waiting for topics to confirm the closes.
@@ -95,6 +99,7 @@ impl Session {
             id,
             authorization,
             peer: Peer::new(peer_address),
+            authentication: None,
             phase: Phase::AwaitingConnect,
             keepalive: Keepalive::new(settings.keepalive_interval, now.instant),
             probes: Probes::new(settings.liveness_probe_timeout),
@@ -120,6 +125,7 @@ impl Session {
         match input {
             SessionInput::Frame(frame) => self.handle_frame(ctx, frame),
             SessionInput::InvalidFrame(error) => self.close(ctx, CloseReason::InvalidFrame(error)),
+            SessionInput::Authenticated(result) => authentication::on_result(self, ctx, result),
             SessionInput::Event(event) => event_dispatch::dispatch(self, ctx, event),
             SessionInput::FramesWritten(written) => self.on_frames_written(ctx, &written),
             SessionInput::Timeout => self.handle_timeout(ctx),
@@ -149,8 +155,11 @@ impl Session {
     /// When the next `Timeout` is due.
     pub fn next_deadline(&self) -> Instant {
         let tick = self.keepalive.next_tick();
-        self.probes
-            .next_deadline()
+        let expiry_check = self
+            .authentication
+            .as_ref()
+            .and_then(|it| it.next_deadline());
+        Instant::earliest(&[self.probes.next_deadline(), expiry_check])
             .map_or(tick, |deadline| deadline.min(tick))
     }
 
@@ -212,6 +221,10 @@ impl Session {
             // Reading is paused, so silence proves nothing. Keeping the existing client is safer
             // than admitting a second one.
             self.confirm_liveness(ctx);
+        }
+        authentication::check_expiry(self, ctx);
+        if self.phase == Phase::Closed {
+            return;
         }
         let connecting = self.phase == Phase::AwaitingConnect;
         let interval = self.settings.keepalive_interval;

@@ -1,5 +1,6 @@
 //! Settings shared by all sessions of a broker.
 
+use crate::authentication::AuthenticationPolicy;
 use crate::listeners::{Listeners, ServiceAddress};
 use hulse_pulsar_wire::frame::DEFAULT_MAX_MESSAGE_SIZE;
 use std::time::Duration;
@@ -9,6 +10,8 @@ use std::time::Duration;
 pub struct SessionSettings {
     /// The server version in CONNECTED. Clients only print it.
     pub server_version: String,
+    /// `None` if credentials are ignored: `authenticationEnabled`.
+    pub authentication: Option<AuthenticationPolicy>,
     /// Largest entry (headers and payload), bytes: `maxMessageSize`.
     pub max_message_size: u32,
     /// Time between keepalive ticks, and the deadline of the handshake: `keepAliveIntervalSeconds`.
@@ -69,6 +72,7 @@ impl SessionSettings {
     ) -> SessionSettings {
         SessionSettings {
             server_version: concat!("Hulse/", env!("CARGO_PKG_VERSION")).to_owned(),
+            authentication: None,
             max_message_size: DEFAULT_MAX_MESSAGE_SIZE,
             keepalive_interval: Duration::from_secs(30),
             liveness_probe_timeout: Duration::from_secs(5),

@@ -1,5 +1,6 @@
 //! The admin API of two brokers on shared in-memory stores.
 
+mod credentials;
 mod leases;
 mod limits;
 mod routing;
@@ -23,6 +24,8 @@ const TOPICS: &str = "/admin/v2/persistent/public/default";
 struct Node {
     broker: Broker,
     api: Api,
+    /// Header lines for each request.
+    headers: &'static str,
 }
 
 /// The first and third bundle of `public/default` are on the first broker, the others on the
@@ -41,14 +44,14 @@ struct Reply {
 }
 
 impl Node {
-    async fn start(stores: &SharedStores) -> Node {
+    async fn start(stores: &SharedStores, base: BrokerSettings, headers: &'static str) -> Node {
         let settings = BrokerSettings {
             cluster: "c".to_owned(),
             bind_address: "127.0.0.1".to_owned(),
             advertised_address: "127.0.0.1".to_owned(),
             binary_port: 0,
             web_port: 0,
-            ..BrokerSettings::default()
+            ..base
         };
         let (sender, api) = tokio::sync::oneshot::channel();
         let broker = Broker::start_in_cluster(settings, stores.open(), async |broker, listener| {
@@ -58,6 +61,7 @@ impl Node {
         Node {
             broker: broker.await.unwrap(),
             api: api.await.unwrap(),
+            headers,
         }
     }
 
@@ -67,7 +71,13 @@ impl Node {
 
     /// Does not follow redirects.
     async fn send(&self, method: &str, path: &str, body: &str) -> Reply {
-        send(method, &format!("http://{}{path}", self.id()), body).await
+        send(
+            method,
+            &format!("http://{}{path}", self.id()),
+            self.headers,
+            body,
+        )
+        .await
     }
 
     /// Follows redirects.
@@ -75,7 +85,7 @@ impl Node {
         let mut reply = self.send(method, path, body).await;
         for _ in 0..5 {
             if let Some(url) = &reply.location {
-                reply = send(method, url, body).await;
+                reply = send(method, url, self.headers, body).await;
             }
         }
         reply
@@ -96,7 +106,7 @@ impl Node {
     }
 }
 
-async fn send(method: &str, url: &str, body: &str) -> Reply {
+async fn send(method: &str, url: &str, headers: &str, body: &str) -> Reply {
     let (address, path) = url
         .strip_prefix("http://")
         .unwrap()
@@ -104,7 +114,8 @@ async fn send(method: &str, url: &str, body: &str) -> Reply {
         .unwrap();
     let mut socket = TcpStream::connect(address).await.unwrap();
     let length = body.len();
-    let request = format!("{method} /{path} HTTP/1.0\r\nContent-Length: {length}\r\n\r\n{body}");
+    let request =
+        format!("{method} /{path} HTTP/1.0\r\n{headers}Content-Length: {length}\r\n\r\n{body}");
     socket.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
     socket.read_to_string(&mut response).await.unwrap();
@@ -121,6 +132,10 @@ async fn send(method: &str, url: &str, body: &str) -> Reply {
 
 impl Cluster {
     async fn start() -> Cluster {
+        Cluster::start_with(Default::default(), "").await
+    }
+
+    async fn start_with([first, second]: [BrokerSettings; 2], headers: &'static str) -> Cluster {
         let stores = SharedStores::default();
         let cluster = NewCluster {
             name: "c".to_owned(),
@@ -131,7 +146,10 @@ impl Cluster {
         initialize_cluster(stores.open().metadata, &cluster)
             .await
             .unwrap();
-        let nodes = [Node::start(&stores).await, Node::start(&stores).await];
+        let nodes = [
+            Node::start(&stores, first, headers).await,
+            Node::start(&stores, second, headers).await,
+        ];
         let both = async || nodes[0].get("/admin/v2/brokers/c").await[1].is_string();
         eventually(both).await;
         for (range, node) in Bundles::equal(4).ranges().zip(nodes.iter().cycle()) {

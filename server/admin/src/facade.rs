@@ -42,7 +42,10 @@ impl BrokerFacade {
     pub fn new(handle: BrokerHandle) -> BrokerFacade {
         BrokerFacade(Arc::new(Inner {
             topic_admin: TopicAdminClient::start(Arc::clone(&handle.context)),
-            brokers: BrokerClient::new(handle.context.tls_connector.clone()),
+            brokers: BrokerClient::new(
+                handle.context.tls_connector.clone(),
+                handle.context.broker_credentials.clone(),
+            ),
             context: handle.context,
             web_urls: handle.web_urls,
             leased_calls: KeyedLimiter::new(1),
@@ -62,6 +65,11 @@ impl BrokerFacade {
                     names.map_err(|error| error.to_string())
                 })
             }));
+    }
+
+    /// `None` if authentication is disabled.
+    pub fn authenticator(&self) -> Option<&hulse_auth::Authenticator> {
+        self.0.context.authenticator.as_ref()
     }
 
     pub fn settings(&self) -> &BrokerSettings {

@@ -1,6 +1,7 @@
 //! The HTTP layer under the REST resources. A request passes `connections`, `request_log`, `server`
 //! (body limits) and `router` (target, authorization, ownership) before its handler.
 
+mod authentication;
 pub mod caller;
 mod connections;
 pub(crate) mod error;

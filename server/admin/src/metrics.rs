@@ -73,6 +73,9 @@ impl MetricsManager {
         let mut histograms = publish_latency_summary(&broker.publish_latency().await, &labels);
         cluster::add_cluster_metrics(broker, &mut samples, &mut histograms).await;
         schemas::write_schema_metrics(&broker.schema_metrics().await, &labels, &mut histograms);
+        if let Some(authenticator) = broker.authenticator() {
+            authenticator.write_metrics(&labels, &mut histograms);
+        }
         let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),

@@ -15,7 +15,14 @@ const EXTENSIBLE_LOAD_MANAGER: &str =
 
 /// The settings for sessions that advertise these listeners.
 pub fn session_settings(settings: &BrokerSettings, listeners: Listeners) -> SessionSettings {
+    let authentication = &settings.authentication;
     SessionSettings {
+        authentication: authentication
+            .enabled
+            .then_some(hulse_session::AuthenticationPolicy {
+                refresh_check_interval: authentication.refresh_check_interval,
+                authenticate_original: authentication.authenticate_original,
+            }),
         max_message_size: settings.message_size_max,
         keepalive_interval: settings.keep_alive_interval,
         liveness_probe_timeout: settings.liveness_timeout,

@@ -4,6 +4,7 @@
 //! Each loop iteration decodes buffered input, drains the mailbox, applies the session's effects
 //! and writes as much as the socket accepts. The loop awaits only in [`Connection::wait`].
 
+mod authentication;
 mod close;
 mod command_queue;
 mod effects;
@@ -67,6 +68,7 @@ pub struct Connection {
     peer: SocketAddr,
     id: SessionId,
     session: Session,
+    authenticating: Option<authentication::Check>,
     mailbox: Mailbox,
     inbound: Inbound,
     outbox: Outbox,
@@ -92,6 +94,7 @@ pub struct Connection {
 
 enum WakeReason {
     Events(EventBatch),
+    Authenticated(authentication::Outcome),
     Submitted,
     Writable,
     Readable,
@@ -147,6 +150,7 @@ impl Connection {
             peer,
             id,
             session,
+            authenticating: None,
             mailbox,
             inbound,
             outbox: Outbox::default(),
@@ -270,6 +274,10 @@ impl Connection {
                     self.handle_input(SessionInput::ReadSuspended);
                     self.apply_effects();
                 }
+                Ok(WakeReason::Authenticated(outcome)) => {
+                    self.handle_input(SessionInput::Authenticated(outcome));
+                    self.apply_effects();
+                }
                 Ok(WakeReason::Writable) => self.start_reload(),
                 Ok(WakeReason::WriteStalled) => self.evict_or_abort(),
                 Ok(WakeReason::ReadStalled) => {
@@ -344,6 +352,7 @@ impl Connection {
                 Err(_) => Err(ExitReason::Shutdown),
             },
             () = evicted(&mut self.ticket), if self.ticket.is_some() => Err(ExitReason::Disconnected(None)),
+            outcome = authentication::finish(&mut self.authenticating) => Ok(WakeReason::Authenticated(outcome)),
             events = self.mailbox.recv() => events.map(WakeReason::Events).ok_or(ExitReason::Shutdown),
             submitted = self.commands.submit_next(&self.broker) => {
                 submitted.map(|()| WakeReason::Submitted).map_err(|_| ExitReason::Shutdown)

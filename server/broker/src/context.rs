@@ -10,6 +10,8 @@ use crate::shard_client::ShardClient;
 use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
 use crate::{BrokerSettings, counters::Counters};
+use hulse_auth::Authenticator;
+use hulse_credentials::Credentials;
 use hulse_events::BrokerError;
 use hulse_io::Clock;
 use hulse_ledger_store::{LedgerStore, ReplicationStats};
@@ -48,6 +50,10 @@ pub struct BrokerContext {
     pub settings: BrokerSettings,
     /// The settings for new sessions.
     pub session_settings: Arc<SessionSettings>,
+    /// Checks credentials. `None` if authentication is disabled.
+    pub authenticator: Option<Authenticator>,
+    /// What this broker presents to other brokers.
+    pub broker_credentials: Credentials,
     /// Authorizes commands, HTTP requests and dead letters.
     pub authorization: Arc<AuthorizationService>,
     /// The connected sessions.

@@ -15,6 +15,7 @@ mod start_error;
 mod tls;
 
 mod addresses;
+mod authentication;
 mod components;
 mod context;
 mod registry;

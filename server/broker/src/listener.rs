@@ -44,7 +44,7 @@ pub async fn listen(
 ) {
     let files = FileBudget::new(hulse_os_io::limits::open_files());
     let mut warned_at: Option<Instant> = None;
-    let is_limited = port.acceptor.is_some();
+    let is_limited = port.acceptor.is_some() || broker.settings.authentication.enabled;
     let admission = Admission::new(UNAUTHENTICATED_MAX);
     loop {
         let accepted = tokio::select! {

@@ -21,7 +21,7 @@ use crate::supervisor::Supervisor;
 use crate::threads::shard_inbox::ShardInbox;
 use crate::threads::shard_thread::{self, ShardContext};
 use crate::unacked_monitor::UnackedMonitor;
-use crate::{BrokerSettings, addresses, components, idle_memory, listener};
+use crate::{BrokerSettings, addresses, authentication, components, idle_memory, listener};
 use hulse_ledger_store::LedgerStore;
 use hulse_metadata_store::MetadataStore;
 use hulse_session::SessionSettings;
@@ -113,7 +113,7 @@ impl Broker {
 
     /// Starts on the stores that `open_storage` returns. It is called once the ports are bound.
     pub(crate) async fn start_on<F: Future<Output = ()>>(
-        settings: BrokerSettings,
+        mut settings: BrokerSettings,
         open_storage: impl FnOnce(
             &BrokerSettings,
             &Services,
@@ -121,15 +121,20 @@ impl Broker {
         ) -> Result<Storage, StartError>,
         start_http: impl FnOnce(BrokerHandle, Vec<Port>) -> F,
     ) -> Result<Broker, StartError> {
+        let services = Services::new();
+        let authenticator = authentication::authenticator(&settings, &services.clock)?;
         let sockets = Sockets::bind(&settings).await?;
         let (binary_address, web_address) = (sockets.binary[0].address, sockets.web[0].address);
         let urls = sockets.urls(&settings.advertised_address);
         let advertised = addresses::binary(&settings, urls.0.clone());
         let web_urls = addresses::web(&settings, urls.1.clone());
 
-        let services = Services::new();
         let inboxes: Vec<Arc<ShardInbox>> = (0..settings.shards).map(|_| Arc::default()).collect();
         let storage = open_storage(&settings, &services, &inboxes)?;
+        let broker_credentials = match storage.is_shared {
+            true => authentication::broker_credentials(&mut settings)?,
+            false => hulse_credentials::Credentials::none(),
+        };
         let tls_connector = match storage.is_shared {
             true => hulse_tls::Connector::new(&settings.tls.broker_client())
                 .map_err(|error| StartError::Tls("connections to other brokers", error))?,
@@ -176,6 +181,8 @@ impl Broker {
                 .with_permissions(authorization.changes()),
             authorization,
             tls_connector,
+            authenticator,
+            broker_credentials,
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
             shard_client,
@@ -331,6 +338,7 @@ fn start_shards(
             own_urls: binary_urls(&context.session_settings.listeners.main),
             needs_tls: context.settings.tls.client_enabled,
             connector: context.tls_connector.clone(),
+            credentials: context.broker_credentials.clone(),
         };
         let remote_dead_letters = context
             .cluster

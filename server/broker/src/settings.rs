@@ -6,6 +6,7 @@ use crate::authorization::AuthorizationSettings;
 use crate::cluster::ClusterSettings;
 use crate::memory_manager::DEFAULT_PUBLISH_BUFFER_BYTES;
 use crate::tls::TlsSettings;
+use hulse_auth::AuthenticationSettings;
 use hulse_events::{BacklogQuota, BacklogQuotaPolicy};
 use hulse_topic::TopicSettings;
 use std::path::PathBuf;
@@ -40,6 +41,8 @@ pub struct BrokerSettings {
     pub cluster: String,
     /// Ownership and load balancing, which a standalone broker does not use.
     pub cluster_settings: ClusterSettings,
+    /// Providers and their keys, and this broker's own credentials.
+    pub authentication: AuthenticationSettings,
     /// Superusers, proxies, and whether permissions are enforced.
     pub authorization: AuthorizationSettings,
     /// The bundles of a new namespace (`defaultNumberOfNamespaceBundles`).
@@ -193,6 +196,7 @@ impl Default for BrokerSettings {
             bind_addresses: Vec::new(),
             cluster: "standalone".to_owned(),
             cluster_settings: ClusterSettings::default(),
+            authentication: AuthenticationSettings::default(),
             authorization: AuthorizationSettings::default(),
             namespace_bundles: 4,
             connections_max: 0,

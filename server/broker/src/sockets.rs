@@ -49,13 +49,12 @@ impl Sockets {
             let port = Port::bind(&address.host, address.port, "bindAddresses", tls).await?;
             named.push((port, address.listener.clone()));
         }
-        let verifies_clients = tls.server.require_client_certificate && !tls.server.allow_insecure;
         let all = binary
             .iter()
             .chain(named.iter().map(|(port, _)| port))
             .chain(&web);
-        let open = all.filter(|port| port.acceptor.is_none() || !verifies_clients);
-        if let Some(warning) = exposure_warning(open.map(|port| port.address)) {
+        let ports = all.map(|port| (port.address, port.acceptor.is_some()));
+        if let Some(warning) = exposure_warning(settings, ports) {
             tracing::warn!("{warning}");
         }
         Ok(Sockets { binary, web, named })
@@ -156,17 +155,33 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(LISTEN_BACKLOG)
 }
 
-/// The warning for addresses that other hosts can reach, if there are any.
-fn exposure_warning(addresses: impl Iterator<Item = SocketAddr>) -> Option<String> {
-    let exposed = addresses.filter(|address| !address.ip().to_canonical().is_loopback());
-    let exposed: Vec<String> = exposed.map(|address| address.to_string()).collect();
-    (!exposed.is_empty()).then(|| {
-        format!(
-            "listening on {} without authentication: any host that reaches these ports can read, \
-             publish and delete all data. Set bindAddress=127.0.0.1 or restrict access with a firewall",
-            exposed.join(" and ")
-        )
-    })
+/// The warning for unprotected ports that other hosts can reach, if there are any. A port is its
+/// address and whether it uses TLS.
+fn exposure_warning(
+    settings: &BrokerSettings,
+    ports: impl Iterator<Item = (SocketAddr, bool)>,
+) -> Option<String> {
+    let (authentication, tls) = (&settings.authentication, &settings.tls.server);
+    let limits_anonymous =
+        authentication.anonymous_role.is_empty() || settings.authorization.is_enabled;
+    let authenticates = authentication.enabled && limits_anonymous;
+    let is_tls_enough = authenticates || tls.require_client_certificate && !tls.allow_insecure;
+    let exposed: Vec<String> = ports
+        .filter(|(_, is_tls)| !(*is_tls && is_tls_enough))
+        .filter(|(address, _)| !address.ip().to_canonical().is_loopback())
+        .map(|(address, _)| address.to_string())
+        .collect();
+    let danger = if authenticates {
+        "without TLS: tokens, passwords and messages can be read on the network"
+    } else if authentication.enabled {
+        "with anonymousUserRole and without authorization: any host that reaches these ports can \
+         read, publish and delete all data"
+    } else {
+        "without authentication: any host that reaches these ports can read, publish and delete \
+         all data. Set authenticationEnabled=true or bindAddress=127.0.0.1, or restrict access \
+         with a firewall"
+    };
+    (!exposed.is_empty()).then(|| format!("listening on {} {danger}", exposed.join(" and ")))
 }
 
 #[cfg(test)]
@@ -175,7 +190,12 @@ mod tests {
 
     #[test]
     fn only_addresses_beyond_loopback_are_warned_about() {
-        let warning = |all: &[&str]| exposure_warning(all.iter().map(|one| one.parse().unwrap()));
+        let warning = |all: &[&str]| {
+            exposure_warning(
+                &BrokerSettings::default(),
+                all.iter().map(|one| (one.parse().unwrap(), false)),
+            )
+        };
         assert_eq!(
             warning(&["127.0.0.1:1", "[::1]:2", "[::ffff:127.0.0.1]:3"]),
             None
@@ -185,6 +205,26 @@ mod tests {
             text.starts_with("listening on [::]:6650 and 0.0.0.0:8080 without"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn the_warning_follows_the_security_settings() {
+        let warning = |settings: &BrokerSettings| {
+            let ports = [("[::]:1", false), ("[::]:2", true)].into_iter();
+            exposure_warning(
+                settings,
+                ports.map(|(at, is_tls)| (at.parse().unwrap(), is_tls)),
+            )
+            .unwrap()
+        };
+        let mut settings = BrokerSettings::default();
+        assert!(warning(&settings).contains(":1 and [::]:2 without authentication"));
+        settings.authentication.enabled = true;
+        assert!(warning(&settings).contains(":1 without TLS"));
+        settings.authentication.anonymous_role = "guest".to_owned();
+        assert!(warning(&settings).contains(":1 and [::]:2 with anonymousUserRole"));
+        settings.authorization.is_enabled = true;
+        assert!(warning(&settings).contains(":1 without TLS"));
     }
 
     /// With the usual backlog of 128 or 1024, the kernel drops the handshakes beyond it.

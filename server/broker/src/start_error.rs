@@ -26,6 +26,12 @@ pub enum StartError {
     /// Neither the plain nor the TLS port of a protocol is set.
     #[error("{0} and {0}Tls are both empty: set one of them")]
     NoPort(&'static str),
+    /// An authentication provider cannot be loaded.
+    #[error("{0}")]
+    Authentication(#[from] hulse_auth::SetupError),
+    /// The credentials for other brokers cannot be loaded.
+    #[error("brokerClientAuthenticationPlugin or brokerClientAuthenticationParameters: {0}")]
+    BrokerCredentials(hulse_credentials::CredentialsError),
     /// The directory contains unrelated files and no broker data.
     #[error(
         "{directory} contains {holds} but no broker data; choose an empty or new directory with --data-dir"

@@ -1,6 +1,7 @@
 //! Validates the raw configuration and produces broker settings and warnings.
 
 use super::addresses;
+use super::authentication;
 use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
 use super::layers::{RawConfig, Value};
@@ -24,15 +25,19 @@ const ENTRY_OVERHEAD_BYTES: u32 = 16 * 1024;
 
 /// Keys that turn a protection on. A broker must not start without it because a variable lacks the
 /// prefix.
-const SECURITY_SWITCHES: [&str; 9] = [
+const SECURITY_SWITCHES: [&str; 13] = [
     "authenticationEnabled",
     "authenticateMetricsEndpoint",
+    "authenticateOriginalAuthData",
     "authorizationEnabled",
     "bookkeeperTLSClientAuthentication",
     "brokerClientTlsEnabled",
     "brokerServicePortTls",
+    "strictAuthMethod",
     "tlsEnabled",
     "tlsRequireTrustedClientCertOnConnect",
+    "tokenAudience",
+    "tokenAudienceClaim",
     "webServicePortTls",
 ];
 
@@ -58,6 +63,9 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
         cluster::apply_defaults(&mut validator.settings);
     }
     for (name, value) in config.iter() {
+        let Some(name) = authentication::table_name(config, name) else {
+            continue;
+        };
         match deployment.find(name) {
             Some(key) => validator.known(key, value),
             None => validator.unknown(name, value),
@@ -68,13 +76,15 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
+        let mut warnings = authentication::check(config, &validator.settings)?;
+        warnings.extend(validator.warnings());
         tls::check(config, &validator.settings)?;
         match deployment {
             Deployment::Standalone => check_disk(&validator.settings)?,
             Deployment::Cluster => cluster::check(&validator.settings, &validator.stores)?,
         }
         Ok(ValidConfig {
-            warnings: validator.warnings(),
+            warnings,
             settings: validator.settings,
             stores: validator.stores,
         })

@@ -20,9 +20,11 @@ const REJECTED_VALUES: &[(&str, &[&str])] = &[
         "bookkeeperMetadataServiceUri",
         &["zk+hierarchical://one:2181/ledgers"],
     ),
-    ("authenticationEnabled", &["true", "TRUE"]),
+    (
+        "openIDFallbackDiscoveryMode",
+        &["KUBERNETES_DISCOVER_PUBLIC_KEYS"],
+    ),
     ("authorizationEnabled", &["true"]),
-    ("authenticateMetricsEndpoint", &["true"]),
     ("maxTenants", &["1"]),
     ("maxNamespacesPerTenant", &["1"]),
     ("maxSameAddressProducersPerTopic", &["1"]),
@@ -97,8 +99,8 @@ fn guard_accepts_default_values() {
 #[test]
 fn a_guard_in_the_environment_counts_with_and_without_the_prefix() {
     for name in [
-        "PULSAR_PREFIX_authenticationEnabled",
-        "authenticationEnabled",
+        "PULSAR_PREFIX_clientLibraryVersionCheckEnabled",
+        "clientLibraryVersionCheckEnabled",
     ] {
         let mut config = RawConfig::default();
         let variable = (OsString::from(name), OsString::from("true"));
@@ -106,7 +108,7 @@ fn a_guard_in_the_environment_counts_with_and_without_the_prefix() {
         let text = check(&config).unwrap_err().to_string();
         assert!(
             text.starts_with(&format!(
-                "authenticationEnabled=true (environment variable {name}) is not supported"
+                "clientLibraryVersionCheckEnabled=true (environment variable {name}) is not supported"
             )),
             "{text}"
         );
@@ -116,7 +118,26 @@ fn a_guard_in_the_environment_counts_with_and_without_the_prefix() {
 #[test]
 fn later_layer_overrides_a_guarded_value() {
     let mut config = RawConfig::default();
-    config.read_set("authenticationEnabled=true").unwrap();
-    config.read_set("authenticationEnabled=false").unwrap();
+    config
+        .read_set("clientLibraryVersionCheckEnabled=true")
+        .unwrap();
+    config
+        .read_set("clientLibraryVersionCheckEnabled=false")
+        .unwrap();
     assert!(check(&config).is_ok());
+}
+
+#[test]
+fn authentication_is_not_left_off_because_a_variable_lacks_the_prefix() {
+    let mut config = RawConfig::default();
+    let variable = (
+        OsString::from("authenticationEnabled"),
+        OsString::from("true"),
+    );
+    config.read_environment([variable].into_iter()).unwrap();
+    let text = check(&config).unwrap_err().to_string();
+    assert!(
+        text.contains("PULSAR_PREFIX_authenticationEnabled"),
+        "{text}"
+    );
 }

@@ -35,7 +35,7 @@ pub enum Origin {
 }
 
 /// An explicitly set value.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Value {
     /// As written, white space around it removed.
     pub text: String,
@@ -144,9 +144,9 @@ impl RawConfig {
                 let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
                 self.put(key, value, Origin::Option("--set"))
             }
-            // Anything after the first `=` may be a secret.
+            // Anything after the key may be a secret.
             _ => Err(ConfigError::BadSet(printable(
-                argument.split('=').next().unwrap_or_default(),
+                argument.split(['=', ':', ' ']).next().unwrap_or_default(),
             ))),
         }
     }
@@ -220,6 +220,13 @@ fn read_limited(path: &Path) -> Result<Vec<u8>, ConfigError> {
         });
     }
     Ok(bytes)
+}
+
+/// Omits the text, which may be a secret.
+impl fmt::Debug for Value {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Value({})", self.origin)
+    }
 }
 
 impl fmt::Display for Origin {

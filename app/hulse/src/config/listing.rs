@@ -1,5 +1,6 @@
 //! The output of `hulse config`: each key with its value, origin, default and support status.
 
+use super::authentication::table_name;
 use super::layers::{Origin, RawConfig, Value};
 use super::secrets::{printable, redact};
 use super::table::{self, Class, Key};
@@ -35,7 +36,7 @@ pub fn rows(config: &RawConfig, selection: KeySelection) -> Vec<Row> {
     let unknown = config
         .iter()
         .filter(|(name, _)| table::find(name).is_none())
-        .map(|(name, value)| unknown_row(name, value));
+        .map(|(name, value)| unknown_row(config, name, value));
     known.chain(unknown).collect()
 }
 
@@ -70,9 +71,10 @@ fn known_row(key: &Key, value: Option<&Value>) -> Row {
     }
 }
 
-fn unknown_row(name: &str, value: &Value) -> Row {
+fn unknown_row(config: &RawConfig, name: &str, value: &Value) -> Row {
     let support = match table::passthrough_reason(name) {
         Some(reason) => format!("never ({reason})"),
+        None if table_name(config, name) != Some(name) => "yes".to_owned(),
         None => "unknown".to_owned(),
     };
     Row {

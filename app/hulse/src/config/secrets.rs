@@ -10,12 +10,12 @@ const MASK: &str = "********";
 /// Longer values are truncated.
 const DISPLAY_CHARS_MAX: usize = 200;
 
-/// Formats a value for display: masks secrets, truncates long values and escapes control
-/// characters.
+/// Formats a value for display: masks secrets and the `data:` URLs of unknown keys, truncates long
+/// values and escapes control characters.
 pub fn redact(key: &str, text: &str) -> String {
     if text.is_empty() {
         String::new()
-    } else if is_secret(key) {
+    } else if is_secret(key) || text.contains(";base64,") && table::find(key).is_none() {
         MASK.to_owned()
     } else {
         printable(text)

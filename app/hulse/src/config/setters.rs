@@ -20,6 +20,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
     let tables = [
         // One table per feature.
         SETTERS,
+        super::authentication::SETTERS,
         super::tls::SETTERS,
     ];
     tables.into_iter().flatten()

@@ -99,7 +99,7 @@ fn all_changed_and_json_options() {
 fn guarded_settings_exit_with_2_before_startup() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let sets = ["authenticationEnabled=true", "maxTenants=1"];
+    let sets = ["maxNamespacesPerTenant=1", "maxTenants=1"];
     let (code, output) = failure(run(&mut standalone(&data, &sets)));
     assert_eq!(code, Some(2));
     for set in sets {

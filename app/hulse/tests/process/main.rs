@@ -3,6 +3,7 @@
 mod admin;
 mod admin_requests;
 mod admin_with_clients;
+mod authentication;
 mod bench;
 mod command_line;
 mod configuration;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// Starts a recorder on a free port and returns its URL.
-fn record(broker: &Broker, file: &Path) -> (Child, String) {
+pub fn record(broker: &Broker, file: &Path) -> (Child, String) {
     record_with(&["--to", &broker.url], file)
 }
 

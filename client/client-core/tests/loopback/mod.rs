@@ -166,6 +166,7 @@ impl Fixture {
                 | SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
                 | SessionEffect::FindOwner(_)
+                | SessionEffect::Authenticate(_)
                 | SessionEffect::EndWatch { .. } => {}
             }
         }

@@ -1,23 +1,34 @@
 //! CONNECT. Response: CONNECTED, or ERROR with request id -1 followed by a disconnect.
 
+use crate::authentication;
 use crate::authorization::{Action, Resource};
-use crate::error_responses;
+use crate::error_responses::NO_REQUEST;
 use crate::interface::CloseReason;
 use crate::peer::PROTOCOL_VERSION;
 use crate::session::{Context, Phase, Session};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 use hulse_pulsar_wire::proto::{CommandConnect, CommandConnected, FeatureFlags};
 
-/// Credentials are ignored, as in Pulsar with authentication disabled. So is `proxy_to_broker_url`:
-/// after `proxy_through_service_url`, clients set it to this broker.
+/// `proxy_to_broker_url` is ignored: after `proxy_through_service_url`, clients set it to this
+/// broker.
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: CommandConnect) {
+    if session.authentication.is_some() {
+        return session.close(ctx, CloseReason::SecondConnect);
+    }
     session
         .peer
         .set_versions(command.client_version(), command.protocol_version());
+    match session.settings.authentication {
+        Some(policy) => authentication::start(session, ctx, policy, command),
+        None => complete(session, ctx),
+    }
+}
+
+/// Ends the handshake once the client's principal is known.
+pub(crate) fn complete(session: &mut Session, ctx: &mut Context<'_>) {
     if let Err(error) = session.authorize(Action::Connect, Resource::Broker) {
         let reason = CloseReason::ConnectRejected(error.message.clone());
-        let response = error_responses::for_command(&Cmd::Connect(command), error);
-        session.reject(ctx, response);
+        session.send_error(ctx, NO_REQUEST, error);
         return session.close(ctx, reason);
     }
     session.phase = Phase::Connected;

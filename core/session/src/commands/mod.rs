@@ -27,6 +27,7 @@ pub(crate) mod watch_topic_list;
 
 pub(crate) mod unsupported;
 
+use crate::authentication;
 use crate::authorization::{Action, Resource};
 use crate::handles::Consumer;
 use crate::session::{Context, Session};
@@ -44,6 +45,7 @@ pub(crate) fn dispatch(
 ) {
     match command {
         Cmd::Connect(command) => connect::handle(session, ctx, command),
+        Cmd::AuthResponse(command) => authentication::handle_response(session, ctx, command),
         Cmd::Ping(_) => ping::handle(session, ctx),
         Cmd::Pong(_) => {}
         Cmd::PartitionMetadata(command) => partitioned_metadata::handle(session, ctx, command),

@@ -9,9 +9,6 @@ use hulse_events::{BrokerError, ErrorCode};
 use hulse_pulsar_wire::proto::base_command::Cmd;
 
 pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd) {
-    if let Cmd::AuthResponse(_) = command {
-        return reject_auth_response(session, ctx, command);
-    }
     let Some(action) = action(command) else {
         return session.close(
             ctx,
@@ -30,15 +27,6 @@ pub(crate) fn handle(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd
     };
     let response = error_responses::for_command(command, error);
     session.reject(ctx, response);
-}
-
-/// Rejects an AUTH_RESPONSE without a preceding challenge, as Pulsar does.
-fn reject_auth_response(session: &mut Session, ctx: &mut Context<'_>, command: &Cmd) {
-    let text = "Failed to authenticate: AUTH_RESPONSE without a challenge";
-    let error = BrokerError::new(ErrorCode::AuthenticationError, text);
-    let response = error_responses::for_command(command, error);
-    session.reject(ctx, response);
-    session.close(ctx, CloseReason::UnexpectedAuthResponse);
 }
 
 /// The action to authorize, or `None` for commands that only brokers send.

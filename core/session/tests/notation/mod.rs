@@ -273,6 +273,7 @@ fn print(effect: &SessionEffect, unwritten: &mut WrittenFrames) -> Option<String
                 request.namespace, request.persistent, request.non_persistent, request.request_id
             )
         }
+        SessionEffect::Authenticate(request) => format!("D< {request:?}"),
         SessionEffect::FindOwner(request) => format!("D< {request:?}"),
         SessionEffect::EndWatch { watcher_id } => format!("D< end of watch {watcher_id}"),
         SessionEffect::WakeAt(_) => return None,

@@ -4,6 +4,7 @@ use super::keyed_limiter::KeyedLimiter;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::Request;
 use axum::http::header::CONTENT_TYPE;
+use hulse_credentials::Credentials;
 use hulse_tls::Connector;
 use hulse_tls::rustls::ClientConfig;
 use hyper_rustls::HttpsConnector;
@@ -30,6 +31,8 @@ type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
 
 pub struct BrokerClient {
     tls: Connector,
+    /// The broker's own, so a request must have been authorized before it is sent.
+    credentials: Credentials,
     /// With the TLS configuration that it was built from.
     client: Mutex<(Arc<ClientConfig>, HttpClient)>,
     limiter: KeyedLimiter,
@@ -59,10 +62,11 @@ fn http_client(tls: Arc<ClientConfig>) -> (Arc<ClientConfig>, HttpClient) {
 }
 
 impl BrokerClient {
-    pub fn new(tls: Connector) -> BrokerClient {
+    pub fn new(tls: Connector, credentials: Credentials) -> BrokerClient {
         BrokerClient {
             client: Mutex::new(http_client(tls.config())),
             tls,
+            credentials,
             limiter: KeyedLimiter::new(REQUESTS_PER_BROKER_MAX),
         }
     }
@@ -79,7 +83,15 @@ impl BrokerClient {
 
     /// Posts JSON and returns the body of a successful response. The caller sets the time limit.
     pub async fn post(&self, url: &str, path: &str, json: Vec<u8>) -> Result<Bytes, SendError> {
-        let request = Request::post(format!("{url}{path}"))
+        let headers = self.credentials.http_headers().await;
+        let headers =
+            headers.map_err(|error| SendError::Failed(format!("cannot call {url}: {error}")))?;
+        let request = Request::post(format!("{url}{path}"));
+        let request = headers
+            .into_iter()
+            .fold(request, |request, (name, value)| {
+                request.header(name, value)
+            })
             .header(CONTENT_TYPE, "application/json")
             .body(Body::from(json))
             .map_err(|error| SendError::Failed(format!("invalid broker URL {url}: {error}")))?;

@@ -7,10 +7,14 @@ use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
+use hulse_auth::TOKEN_PARAMETER;
 use hulse_broker::handle::LogLimiter;
 use hulse_session::Principal;
 use std::iter::once;
 use std::sync::{Arc, Mutex, PoisonError};
+
+/// What precedes a configuration key and its value.
+const CONFIGURATION_PATH: &str = "/brokers/configuration/";
 
 /// Changes and refusals are limited separately, so that a flood of refusals hides no change.
 pub struct RequestLog {
@@ -60,6 +64,13 @@ pub async fn log_request(
             // Tools routinely ask whether something exists.
             Some(_) if method.is_safe() && status == StatusCode::NOT_FOUND => {}
             Some(reason) => {
+                // The reason may quote the path.
+                let reason = match uri.path().contains(CONFIGURATION_PATH)
+                    && !matches!(status.as_u16(), 401 | 403 | 412)
+                {
+                    true => "the reason is not logged",
+                    false => reason.reason(),
+                };
                 let line = format!("refused {} with {}: {reason}", call(), status.as_u16());
                 log.write(&log.refusals, line, |line| tracing::warn!("{line}"));
             }
@@ -77,13 +88,19 @@ pub async fn log_request(
     task.await.map_err(failed)
 }
 
-/// Leaves out configuration values, which may be secrets.
+/// Leaves out tokens, and configuration values, which may be secrets.
 fn loggable(uri: &Uri) -> String {
-    match uri.path().split_once("/brokers/configuration/") {
+    match uri.path().split_once(CONFIGURATION_PATH) {
         Some((start, rest)) => {
             let key = rest.split('/').next().unwrap_or_default();
-            format!("{start}/brokers/configuration/{key}")
+            format!("{start}{CONFIGURATION_PATH}{key}")
         }
-        None => uri.to_string(),
+        None => match uri
+            .query()
+            .and_then(|query| query.split_once(TOKEN_PARAMETER))
+        {
+            Some((start, _)) => format!("{}?{start}{TOKEN_PARAMETER}...", uri.path()),
+            None => uri.to_string(),
+        },
     }
 }

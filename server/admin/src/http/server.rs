@@ -1,5 +1,6 @@
 //! Serves the router: reads each request body within the memory budget before its handler runs.
 
+use super::authentication::authenticate;
 use super::connections::{ActiveRequests, HTTP_CONNECTIONS_MAX, HttpListener};
 use super::error::{ApiError, ApiResult};
 use super::request_log::{RequestLog, log_request};
@@ -49,7 +50,7 @@ pub async fn serve(
     ports: Vec<Port>,
     mut stage: watch::Receiver<BrokerStage>,
 ) {
-    let authenticates = false;
+    let authenticates = broker.authenticator().is_some();
     let memory = BodyMemory {
         large: Arc::new(Semaphore::new(LARGE_BODIES_BYTES_MAX as usize)),
         parsed: Arc::new(Semaphore::new(PARSED_BODIES_BYTES_MAX as usize)),
@@ -57,6 +58,7 @@ pub async fn serve(
     let service = Router::new()
         .fallback_service(router)
         .layer(from_fn_with_state(memory, read_body))
+        .layer(from_fn_with_state(broker.clone(), authenticate))
         .layer(from_fn_with_state(RequestLog::new(broker), log_request))
         .into_make_service_with_connect_info::<ActiveRequests>();
     let served = axum::serve(HttpListener::new(ports, authenticates), service)

@@ -28,6 +28,7 @@ pub(crate) struct Peers {
     pub own_urls: Urls,
     pub needs_tls: bool,
     pub connector: hulse_tls::Connector,
+    pub credentials: hulse_credentials::Credentials,
 }
 
 /// Starts the task that takes one shard's `remote_dead_letters`.
@@ -110,7 +111,7 @@ impl Forwarder {
         let settings = ConnectionSettings {
             pending_sends_max: usize::MAX,
             tls: peers.connector.clone(),
-            ..ConnectionSettings::default()
+            credentials: peers.credentials.clone(),
         };
         let mut connection = Connection::open_with_settings(url, settings).await?;
         // The first producer may follow redirects, which needs the connection to itself.

@@ -100,6 +100,8 @@ impl Member {
         let connect = Cmd::Connect(CommandConnect {
             client_version: Some("test".to_owned()),
             protocol_version: Some(21),
+            auth_method_name: Some("basic".to_owned()),
+            auth_data: Some("bob:secret".into()),
             ..Default::default()
         });
         assert!(matches!(client.ask(connect).await, Cmd::Connected(_)));
@@ -387,9 +389,27 @@ async fn lookups_that_wait_for_a_dead_owner_are_limited() {
 
 #[tokio::test]
 async fn a_dead_letter_reaches_a_topic_on_another_broker() {
+    send_dead_letter(settings()).await;
+}
+
+#[tokio::test]
+async fn a_dead_letter_is_sent_with_the_credentials_of_the_broker() {
+    let mut settings = settings();
+    let own = &mut settings.authentication;
+    own.enabled = true;
+    own.providers =
+        vec!["org.apache.pulsar.broker.authentication.AuthenticationProviderBasic".to_owned()];
+    own.password_file = hulse_credentials::Secret::new("data:,bob:abNANd1rDfiNc");
+    own.broker_client_plugin = "basic".to_owned();
+    own.broker_client_parameters = hulse_credentials::Secret::new("userId:bob,password:secret");
+    send_dead_letter(settings).await;
+}
+
+async fn send_dead_letter(settings: BrokerSettings) {
     const TARGET: &str = "persistent://pulsar/system/dead";
     let stores = initialized().await;
-    let (a, b) = (Member::start(&stores).await, Member::start(&stores).await);
+    let a = Member::start_with(&stores, settings.clone()).await;
+    let b = Member::start_with(&stores, settings).await;
     a.acquire().await;
     let (mut at_a, mut at_b) = (a.connect().await, b.connect().await);
     assert_eq!(

@@ -1,6 +1,6 @@
 //! Execution of session effects.
 
-use super::Connection;
+use super::{Connection, authentication};
 use crate::cluster::answer_lookup;
 use hulse_events::{SessionEvent, ToSession};
 use hulse_session::SessionEffect;
@@ -17,6 +17,13 @@ impl Connection {
                     self.outbox.push(frame);
                 }
                 SessionEffect::Command(message) => self.commands.add(&self.broker, message),
+                SessionEffect::Authenticate(request) => {
+                    let name = self
+                        .socket
+                        .peer_certificate()
+                        .and_then(|it| it.common_name());
+                    self.authenticating = Some(authentication::start(&self.broker, request, name));
+                }
                 SessionEffect::FindOwner(request) => {
                     let (broker, session) = (Arc::clone(&self.broker), self.id);
                     tokio::spawn(async move {

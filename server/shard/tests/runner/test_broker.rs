@@ -605,6 +605,7 @@ impl TestBroker {
                     self.handle_session_input(id, SessionInput::Event(message));
                 }
                 SessionEffect::FindOwner(_)
+                | SessionEffect::Authenticate(_)
                 | SessionEffect::EndWatch { .. }
                 | SessionEffect::WakeAt(_)
                 | SessionEffect::PauseReading

@@ -246,6 +246,7 @@ impl Sessions {
                 // Simulated clients never list topics.
                 SessionEffect::ListTopics(_)
                 | SessionEffect::CreatePartitionedTopic { .. }
+                | SessionEffect::Authenticate(_)
                 | SessionEffect::EndWatch { .. } => {}
                 SessionEffect::WakeAt(instant) => {
                     self.outputs
