@@ -848,3 +848,30 @@ fn credentials_go_into_connect_and_answer_a_challenge() {
     };
     assert_eq!(response.response.as_ref().unwrap().auth_data(), b"new");
 }
+
+#[test]
+fn an_ack_that_is_answered_with_an_error_completes() {
+    let mut fixture = Fixture::open();
+    fixture.request(ClientRequest::Ack {
+        consumer_id: 1,
+        ack: hulse_client_core::Ack::Individual(Vec::new()),
+        receipt: Some(7),
+    });
+    let Cmd::Ack(ack) = fixture.last() else {
+        panic!("expected ACK");
+    };
+    fixture.receive(Cmd::Error(CommandError {
+        request_id: ack.request_id,
+        error: Some(ServerError::AuthorizationError as i32),
+        message: Some("no".to_owned()),
+    }));
+    let [
+        ClientEvent::AckConfirmed {
+            token: 7, error, ..
+        },
+    ] = &fixture.events[..]
+    else {
+        panic!("{:?}", fixture.events);
+    };
+    assert_eq!(error.as_ref().unwrap().message, "no");
+}

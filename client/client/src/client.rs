@@ -125,7 +125,7 @@ impl Client {
 
     /// A producer or consumer id.
     pub(crate) fn next_id(&self) -> u64 {
-        self.0.last_id.fetch_add(1, Ordering::Relaxed)
+        self.0.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {

@@ -7,6 +7,8 @@
 mod consumers;
 mod link;
 mod outbound;
+#[cfg(test)]
+mod permits_tests;
 mod producers;
 mod state;
 

@@ -1,0 +1,393 @@
+//! A consumer's permits against a model of the broker's count, for any order of deliveries,
+//! failures, receives, window changes and reconnects.
+
+use super::{Command, Reply, State, channel};
+use crate::consumer::{Envelope, Options, Partition, Queue, Unpacker};
+use crate::{DeadLetter, OnUnreadable, SubscriptionType};
+use bytes::Bytes;
+use hulse_client_core::{ClientEffect, ClientInput, ClientSettings, Pool, SubType, Subscribe};
+use hulse_model::{AckSet, Now, Position, TopicName};
+use hulse_pulsar_wire::batch::BatchBuilder;
+use hulse_pulsar_wire::entry::encode_entry;
+use hulse_pulsar_wire::frame::Frame;
+use hulse_pulsar_wire::proto::base_command::Cmd;
+use hulse_pulsar_wire::proto::*;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+const WINDOW_MAX: u32 = 12;
+
+#[derive(Clone, Copy, Debug)]
+enum Content {
+    Plain,
+    Compressed,
+    BadChecksum,
+    BadMetadata,
+    BadCompression,
+    Encrypted,
+    /// The batch ends after its first message.
+    Truncated,
+    CompactedOut,
+    /// Of three; a wrong order gives duplicates and gaps.
+    Chunk(i32),
+    DeadLetter,
+    OldEpoch,
+    /// It precedes a reader's start.
+    Repeated,
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    /// If the broker has permits. The bits of `acked` remove indexes of a batch.
+    Deliver {
+        content: Content,
+        batch: Option<u32>,
+        acked: u8,
+    },
+    Receive {
+        nack: bool,
+    },
+    ReceiveBatch(usize),
+    FinishDeadLetters,
+    /// Until then, the driver does not see the application's commands.
+    RunDriver,
+    SetLimit(u32),
+    ClosedByBroker,
+    Disconnect,
+    Wait,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    sends_permit_count: bool,
+    is_shared: bool,
+    is_reader: bool,
+    discards: bool,
+    has_byte_budget: bool,
+}
+
+struct World {
+    setup: Setup,
+    state: State,
+    commands: UnboundedReceiver<Command>,
+    partition: Arc<Partition>,
+    unpacker: Unpacker,
+    dead_letters: UnboundedReceiver<Envelope>,
+    /// The broker's count for the current incarnation, if there is one.
+    balance: Option<i64>,
+    epoch: u64,
+    next_entry: i64,
+}
+
+impl World {
+    fn new(setup: Setup) -> World {
+        let mut options = Options::new("s".to_owned());
+        options.is_reader = setup.is_reader && !setup.is_shared;
+        options.nack_backoff = (Duration::ZERO, Duration::ZERO);
+        options.prefetch_bytes = Some(if setup.has_byte_budget {
+            5000
+        } else {
+            usize::MAX
+        });
+        if setup.is_shared {
+            options.subscription_type = SubscriptionType::Shared;
+            options.dead_letter = Some(DeadLetter::after(1));
+        }
+        if setup.discards {
+            options.on_unreadable = OnUnreadable::Discard;
+        }
+        let subscribe = Subscribe {
+            consumer_id: 1,
+            topic: "t".to_owned(),
+            subscription_type: if setup.is_shared {
+                SubType::Shared
+            } else {
+                SubType::Exclusive
+            },
+            start: options.is_reader.then_some(Position::EARLIEST),
+            whole_entries: true,
+            ..Subscribe::default()
+        };
+        let (options, queue) = (Arc::new(options), Arc::new(Queue::default()));
+        let (driver, commands, _) = channel();
+        let (dead_letter_sender, dead_letters) = unbounded_channel();
+        let topic = TopicName::parse("t").unwrap();
+        let settings = ClientSettings {
+            keepalive_interval: Duration::from_secs(1_000_000),
+            ..ClientSettings::default()
+        };
+        let mut world = World {
+            setup,
+            state: State::new(Pool::new(settings, true), Arc::default()),
+            commands,
+            partition: Partition::new(1, topic, options.clone(), queue.clone(), driver),
+            unpacker: Unpacker::new(queue, options, None, dead_letter_sender),
+            dead_letters,
+            balance: None,
+            epoch: 0,
+            next_entry: 0,
+        };
+        let partition = world.partition.clone();
+        (world.state).open_consumer(partition, subscribe, (WINDOW_MAX, 0), Reply::new().0);
+        world.exchange();
+        world
+    }
+
+    fn receive_frame(&mut self, command: Cmd, payload: Option<Bytes>) {
+        let command = BaseCommand::new(command);
+        let input = ClientInput::Frame(Frame { command, payload });
+        self.state.pool.handle(self.state.now, Pool::SERVICE, input);
+    }
+
+    /// Applies the client's effects and the broker's responses until there are none.
+    fn exchange(&mut self) {
+        let (mut effects, mut responses) = (Vec::new(), VecDeque::new());
+        loop {
+            let now = self.state.now;
+            if self.state.pool.take_effects(now, &mut effects).is_none()
+                && !self.state.deliver_entries()
+            {
+                match responses.pop_front() {
+                    Some(response) => self.receive_frame(response, None),
+                    None => return,
+                }
+            }
+            for effect in effects.drain(..) {
+                match effect {
+                    ClientEffect::SendFrame(it) => {
+                        responses.extend(self.respond(it.command.cmd.unwrap()));
+                    }
+                    ClientEffect::Event(event) => self.state.handle_event(event),
+                    ClientEffect::Reconnect { .. } => {
+                        (self.state.pool).handle_connected(now, Pool::SERVICE, "b:1", None);
+                    }
+                    other => panic!("the shared connection was disturbed: {other:?}"),
+                }
+            }
+        }
+    }
+
+    fn respond(&mut self, command: Cmd) -> Option<Cmd> {
+        let success = |request_id| {
+            Cmd::Success(CommandSuccess {
+                request_id,
+                schema: None,
+            })
+        };
+        match command {
+            Cmd::Connect(_) => return Some(Cmd::Connected(CommandConnected::default())),
+            Cmd::LookupTopic(lookup) => {
+                return Some(Cmd::LookupTopicResponse(CommandLookupTopicResponse {
+                    request_id: lookup.request_id,
+                    response: Some(command_lookup_topic_response::LookupType::Connect as i32),
+                    ..Default::default()
+                }));
+            }
+            Cmd::Subscribe(subscribe) => {
+                assert_eq!(self.balance.replace(0), None);
+                self.epoch = subscribe.consumer_epoch();
+                return Some(success(subscribe.request_id));
+            }
+            Cmd::CloseConsumer(close) => {
+                self.balance = None;
+                return Some(success(close.request_id));
+            }
+            Cmd::Flow(flow) => {
+                let balance = self.balance.as_mut().expect("FLOW without an incarnation");
+                *balance += i64::from(flow.message_permits());
+            }
+            Cmd::RedeliverUnacknowledgedMessages(it) => {
+                self.epoch = it.consumer_epoch.unwrap_or(self.epoch);
+            }
+            Cmd::Ack(_) => {}
+            other => panic!("{other:?}"),
+        }
+        None
+    }
+
+    fn deliver(&mut self, content: Content, batch: Option<u32>, acked: u8) {
+        let Some(balance) = self.balance.as_mut().filter(|balance| **balance > 0) else {
+            return;
+        };
+        let batch = batch.filter(|_| !matches!(content, Content::Chunk(_)));
+        let mut unacked = AckSet::full(batch.unwrap_or(1));
+        let indexes = (1..8).filter(|index| acked & (1 << index) != 0);
+        indexes.for_each(|index| unacked.clear(index));
+        let permits = unacked.count_within(8);
+        *balance -= i64::from(permits);
+        self.next_entry += 1;
+        let is_repeated = matches!(content, Content::Repeated);
+        let position = Position::new(1, if is_repeated { 0 } else { self.next_entry });
+        let is_old = matches!(content, Content::OldEpoch);
+        let is_partial = permits < batch.unwrap_or(1);
+        let command = CommandMessage {
+            consumer_id: Some(1),
+            message_id: Some(crate::message_id::to_wire(position)),
+            redelivery_count: matches!(content, Content::DeadLetter).then_some(2),
+            ack_set: if is_partial {
+                unacked.to_wire()
+            } else {
+                Vec::new()
+            },
+            consumer_epoch: Some(self.epoch.saturating_sub(is_old.into())),
+            message_permits: self.setup.sends_permit_count.then_some(permits),
+        };
+        self.receive_frame(Cmd::Message(command), Some(entry(content, batch)));
+    }
+
+    fn act(&mut self, action: Action) {
+        match action {
+            Action::Deliver {
+                content,
+                batch,
+                acked,
+            } => self.deliver(content, batch, acked),
+            Action::Receive { nack } => match self.unpacker.take() {
+                Some(Ok(message)) if nack => message.delivery.nack(),
+                Some(Ok(message)) => message.ack().unwrap(),
+                _ => {}
+            },
+            Action::ReceiveBatch(count) => drop(self.unpacker.take_batch(count, false)),
+            Action::FinishDeadLetters => while self.dead_letters.try_recv().is_ok() {},
+            Action::RunDriver => {
+                while let Ok(Command::Run(action)) = self.commands.try_recv() {
+                    action(&mut self.state);
+                }
+            }
+            Action::SetLimit(limit) => self.state.set_window_limit(1, limit),
+            Action::ClosedByBroker if self.balance.take().is_some() => {
+                let close = CommandCloseConsumer {
+                    consumer_id: Some(1),
+                    ..Default::default()
+                };
+                self.receive_frame(Cmd::CloseConsumer(close), None);
+            }
+            Action::ClosedByBroker => {}
+            Action::Disconnect => {
+                self.balance = None;
+                let (now, reason) = (self.state.now, String::new());
+                (self.state.pool).handle_disconnected(now, Pool::SERVICE, reason);
+            }
+            Action::Wait => {
+                self.state.now = Now::at_millis(self.state.now.wall.0 + 1000);
+                self.state.handle_deadlines();
+            }
+        }
+        self.exchange();
+    }
+}
+
+fn entry(content: Content, batch: Option<u32>) -> Bytes {
+    let mut metadata = MessageMetadata {
+        producer_name: Some("p".to_owned()),
+        sequence_id: Some(0),
+        publish_time: Some(1),
+        num_messages_in_batch: batch.map(u32::cast_signed),
+        ..MessageMetadata::default()
+    };
+    let mut messages = BatchBuilder::new();
+    let is_truncated = matches!(content, Content::Truncated);
+    for index in 0..batch.filter(|_| !is_truncated).unwrap_or(1) {
+        let single = SingleMessageMetadata {
+            compacted_out: Some(matches!(content, Content::CompactedOut) && index % 2 == 0),
+            ..SingleMessageMetadata::default()
+        };
+        messages.push(single, b"payload");
+    }
+    let mut payload = messages.finish().to_vec();
+    metadata.uncompressed_size = Some(payload.len() as u32);
+    match content {
+        Content::Compressed => {
+            metadata.compression = Some(CompressionType::Lz4 as i32);
+            payload = lz4_flex::block::compress(&payload);
+        }
+        Content::BadCompression => metadata.compression = Some(CompressionType::Zstd as i32),
+        Content::Encrypted => metadata.encryption_keys.push(EncryptionKeys::default()),
+        Content::BadMetadata => return Bytes::from_static(&[0, 0, 0, 1, 0xff]),
+        Content::Chunk(index) => {
+            (metadata.chunk_id, metadata.num_chunks_from_msg) = (Some(index), Some(3));
+        }
+        _ => {}
+    }
+    let mut entry = encode_entry(&metadata, &payload).to_vec();
+    *entry.last_mut().unwrap() ^= u8::from(matches!(content, Content::BadChecksum));
+    entry.into()
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    use Content::*;
+    let content = prop::sample::select(vec![
+        Plain,
+        Plain,
+        Compressed,
+        BadChecksum,
+        BadMetadata,
+        BadCompression,
+        Encrypted,
+        Truncated,
+        CompactedOut,
+        Chunk(0),
+        Chunk(1),
+        Chunk(2),
+        DeadLetter,
+        OldEpoch,
+        Repeated,
+    ]);
+    let acked = prop_oneof![Just(0), any::<u8>()];
+    let deliver = (content, prop::option::of(1..=8_u32), acked);
+    prop_oneof![
+        16 => deliver.prop_map(|(content, batch, acked)| Action::Deliver { content, batch, acked }),
+        10 => any::<bool>().prop_map(|nack| Action::Receive { nack }),
+        1 => (1..20_usize).prop_map(Action::ReceiveBatch),
+        2 => Just(Action::FinishDeadLetters),
+        6 => Just(Action::RunDriver),
+        2 => (0..=WINDOW_MAX).prop_map(Action::SetLimit),
+        1 => Just(Action::ClosedByBroker),
+        1 => Just(Action::Disconnect),
+        4 => Just(Action::Wait),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 1000,
+        rng_seed: RngSeed::Fixed(491),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn the_broker_gets_back_exactly_what_it_debited(
+        flags in any::<[bool; 5]>(),
+        actions in prop::collection::vec(action(), 0..80),
+    ) {
+        let [sends_permit_count, is_shared, is_reader, discards, has_byte_budget] = flags;
+        let setup = Setup { sends_permit_count, is_shared, is_reader, discards, has_byte_budget };
+        let mut world = World::new(setup);
+        let mut limit = WINDOW_MAX;
+        for action in actions {
+            if let Action::SetLimit(new) = action {
+                limit = new;
+            }
+            world.act(action);
+            prop_assert!(world.balance <= Some(WINDOW_MAX.into()), "{:?}", world.balance);
+        }
+        // Once the application has taken everything, only its wake-ups must get the broker going.
+        world.act(Action::Wait);
+        while world.unpacker.take().is_some() {}
+        world.act(Action::FinishDeadLetters);
+        world.act(Action::RunDriver);
+        let load = world.partition.load();
+        prop_assert_eq!((load.held_permits, load.held_bytes), (0, 0));
+        prop_assert!(limit == 0 || world.balance > Some(0), "stalled at {:?}", world.balance);
+        // A much larger window is granted in full, so any error in the count shows.
+        if !has_byte_budget {
+            world.act(Action::SetLimit(1000));
+            prop_assert_eq!(world.balance, Some(1000));
+        }
+    }
+}
