@@ -151,16 +151,15 @@ pub(crate) fn decode_whole(
     }
     let ack_set = (!command.ack_set.is_empty()).then(|| AckSet::from_wire(&command.ack_set));
     let corrupt = |text: String, error| {
-        // Without `message_permits`, an ack set or readable metadata the cost is unknown. Assume 1,
-        // as other clients do.
-        let permits = explicit.or(ack_set.as_ref().map(|set| set.count_within(MESSAGES_MAX)));
+        // Without `message_permits` or readable metadata the cost is unknown. Assume 1, as other
+        // clients do.
         let problem = DecodeFailure {
             text,
             validation_error: Some(error),
         };
         Ok(Err(DecodedEntry {
-            permits: permits.unwrap_or(1),
-            is_debit_unknown: permits.is_none(),
+            permits: explicit.unwrap_or(1),
+            is_debit_unknown: explicit.is_none(),
             messages: Vec::new(),
             problem: Some(problem),
         }))

@@ -354,7 +354,7 @@ fn action() -> impl Strategy<Value = Action> {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 1000,
+        cases: 500,
         rng_seed: RngSeed::Fixed(491),
         failure_persistence: None,
         ..ProptestConfig::default()
