@@ -18,6 +18,7 @@ mod error;
 mod kind;
 mod layers;
 mod listing;
+mod offload;
 mod properties;
 mod secrets;
 mod setters;

@@ -65,6 +65,9 @@ pub enum AdminOp {
     FindTime { time_ms: u64 },
     /// Gets the last message id. Responds with the `LastMessageId` event instead of `AdminDone`.
     LastMessage,
+    /// Starts offloading the sealed ledgers before the ledger of `before`. Result: `Done`, or
+    /// `NotDone` if an earlier request is still running.
+    Offload { before: Position },
     /// Disconnects all clients, persists state and closes the log. Result: `Done`.
     Unload,
     /// Terminates the topic. Result: the last entry's `Position`, once durable.

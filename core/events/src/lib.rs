@@ -12,6 +12,7 @@ pub mod dead_letter;
 mod defaults;
 pub mod error;
 pub mod log;
+pub mod offload;
 pub mod owner;
 pub mod policies;
 pub mod schema;

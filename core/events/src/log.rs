@@ -3,6 +3,7 @@
 //! A topic has at most one log. The log assigns positions and replies to appends in order. An entry
 //! or cursor record reported as stored survives a power loss.
 
+use crate::offload::OffloadEvent;
 use bytes::Bytes;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
@@ -97,6 +98,8 @@ pub enum LogRequest {
         /// new one.
         include_open_ledger: bool,
     },
+    /// Offloads the sealed ledgers before the ledger of `before`. Reply: `Offload` with `Finished`.
+    Offload { before: Position },
     /// Terminates the log: pending appends complete and later ones are rejected. Reply:
     /// `Terminated`, once durable. After a failure, appends are still rejected but may be accepted
     /// after reopening. Can be retried.
@@ -206,6 +209,8 @@ pub enum LogReply {
         op_id: OpId,
         result: Result<(), LogError>,
     },
+    /// The progress of offloading.
+    Offload(OffloadEvent),
     /// Reply to `Terminate`: the last entry's position, or a placeholder if the log is empty.
     Terminated { result: Result<Position, LogError> },
     /// Reply to `Close`.

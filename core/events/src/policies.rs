@@ -1,5 +1,6 @@
 //! Namespace and topic policies, which override the broker's settings.
 
+use crate::offload::OffloadPolicy;
 use crate::{CompatibilityStrategy, SubscriptionType};
 use hulse_entry_filter::Filter;
 use hulse_model::ledger::Quorum;
@@ -72,6 +73,8 @@ pub struct Policies {
     pub retention: Option<Retention>,
     /// `persistence`: the replication of new ledgers.
     pub persistence: Option<Quorum>,
+    /// `offload_policies`, with the separate thresholds and deletion lag.
+    pub offload: Option<Box<OffloadPolicy>>,
     /// The migration target, if the namespace or cluster is marked `migrated`.
     pub migrated_to: Option<ClusterUrl>,
 }

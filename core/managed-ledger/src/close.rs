@@ -27,6 +27,7 @@ impl ManagedLedger {
             Phase::Closed => return effects.push(Effect::Reply(LogReply::Closed { due: None })),
         }
         self.phase = Phase::Closing;
+        self.stop_offloading(now, effects);
         self.fail_bucket_ops(&self.not_open_error(), effects);
         let names: Vec<Arc<str>> = self.cursors.keys().cloned().collect();
         for name in names {
@@ -55,6 +56,7 @@ impl ManagedLedger {
         self.fail_trims(error, effects);
         self.reject_late_appends(effects);
         self.fail_termination(error, effects);
+        let due = self.maintenance_due(now, effects);
         let mut ctx = Context {
             now,
             calls: &mut self.calls,
@@ -68,9 +70,7 @@ impl ManagedLedger {
             true => LogReply::Deleted {
                 result: Err(error.clone()),
             },
-            false => LogReply::Closed {
-                due: self.trim_again_at,
-            },
+            false => LogReply::Closed { due },
         });
     }
 }

@@ -1,6 +1,7 @@
 //! The context shared by a log's state machines while they handle one input: the time, pending
 //! calls and the effect list.
 
+use crate::offload::OffloadRequest;
 use crate::state_machine::ManagedLedger;
 use crate::store::CallId;
 use bytes::Bytes;
@@ -18,6 +19,8 @@ pub enum Effect {
     Ledger(LedgerRequest),
     /// Send a request to the metadata store.
     Metadata(MetadataRequest),
+    /// Send a request to the driver of the object stores.
+    Offload(OffloadRequest),
     /// Send a reply to the topic.
     Reply(LogReply),
 }
@@ -34,6 +37,12 @@ impl From<MetadataRequest> for Effect {
     }
 }
 
+impl From<OffloadRequest> for Effect {
+    fn from(request: OffloadRequest) -> Effect {
+        Effect::Offload(request)
+    }
+}
+
 /// The bits of an op id that count a log's calls. The driver chooses the others.
 const COUNTER_MASK: CallId = (1 << 31) - 1;
 
@@ -44,6 +53,8 @@ pub(crate) enum Caller {
     Log,
     /// The creation of the ledger that will follow this one.
     NextLedger { after: i64 },
+    /// An upload to an object store, or the cleanup after one.
+    Offload,
     /// The writer or recovery of this cursor.
     Cursor(Arc<str>),
     /// The bucket that is being written.

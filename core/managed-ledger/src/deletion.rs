@@ -2,8 +2,8 @@
 //!
 //! The log is closed first, so that nothing is in flight. The ledger list is then marked by
 //! compare-and-set; from that point the deletion is irreversible and the next open resumes it.
-//! Cursors and their ledgers are deleted first, then the data ledgers, and the list's node last, so
-//! everything that still exists stays referenced.
+//! Cursors and their ledgers are deleted first, then the data ledgers, then offloaded objects, and
+//! the list's node last, so everything that still exists stays referenced.
 
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
@@ -11,9 +11,11 @@ use crate::dropped_ledgers;
 use crate::formats::cursor_node::CursorNode;
 use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
+use crate::offload::{LedgerObjects, OffloadError, OffloadReply, OffloadRequest};
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::store::StoreReply::{self, Ledger, Metadata};
 use crate::store::{CallId, StoreError};
+use hulse_events::offload::OffloadEvent;
 use hulse_events::{LogError, LogReply};
 use hulse_model::ledger::{LedgerError, LedgerReply, LedgerRequest};
 use hulse_model::metadata::{Expect, MetadataReply, MetadataRequest, Stat};
@@ -34,6 +36,8 @@ pub(crate) struct Deletion {
     cursors: Vec<String>,
     /// The remaining ledgers.
     ledgers: Vec<i64>,
+    /// The remaining offloaded objects, in batches.
+    objects: Vec<Vec<LedgerObjects>>,
 }
 
 #[derive(Debug)]
@@ -51,6 +55,8 @@ enum Step {
     DeletingCursorNode(CallId),
     /// Deleting the last of `ledgers`.
     DeletingLedger(CallId),
+    /// Deleting the last of `objects`.
+    DeletingObjects(CallId),
     DeletingListNode(CallId),
     /// Reading the list's node after a delete with unknown outcome.
     CheckingListNode(CallId),
@@ -106,6 +112,7 @@ impl ManagedLedger {
             step,
             tries: 0,
             cursors: Vec::new(),
+            objects: self.all_objects(),
             ledgers: self
                 .list
                 .ledgers
@@ -237,6 +244,26 @@ impl ManagedLedger {
                 }
             }
             (
+                Step::DeletingObjects(pending_call),
+                StoreReply::Offload(OffloadReply::Done { result, .. }),
+            ) if call_id == Some(*pending_call) => match result {
+                Ok(()) => {
+                    deletion.objects.pop();
+                    return self.delete_next(now, effects);
+                }
+                // The last resort for a topic whose store will never be accessible again.
+                Err(OffloadError::Refused(reason)) if self.is_unopened => {
+                    let left = deletion.objects.pop().unwrap_or_default();
+                    let keys: Vec<String> = left.iter().map(LedgerObjects::data_key).collect();
+                    let keys = keys.join(", ");
+                    let text = format!("leaving {keys} and their indexes behind: {reason}");
+                    let warning = LogReply::Offload(OffloadEvent::Warning { text });
+                    effects.push(Effect::Reply(warning));
+                    return self.delete_next(now, effects);
+                }
+                Err(error) => error.to_log_error("cannot delete the offloaded ledgers"),
+            },
+            (
                 Step::DeletingListNode(pending_call),
                 Metadata(MetadataReply::Deleted { result, .. }),
             ) if call_id == Some(*pending_call) => match result {
@@ -320,6 +347,10 @@ impl ManagedLedger {
                 ledger,
             });
             self.set_deletion_step(Step::DeletingLedger(call_id));
+        } else if let Some(objects) = deletion.objects.last().cloned() {
+            let request = |op_id| OffloadRequest::Delete { op_id, objects };
+            let call_id = self.call(now, &Caller::Log, effects, request);
+            self.set_deletion_step(Step::DeletingObjects(call_id));
         } else {
             self.delete_list_node(now, effects);
         }

@@ -30,6 +30,12 @@ pub struct LedgerDetails {
     pub bytes: u64,
     /// Whether the ledger is open for writing.
     pub is_open: bool,
+    /// Whether it has a complete copy in an object store.
+    #[serde(default)]
+    pub is_offloaded: bool,
+    /// Whether that is the only copy.
+    #[serde(default)]
+    pub is_local_deleted: bool,
 }
 
 impl ManagedLedger {
@@ -53,6 +59,8 @@ impl ManagedLedger {
                 entries,
                 bytes,
                 is_open: open.is_some(),
+                is_offloaded: listed.is_offloaded(),
+                is_local_deleted: !listed.is_local(),
             }
         });
         let cursors = self.cursors.iter();

@@ -31,6 +31,7 @@ impl ManagedLedger {
         self.phase = Phase::Closed;
         self.step = Step::Idle;
         self.discard_next_ledger(now, effects);
+        self.stop_offloading(now, effects);
         for op_id in self
             .current
             .take()

@@ -19,6 +19,7 @@ mod dropped_ledgers;
 mod fencing;
 mod list_update;
 mod next_ledger;
+pub mod offload;
 mod open;
 mod outage;
 mod properties;

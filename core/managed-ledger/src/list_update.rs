@@ -132,10 +132,7 @@ impl ManagedLedger {
         let trim = self.trim(now);
         if trim.count > 0 || self.list_dirty || self.properties.has_queued() {
             self.list.remember_highest();
-            for trimmed in self.list.ledgers.drain(..trim.count) {
-                self.dropped.push(trimmed.ledger);
-                self.counters.trims += 1;
-            }
+            self.drop_oldest_ledgers(now, trim.count);
             return self.write_list(now, None, trim.count > 0, effects);
         }
         self.complete_trim_request(now, effects);
@@ -149,7 +146,7 @@ impl ManagedLedger {
             }
             self.phase = Phase::Closed;
             self.reject_late_appends(effects);
-            let due = self.trim_again_at;
+            let due = self.maintenance_due(now, effects);
             effects.push(Effect::Reply(LogReply::Closed { due }));
         }
     }
@@ -475,7 +472,7 @@ impl ManagedLedger {
         self.outage = Outage::default();
         self.on_properties_stored(effects);
         self.on_termination_stored(effects);
-        let highest_dropped = self.dropped.highest();
+        let highest_dropped = self.dropped.highest().max(self.list.highest_removed);
         self.delete_dropped(now, effects);
         if trimmed {
             let after_dropped = highest_dropped.map_or(0, |ledger| ledger.saturating_add(1));
@@ -492,6 +489,7 @@ impl ManagedLedger {
             self.current = Some(current.stretched(self.ledger_stretch()));
         }
         self.on_buckets_stored(now, effects);
+        self.advance_offload(now, effects);
         self.advance(now, effects);
     }
 

@@ -429,6 +429,10 @@ impl ManagedLedger {
         for writer in self.cursors.values_mut() {
             writer.resume_deletion(&mut ctx);
         }
+        self.advance_offload(now, effects);
+        if self.list_dirty {
+            self.advance(now, effects);
+        }
     }
 
     fn fail_to_open(&mut self, error: LogError, effects: &mut Vec<Effect>) {

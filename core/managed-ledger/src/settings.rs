@@ -1,6 +1,8 @@
 //! Managed ledger settings and their Pulsar configuration keys.
 
+use crate::offload::OffloadSettings;
 use hulse_model::ledger::Quorum;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Settings of managed ledgers and their cursors. The defaults are Pulsar's.
@@ -42,6 +44,8 @@ pub struct Settings {
     pub skip_missing_entries: bool,
     /// The replication of new ledgers, from a `persistence` policy. `None`: the store's default.
     pub quorum: Option<Quorum>,
+    /// Tiered storage.
+    pub offload: Arc<OffloadSettings>,
     /// The stores are remote and shared with other brokers. Rollovers are then postponed while no
     /// ledger can be created, unreadable data is not skipped, and the two limits below apply.
     pub is_clustered: bool,
@@ -69,6 +73,7 @@ impl Default for Settings {
             retry_pause: Duration::from_secs(1),
             skip_missing_entries: false,
             quorum: None,
+            offload: Arc::default(),
             is_clustered: false,
             outage_timeout: Duration::from_secs(60),
             list_bytes_max: 900 * 1024,

@@ -12,6 +12,7 @@ use crate::dropped_ledgers::DroppedLedgers;
 use crate::formats::ledger_list::LedgerList;
 use crate::list_update::Step;
 use crate::next_ledger::NextLedger;
+use crate::offload::Offloading;
 use crate::open::Opening;
 use crate::outage::Outage;
 use crate::properties::PropertyWrites;
@@ -65,6 +66,7 @@ pub struct ManagedLedger {
     pub(crate) trims: VecDeque<TrimRequest>,
     /// Ledgers that are no longer in the list.
     pub(crate) dropped: DroppedLedgers,
+    pub(crate) offloading: Option<Box<Offloading>>,
     /// Entries up to this position are no longer needed.
     pub(crate) consumed: Option<Position>,
     /// The entries count as consumed only because there is no subscription yet.
@@ -75,6 +77,8 @@ pub struct ManagedLedger {
     pub(crate) counters: Counters,
     /// The log is being closed in order to be deleted.
     pub(crate) delete_requested: bool,
+    /// The log is being deleted because it cannot be opened.
+    pub(crate) is_unopened: bool,
 }
 
 /// The lifecycle of a log.
@@ -110,6 +114,7 @@ impl ManagedLedger {
     ) -> ManagedLedger {
         ManagedLedger {
             delete_requested: true,
+            is_unopened: true,
             ..ManagedLedger::open(now, topic, false, settings, first_op_id, effects)
         }
     }
@@ -158,12 +163,14 @@ impl ManagedLedger {
             termination: Termination::default(),
             trims: VecDeque::new(),
             dropped: DroppedLedgers::default(),
+            offloading: None,
             consumed: None,
             no_subscription: false,
             cursors: SmallMap::default(),
             buckets: Buckets::default(),
             counters: Counters::default(),
             delete_requested: false,
+            is_unopened: false,
         }
     }
 
@@ -302,6 +309,7 @@ impl ManagedLedger {
                 };
                 self.trim_now(now, request, effects);
             }
+            LogRequest::Offload { before } => self.request_offload(now, before, effects),
             LogRequest::Terminate => self.terminate(now, effects),
             LogRequest::Delete => self.delete(now, effects),
             LogRequest::Close => self.close(now, effects),
@@ -351,6 +359,11 @@ impl ManagedLedger {
             Some(Caller::NextLedger { after }) => {
                 self.on_next_ledger_created(now, after, &reply, effects)
             }
+            Some(Caller::Offload) => {
+                if let StoreReply::Offload(reply) = reply {
+                    self.handle_offload_reply(now, reply, effects);
+                }
+            }
             Some(Caller::Cursor(name)) => self.handle_cursor_reply(now, &name, reply, effects),
             Some(Caller::Bucket) => self.handle_bucket_reply(now, reply, effects),
             Some(Caller::Block(op_id)) => self.handle_block_reply(op_id, reply, effects),
@@ -380,7 +393,12 @@ impl ManagedLedger {
             return None;
         }
         let roll = self.rollover_deadline();
-        Instant::earliest(&[roll, self.paused_until, self.trim_again_at])
+        Instant::earliest(&[
+            roll,
+            self.paused_until,
+            self.trim_again_at,
+            self.offload_deadline(),
+        ])
     }
 
     /// Runs the work due at [`next_deadline`](ManagedLedger::next_deadline). May be called at any
@@ -390,6 +408,7 @@ impl ManagedLedger {
             self.roll_over(now, effects);
         }
         self.trim_again_at = None;
+        self.advance_offload(now, effects);
         self.advance(now, effects);
     }
 

@@ -1,5 +1,6 @@
 //! How the managed ledger reads the replies and errors of the ledger and metadata stores.
 
+use crate::offload::OffloadReply;
 use bytes::Bytes;
 use hulse_events::LogError;
 use hulse_model::OpId;
@@ -9,13 +10,15 @@ use hulse_model::metadata::{MetadataError, MetadataReply};
 /// The op id of a store request, as opposed to that of a topic's request.
 pub(crate) type CallId = OpId;
 
-/// A reply from either store.
+/// A reply from a store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum StoreReply {
     /// From the ledger store.
     Ledger(LedgerReply),
     /// From the metadata store.
     Metadata(MetadataReply),
+    /// From the driver of the object stores.
+    Offload(OffloadReply),
 }
 
 impl StoreReply {
@@ -24,6 +27,7 @@ impl StoreReply {
         match self {
             StoreReply::Ledger(reply) => reply.op_id(),
             StoreReply::Metadata(reply) => reply.op_id(),
+            StoreReply::Offload(reply) => Some(reply.op_id()),
         }
     }
 }

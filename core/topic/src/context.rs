@@ -70,6 +70,8 @@ pub(crate) struct SharedState {
     pub totals: TopicTotals,
     /// Number of backlog evictions by size and by age.
     pub evictions: (u64, u64),
+    /// Allocated when the topic first has to do with offloading.
+    pub offload: Option<Box<hulse_events::offload::OffloadStats>>,
     /// Allocated by the first append or read.
     pub storage: Option<Box<PerMinute<StorageStats>>>,
     pub publish_limiter: RateLimiter,

@@ -32,6 +32,7 @@ mod dispatch;
 mod ledgers;
 mod lifecycle;
 mod loaded;
+mod offload;
 mod properties;
 mod publish;
 mod rate_limiter;

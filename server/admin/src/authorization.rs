@@ -58,6 +58,7 @@ pub enum TopicOperation {
     GetStats,
     GetSubscriptions,
     Lookup,
+    Offload,
     PeekMessages,
     Produce,
     ResetCursor,

@@ -5,6 +5,7 @@ mod cluster;
 pub(crate) mod gzip;
 mod lag;
 mod managed_ledgers;
+mod offload;
 mod process;
 mod rates;
 mod samples;
@@ -39,6 +40,7 @@ pub struct MetricsManager {
     limiter: RequestLimiter,
     /// Indexed by shard.
     shard_rates: Mutex<Vec<ShardRates>>,
+    offload_rates: Mutex<offload::OffloadRates>,
 }
 
 impl Default for MetricsManager {
@@ -46,6 +48,7 @@ impl Default for MetricsManager {
         MetricsManager {
             limiter: RequestLimiter::new(CONCURRENT_SCRAPES_MAX, "reading stats of all topics"),
             shard_rates: Mutex::default(),
+            offload_rates: Mutex::default(),
         }
     }
 }
@@ -76,6 +79,8 @@ impl MetricsManager {
         if let Some(authenticator) = broker.authenticator() {
             authenticator.write_metrics(&labels, &mut histograms);
         }
+        let mut offload_rates = self.offload_rates.lock().await;
+        offload::add_metrics(broker, &mut offload_rates, &mut samples, &mut histograms);
         let counters = broker.counters();
         for (name, histogram) in [
             ("hulse_desk_turn_seconds", &counters.shard_iteration),

@@ -5,6 +5,7 @@ pub(crate) mod applied;
 mod auto_topic_creation;
 pub(crate) mod backlog_quota;
 mod new_namespace;
+mod offload;
 mod table;
 pub(crate) mod validation;
 
@@ -29,7 +30,9 @@ pub fn is_enforced(settings: &BrokerSettings, field: &str) -> bool {
     if AUTHORIZATION_FIELDS.contains(&field) {
         return settings.authorization.is_enabled;
     }
-    enforced::is_enforced(field) || (field == "persistence" && settings.ledgers.is_clustered)
+    enforced::is_enforced(field)
+        || (field.starts_with("offload_") && offload::is_configured(settings))
+        || (field == "persistence" && settings.ledgers.is_clustered)
 }
 
 /// Logs and returns a warning if storing `value` in `fields` will have no effect.
@@ -39,6 +42,13 @@ pub fn warn_if_unenforced(
     fields: &[&str],
     value: &Value,
 ) -> Option<String> {
+    if fields == ["offload_policies"]
+        && offload::is_configured(settings)
+        && let Some(reason) = offload::refusal(settings, value)
+    {
+        tracing::warn!("the offload policy of {owner} has no effect: {reason}");
+        return Some(format!("stored, but nothing will be offloaded: {reason}"));
+    }
     let mut fields = fields.to_vec();
     fields.retain(|field| {
         !value.is_null() && (!is_enforced(settings, field) || has_no_effect(settings, field, value))

@@ -20,6 +20,7 @@ mod namespace_properties;
 mod namespace_subscriptions;
 mod namespaces;
 mod not_implemented;
+mod offload;
 mod partitions;
 mod permissions;
 mod resource_quotas;
@@ -61,6 +62,7 @@ pub fn routes() -> Vec<Route> {
         namespace_subscriptions::declare,
         namespaces::declare,
         not_implemented::declare,
+        offload::declare,
         partitions::declare,
         permissions::declare,
         resource_quotas::declare,

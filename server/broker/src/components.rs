@@ -1,11 +1,15 @@
 //! Derives session, topic and shard settings from the broker settings.
 
 use crate::BrokerSettings;
+use crate::server::Storage;
 use hulse_events::Retention;
+use hulse_managed_ledger::offload::OffloadSettings;
 use hulse_model::ShardId;
+use hulse_offload::Offloader;
 use hulse_session::{Listeners, SessionSettings};
 use hulse_shard::{Shard, ShardSettings};
 use hulse_topic::{ProducerNameGenerator, TopicSettings};
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +72,16 @@ pub fn topic_settings(settings: &BrokerSettings) -> TopicSettings {
     }
 }
 
+/// Creates the driver of the object stores.
+pub(crate) fn new_offloader(settings: &BrokerSettings, storage: &Storage) -> Arc<Offloader> {
+    let own = hulse_offload::Settings {
+        keeps_objects: storage.is_metadata_stale,
+        ..settings.offloader.clone()
+    };
+    let locations = Arc::clone(&settings.ledgers.offload);
+    Arc::new(Offloader::new(own, locations, Arc::clone(&storage.ledgers)))
+}
+
 /// Creates shard `index`. `instance` must be unique to this start.
 pub fn new_shard(
     settings: &BrokerSettings,
@@ -87,6 +101,11 @@ pub fn new_shard(
                 cursor_part_bytes_max: (settings.ledgers.cursor_part_bytes_max)
                     .min(settings.segment_bytes as usize / 8),
                 skip_missing_entries: settings.topics.skip_unreadable_entries,
+                offload: Arc::new(OffloadSettings {
+                    // The operating system provides the hasher's keys.
+                    seed: RandomState::new().hash_one(instance),
+                    ..OffloadSettings::clone(&settings.ledgers.offload)
+                }),
                 ..settings.ledgers.clone()
             },
             cache_bytes: usize::try_from(settings.tail_cache_bytes / shards).unwrap_or(usize::MAX),

@@ -68,6 +68,8 @@ pub struct BrokerContext {
     pub tls_connector: hulse_tls::Connector,
     pub(crate) refusals: RefusalLog,
     pub(crate) ledgers: Arc<dyn LedgerStore>,
+    /// The driver of the object stores.
+    pub offloader: Arc<hulse_offload::Offloader>,
     /// Sends requests to shards.
     pub shard_client: Arc<ShardClient>,
     /// Broker-wide limits on connection memory.

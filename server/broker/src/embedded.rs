@@ -157,6 +157,7 @@ impl DataDirectory {
             ledgers: Arc::new(ledgers),
             instance,
             is_shared: false,
+            is_metadata_stale: keep_entries_up_to.is_some(),
             close: Box::new(move || {
                 journal.close();
                 metadata.close();

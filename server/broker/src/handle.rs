@@ -12,6 +12,8 @@ pub use crate::metadata::change_feed::{ChangeFeed, Changes};
 pub use crate::sockets::Port;
 pub use crate::topic_admin_client::{LastMessage, TopicAdminClient};
 pub use hulse_ledger_store::ReplicationStats;
+pub use hulse_managed_ledger::offload::OffloadSettings;
+pub use hulse_offload::Counters as OffloadCounters;
 pub use hulse_ownership::{
     Assign, BrokerAddress, ClusterCounters, ClusterError, ListenerUrls, Route, Target,
 };

@@ -48,6 +48,8 @@ pub(crate) struct Storage {
     pub instance: u64,
     /// Whether other brokers use the same stores.
     pub is_shared: bool,
+    /// The metadata may be older than the data, so nothing that it does not list may be deleted.
+    pub is_metadata_stale: bool,
     /// Completes queued requests and closes both stores. Blocks.
     pub close: Box<dyn FnOnce() + Send + Sync>,
 }
@@ -106,6 +108,7 @@ impl Broker {
             metadata: stores.metadata,
             ledgers: stores.ledgers,
             is_shared: true,
+            is_metadata_stale: false,
             close: stores.close,
         };
         Broker::start_on(settings, |_, _, _| Ok(storage), start_http).await
@@ -185,6 +188,7 @@ impl Broker {
             broker_credentials,
             refusals: Default::default(),
             ledgers: Arc::clone(&storage.ledgers),
+            offloader: components::new_offloader(&settings, &storage),
             shard_client,
             memory,
             inboxes,
@@ -350,6 +354,7 @@ fn start_shards(
             inboxes: context.inboxes.clone(),
             registry: Arc::clone(&context.registry),
             ledgers: storage.ledgers.connect(Arc::clone(inbox) as _),
+            offloader: Arc::clone(&context.offloader),
             metadata: Arc::clone(&storage.metadata),
             shard_client: Arc::clone(&context.shard_client),
             clock: context.clock.clone(),

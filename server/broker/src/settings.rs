@@ -102,6 +102,8 @@ pub struct BrokerSettings {
     pub backlog_quota: BacklogQuotaSettings,
     /// Managed ledger settings, including rollover and retention.
     pub ledgers: hulse_managed_ledger::Settings,
+    /// The credentials and concurrency of tiered storage; the rest is in `ledgers`.
+    pub offloader: hulse_offload::Settings,
     /// Total size of pending publishes at which connections that have any stop reading; 0 means
     /// unlimited (`maxMessagePublishBufferSizeInMB`).
     pub publish_buffer_bytes: u64,
@@ -222,6 +224,7 @@ impl Default for BrokerSettings {
             auto_partitions: 1,
             backlog_quota: BacklogQuotaSettings::default(),
             ledgers: hulse_managed_ledger::Settings::default(),
+            offloader: hulse_offload::Settings::default(),
             publish_buffer_bytes: DEFAULT_PUBLISH_BUFFER_BYTES,
             tail_cache_bytes: 64 * MIB,
             shards: 1,

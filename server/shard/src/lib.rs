@@ -34,6 +34,7 @@ use bundles::{Release, fence_log_write};
 use dead_letters::route_event;
 use hulse_dead_letter::{DeadLetterInput, DeadLetterProducer};
 use hulse_events::{LogReply, Policies, SessionEvent, ToSession, ToTopic, TopicCommand};
+use hulse_managed_ledger::offload::{OffloadReply, OffloadRequest};
 use hulse_model::ledger::{LedgerReply, LedgerRequest};
 use hulse_model::metadata::{MetadataReply, MetadataRequest};
 use hulse_model::{Bundle, Instant, NamespaceName, Now, ProducerId, RequestId, ShardId, TopicName};
@@ -63,6 +64,8 @@ pub enum ShardInput {
     Ledger(LedgerReply),
     /// A reply from the metadata store.
     Metadata(MetadataReply),
+    /// A reply from the driver of the object stores.
+    Offload(OffloadReply),
     /// Replaces a namespace's policies. Existing policies must be sent before the first command for
     /// the namespace.
     PoliciesChanged {
@@ -121,6 +124,8 @@ pub struct ShardOutputs {
     pub ledger: Vec<LedgerRequest>,
     /// For the metadata store, in order.
     pub metadata: Vec<MetadataRequest>,
+    /// For the driver of the object stores, in order.
+    pub offload: Vec<OffloadRequest>,
     /// Log messages for the operator, with their topic.
     pub reports: Vec<(TopicName, String)>,
     /// Topics that were `"loaded"` or `"deleted"`, for the operator's log.
@@ -237,6 +242,10 @@ impl Shard {
                     self.route_log_effects(outputs);
                 }
                 ShardInput::Metadata(reply) => self.handle_metadata_reply(now, reply, outputs),
+                ShardInput::Offload(reply) => {
+                    self.logs.handle_offload(now, reply, &mut self.log_effects);
+                    self.route_log_effects(outputs);
+                }
                 ShardInput::PoliciesChanged {
                     namespace,
                     policies,
@@ -440,6 +449,7 @@ impl Shard {
                     outputs.metadata.push(fence_log_write(&self.leases, write))
                 }
                 TopicLogEffect::Metadata(request) => outputs.metadata.push(request),
+                TopicLogEffect::Offload(request) => outputs.offload.push(request),
                 TopicLogEffect::Reply(topic, reply) => {
                     if matches!(reply, LogReply::Opened { .. }) {
                         outputs.notices.push((topic.clone(), "loaded"));

@@ -1,6 +1,7 @@
-//! Detects changes to retention, TTL, backlog quotas and limits on inactivity, after which unloaded
-//! topics must be rescanned.
+//! Detects changes to retention, TTL, backlog quotas, offloading and limits on inactivity, after
+//! which unloaded topics must be rescanned.
 
+use hulse_events::offload::OffloadPolicy;
 use hulse_events::{BacklogQuota, InactiveTopicPolicy, Policies, Retention};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +18,7 @@ struct RetentionPolicies {
     backlog_age: Option<BacklogQuota>,
     inactive_topics: Option<InactiveTopicPolicy>,
     subscription_expiry: Option<Duration>,
+    offload: Option<Box<OffloadPolicy>>,
 }
 
 impl RetentionTracker {
@@ -29,6 +31,7 @@ impl RetentionTracker {
             backlog_age: policies.backlog_age,
             inactive_topics: policies.inactive_topics,
             subscription_expiry: policies.subscription_expiry,
+            offload: policies.offload.clone(),
         };
         if current == RetentionPolicies::default() {
             return self.0.remove(scope).is_some();

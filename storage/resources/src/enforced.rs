@@ -1,5 +1,6 @@
 //! Parses stored namespace and topic policies into the policies that topics enforce.
 
+use crate::offload_policy::{self, offload_policy};
 use crate::policies::AUTO_UPDATE_IS_SET;
 use crate::topic_policies;
 use hulse_entry_filter::Filter;
@@ -80,6 +81,7 @@ pub fn keep_all_data() -> Policies {
         subscription_expiry: Some(Duration::ZERO),
         backlog_bytes: no_quota,
         backlog_age: no_quota,
+        offload: Some(Box::new(offload_policy::suspended())),
         ..Policies::default()
     }
 }
@@ -196,6 +198,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .filter(|value| !value.is_null())
             .map(|value| retention(value).unwrap_or(KEEP_FOREVER)),
         persistence: stored.get("persistence").and_then(quorum),
+        offload: offload_policy(stored).map(Box::new),
         migrated_to: None,
     }
 }

@@ -120,6 +120,7 @@ fn all_enforced_policies_are_parsed() {
             bytes: Some(5 * 1024 * 1024),
         }),
         persistence: None,
+        offload: None,
         migrated_to: None,
     };
     assert_eq!(parsed(stored), expected);

@@ -31,6 +31,7 @@ mod topic_index;
 pub mod watchers;
 
 mod namespaces;
+pub mod offload_policy;
 mod partitioned;
 mod permissions;
 mod placement;

@@ -1,5 +1,6 @@
 //! Error replies for requests that cannot be executed.
 
+use hulse_events::offload::OffloadEvent;
 use hulse_events::{LogError, LogReply, LogRequest};
 
 /// The reply to a failed request, or `None` if the request has no reply.
@@ -46,6 +47,9 @@ pub fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
             result: Err(error),
         },
         LogRequest::Terminate => LogReply::Terminated { result: Err(error) },
+        LogRequest::Offload { .. } => LogReply::Offload(OffloadEvent::Finished {
+            result: Err(error.to_string()),
+        }),
         LogRequest::Delete | LogRequest::DeleteUnopened => LogReply::Deleted { result: Err(error) },
         LogRequest::Close => LogReply::Closed { due: None },
         LogRequest::Trim { .. } | LogRequest::DeleteBuckets { .. } => return None,

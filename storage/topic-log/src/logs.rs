@@ -7,6 +7,7 @@
 mod abandon;
 mod driver;
 mod existence;
+mod offload;
 mod prefetch;
 mod reads;
 
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use hulse_collections::{SegmentedMap, SmallQueue};
 use hulse_events::{LogError, LogReply, LogRequest, Policies};
 use hulse_ledger_store::{LedgerReply, LedgerRequest};
+use hulse_managed_ledger::offload::OffloadRequest;
 use hulse_managed_ledger::{ManagedLedger, StoreReply};
 use hulse_metadata_store::{MetadataReply, MetadataRequest};
 use hulse_model::{Instant, Now, TopicName};
@@ -41,6 +43,8 @@ pub enum Effect {
     Ledger(LedgerRequest),
     /// Send a request to the metadata store.
     Metadata(MetadataRequest),
+    /// Send a request to the driver of the object stores.
+    Offload(OffloadRequest),
     /// Send a reply to a topic.
     Reply(TopicName, LogReply),
     /// Call [`TopicLogs::handle_timeout`] at this instant.
@@ -130,7 +134,7 @@ impl TopicLogs {
         }
     }
 
-    /// Sets the retention and replication of the logs in `scope`. They inherit what `policies` leaves
+    /// Sets the retention, replication and offloading of the logs in `scope`. They inherit what `policies` leaves
     /// unset from the namespace or broker.
     pub fn set_policies(
         &mut self,
@@ -139,10 +143,7 @@ impl TopicLogs {
         policies: &Policies,
         effects: &mut Vec<Effect>,
     ) {
-        if !self
-            .retentions
-            .set(scope, policies.retention, policies.persistence)
-        {
+        if !self.retentions.set(scope, policies) {
             return;
         }
         let affected = self
@@ -163,6 +164,10 @@ impl TopicLogs {
     pub fn handle_ledger(&mut self, now: Now, reply: LedgerReply, effects: &mut Vec<Effect>) {
         self.cache.set_time(now.instant);
         self.route_ledger_reply(now, reply, effects);
+        self.set_cache_timer(effects);
+    }
+
+    fn set_cache_timer(&mut self, effects: &mut Vec<Effect>) {
         if !self.cache_timer_set
             && let Some(due) = self.cache.next_expiry()
         {

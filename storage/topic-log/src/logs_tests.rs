@@ -1,5 +1,7 @@
 //! Checks the exact requests sent to the stores.
 
+mod offload;
+
 use crate::{Effect, Settings, Stats, TopicLogs};
 use bytes::Bytes;
 use hulse_events::{LogError, LogReply, LogRequest, StoredEntry};

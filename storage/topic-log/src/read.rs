@@ -1,6 +1,8 @@
 //! Read operations. Cached entries are returned immediately; the rest are fetched from the ledger
 //! store, one contiguous range at a time.
 
+mod copies;
+
 use crate::cache::TailCache;
 use hulse_events::log::OpId;
 use hulse_events::{LogError, LogReply, StoredEntry};
@@ -21,6 +23,7 @@ pub(crate) struct Read {
     damaged: Vec<Position>,
     /// The range requested from the store.
     in_flight: Option<LedgerRange>,
+    attempt: copies::Attempt,
 }
 
 #[derive(Debug)]
@@ -76,6 +79,7 @@ impl Read {
             entries: Vec::new(),
             damaged: Vec::new(),
             in_flight: None,
+            attempt: copies::Attempt::default(),
         }
     }
 
@@ -93,6 +97,7 @@ impl Read {
         match fetch {
             Some((range, bytes_max)) => {
                 self.in_flight = Some(range);
+                self.attempt = copies::Attempt::default();
                 Next::Fetch(range, bytes_max)
             }
             None => Next::Reply(self.reply()),
@@ -206,6 +211,10 @@ impl Read {
                     )));
                 }
                 self.add_entries(log, range, contiguous, cache);
+            }
+            Err(error) if ledgers.offloaded_objects(range.ledger).is_some() => {
+                let error = LogError::Io(error.to_string());
+                return self.try_other_copy(range, true, error);
             }
             // Another replica may be repaired or come back.
             Err(error @ LedgerError::Corrupt(..))

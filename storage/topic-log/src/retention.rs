@@ -2,7 +2,8 @@
 //! broker's settings.
 
 use foldhash::fast::FixedState;
-use hulse_events::Retention;
+use hulse_events::offload::OffloadPolicy;
+use hulse_events::{Policies, Retention};
 use hulse_managed_ledger::Settings;
 use hulse_model::ledger::Quorum;
 use hulse_model::{NamespaceName, TopicName};
@@ -28,19 +29,23 @@ impl RetentionScope<'_> {
 }
 
 /// The policies of one namespace or topic that affect its logs. `None` inherits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct LogPolicies {
     retention: Option<Retention>,
     persistence: Option<Quorum>,
+    offload: Option<Box<OffloadPolicy>>,
 }
 
 impl LogPolicies {
-    fn apply_to(self, inherited: &Settings) -> Arc<Settings> {
+    fn apply_to(&self, inherited: &Settings) -> Arc<Settings> {
         let mut settings = inherited.clone();
         if let Some(Retention { age, bytes }) = self.retention {
             (settings.retention_age, settings.retention_bytes) = (age, bytes);
         }
         settings.quorum = self.persistence.or(settings.quorum);
+        if let Some(policy) = &self.offload {
+            settings.offload = Arc::new(settings.offload.with_policy(policy));
+        }
         Arc::new(settings)
     }
 }
@@ -74,15 +79,11 @@ impl RetentionPolicies {
     }
 
     /// Replaces the policies of a scope. Returns `false` if it has none and had none.
-    pub fn set(
-        &mut self,
-        scope: RetentionScope<'_>,
-        retention: Option<Retention>,
-        persistence: Option<Quorum>,
-    ) -> bool {
+    pub fn set(&mut self, scope: RetentionScope<'_>, policies: &Policies) -> bool {
         let policies = LogPolicies {
-            retention,
-            persistence,
+            retention: policies.retention,
+            persistence: policies.persistence,
+            offload: policies.offload.clone(),
         };
         let is_set = policies != LogPolicies::default();
         match scope {
@@ -103,33 +104,35 @@ impl RetentionPolicies {
 #[cfg(test)]
 mod tests {
     use super::{RetentionPolicies, RetentionScope};
-    use hulse_events::Retention;
+    use hulse_events::{Policies, Retention};
     use hulse_managed_ledger::Settings;
     use hulse_model::TopicName;
 
     #[test]
     fn topic_overrides_namespace_overrides_broker() {
         let topic = |name: &str| TopicName::parse(name).unwrap();
-        let keep = |bytes| {
-            Some(Retention {
+        let keep = |bytes| Policies {
+            retention: Some(Retention {
                 age: None,
                 bytes: Some(bytes),
-            })
+            }),
+            ..Policies::default()
         };
+        let unset = Policies::default();
         let mut retentions = RetentionPolicies::new(Settings::default());
         let namespace = topic("a").namespace().clone();
         let own = topic("a");
-        assert!(!retentions.set(RetentionScope::Topic(own.as_str()), None, None));
-        assert!(retentions.set(RetentionScope::Topic(own.as_str()), keep(1), None));
-        assert!(retentions.set(RetentionScope::Namespace(&namespace), keep(2), None));
+        assert!(!retentions.set(RetentionScope::Topic(own.as_str()), &unset));
+        assert!(retentions.set(RetentionScope::Topic(own.as_str()), &keep(1)));
+        assert!(retentions.set(RetentionScope::Namespace(&namespace), &keep(2)));
         let bytes = |retentions: &RetentionPolicies, name| {
             retentions.for_topic(&topic(name)).retention_bytes
         };
         assert_eq!(bytes(&retentions, "a-partition-7"), Some(1));
         assert_eq!(bytes(&retentions, "b"), Some(2));
-        assert!(retentions.set(RetentionScope::Topic(own.as_str()), None, None));
+        assert!(retentions.set(RetentionScope::Topic(own.as_str()), &unset));
         assert_eq!(bytes(&retentions, "a"), Some(2));
-        assert!(retentions.set(RetentionScope::Namespace(&namespace), None, None));
+        assert!(retentions.set(RetentionScope::Namespace(&namespace), &unset));
         let broker = Settings::default().retention_bytes;
         assert_eq!(bytes(&retentions, "a"), broker);
     }

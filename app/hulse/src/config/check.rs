@@ -227,6 +227,7 @@ impl Validator {
         warnings.extend(self.replication.clone());
         warnings.extend(addresses::warnings(&self.settings));
         warnings.extend(incomplete_retention(&self.settings));
+        warnings.extend(super::offload::warning(&self.settings));
         let lists = [
             (
                 "Pulsar settings not supported in this version",

@@ -19,6 +19,7 @@ mod listeners;
 mod log;
 mod lookup_redirect;
 mod migration;
+mod offload;
 #[path = "../hostile/peer.rs"]
 #[allow(dead_code, reason = "shared with another test suite")]
 mod peer;

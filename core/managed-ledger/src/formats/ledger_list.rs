@@ -1,6 +1,7 @@
 //! The list of a managed ledger's ledgers: the value of `/managed-ledgers/<persistence name>`,
 //! Pulsar's `ManagedLedgerInfo`.
 
+use super::offloaded_copy::{ObsoleteCopy, OffloadedCopy};
 use super::proto::managed_ledger_info::LedgerInfo;
 use super::proto::{KeyValue, ManagedLedgerInfo, NestedPositionInfo};
 use super::{FormatError, compressed};
@@ -14,6 +15,13 @@ const MESSAGES: &str = "hulse.messages";
 
 /// The ledger property that holds the latest delivery time, in Unix milliseconds.
 const DELAYED_UNTIL: &str = "hulse.delayed-until";
+
+/// The prefix of list properties that have no value and name a feature which a reader must support.
+/// The first release rejects any property without a value, so it refuses such a list too.
+const REQUIRES: &str = "hulse.requires.";
+
+/// The list has offloaded copies. A broker that ignored them would miss entries and leak objects.
+const REQUIRES_OFFLOAD: &str = "hulse.requires.offload";
 
 /// One ledger of the list.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,7 +39,9 @@ pub struct ListedLedger {
     /// The latest delivery time of any entry (a Hulse property); `None` if no entry is delayed or
     /// the writer did not seal the ledger.
     pub delayed_until_ms: Option<u64>,
-    /// The other stored fields (offload context, properties), preserved unchanged.
+    /// The copy in an object store, complete or not.
+    pub copy: Option<Box<OffloadedCopy>>,
+    /// The other stored fields, preserved unchanged.
     rest: LedgerInfo,
 }
 
@@ -48,6 +58,8 @@ pub struct LedgerList {
     pub owner: Option<String>,
     /// The highest id as of the last trim. Stored only if no listed ledger has reached it.
     pub highest_removed: Option<i64>,
+    /// Offloaded copies whose objects are to be deleted.
+    pub obsolete_copies: Vec<ObsoleteCopy>,
 }
 
 impl ListedLedger {
@@ -61,6 +73,7 @@ impl ListedLedger {
             closed_at_ms: 0,
             messages: None,
             delayed_until_ms: None,
+            copy: None,
             rest: LedgerInfo::default(),
         }
     }
@@ -70,17 +83,39 @@ impl ListedLedger {
     pub fn last_entry(&self) -> i64 {
         self.entries - 1
     }
+
+    /// The offloaded copy, if it is complete.
+    #[must_use]
+    pub fn complete_copy(&self) -> Option<&OffloadedCopy> {
+        self.copy.as_deref().filter(|copy| copy.is_complete)
+    }
+
+    /// Whether the ledger has a complete copy in an object store.
+    #[must_use]
+    pub fn is_offloaded(&self) -> bool {
+        self.complete_copy().is_some()
+    }
+
+    /// Whether the ledger is in the ledger store.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        !self.copy.as_ref().is_some_and(|copy| copy.is_local_deleted)
+    }
 }
 
 impl LedgerList {
     /// Reads a stored list.
     pub fn decode(value: &Bytes) -> Result<LedgerList, FormatError> {
         let body = compressed::body(value)?;
-        let info = ManagedLedgerInfo::decode(body)
+        let mut info = ManagedLedgerInfo::decode(body)
             .map_err(|error| FormatError::Unreadable("ManagedLedgerInfo", error.to_string()))?;
+        let has_copies = take_requirement(&mut info.properties, REQUIRES_OFFLOAD);
         let mut ledgers: Vec<ListedLedger> = Vec::with_capacity(info.ledger_info.len());
         for listed in info.ledger_info {
-            let ledger = read_ledger(listed)?;
+            let mut ledger = read_ledger(listed)?;
+            if let Some(context) = ledger.rest.offload_context.take_if(|_| has_copies) {
+                ledger.copy = Some(Box::new(OffloadedCopy::decode(context)?));
+            }
             if ledgers
                 .last()
                 .is_some_and(|before| before.ledger >= ledger.ledger)
@@ -104,6 +139,9 @@ impl LedgerList {
             properties,
             owner: info.hulse_owner,
             highest_removed: info.hulse_highest_ledger_id,
+            obsolete_copies: (info.hulse_obsolete_copies.into_iter())
+                .map(ObsoleteCopy::decode)
+                .collect::<Result<_, _>>()?,
         })
     }
 
@@ -127,13 +165,24 @@ impl LedgerList {
     #[must_use]
     pub fn references_ledgers(&self) -> bool {
         let mut own = self.properties.iter().map(|(key, _)| key);
-        !self.ledgers.is_empty() || own.any(|key| is_reserved(key))
+        !self.ledgers.is_empty() || own.any(|key| is_reserved(key)) || self.has_copies()
+    }
+
+    /// Whether the list refers to any object in an object store.
+    #[must_use]
+    pub fn has_copies(&self) -> bool {
+        !self.obsolete_copies.is_empty() || self.ledgers.iter().any(|one| one.copy.is_some())
+    }
+
+    pub(crate) fn has_incomplete_copies(&self) -> bool {
+        let mut copies = self.ledgers.iter().filter_map(|one| one.copy.as_ref());
+        copies.any(|copy| !copy.is_complete)
     }
 
     /// Encodes the list as Pulsar does, uncompressed.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let info = ManagedLedgerInfo {
+        let mut info = ManagedLedgerInfo {
             ledger_info: self.ledgers.iter().map(write_ledger).collect(),
             terminated_position: self.terminated.map(|position| NestedPositionInfo {
                 ledger_id: Some(position.ledger),
@@ -141,10 +190,14 @@ impl LedgerList {
             }),
             properties: self.properties.iter().map(write_property).collect(),
             hulse_owner: self.owner.clone(),
+            hulse_obsolete_copies: (self.obsolete_copies.iter().map(ObsoleteCopy::encode))
+                .collect(),
             hulse_highest_ledger_id: self
                 .highest_removed
                 .filter(|_| self.highest_removed > self.last_ledger()),
         };
+        info.properties
+            .extend(self.has_copies().then(|| requirement(REQUIRES_OFFLOAD)));
         info.encode_to_vec().into()
     }
 }
@@ -169,8 +222,23 @@ fn read_ledger(mut info: LedgerInfo) -> Result<ListedLedger, FormatError> {
         closed_at_ms,
         messages,
         delayed_until_ms,
+        copy: None,
         rest: info,
     })
+}
+
+fn requirement(name: &str) -> KeyValue {
+    KeyValue {
+        key: Some(name.to_owned()),
+        value: None,
+    }
+}
+
+/// Removes a requirement and returns whether it was there.
+fn take_requirement(properties: &mut Vec<KeyValue>, name: &str) -> bool {
+    let is_named = |pair: &KeyValue| pair.key() == name && pair.value.is_none();
+    let found = properties.iter().position(is_named);
+    found.map(|at| properties.remove(at)).is_some()
 }
 
 /// Removes a numeric property and returns its value.
@@ -197,6 +265,10 @@ fn write_ledger(listed: &ListedLedger) -> LedgerInfo {
         entries: (listed.entries > 0).then_some(listed.entries),
         size: (listed.entries > 0).then_some(listed.size),
         timestamp: Some(listed.closed_at_ms),
+        offload_context: match &listed.copy {
+            Some(copy) => Some(copy.encode()),
+            None => listed.rest.offload_context.clone(),
+        },
         ..listed.rest.clone()
     }
 }
@@ -211,6 +283,9 @@ fn read_position(info: NestedPositionInfo) -> Result<Position, FormatError> {
 fn read_property(pair: KeyValue) -> Result<(String, String), FormatError> {
     match (pair.key, pair.value) {
         (Some(key), Some(value)) => Ok((key, value)),
+        (Some(key), None) if key.starts_with(REQUIRES) => invalid(format!(
+            "a newer version of Hulse wrote it ({key}); start that version"
+        )),
         _ => invalid("a property lacks its key or value".to_owned()),
     }
 }

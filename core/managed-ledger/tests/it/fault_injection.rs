@@ -292,6 +292,7 @@ impl Scenario {
                 | LogReply::BucketWritten { .. }
                 | LogReply::BlockRead { .. }
                 | LogReply::TrimDone { .. }
+                | LogReply::Offload(_)
                 | LogReply::Terminated { .. } => {}
             }
         }

@@ -26,6 +26,8 @@ pub(crate) struct Reader {
     pub in_flight: Option<PendingRead>,
     /// When to retry after a failed read.
     pub retry_at: Option<Instant>,
+    /// The error of the last read, if it failed.
+    pub error: Option<Box<LogError>>,
     failures: u32,
     reported: BTreeSet<Position>,
     /// Number of times that a damaged entry was encountered.
@@ -60,6 +62,7 @@ impl Reader {
             buffer: SmallQueue::default(),
             in_flight: None,
             retry_at: None,
+            error: None,
             failures: 0,
             reported: BTreeSet::new(),
             damaged_seen: 0,
@@ -209,6 +212,7 @@ impl Dispatcher {
         match result {
             Ok(entries) => {
                 self.reader.failures = 0;
+                self.reader.error = None;
                 self.reader.damaged_seen += damaged.len() as u64;
                 self.buffer_entries(read.read_type, entries, &damaged);
                 match view.settings.skip_unreadable_entries {
@@ -224,6 +228,7 @@ impl Dispatcher {
                     ));
                 }
                 self.reader.on_failure(ctx.now.instant);
+                self.reader.error = Some(Box::new(error));
             }
         }
     }

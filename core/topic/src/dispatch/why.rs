@@ -261,9 +261,10 @@ impl Dispatcher {
     }
 
     fn why_reader_waits(&self, now: Now) -> Option<Reason> {
-        if let Some(at) = self.reader.retry_at {
-            let left = at.since(now.instant);
-            return Some(Reason::Unreadable { left });
+        let retry = self.reader.in_flight.as_ref().map(|_| now.instant);
+        if let (Some(at), Some(error)) = (self.reader.retry_at.or(retry), &self.reader.error) {
+            let (cause, left) = (error.to_string(), at.since(now.instant));
+            return Some(Reason::Unreadable { cause, left });
         }
         if self.is_filter_deferred() {
             return Some(Reason::FilterPending);

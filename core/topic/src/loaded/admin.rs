@@ -79,6 +79,7 @@ impl LoadedTopic {
                 caller,
                 ctx,
             ),
+            AdminOp::Offload { before } => crate::offload::start(caller, before, ctx),
             AdminOp::Unload => self.unload(caller, ctx),
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
             AdminOp::Trim { ignore_retention } => {

@@ -198,6 +198,7 @@ impl LoadedTopic {
             LogReply::Terminated { result } => self.on_terminated(&result, ctx),
             // Handled by the lifecycle.
             LogReply::Found { .. }
+            | LogReply::Offload(_)
             | LogReply::Opened { .. }
             | LogReply::OpenFailed { .. }
             | LogReply::Deleted { .. }

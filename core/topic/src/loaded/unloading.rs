@@ -32,6 +32,7 @@ impl LoadedTopic {
             && ctx.admissions.is_empty()
             && ctx.in_flight.pending_ops.is_empty()
             && ctx.in_flight.dead_letters.is_empty()
+            && !crate::offload::is_busy(ctx.shared)
             && !self.publisher.has_pending_appends()
             && !self.subscriptions.waits_for_readers()
     }

@@ -7,6 +7,7 @@ use super::unloaded::RetainedStats;
 use crate::admission_queue::AdmissionQueue;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
+use hulse_events::offload::OffloadStats;
 use hulse_events::{AccessMode, SubscriptionType};
 use hulse_model::{ConsumerId, Now, Position, ProducerId, SessionId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -40,6 +41,8 @@ pub struct TopicStats {
     pub publishes_throttled: u64,
     /// Size of all entries in the log, including acknowledged ones.
     pub bytes_stored: u64,
+    /// The offloaded size and the latest offloads, if there were any.
+    pub offload: Option<Box<OffloadStats>>,
     /// The appends and reads of the last complete minute.
     pub storage: StorageStats,
     /// The backlog and its quota.
@@ -299,6 +302,7 @@ impl Inspector<'_> {
             publish_failures: shared.totals.publish_failures,
             publishes_throttled: shared.totals.publishes_throttled,
             bytes_stored,
+            offload: shared.offload.clone(),
             storage: (shared.storage.as_ref().zip(now))
                 .map(|(storage, now)| storage.last_complete(now.instant))
                 .unwrap_or_default(),

@@ -12,6 +12,7 @@ use crate::dispatch::filtering::FilterTotals;
 use crate::dispatch::stats::SubscriptionTotals;
 use crate::subscription::Subscriptions;
 use crate::subscription::state::Subscription;
+use hulse_events::offload::OffloadStats;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
 
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 pub struct UnloadedStats {
     totals: TopicTotals,
     evictions: (u64, u64),
+    offload: Option<Box<OffloadStats>>,
     bytes_stored: u64,
     inactive_since: Option<Instant>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
@@ -111,12 +113,14 @@ impl RetainedStats {
         let unloaded_stats = UnloadedStats {
             totals: shared.totals,
             evictions: shared.evictions,
+            offload: shared.offload.clone(),
             bytes_stored: self.bytes_stored,
             inactive_since: self.inactive_since,
             subscriptions: self.subscriptions.take(),
         };
         let has_data = unloaded_stats.totals != TopicTotals::default()
             || unloaded_stats.evictions != (0, 0)
+            || unloaded_stats.offload.is_some()
             || unloaded_stats.bytes_stored > 0
             || unloaded_stats.inactive_since.is_some()
             || unloaded_stats
@@ -137,6 +141,7 @@ impl RetainedStats {
     ) {
         shared.totals = unloaded_stats.totals;
         shared.evictions = unloaded_stats.evictions;
+        shared.offload = unloaded_stats.offload;
         self.bytes_stored = unloaded_stats.bytes_stored;
         self.inactive_since = unloaded_stats.inactive_since;
         self.subscriptions = unloaded_stats.subscriptions;
@@ -188,6 +193,7 @@ impl RetainedStats {
         *self = RetainedStats::default();
         shared.totals = TopicTotals::default();
         shared.evictions = (0, 0);
+        shared.offload = None;
         shared.storage = None;
     }
 }
@@ -225,6 +231,7 @@ impl UnloadedStats {
             publish_failures: totals.publish_failures,
             publishes_throttled: totals.publishes_throttled,
             bytes_stored: self.bytes_stored,
+            offload: self.offload.clone(),
             backlog: BacklogStats {
                 bytes: self
                     .subscriptions

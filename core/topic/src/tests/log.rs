@@ -214,6 +214,7 @@ impl MemoryLog {
                 let result = outcome(take_failure(&mut self.saves_to_fail));
                 LogReply::TrimDone { op_id, result }
             }
+            LogRequest::Offload { .. } => return None,
             LogRequest::Terminate => {
                 let last = self.entries.last_key_value().map(|(last, _)| *last);
                 let last = last.unwrap_or(Position::EARLIEST);

@@ -153,6 +153,7 @@ fn route_log_reply(lifecycle: &mut Lifecycle, reply: LogReply, ctx: &mut Context
         LogReply::OpenFailed { error } => lifecycle.on_open_failed(&error, ctx),
         LogReply::Deleted { result } => lifecycle.on_log_deleted(result, ctx),
         LogReply::Closed { due } => lifecycle.on_log_closed(due, ctx),
+        LogReply::Offload(event) => crate::offload::on_event(event, ctx),
         LogReply::Lost { error } => lifecycle.on_log_lost(&error, ctx),
         reply => match lifecycle.loaded_mut() {
             Some(loaded) => loaded.handle_log_reply(reply, ctx),

@@ -2,7 +2,7 @@
 
 use super::BrokerFacade;
 use crate::http::error::{ApiError, ApiResult};
-use hulse_broker::handle::ReplicationStats;
+use hulse_broker::handle::{OffloadCounters, ReplicationStats};
 use hulse_model::{NamespaceName, TopicName};
 use hulse_schema_registry::NamespaceMetrics;
 use hulse_shard::{
@@ -81,6 +81,11 @@ impl BrokerFacade {
     /// The counters of the BookKeeper client. `None` in standalone.
     pub fn replication_stats(&self) -> Option<ReplicationStats> {
         self.0.context.replication_stats()
+    }
+
+    /// The counters of tiered storage. `None` until a store has been used.
+    pub fn offload_counters(&self) -> Option<&OffloadCounters> {
+        self.0.context.offloader.counters()
     }
 
     /// The names of the topics that are in memory.

@@ -55,6 +55,7 @@ pub(super) fn add_samples(stats: &TopicStats, samples: &mut Samples) {
     for (name, count) in buckets {
         samples.add(name, MetricType::Gauge, count);
     }
+    let offloaded = stats.offload.as_ref().map_or(0, |offload| offload.bytes);
     let (written, micros) = (storage.entries_written(), storage.write_micros);
     for (name, value) in [
         ("pulsar_entry_size_count", written),
@@ -66,8 +67,7 @@ pub(super) fn add_samples(stats: &TopicStats, samples: &mut Samples) {
         ("pulsar_storage_size", stats.bytes_stored),
         ("pulsar_storage_logical_size", stats.bytes_stored),
         ("pulsar_storage_backlog_size", stats.backlog.bytes),
-        // Hulse does not offload.
-        ("pulsar_storage_offloaded_size", 0),
+        ("pulsar_storage_offloaded_size", offloaded),
     ] {
         samples.add(name, MetricType::Gauge, value);
     }

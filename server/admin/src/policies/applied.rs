@@ -58,7 +58,9 @@ pub async fn applied_offload_policies(
             "managedLedgerOffloadDeletionLagInMillis",
         ),
     ] {
-        if inherited[separate].as_i64().is_some_and(|value| value >= 0) {
+        // A negative threshold is unset, but a negative lag keeps the local copies.
+        let is_set = |value| value >= 0 || separate == "offload_deletion_lag_ms";
+        if inherited[separate].as_i64().is_some_and(is_set) {
             merged.insert(field.to_owned(), inherited[separate].clone());
         }
     }

@@ -48,6 +48,7 @@ pub async fn validate_namespace_policy(
         "autoTopicCreation" => {
             auto_topic_creation::normalize(value, broker.settings().partitions_per_topic_max)
         }
+        "offloadPolicies" => super::offload::validate(&value).and(Ok(value)),
         "replication" => {
             check_clusters_exist(broker, &value).await?;
             check_no_peers(broker, &value).await.and(Ok(value))

@@ -40,6 +40,9 @@ struct LedgerInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<u64>,
     is_offloaded: bool,
+    /// Hulse only. Pulsar has it in the stored list but does not report it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    bookkeeper_deleted: bool,
 }
 
 #[derive(Serialize)]
@@ -86,7 +89,8 @@ fn describe(DetailedTopicStats { stats, log, .. }: &DetailedTopicStats) -> Manag
         ledger_id: ledger.ledger,
         entries: (!ledger.is_open).then_some(ledger.entries),
         size: (!ledger.is_open).then_some(ledger.bytes),
-        is_offloaded: false,
+        is_offloaded: ledger.is_offloaded,
+        bookkeeper_deleted: ledger.is_local_deleted,
     });
     let durable = stats.subscriptions.iter().filter(|one| one.is_durable);
     let cursors = durable.map(|one| {

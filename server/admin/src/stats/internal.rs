@@ -104,9 +104,10 @@ impl InternalStatsJson {
             // Pulsar reports a ledger's size only after it is closed.
             match open.is_some_and(|open| open.ledger == ledger.ledger) {
                 true => LedgerInfoJson::new(ledger.ledger, 0, 0),
-                false => {
-                    LedgerInfoJson::new(ledger.ledger, ledger.entries as i64, ledger.bytes as i64)
-                }
+                false => LedgerInfoJson {
+                    offloaded: ledger.is_offloaded,
+                    ..LedgerInfoJson::new(ledger.ledger, ledger.entries as i64, ledger.bytes as i64)
+                },
             }
         });
         // The first message creates a ledger, but tools expect one. It has no id yet.
@@ -246,6 +247,8 @@ mod tests {
             ledger,
             entries,
             bytes: 0,
+            is_offloaded: false,
+            is_local_deleted: false,
             is_open: ledger == 9,
         };
         let log = LogDetails {

@@ -98,6 +98,8 @@ impl TopicStatsJson {
             .iter()
             .map(|one| one.delayed_index_bytes);
         let oldest = oldest_backlog(stats);
+        let offload = stats.offload.clone().unwrap_or_default();
+        let (offloaded_ledger, offloaded_at) = offload.last_success.unwrap_or_default();
         let is_persistent = domain == Domain::Persistent;
         // Pulsar leaves the backlog fields of a non-persistent topic at 0.
         let or_unset = |value| {
@@ -135,10 +137,10 @@ impl TopicStatsJson {
             oldest_backlog_message_subscription_name: oldest.map(|(name, _)| name.to_owned()),
             publish_rate_limited_times: stats.publishes_throttled,
             earliest_msg_publish_time_in_backlogs: 0,
-            offloaded_storage_size: 0,
-            last_offload_ledger_id: 0,
-            last_offload_success_time_stamp: 0,
-            last_offload_failure_time_stamp: 0,
+            offloaded_storage_size: offload.bytes,
+            last_offload_ledger_id: offloaded_ledger.unsigned_abs(),
+            last_offload_success_time_stamp: offloaded_at.0,
+            last_offload_failure_time_stamp: offload.last_failure.unwrap_or_default().0,
             ongoing_txn_count: 0,
             aborted_txn_count: 0,
             committed_txn_count: 0,

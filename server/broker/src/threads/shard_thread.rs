@@ -12,6 +12,7 @@ use hulse_events::ToTopic;
 use hulse_ledger_store::LedgerClient;
 use hulse_metadata_store::{MetadataReply, MetadataStore};
 use hulse_model::Now;
+use hulse_offload::Offloader;
 use hulse_os_io::OsClock;
 use hulse_os_io::clock::thread_cpu_time;
 use hulse_shard::{Shard, ShardInput, ShardOutputs, ShardRequest};
@@ -44,6 +45,8 @@ pub struct ShardContext {
     pub ledgers: Box<dyn LedgerClient>,
     /// The metadata store.
     pub metadata: Arc<dyn MetadataStore>,
+    /// The driver of the object stores.
+    pub offloader: Arc<Offloader>,
     /// Receives the responses to shard requests.
     pub shard_client: Arc<ShardClient>,
     /// The broker's single time source.
@@ -208,6 +211,11 @@ impl ShardContext {
             };
             let requests = std::mem::take(&mut outputs.metadata);
             self.metadata.submit(requests, Box::new(on_replies));
+        }
+        for request in outputs.offload.drain(..) {
+            let inbox = Arc::clone(&self.inbox);
+            let on_reply = move |reply| inbox.push([ShardInput::Offload(reply)]);
+            self.offloader.submit(request, Box::new(on_reply));
         }
         for (shard, input) in outputs.cross_shard.drain(..) {
             if let Some(inbox) = self.inboxes.get(shard.index()) {

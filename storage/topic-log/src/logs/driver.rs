@@ -29,6 +29,9 @@ impl TopicLogs {
                 hulse_managed_ledger::Effect::Metadata(request) => {
                     effects.push(Effect::Metadata(request))
                 }
+                hulse_managed_ledger::Effect::Offload(request) => {
+                    effects.push(Effect::Offload(request))
+                }
                 hulse_managed_ledger::Effect::Reply(reply) => {
                     match &reply {
                         LogReply::Stored { position, .. } => {

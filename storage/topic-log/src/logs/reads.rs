@@ -4,6 +4,7 @@ use super::{Effect, Log, READ_BIT, TopicLogs, not_open, pack_op_id};
 use crate::read::{Next, Read};
 use hulse_events::LogReply;
 use hulse_ledger_store::LedgerRequest;
+use hulse_managed_ledger::offload::OffloadRequest;
 
 impl TopicLogs {
     pub(super) fn read(&mut self, number: u32, mut read: Read, effects: &mut Vec<Effect>) {
@@ -20,7 +21,7 @@ impl TopicLogs {
     pub(super) fn continue_read(
         &mut self,
         number: u32,
-        read: Read,
+        mut read: Read,
         next: Next,
         effects: &mut Vec<Effect>,
     ) {
@@ -32,7 +33,17 @@ impl TopicLogs {
             Next::Fetch(range, bytes_max) => {
                 let call_id = READ_BIT | log.next_read;
                 log.next_read = (log.next_read + 1) & !READ_BIT;
+                let objects = read.choose_copy(&log.machine, range.ledger, bytes_max);
                 log.reads.insert(call_id, read);
+                if let Some(objects) = objects {
+                    return effects.push(Effect::Offload(OffloadRequest::Read {
+                        op_id: pack_op_id(number, call_id),
+                        objects: Box::new(objects),
+                        first: range.first,
+                        last: range.last,
+                        bytes_max,
+                    }));
+                }
                 effects.push(Effect::Ledger(LedgerRequest::Read {
                     op_id: pack_op_id(number, call_id),
                     ledger: range.ledger,

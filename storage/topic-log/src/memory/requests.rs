@@ -28,6 +28,7 @@ impl MemoryLogs {
             R::Trim { .. } | R::TrimNow { .. } | R::Terminate | R::Delete | R::Close => {
                 self.serve_lifecycle(topic, request)
             }
+            R::Offload { .. } => self.serve_lifecycle(topic, request),
             R::Find { .. } | R::FindAndCount { .. } | R::Open { .. } | R::DeleteUnopened => {}
         }
     }
@@ -258,6 +259,11 @@ impl MemoryLogs {
                 }
                 let result = Ok(());
                 self.push_reply(topic, LogReply::TrimDone { op_id, result });
+            }
+            LogRequest::Offload { .. } => {
+                let result = Err("a log in memory cannot offload".to_owned());
+                let event = hulse_events::offload::OffloadEvent::Finished { result };
+                self.push_reply(topic, LogReply::Offload(event));
             }
             LogRequest::Terminate => {
                 let last = log.entries.last_key_value().map(|(last, _)| *last);

@@ -450,6 +450,7 @@ impl TopicModel {
             | LogReply::BlockRead { .. }
             | LogReply::Deleted { .. }
             | LogReply::TrimDone { .. }
+            | LogReply::Offload(_)
             | LogReply::Terminated { .. }
             | LogReply::PropertiesSet { .. } => {}
         }

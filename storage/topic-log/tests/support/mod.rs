@@ -73,6 +73,7 @@ impl<S: Stores> Fixture<S> {
             match effect {
                 Effect::Ledger(request) => self.ledgers.push(request),
                 Effect::Metadata(request) => self.metadata.push(request),
+                Effect::Offload(request) => panic!("no offload driver is set: {request:?}"),
                 Effect::Reply(topic, reply) => self.replies.push((topic, reply)),
                 Effect::WakeAt(at) => {
                     self.wake_at = Some(self.wake_at.map_or(at, |set| set.min(at)))

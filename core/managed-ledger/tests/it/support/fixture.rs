@@ -4,7 +4,8 @@ use super::{Call, OwnerId, Rng, Storage};
 use bytes::Bytes;
 use hulse_events::{LogReply, LogRequest};
 use hulse_managed_ledger::formats::ledger_list::LedgerList;
-use hulse_managed_ledger::{Effect, ManagedLedger, Settings};
+use hulse_managed_ledger::offload::OffloadRequest;
+use hulse_managed_ledger::{Effect, ManagedLedger, Settings, StoreReply};
 use hulse_model::{Now, Position, TopicName};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ pub struct Fixture {
     pub settings: Arc<Settings>,
     pub owners: BTreeMap<OwnerId, ManagedLedger>,
     pub replies: Vec<(OwnerId, LogReply)>,
+    pub offload_requests: Vec<(OwnerId, OffloadRequest)>,
     next_owner: OwnerId,
 }
 
@@ -35,6 +37,7 @@ impl Fixture {
             settings: Arc::new(settings),
             owners: BTreeMap::new(),
             replies: Vec::new(),
+            offload_requests: Vec::new(),
             next_owner: 1,
         }
     }
@@ -95,13 +98,17 @@ impl Fixture {
         let Some((owner, reply)) = completed else {
             return false;
         };
+        self.deliver(owner, reply);
+        true
+    }
+
+    pub fn deliver(&mut self, owner: OwnerId, reply: StoreReply) {
         let now = self.now();
         let mut effects = Vec::new();
         if let Some(log) = self.owners.get_mut(&owner) {
             log.handle_reply(now, reply, &mut effects);
         }
         self.execute(owner, effects);
-        true
     }
 
     pub fn advance_time(&mut self, millis: u64) {
@@ -167,6 +174,7 @@ impl Fixture {
             match effect {
                 Effect::Ledger(request) => self.storage.submit(owner, Call::Ledger(request)),
                 Effect::Metadata(request) => self.storage.submit(owner, Call::Metadata(request)),
+                Effect::Offload(request) => self.offload_requests.push((owner, request)),
                 Effect::Reply(reply) => self.replies.push((owner, reply)),
             }
         }

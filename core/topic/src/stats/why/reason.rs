@@ -103,6 +103,7 @@ pub(crate) enum Reason {
     Reading,
     /// A read failed and will be retried.
     Unreadable {
+        cause: String,
         left: Duration,
     },
     /// Earlier entries go first.
@@ -336,9 +337,9 @@ impl Display for Reason {
                 )
             }
             Reason::Reading => write!(out, "it is being read"),
-            Reason::Unreadable { left } => write!(
+            Reason::Unreadable { cause, left } => write!(
                 out,
-                "storage could not be read; it is tried again in {}",
+                "storage could not be read; it is tried again in {}: {cause}",
                 HumanDuration(*left)
             ),
             Reason::Queued { first, entries } => {

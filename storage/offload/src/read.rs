@@ -1,0 +1,189 @@
+//! Reads entries block by block, through a cache that all topics share. A reader that goes from one
+//! block to the next has the following ones downloaded in parallel.
+
+use crate::cache::{Cache, Download, Key};
+use crate::counters::add;
+use crate::errors;
+use crate::format::{Block, Index};
+use crate::offloader::{Shared, lock};
+use bytes::Bytes;
+use hulse_ledger_store::Entry;
+use hulse_managed_ledger::offload::{LedgerObjects, OffloadError};
+use object_store::ObjectStoreExt;
+use object_store::path::Path;
+use std::sync::Arc;
+
+const CACHE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// A smaller block counts as this large, which limits their number.
+const BLOCK_WEIGHT_MIN: u64 = 64 * 1024;
+
+const CACHED_INDEXES: u64 = 256;
+
+/// The index of a ledger of more than 2 TB.
+const INDEX_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+const READ_AHEAD_BLOCKS_MAX: usize = 8;
+
+pub(crate) struct Caches {
+    indexes: Cache<Index>,
+    blocks: Cache<Block>,
+    /// Halved when a block is evicted before it is read, as happens with many readers.
+    read_ahead: usize,
+}
+
+impl Default for Caches {
+    fn default() -> Caches {
+        Caches {
+            indexes: Cache::new(CACHED_INDEXES),
+            blocks: Cache::new(CACHE_BYTES),
+            read_ahead: READ_AHEAD_BLOCKS_MAX,
+        }
+    }
+}
+
+impl Caches {
+    pub(crate) fn evict_idle(&mut self) {
+        self.indexes.evict_idle();
+        self.blocks.evict_idle();
+    }
+}
+
+/// Returns entries of one block: `first`, and then more up to `last` and `bytes_max`.
+pub(crate) async fn read(
+    shared: &Arc<Shared>,
+    objects: &LedgerObjects,
+    (first, last): (i64, i64),
+    bytes_max: usize,
+) -> Result<Vec<Entry>, OffloadError> {
+    let missing = || OffloadError::Damaged(format!("{} has no entry {first}", objects.data_key()));
+    let index = cached_index(shared, objects).ok_or_else(missing)?.await?;
+    let number = index.block_of(first).ok_or_else(missing)?;
+    let block = cached_block(shared, objects, &index, number, first < last);
+    let block = block.ok_or_else(missing)?.await?;
+    let bodies = block
+        .bodies
+        .iter()
+        .skip((first - block.first_entry) as usize);
+    let mut total = 0;
+    let wanted = (first..=last).zip(bodies).take_while(|(entry, body)| {
+        total += body.len();
+        *entry == first || total <= bytes_max
+    });
+    let wanted: Vec<_> = wanted.collect();
+    let (Some((_, head)), Some((_, tail))) = (wanted.first(), wanted.last()) else {
+        return Err(missing());
+    };
+    // A copy, so that an entry that waits for a consumer does not keep its whole block in memory.
+    let copy = Bytes::copy_from_slice(&block.bytes[head.start..tail.end]);
+    let entries = wanted.iter().map(|(entry, body)| Entry {
+        entry: *entry,
+        body: copy.slice(body.start - head.start..body.end - head.start),
+    });
+    Ok(entries.collect())
+}
+
+/// Checks the objects in the store, not the cache.
+pub(crate) async fn verify(
+    shared: &Shared,
+    objects: &LedgerObjects,
+    entries: i64,
+) -> Result<(), OffloadError> {
+    let index = download_index(shared, objects).await?;
+    let (store, key) = (shared.stores.get(objects)?, objects.data_key());
+    let data = store.objects.head(&Path::from(&*key)).await;
+    let data = data.map_err(|error| errors::convert(&key, &error))?;
+    if (index.entries, index.data_bytes) != (entries, data.size) {
+        return Err(OffloadError::Damaged(format!("{key} has the wrong size")));
+    }
+    Ok(())
+}
+
+fn key_of(objects: &LedgerObjects, number: usize) -> Key {
+    (objects.copy.id, objects.ledger, number)
+}
+
+fn cached_index(shared: &Arc<Shared>, objects: &LedgerObjects) -> Option<Download<Index>> {
+    let (key, mut caches) = (key_of(objects, 0), lock(&shared.caches));
+    if !caches.indexes.contains(&key) {
+        let (shared, objects) = (Arc::clone(shared), objects.clone());
+        caches.indexes.start(key, 1, async move {
+            let index = download_index(&shared, &objects).await;
+            index.inspect_err(|_| lock(&shared.caches).indexes.remove(&key))
+        });
+    }
+    Some(caches.indexes.get(&key)?.0)
+}
+
+/// `is_range`: the caller reads more than one entry, unlike a search by time.
+fn cached_block(
+    shared: &Arc<Shared>,
+    objects: &LedgerObjects,
+    index: &Arc<Index>,
+    number: usize,
+    is_range: bool,
+) -> Option<Download<Block>> {
+    let start = |caches: &mut Caches, number| {
+        let key = key_of(objects, number);
+        let Some(range) = (index.range_of(number)).filter(|_| !caches.blocks.contains(&key)) else {
+            return;
+        };
+        let weight = range.end.saturating_sub(range.start).max(BLOCK_WEIGHT_MIN);
+        let (shared, objects, index) = (Arc::clone(shared), objects.clone(), Arc::clone(index));
+        let download = async move {
+            let block = download_block(&shared, &objects, &index, number).await;
+            block.inspect_err(|_| lock(&shared.caches).blocks.remove(&key))
+        };
+        if caches.blocks.start(key, weight, download) {
+            caches.read_ahead = caches.read_ahead.div_ceil(2);
+        }
+    };
+    let (key, mut caches) = (key_of(objects, number), lock(&shared.caches));
+    let was_cached = caches.blocks.contains(&key);
+    let previous = number.checked_sub(1).map(|before| key_of(objects, before));
+    let is_sequential = previous.map_or(is_range, |key| caches.blocks.contains(&key));
+    start(&mut caches, number);
+    let (download, is_first_use) = caches.blocks.get(&key)?;
+    if is_sequential && is_first_use {
+        caches.read_ahead = READ_AHEAD_BLOCKS_MAX.min(caches.read_ahead + usize::from(was_cached));
+        for ahead in 1..=caches.read_ahead {
+            start(&mut caches, number + ahead);
+        }
+    }
+    Some(download)
+}
+
+async fn download_index(shared: &Shared, objects: &LedgerObjects) -> Result<Index, OffloadError> {
+    let (store, key) = (shared.stores.get(objects)?, objects.index_key());
+    let _permit = store.downloads.acquire().await;
+    let download = async {
+        let response = store.objects.get(&Path::from(&*key)).await?;
+        match response.meta.size <= INDEX_BYTES_MAX {
+            true => response.bytes().await,
+            false => Ok(Bytes::new()),
+        }
+    };
+    let bytes = shared.counters.index_reads.measure(download).await;
+    let bytes = bytes.map_err(|error| errors::convert(&key, &error))?;
+    Index::decode(&bytes).ok_or_else(|| OffloadError::Damaged(format!("{key} is damaged")))
+}
+
+async fn download_block(
+    shared: &Shared,
+    objects: &LedgerObjects,
+    index: &Index,
+    number: usize,
+) -> Result<Block, OffloadError> {
+    let (store, key) = (shared.stores.get(objects)?, objects.data_key());
+    let range = index.range_of(number).unwrap_or_default();
+    let (offset, path) = (range.start, Path::from(&*key));
+    let _permit = store.downloads.acquire().await;
+    let download = store.objects.get_range(&path, range);
+    let bytes = shared.counters.data_reads.measure(download).await;
+    let bytes = bytes.map_err(|error| errors::convert(&key, &error))?;
+    add(&shared.counters.read_bytes, bytes.len() as u64);
+    Block::decode(index, number, bytes).ok_or_else(|| {
+        let text = format!("the block at offset {offset} of {key} does not match its checksum");
+        OffloadError::Damaged(text)
+    })
+}

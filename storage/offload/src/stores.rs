@@ -1,0 +1,251 @@
+//! Connects to object stores.
+//!
+//! The broker's credentials, from its configuration or its environment, go only to the endpoint in
+//! its configuration. Any other endpoint must be allowed there, and gets only a policy's access key.
+
+use crate::errors;
+use crate::offloader::lock;
+use hulse_events::offload::AccessKey;
+use hulse_managed_ledger::offload::{
+    Driver, LedgerObjects, Location, OffloadError, OffloadSettings, StoreKeys,
+};
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::signer::Url;
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+/// With more clients than this, all are dropped and created again as needed.
+const CLIENTS_MAX: usize = 256;
+
+/// Concurrent downloads from one store.
+const DOWNLOADS_MAX: usize = 16;
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The settings that only the driver needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// `s3ManagedLedgerOffloadCredentialId` and `s3ManagedLedgerOffloadCredentialSecret`. If both
+    /// are empty, the environment provides the credentials.
+    pub access_key: AccessKey,
+    /// `gcsManagedLedgerOffloadServiceAccountKeyFile`; empty: the environment's credentials.
+    pub gcs_key_file: String,
+    /// `managedLedgerOffloadMaxThreads`: the number of concurrent uploads.
+    pub uploads_max: usize,
+    /// Deletions fail, because newer metadata than the broker's may refer to the objects.
+    pub keeps_objects: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            access_key: AccessKey::default(),
+            gcs_key_file: String::new(),
+            uploads_max: 2,
+            keeps_objects: false,
+        }
+    }
+}
+
+/// A client for one bucket or directory.
+pub(crate) struct Store {
+    pub(crate) objects: Arc<dyn ObjectStore>,
+    pub(crate) kind: Kind,
+    pub(crate) downloads: Semaphore,
+}
+
+/// What the cleanup of an interrupted upload needs beyond [`ObjectStore`].
+pub(crate) enum Kind {
+    S3(AmazonS3, Box<ClientOptions>),
+    Directory(PathBuf),
+    Other,
+}
+
+type Clients = HashMap<(Location, Option<AccessKey>), Arc<Store>>;
+
+pub(crate) struct Stores {
+    settings: Settings,
+    locations: Arc<OffloadSettings>,
+    clients: Mutex<Clients>,
+}
+
+impl Stores {
+    pub(crate) fn new(settings: Settings, locations: Arc<OffloadSettings>) -> Stores {
+        Stores {
+            settings,
+            locations,
+            clients: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn get(&self, objects: &LedgerObjects) -> Result<Arc<Store>, OffloadError> {
+        let key = (objects.copy.location.clone(), objects.access_key.clone());
+        if let Some(store) = lock(&self.clients).get(&key) {
+            return Ok(Arc::clone(store));
+        }
+        let (objects, kind) = self.connect(&key.0, key.1.as_ref())?;
+        let store = Arc::new(Store {
+            objects,
+            kind,
+            downloads: Semaphore::new(DOWNLOADS_MAX),
+        });
+        let mut clients = lock(&self.clients);
+        if clients.len() >= CLIENTS_MAX {
+            clients.clear();
+        }
+        Ok(Arc::clone(clients.entry(key).or_insert(store)))
+    }
+
+    fn connect(
+        &self,
+        location: &Location,
+        policy_key: Option<&AccessKey>,
+    ) -> Result<(Arc<dyn ObjectStore>, Kind), OffloadError> {
+        if let Some(endpoint) = &location.endpoint {
+            if location.driver != Driver::S3 || !self.locations.is_endpoint_allowed(endpoint) {
+                return refuse("its endpoint is not in hulse.offloadAllowedEndpoints");
+            }
+            if policy_key.is_none() {
+                return refuse("the offload policy no longer has its endpoint and credentials");
+            }
+            return s3(location, endpoint, policy_key);
+        }
+        let Some(own) = self.locations.own_store(location.driver) else {
+            let driver = location.driver.name();
+            return refuse(&format!("the broker is not configured for {driver}"));
+        };
+        match location.driver {
+            Driver::S3 => {
+                let own_key = Some(&self.settings.access_key);
+                let own_key = own_key.filter(|key| **key != AccessKey::default());
+                s3(location, &own.endpoint, policy_key.or(own_key))
+            }
+            Driver::Gcs => gcs(location, &own, &self.settings.gcs_key_file),
+            Driver::Azure => azure(location, own),
+            Driver::Directory => directory(&own.bucket),
+        }
+    }
+}
+
+type Connected = Result<(Arc<dyn ObjectStore>, Kind), OffloadError>;
+
+fn s3(location: &Location, endpoint: &str, key: Option<&AccessKey>) -> Connected {
+    let mut options = client_options(endpoint)?;
+    let mut builder = match key {
+        // The key id is sent in a header.
+        Some(key) if !is_token(&key.id) || key.secret.is_empty() => {
+            return refuse("the S3 credentials are incomplete or malformed");
+        }
+        Some(key) => {
+            options = options.with_no_system_certificates(endpoint.starts_with("http:"));
+            let builder = AmazonS3Builder::new().with_access_key_id(&key.id);
+            builder.with_secret_access_key(&key.secret)
+        }
+        None => AmazonS3Builder::from_env(),
+    };
+    if !endpoint.is_empty() {
+        builder = builder.with_endpoint(endpoint);
+    }
+    if !location.region.is_empty() {
+        builder = builder.with_region(&location.region);
+    }
+    let store = builder
+        .with_bucket_name(&location.bucket)
+        .with_client_options(options.clone())
+        .with_retry(retries())
+        // Not every compatible service has it.
+        .with_disable_bulk_delete(true)
+        .build()
+        .map_err(misconfigured)?;
+    Ok((Arc::new(store.clone()), Kind::S3(store, Box::new(options))))
+}
+
+fn gcs(location: &Location, own: &StoreKeys, key_file: &str) -> Connected {
+    let mut builder = GoogleCloudStorageBuilder::from_env()
+        .with_bucket_name(&location.bucket)
+        .with_client_options(client_options(&own.endpoint)?)
+        .with_retry(retries());
+    if !key_file.is_empty() {
+        builder = builder.with_service_account_path(key_file);
+    }
+    if !own.endpoint.is_empty() {
+        builder = builder.with_base_url(&own.endpoint);
+    }
+    // A parse error could quote the key file.
+    let refusal = |_| OffloadError::Refused("the GCS credentials cannot be loaded".to_owned());
+    Ok((Arc::new(builder.build().map_err(refusal)?), Kind::Other))
+}
+
+fn azure(location: &Location, own: StoreKeys) -> Connected {
+    let mut builder = MicrosoftAzureBuilder::from_env()
+        .with_container_name(&location.bucket)
+        .with_client_options(client_options(&own.endpoint)?)
+        .with_retry(retries());
+    // Pulsar's name for the variable.
+    if let Ok(account) = std::env::var("AZURE_STORAGE_ACCOUNT") {
+        builder = builder.with_account(account);
+    }
+    if !own.endpoint.is_empty() {
+        builder = builder.with_endpoint(own.endpoint);
+    }
+    Ok((
+        Arc::new(builder.build().map_err(misconfigured)?),
+        Kind::Other,
+    ))
+}
+
+/// The directory is not created: it may be a volume that is not mounted.
+fn directory(uri: &str) -> Connected {
+    let path = uri.strip_prefix("file://").unwrap_or(uri);
+    if path.contains("://") {
+        return refuse("fileSystemURI is neither a path nor a file:// URI");
+    }
+    let store = LocalFileSystem::new_with_prefix(path).map_err(|error| {
+        let cause = errors::cause(&error);
+        OffloadError::Unavailable(format!(
+            "cannot open the directory of fileSystemURI ({cause})"
+        ))
+    })?;
+    Ok((
+        Arc::new(store.with_fsync(true)),
+        Kind::Directory(path.into()),
+    ))
+}
+
+fn client_options(endpoint: &str) -> Result<ClientOptions, OffloadError> {
+    let is_http = |url: Url| matches!(url.scheme(), "http" | "https");
+    if !(endpoint.is_empty() || is_token(endpoint) && Url::parse(endpoint).is_ok_and(is_http)) {
+        return refuse("the offload endpoint is not an http:// or https:// URL");
+    }
+    let options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+    Ok(options.with_allow_http(endpoint.starts_with("http:")))
+}
+
+/// Few retries, because the managed ledger and the dispatcher retry too, and report why.
+fn retries() -> RetryConfig {
+    RetryConfig {
+        max_retries: 2,
+        retry_timeout: Duration::from_secs(10),
+        ..RetryConfig::default()
+    }
+}
+
+fn is_token(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic())
+}
+
+fn refuse<T>(reason: &str) -> Result<T, OffloadError> {
+    Err(OffloadError::Refused(reason.to_owned()))
+}
+
+fn misconfigured(error: object_store::Error) -> OffloadError {
+    let cause = errors::cause(&error);
+    OffloadError::Refused(format!("cannot set up the object store ({cause})"))
+}
