@@ -58,7 +58,8 @@ impl Broker {
         Broker::spawn(command.stderr(Stdio::null()))
     }
 
-    fn spawn(command: &mut Command) -> Result<Broker> {
+    /// Starts a broker with a prepared command that also says where stderr goes.
+    pub fn spawn(command: &mut Command) -> Result<Broker> {
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -129,7 +130,8 @@ impl Drop for Broker {
     }
 }
 
-fn on_free_ports(binary: &Path, data: &Path) -> Command {
+/// `hulse standalone` on free loopback ports.
+pub fn on_free_ports(binary: &Path, data: &Path) -> Command {
     let mut command = Command::new(binary);
     command.arg("standalone").arg("--data-dir").arg(data);
     for setting in [

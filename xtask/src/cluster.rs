@@ -1,11 +1,12 @@
 //! A cluster of Hulse brokers on Apache's bookies and a real metadata store, and `cargo xtask
 //! cluster`, which runs one until Ctrl-C.
 
-mod admin;
+pub mod admin;
 pub mod bench;
 mod faults;
 mod java;
 mod moves;
+pub mod offload;
 pub mod tests;
 
 pub use faults::EACH_FAULT_ONCE;
@@ -190,7 +191,7 @@ fn service_url(brokers: &[Broker]) -> String {
 }
 
 /// Repeats `attempt` until it succeeds, for at most [`RECOVERY_TIMEOUT`].
-fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let started = Instant::now();
     loop {
         match attempt() {

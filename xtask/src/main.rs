@@ -12,6 +12,7 @@ mod cluster;
 mod configuration;
 mod dist;
 mod mutants;
+mod offload;
 mod prepare;
 mod pulsar;
 mod pulsar_admin_clients;
@@ -97,6 +98,10 @@ enum Task {
     ClusterTest(cluster::tests::Options),
     /// Benchmarks Apache Pulsar's and Hulse's brokers alternately on the same bookies.
     ClusterBench(cluster::bench::Options),
+    /// Tests tiered storage against MinIO and Apache Pulsar's reader.
+    OffloadTest(offload::tests::Options),
+    /// Measures memory while offloading, and reading an offloaded backlog beside a plain download.
+    OffloadBench(offload::bench::Options),
     /// Tests recovery from simulated power cuts.
     Cuts {
         /// Number of power cuts.
@@ -181,6 +186,8 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Cluster(options) => cluster::run(&workspace, &options)?,
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,
+        Task::OffloadTest(options) => offload::tests::run(&workspace, &options, report)?,
+        Task::OffloadBench(options) => offload::bench::measure(&workspace, &options)?,
         Task::Cuts { count } => simulator::power_cuts(&workspace, count, report)?,
         Task::Sim {
             seeds,

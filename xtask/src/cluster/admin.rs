@@ -9,7 +9,11 @@ const REDIRECTS_MAX: usize = 10;
 
 /// Sends a request and follows redirects. A status other than 2xx is an error.
 pub fn call(broker: &Broker, method: &str, path: &str, body: &str) -> Result<Value> {
-    let mut url = format!("{}{path}", broker.http);
+    call_url(format!("{}{path}", broker.http), method, body)
+}
+
+/// Like [`call`], with a whole URL.
+pub fn call_url(mut url: String, method: &str, body: &str) -> Result<Value> {
     for _ in 0..REDIRECTS_MAX {
         let context = || format!("{method} {url}");
         let rest = url.trim_start_matches("http://");
@@ -23,7 +27,7 @@ pub fn call(broker: &Broker, method: &str, path: &str, body: &str) -> Result<Val
             (status, _) => bail!("{}: {status} {}", context(), response.body),
         }
     }
-    bail!("{method} {path}: more than {REDIRECTS_MAX} redirects")
+    bail!("{method} {url}: more than {REDIRECTS_MAX} redirects")
 }
 
 /// Waits until each broker is ready and lists exactly these brokers as active.

@@ -46,6 +46,8 @@ enum Part {
     Proxy,
     /// Topic state across an unload, a split and a drain.
     Moves,
+    /// Uploads to tiered storage across a move and a kill.
+    Offload,
     /// Faults under load.
     Faults,
     /// The crates' `servers` test targets.
@@ -72,7 +74,7 @@ impl Options {
             _ if !self.only.is_empty() => self.only.contains(&part),
             Part::Clients => store == Store::Zookeeper || self.all_clients,
             Part::Proxy => store == Store::Etcd,
-            Part::JavaBrokers => store == Store::Zookeeper,
+            Part::Offload | Part::JavaBrokers => store == Store::Zookeeper,
             Part::Moves | Part::Faults | Part::Servers => true,
         }
     }
@@ -168,6 +170,15 @@ impl Suite<'_> {
                 self.run_scenarios(store, &mut cluster, &mut report);
             }
             self.stop_brokers(store, "scenarios", &mut cluster, &mut report);
+        }
+        if includes(Part::Offload) {
+            let name = step_name(store, "an upload survives a move and a kill");
+            match crate::offload::minio_binary() {
+                Ok(minio) => report.step(&name, || {
+                    super::offload::run(&cluster.metadata, self.hulse, &minio)
+                }),
+                Err(reason) => report.skip(&name, &format!("{reason:#}")),
+            }
         }
         let mut is_fit = true;
         if includes(Part::Faults) {

@@ -1,4 +1,4 @@
-//! Starts ZooKeeper, etcd, bookies and brokers on loopback for tests.
+//! Starts ZooKeeper, etcd, bookies, brokers and MinIO on loopback for tests.
 //!
 //! Apache's servers run through the script `oracle/cluster`. Every process is killed when its
 //! [`Server`] is dropped or the test process ends, even by a signal.
@@ -13,6 +13,7 @@
 mod bookies;
 mod brokers;
 mod metadata;
+mod minio;
 mod network;
 mod proxy;
 mod script;
@@ -21,6 +22,7 @@ mod server;
 pub use bookies::Storage;
 pub use brokers::Broker;
 pub use metadata::{Metadata, MetadataKind, Options};
+pub use minio::Minio;
 pub use network::free_port;
 pub use proxy::Proxy;
 pub use script::fetch;

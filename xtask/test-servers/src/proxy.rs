@@ -21,6 +21,8 @@ struct Shared {
 #[derive(Default)]
 struct State {
     fault: Fault,
+    /// The bytes to forward before the black hole begins.
+    budget: Option<usize>,
     /// The accepted connections, by a sequence number.
     connections: BTreeMap<usize, Connection>,
 }
@@ -73,6 +75,16 @@ impl Proxy {
         self.set(Fault::BlackHole);
     }
 
+    /// Like [`Proxy::black_hole`], once this many more bytes have been forwarded.
+    pub fn black_hole_after(&self, bytes: usize) {
+        self.shared.lock().budget = Some(bytes);
+    }
+
+    /// Whether the black hole has begun.
+    pub fn is_black_hole(&self) -> bool {
+        self.shared.lock().fault == Fault::BlackHole
+    }
+
     /// Like [`Proxy::black_hole`], for the connections of one client process.
     pub fn black_hole_from(&self, pid: u32) {
         self.set(Fault::BlackHoleFrom(pid));
@@ -120,6 +132,17 @@ impl Shared {
         self.state.lock().expect("not poisoned")
     }
 
+    fn count(&self, bytes: usize) {
+        let mut state = self.lock();
+        let Some(budget) = state.budget else { return };
+        state.budget = budget.checked_sub(bytes);
+        if state.budget.is_none() {
+            state.fault = Fault::BlackHole;
+            let connections = state.connections.values_mut();
+            connections.for_each(|connection| connection.apply(Fault::BlackHole));
+        }
+    }
+
     /// Waits while a connection is black-holed. Returns whether it may forward.
     fn wait_until_open(&self, id: usize) -> bool {
         let is_held = |state: &mut State| state.connections[&id].is_held;
@@ -164,6 +187,7 @@ fn forward(shared: &Shared, id: usize, mut from: &TcpStream, mut to: &TcpStream)
     let mut buffer = vec![0; 64 * 1024];
     loop {
         let length = from.read(&mut buffer).unwrap_or(0);
+        shared.count(length);
         if !shared.wait_until_open(id) || length == 0 || to.write_all(&buffer[..length]).is_err() {
             break;
         }
