@@ -56,8 +56,10 @@ async fn start(
     cluster.ownership.waiting_requests_max = settings.topics.pending_lookups_max;
     let (metadata, bookkeeper) = (connected.pulsar(), connected.bookkeeper());
     let root = &stores.bookkeeper.ledgers_root;
+    let (client, tls) = (stores.bookkeeper.clone(), stores.bookie_tls.settings());
     let ledgers =
-        hulse_bookkeeper_client::start(Arc::clone(&bookkeeper), stores.bookkeeper.clone()).await?;
+        hulse_bookkeeper_client::start_with_tls(Arc::clone(&bookkeeper), client, tls.as_ref())
+            .await?;
     check_cluster(Arc::clone(&metadata), bookkeeper, root).await?;
     let runtime = tokio::runtime::Handle::current();
     let stores = ClusterStores {

@@ -23,6 +23,7 @@ mod properties;
 mod secrets;
 mod setters;
 mod spelling;
+pub mod store_file;
 mod table;
 mod tls;
 

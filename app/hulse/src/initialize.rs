@@ -8,6 +8,7 @@ use hulse_broker::{NewCluster, initialize_cluster};
 use hulse_model::paths;
 use serde_json::{Map, Value};
 use std::error::Error;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -72,19 +73,17 @@ pub struct InitializeArguments {
     configuration_store: Option<String>,
     #[arg(long, hide = true, group = "shared")]
     global_zookeeper: Option<String>,
-    #[arg(long, hide = true, value_parser = no_store_configuration)]
-    metadata_store_config_path: Option<String>,
-    #[arg(long, hide = true, value_parser = no_store_configuration)]
-    configuration_metadata_store_config_path: Option<String>,
+    /// Also -mscp. The metadata store's TLS settings, as for metadataStoreConfigPath
+    #[arg(long, value_name = "FILE")]
+    metadata_store_config_path: Option<PathBuf>,
+    /// Also -cmscp. The same for the configuration store
+    #[arg(long, value_name = "FILE")]
+    configuration_metadata_store_config_path: Option<PathBuf>,
 }
 
 fn cluster_name(name: &str) -> Result<String, &'static str> {
     let name = paths::is_valid_name(name).then(|| name.to_owned());
     name.ok_or("expected letters, digits and - = : . _")
-}
-
-fn no_store_configuration(_: &str) -> Result<String, &'static str> {
-    Err("Hulse does not read configuration files of the Java metadata clients")
 }
 
 /// Runs the command.
@@ -118,6 +117,8 @@ async fn initialize(arguments: &InitializeArguments) -> Result<(), Box<dyn Error
             &arguments.configuration_store,
             &arguments.global_zookeeper,
         ]),
+        metadata_file: arguments.metadata_store_config_path.clone(),
+        configuration_file: arguments.configuration_metadata_store_config_path.clone(),
         ..StoreSettings::default()
     };
     settings.options.session_timeout =

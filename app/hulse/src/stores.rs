@@ -1,6 +1,6 @@
 //! The connections to a cluster's metadata stores.
 
-use crate::config::StoreSettings;
+use crate::config::{StoreSettings, store_file};
 use hulse_metadata_store::MetadataStore;
 use hulse_remote_metadata::{ConnectError, RemoteStore, connect, connect_with_configuration_store};
 use std::sync::Arc;
@@ -15,8 +15,19 @@ pub struct MetadataStores {
 impl MetadataStores {
     /// Connects to every store.
     pub async fn connect(settings: &StoreSettings) -> Result<MetadataStores, ConnectError> {
-        let (url, options) = (&settings.metadata_url, &settings.options);
+        let url = &settings.metadata_url;
         let configuration_url = settings.configuration_url.as_deref().unwrap_or_default();
+        let mut options = settings.options.clone();
+        if let Some(path) = &settings.metadata_file {
+            options.tls = store_file::read(path, url).map_err(ConnectError::Tls)?;
+        }
+        options.configuration_tls = match &settings.configuration_file {
+            Some(path) if !configuration_url.is_empty() => {
+                store_file::read(path, configuration_url).map_err(ConnectError::Tls)?
+            }
+            _ => options.tls.clone(),
+        };
+        let options = &options;
         let pulsar = connect_with_configuration_store(url, configuration_url, options).await?;
         let bookkeeper = match &settings.bookkeeper_url {
             Some(url) => Some(connect(url, options).await?),

@@ -62,6 +62,7 @@ pub(crate) struct Driver {
     sink: Arc<dyn ReplySink>,
     clock: Clock,
     response_bytes_max: usize,
+    tls: Option<hulse_tls::Connector>,
     sockets: BTreeMap<ConnectionId, Socket>,
     timer: Option<(Instant, Pin<Box<Sleep>>)>,
     messages: Vec<Message>,
@@ -82,8 +83,10 @@ impl Driver {
         sink: Arc<dyn ReplySink>,
         clock: Clock,
         settings: &Settings,
+        tls: Option<hulse_tls::Connector>,
     ) -> Driver {
         Driver {
+            tls,
             shared,
             metadata,
             sink,
@@ -216,7 +219,9 @@ impl Driver {
                     self.replies.push(reply);
                 }
                 Effect::Connect(id, address) => {
-                    _ = self.sockets.insert(id, Socket::connect(address))
+                    _ = self
+                        .sockets
+                        .insert(id, Socket::connect(address, self.tls.clone()))
                 }
                 Effect::Send(id, request) => {
                     if let Some(socket) = self.sockets.get_mut(&id) {

@@ -11,4 +11,4 @@ mod system;
 
 pub use hulse_bookkeeper_wire::DigestType;
 pub use hulse_quorum::Settings;
-pub use store::{StartError, start};
+pub use store::{StartError, start, start_with_tls};

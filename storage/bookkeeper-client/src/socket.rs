@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use hulse_bookkeeper_wire::registration::Address;
-use hulse_bookkeeper_wire::{Request, Response};
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use hulse_bookkeeper_wire::{Request, Response, start_tls};
+use hulse_tls::Connector;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,12 +26,12 @@ const READ_BYTES_MIN: usize = 4096;
 const READS_PER_POLL: usize = 8;
 
 enum Stream {
-    Connecting(Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>),
-    Open(TcpStream),
+    Connecting(Pin<Box<dyn Future<Output = io::Result<hulse_tls::Stream>> + Send>>),
+    Open(hulse_tls::Stream),
 }
 
 impl Stream {
-    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut TcpStream>> {
+    fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&mut hulse_tls::Stream>> {
         match self {
             Stream::Open(stream) => Poll::Ready(Ok(stream)),
             Stream::Connecting(connecting) => {
@@ -43,6 +44,27 @@ impl Stream {
     }
 }
 
+async fn open(
+    Address { host, port }: Address,
+    tls: Option<Connector>,
+) -> io::Result<hulse_tls::Stream> {
+    let mut socket = TcpStream::connect((host.as_str(), port)).await?;
+    socket.set_nodelay(true)?;
+    let Some(connector) = tls else {
+        return Ok(socket.into());
+    };
+    socket.write_all(&start_tls::request()).await?;
+    let length = socket.read_u32().await?;
+    let mut response = vec![0; length.min(start_tls::RESPONSE_BYTES_MAX) as usize];
+    socket.read_exact(&mut response).await?;
+    if length > start_tls::RESPONSE_BYTES_MAX || !start_tls::is_accepted(&response) {
+        return Err(io::Error::other(
+            "it refused TLS; is its tlsProviderFactoryClass set?",
+        ));
+    }
+    connector.connect(&host, socket).await
+}
+
 pub(crate) struct Socket {
     stream: Stream,
     input: BytesMut,
@@ -52,13 +74,8 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    pub(crate) fn connect(Address { host, port }: Address) -> Socket {
-        let connecting = async move {
-            let connect = TcpStream::connect((host, port));
-            let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect).await??;
-            stream.set_nodelay(true)?;
-            Ok(stream)
-        };
+    pub(crate) fn connect(address: Address, tls: Option<Connector>) -> Socket {
+        let connecting = async { tokio::time::timeout(CONNECT_TIMEOUT, open(address, tls)).await? };
         Socket {
             stream: Stream::Connecting(Box::pin(connecting)),
             input: BytesMut::new(),
@@ -107,6 +124,10 @@ impl Socket {
                 Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Poll::Ready(written) => self.consume(written),
             }
+        }
+        // TLS may have accepted more than the socket did.
+        if let Stream::Open(stream) = &mut self.stream {
+            let _ = Pin::new(stream).poll_flush(cx)?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use hulse_ledger_store::{LedgerClient, LedgerRequest, LedgerStore, ReplicationSt
 use hulse_metadata_store::{MetadataReply, MetadataRequest, MetadataStore, SessionState, Watcher};
 use hulse_model::paths::ledgers;
 use hulse_quorum::Settings;
+use hulse_tls::{ClientSettings, Connector};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -34,6 +35,20 @@ pub async fn start(
     metadata: Arc<dyn MetadataStore>,
     settings: Settings,
 ) -> Result<Arc<dyn LedgerStore>, StartError> {
+    start_with_tls(metadata, settings, None).await
+}
+
+/// Like [`start`]. With `tls`, only bookies that accept TLS are used.
+///
+/// # Errors
+/// As for [`start`], or a certificate is unusable.
+pub async fn start_with_tls(
+    metadata: Arc<dyn MetadataStore>,
+    settings: Settings,
+    tls: Option<&ClientSettings>,
+) -> Result<Arc<dyn LedgerStore>, StartError> {
+    let tls = tls.map(Connector::new).transpose();
+    let tls = tls.map_err(|error| StartError(error.to_string()))?;
     settings.check().map_err(StartError)?;
     check_layout(&*metadata, &settings)
         .await
@@ -46,6 +61,7 @@ pub async fn start(
     Ok(Arc::new(Store {
         metadata,
         settings,
+        tls,
         runtime: Handle::current(),
         clock: Clock::new(),
         drivers,
@@ -114,6 +130,7 @@ impl Watcher for Drivers {
 struct Store {
     metadata: Arc<dyn MetadataStore>,
     settings: Settings,
+    tls: Option<Connector>,
     runtime: Handle,
     clock: Clock,
     drivers: Arc<Drivers>,
@@ -130,6 +147,7 @@ impl LedgerStore for Store {
             sink,
             self.clock,
             &self.settings,
+            self.tls.clone(),
         );
         self.runtime.spawn(driver.run());
         Box::new(StoreClient {

@@ -239,3 +239,29 @@ fn a_ledger_survives_dying_bookies_and_is_repaired_by_auto_recovery() {
     assert!(session.read_all(ledger.id) == expected);
     assert_eq!(session.stats().add_errors, 0);
 }
+
+#[test]
+#[ignore = "needs etcd and bookies"]
+fn a_bookie_that_requires_tls_serves_only_a_verified_connection() {
+    let directory = tempfile::tempdir().unwrap();
+    let new_ca = |name| hulse_tls::test_certificates::TestCa::new(&directory.path().join(name));
+    let (ca, other) = (new_ca("ca"), new_ca("other"));
+    let metadata = Metadata::start(MetadataKind::Etcd, 1).unwrap();
+    metadata.initialize().unwrap();
+    let _bookies = metadata.start_tls_bookies(1, &ca).unwrap();
+    let mut tls = ca.client_settings(Some("broker"));
+    let mut session = Session::with_tls(&metadata, settings(1, 1, 1), Some(&tls));
+    let bodies = vec![body(0, 1), body(1, 5 * 1024 * 1024), body(2, 70_000)];
+    let mut ledger = session.create().unwrap();
+    session.send(&mut ledger, bodies.clone());
+    session.confirm(&ledger);
+    assert!(session.read_all(ledger.id) == bodies);
+
+    tls.trust_certificates = Some(other.certificate_path());
+    for tls in [None, Some(&ca.client_settings(None)), Some(&tls)] {
+        let mut session = Session::with_tls(&metadata, settings(1, 1, 1), tls);
+        let mut ledger = session.create().unwrap();
+        session.send(&mut ledger, vec![body(0, 1)]);
+        wait_until("a failed add", || session.stats().add_errors > 0);
+    }
+}

@@ -17,6 +17,8 @@ pub(crate) struct Address {
     pub servers: Vec<String>,
     /// The path below which all keys are stored (ZooKeeper's chroot), or empty.
     pub root: String,
+    /// An endpoint is `https://`, so all are reached over TLS.
+    pub requires_tls: bool,
 }
 
 impl Address {
@@ -31,10 +33,10 @@ impl Address {
 fn parse(url: &str) -> Result<Address, String> {
     let (provider, rest) = match url.split_once(':') {
         Some(("zk", rest)) => (Provider::ZooKeeper, rest.trim_start_matches("//").into()),
-        Some(("etcd", rest)) if rest.contains("https://") => {
-            return Err("TLS to etcd is not supported".to_owned());
-        }
-        Some(("etcd", rest)) => (Provider::Etcd, rest.replace("http://", "")),
+        Some(("etcd", rest)) => (
+            Provider::Etcd,
+            rest.replace("http://", "").replace("https://", ""),
+        ),
         Some((scheme, rest))
             if rest.starts_with("//") || ["memory", "rocksdb", "oxia"].contains(&scheme) =>
         {
@@ -63,6 +65,7 @@ fn parse(url: &str) -> Result<Address, String> {
         provider,
         servers,
         root: root.to_owned(),
+        requires_tls: url.contains("https://"),
     })
 }
 

@@ -9,12 +9,14 @@ fn pulsar_url_forms_are_parsed() {
         ("a:1, b", ZooKeeper, "a:1 b:2181", ""),
         ("zk:[::1]:1,[::1]", ZooKeeper, "[::1]:1 [::1]:2181", ""),
         ("etcd:http://a:1/,http://b:2/", Etcd, "a:1 b:2", ""),
+        ("etcd:http://a:1,https://b:2", Etcd, "a:1 b:2", ""),
         ("etcd:a/x", Etcd, "a:2379", "/x"),
     ] {
         let address = Address::parse(url).unwrap();
         assert_eq!(address.provider, provider, "{url}");
         assert_eq!(address.servers.join(" "), servers, "{url}");
         assert_eq!(address.root, root, "{url}");
+        assert_eq!(address.requires_tls, url.ends_with("https://b:2"), "{url}");
     }
 }
 
@@ -27,7 +29,6 @@ fn other_urls_are_rejected_with_the_reason() {
         ("zk:a:1/x/", "empty name"),
         ("oxia://a:6648/broker", "\"oxia\" is not supported"),
         ("memory:local", "\"memory\" is not supported"),
-        ("etcd:https://a:1", "TLS to etcd is not supported"),
     ] {
         let error = Address::parse(url).unwrap_err().to_string();
         assert!(error.contains(reason), "{url}: {error}");

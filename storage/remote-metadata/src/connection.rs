@@ -2,6 +2,7 @@
 
 use crate::address::Provider;
 use crate::change::{Change, Written};
+use crate::tls::Tls;
 use crate::{etcd, zookeeper};
 use bytes::Bytes;
 use futures_util::stream::LocalBoxStream;
@@ -21,6 +22,14 @@ pub(crate) enum Failure {
     Rejected(#[from] MetadataError),
 }
 
+/// One server of a store.
+#[derive(Clone, Copy)]
+pub(crate) struct Server<'a> {
+    /// `host:port`.
+    pub address: &'a str,
+    pub tls: Option<&'a Tls>,
+}
+
 /// Changed paths. After an error, changes may be missed and the stream must not be polled.
 pub(crate) type Changes = LocalBoxStream<'static, Result<String, Failure>>;
 
@@ -33,7 +42,7 @@ pub(crate) enum SessionId {
 
 impl SessionId {
     /// Ends the session, which deletes its ephemeral keys.
-    pub async fn end(&self, server: &str, timeout: Duration) -> Result<(), Failure> {
+    pub async fn end(&self, server: Server<'_>, timeout: Duration) -> Result<(), Failure> {
         let result = match self {
             SessionId::ZooKeeper(session) => zookeeper::end_session(server, session, timeout).await,
             SessionId::Etcd(lease) => etcd::revoke(server, *lease).await,
@@ -54,7 +63,7 @@ impl Connection {
     /// Connects with a new session.
     pub async fn open(
         provider: Provider,
-        server: &str,
+        server: Server<'_>,
         timeout: Duration,
     ) -> Result<Connection, Failure> {
         Ok(match provider {
@@ -68,7 +77,7 @@ impl Connection {
     /// Connects with an existing session and renews it.
     pub async fn resume(
         session: &SessionId,
-        server: &str,
+        server: Server<'_>,
         timeout: Duration,
     ) -> Result<Connection, Failure> {
         Ok(match session {

@@ -9,7 +9,8 @@ mod proto {
     include!(concat!(env!("OUT_DIR"), "/etcd.rs"));
 }
 
-use crate::connection::{Changes, Failure};
+use crate::connection::{Changes, Failure, Server};
+use crate::tls::Tls;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use hulse_metadata_store::{MetadataError, Stat, path};
@@ -39,7 +40,7 @@ pub(crate) struct Connection {
     session_timeout: Duration,
 }
 
-pub(crate) async fn revoke(server: &str, lease: i64) -> Result<(), Failure> {
+pub(crate) async fn revoke(server: Server<'_>, lease: i64) -> Result<(), Failure> {
     let connection = Connection::connect(server, lease).await?;
     let request = LeaseRequest { id: lease };
     let _: LeaseResponse = connection.call("Lease/LeaseRevoke", "/", request).await?;
@@ -47,11 +48,14 @@ pub(crate) async fn revoke(server: &str, lease: i64) -> Result<(), Failure> {
 }
 
 impl Connection {
-    async fn connect(server: &str, lease: i64) -> Result<Connection, Failure> {
+    async fn connect(server: Server<'_>, lease: i64) -> Result<Connection, Failure> {
         let connect = async {
-            Endpoint::from_shared(format!("http://{server}"))?
-                .connect()
-                .await
+            // With `https`, tonic would start TLS itself.
+            let endpoint = Endpoint::from_shared(format!("http://{}", server.address))?;
+            match server.tls.and_then(Tls::etcd) {
+                Some(connector) => endpoint.connect_with_connector(connector).await,
+                None => endpoint.connect().await,
+            }
         };
         let channel = connect.await.map_err(|error| {
             let causes = std::iter::successors(Some::<&dyn Error>(&error), |&error| error.source());
@@ -64,7 +68,7 @@ impl Connection {
         })
     }
 
-    pub async fn open(server: &str, timeout: Duration) -> Result<Connection, Failure> {
+    pub async fn open(server: Server<'_>, timeout: Duration) -> Result<Connection, Failure> {
         let mut connection = Connection::connect(server, 0).await?;
         // Leases have whole seconds. Rounding down keeps a failover within the timeout.
         let request = LeaseGrantRequest {
@@ -76,7 +80,7 @@ impl Connection {
         Ok(connection)
     }
 
-    pub async fn resume(server: &str, lease: i64) -> Result<Connection, Failure> {
+    pub async fn resume(server: Server<'_>, lease: i64) -> Result<Connection, Failure> {
         let mut connection = Connection::connect(server, lease).await?;
         connection.session_timeout = connection.heartbeat().await?;
         Ok(connection)

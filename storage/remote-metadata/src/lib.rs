@@ -18,8 +18,10 @@ mod order;
 mod routing;
 mod session;
 mod store;
+mod tls;
 mod zookeeper;
 
 pub use change::MAX_VALUE_BYTES;
 pub use driver::{MAX_PENDING_BYTES, MAX_PENDING_REQUESTS};
 pub use store::{ConnectError, Options, RemoteStore, connect, connect_with_configuration_store};
+pub use tls::TlsOptions;

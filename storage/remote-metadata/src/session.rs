@@ -2,7 +2,8 @@
 
 use crate::address::Address;
 use crate::client::{Client, Link, from_server_path, to_server_path};
-use crate::connection::{Changes, Connection, Failure, SessionId};
+use crate::connection::{Changes, Connection, Failure, Server, SessionId};
+use crate::tls::Tls;
 use futures_util::StreamExt;
 use futures_util::stream::SelectAll;
 use hulse_metadata_store::{MetadataReply, Watches};
@@ -23,6 +24,7 @@ const HEARTBEATS_PER_TIMEOUT: u32 = 10;
 /// The current session with one store.
 pub(crate) struct Session {
     address: Address,
+    tls: Option<Tls>,
     requested_timeout: Duration,
     granted_timeout: Cell<Duration>,
     /// Modulo the number of servers, the server in use.
@@ -38,11 +40,13 @@ pub(crate) struct Session {
 impl Session {
     pub fn new(
         address: Address,
+        tls: Option<Tls>,
         timeout: Duration,
         prefixes: watch::Receiver<Vec<String>>,
     ) -> Session {
         Session {
             address,
+            tls,
             requested_timeout: timeout,
             granted_timeout: Cell::new(timeout),
             // Spreads brokers over the servers.
@@ -113,7 +117,7 @@ impl Session {
     async fn end_once(&self) -> Result<(), Failure> {
         let id = self.id.borrow().clone();
         if let Some(id) = id {
-            self.attempt(id.end(self.server(), self.requested_timeout))
+            self.attempt(id.end(self.target(), self.requested_timeout))
                 .await?;
         }
         self.id.replace(None);
@@ -122,7 +126,7 @@ impl Session {
 
     async fn open(&self) -> Result<Connection, Failure> {
         let (started, requested) = (Instant::now(), self.requested_timeout);
-        let open = Connection::open(self.address.provider, self.server(), requested);
+        let open = Connection::open(self.address.provider, self.target(), requested);
         let connection = self.attempt(open).await?;
         let granted = connection.session_timeout();
         if granted != requested {
@@ -135,6 +139,13 @@ impl Session {
         self.granted_timeout.set(granted);
         self.deadline.set(started + granted);
         Ok(connection)
+    }
+
+    fn target(&self) -> Server<'_> {
+        Server {
+            address: self.server(),
+            tls: self.tls.as_ref(),
+        }
     }
 
     fn server(&self) -> &str {
@@ -189,7 +200,7 @@ impl Session {
             sleep(RETRY_DELAY).await;
             connection = loop {
                 let started = Instant::now();
-                let resume = Connection::resume(&id, self.server(), self.requested_timeout);
+                let resume = Connection::resume(&id, self.target(), self.requested_timeout);
                 match self.attempt(resume).await {
                     Ok(connection) => {
                         self.deadline.set(started + connection.session_timeout());

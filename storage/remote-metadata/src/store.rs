@@ -5,6 +5,7 @@ use crate::connection::Failure;
 use crate::driver::{Command, Driver, Notification};
 use crate::routing::Router;
 use crate::session::Session;
+use crate::tls::{Tls, TlsOptions};
 use futures_util::future::{OptionFuture, join};
 use hulse_metadata_store::{
     MetadataError, MetadataRequest, MetadataStore, OnReplies, Watcher, path,
@@ -16,14 +17,18 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// ZooKeeper's protocol has 31 bits for a timeout in milliseconds.
 const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 24 * 3600);
 
-/// The timeouts of a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The timeouts and TLS settings of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// `metadataStoreSessionTimeoutMillis`. The server may grant another value.
     pub session_timeout: Duration,
     /// `metadataStoreOperationTimeoutSeconds`: the limit for a request, including its time in the
     /// queue, and for the first connection.
     pub operation_timeout: Duration,
+    /// Turns TLS on. An `https://` URL does so too, trusting the system's certificates.
+    pub tls: Option<TlsOptions>,
+    /// The same for the configuration store.
+    pub configuration_tls: Option<TlsOptions>,
 }
 
 impl Default for Options {
@@ -31,6 +36,8 @@ impl Default for Options {
         Options {
             session_timeout: Duration::from_secs(30),
             operation_timeout: Duration::from_secs(30),
+            tls: None,
+            configuration_tls: None,
         }
     }
 }
@@ -43,6 +50,8 @@ pub enum ConnectError {
     BadUrl { url: String, reason: String },
     #[error("a metadata store timeout must be between 1 ms and 24 days, not {0:?}")]
     BadTimeout(Duration),
+    #[error("cannot set up TLS for the metadata store: {0}")]
+    Tls(String),
     #[error("cannot connect to the metadata store at {0}")]
     Unreachable(String),
     #[error("cannot start the metadata store's thread: {0}")]
@@ -79,7 +88,7 @@ pub async fn connect_with_configuration_store(
     configuration_url: &str,
     options: &Options,
 ) -> Result<Arc<RemoteStore>, ConnectError> {
-    let options = *options;
+    let options = options.clone();
     for timeout in [options.session_timeout, options.operation_timeout] {
         if !(Duration::from_millis(1)..=MAX_TIMEOUT).contains(&timeout) {
             return Err(ConnectError::BadTimeout(timeout));
@@ -90,6 +99,10 @@ pub async fn connect_with_configuration_store(
         "" => None,
         url => Some(Address::parse(url)?).filter(|address| *address != local),
     };
+    let local = with_tls(local, options.tls.as_ref())?;
+    let configuration =
+        configuration.map(|address| with_tls(address, options.configuration_tls.as_ref()));
+    let configuration = configuration.transpose()?;
     let (commands, receiver) = mpsc::unbounded_channel();
     let (on_connected, connected) = oneshot::channel();
     let (running, stopped) = watch::channel(());
@@ -103,6 +116,17 @@ pub async fn connect_with_configuration_store(
         stopped,
         session_timeout,
     }))
+}
+
+fn with_tls(
+    address: Address,
+    options: Option<&TlsOptions>,
+) -> Result<(Address, Option<Tls>), ConnectError> {
+    let default = address.requires_tls.then(TlsOptions::default);
+    let tls = options
+        .or(default.as_ref())
+        .map(|options| Tls::new(address.provider, options));
+    Ok((address, tls.transpose()?))
 }
 
 /// Runs a task on a thread with its own runtime. The tasks that it spawns end with it.
@@ -123,15 +147,15 @@ pub(crate) fn spawn_thread(
 }
 
 async fn run(
-    local: Address,
-    configuration: Option<Address>,
+    local: (Address, Option<Tls>),
+    configuration: Option<(Address, Option<Tls>)>,
     options: Options,
     commands: mpsc::UnboundedReceiver<Command>,
     on_connected: oneshot::Sender<Result<Duration, ConnectError>>,
 ) {
     let prefixes = watch::Sender::default();
     let new_session =
-        |address| Session::new(address, options.session_timeout, prefixes.subscribe());
+        |(address, tls)| Session::new(address, tls, options.session_timeout, prefixes.subscribe());
     let (local, configuration) = (new_session(local), configuration.map(new_session));
     // The local session is opened last, so that it cannot time out while the other is opened.
     let limit = options.operation_timeout;

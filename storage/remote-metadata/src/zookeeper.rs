@@ -10,8 +10,9 @@
 mod names;
 mod transaction;
 
-use crate::connection::{Changes, Failure};
+use crate::connection::{Changes, Failure, Server};
 use crate::store::spawn_thread;
+use crate::tls::Tls;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hulse_metadata_store::{MetadataError, Stat, path};
@@ -52,13 +53,25 @@ pub(crate) struct Connection {
 /// The client library reconnects by itself, but with unbounded backoff and without restoring
 /// persistent watches, and it has no call to stop it. Each client therefore runs on its own thread,
 /// which is stopped after a disconnect, and a new client resumes the session.
-async fn connect(connector: zk::Connector, server: &str) -> Result<Connection, Failure> {
+async fn connect(connector: zk::Connector, server: Server<'_>) -> Result<Connection, Failure> {
     let (on_connected, connected) = oneshot::channel();
     let (stop, stopped) = oneshot::channel::<()>();
-    let server = server.to_owned();
+    let (connector, refusal) = match server.tls.and_then(Tls::zookeeper) {
+        Some(tls) => (
+            connector.with_tls(tls),
+            "no ZooKeeper server completed a TLS connection; check the port and both sides' certificates",
+        ),
+        None => (connector, "no ZooKeeper server accepted the connection"),
+    };
+    let is_tls = server.tls.is_some();
+    let server = server.address.to_owned();
     spawn_thread("zookeeper", async move || {
         let serve = async {
-            let _ = on_connected.send(connector.with_fail_eagerly().connect(&server).await);
+            let connector = connector.with_fail_eagerly();
+            let _ = on_connected.send(match is_tls {
+                true => connector.secure_connect(&server).await,
+                false => connector.connect(&server).await,
+            });
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -73,9 +86,7 @@ async fn connect(connector: zk::Connector, server: &str) -> Result<Connection, F
             _stop: stop,
         }),
         Ok(Err(Error::SessionExpired)) => Err(Failure::Expired),
-        Ok(Err(Error::NoHosts)) => Err(Failure::Unavailable(
-            "no ZooKeeper server accepted the connection".to_owned(),
-        )),
+        Ok(Err(Error::NoHosts)) => Err(Failure::Unavailable(refusal.to_owned())),
         Ok(Err(error)) => Err(Failure::Unavailable(error.to_string())),
         Err(error) => Err(Failure::Unavailable(error.to_string())),
     }
@@ -92,7 +103,7 @@ fn connector(session: Option<&SessionInfo>, timeout: Duration) -> zk::Connector 
 }
 
 pub(crate) async fn end_session(
-    server: &str,
+    server: Server<'_>,
     session: &SessionInfo,
     timeout: Duration,
 ) -> Result<(), Failure> {
@@ -108,7 +119,7 @@ pub(crate) async fn end_session(
 
 impl Connection {
     pub async fn open(
-        server: &str,
+        server: Server<'_>,
         session: Option<&SessionInfo>,
         timeout: Duration,
     ) -> Result<Connection, Failure> {

@@ -10,6 +10,8 @@ mod routing;
 mod sessions;
 #[path = "servers/support.rs"]
 mod support;
+#[path = "servers/tls.rs"]
+mod tls;
 
 /// Runs each function with each kind of server.
 macro_rules! on_both_servers {
@@ -49,5 +51,6 @@ on_both_servers! {
     sessions::an_unreachable_server_is_named,
     routing::each_key_is_in_the_store_that_pulsar_uses,
     routing::a_topic_and_the_deletion_of_its_namespace_exclude_each_other,
+    tls::both_sides_verify_each_other,
     apache::reads_the_keys_of_apaches_tool,
 }

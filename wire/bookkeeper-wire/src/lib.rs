@@ -7,6 +7,7 @@ pub mod entry;
 pub mod frame;
 pub mod metadata;
 pub mod registration;
+pub mod start_tls;
 
 #[expect(missing_docs, reason = "generated; the names are BookKeeper's")]
 mod proto {

@@ -18,6 +18,7 @@ mod network;
 mod proxy;
 mod script;
 mod server;
+mod tls;
 
 pub use bookies::Storage;
 pub use brokers::Broker;
@@ -27,6 +28,7 @@ pub use network::free_port;
 pub use proxy::Proxy;
 pub use script::fetch;
 pub use server::Server;
+pub use tls::pem_key_store;
 
 /// The name of the cluster that [`Metadata::initialize`] creates.
 pub const CLUSTER_NAME: &str = "c";

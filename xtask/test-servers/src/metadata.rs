@@ -91,6 +91,15 @@ impl Metadata {
         })
     }
 
+    pub(crate) fn of_servers(kind: MetadataKind, url: String, servers: Vec<Server>) -> Metadata {
+        Metadata {
+            kind,
+            url,
+            options: Options::default(),
+            servers,
+        }
+    }
+
     /// The value of `metadataStoreUrl`.
     pub fn url(&self) -> &str {
         &self.url

@@ -3,9 +3,11 @@
 use super::error::ConfigError;
 use super::kind::TypedValue;
 use super::setters::{boolean, decimal, limit, millis, minutes, number, seconds, set, text};
+use super::tls::{BookieTls, file};
 use hulse_bookkeeper_client::DigestType;
 use hulse_broker::{BrokerSettings, ClusterSettings};
 use hulse_load_manager::SplitAlgorithm;
+use std::path::PathBuf;
 use std::time::Duration;
 
 const MIB: f64 = 1024.0 * 1024.0;
@@ -23,6 +25,12 @@ pub struct StoreSettings {
     pub options: hulse_remote_metadata::Options,
     /// The BookKeeper client's settings.
     pub bookkeeper: hulse_bookkeeper_client::Settings,
+    /// `metadataStoreConfigPath`.
+    pub metadata_file: Option<PathBuf>,
+    /// `configurationStoreConfigPath`.
+    pub configuration_file: Option<PathBuf>,
+    /// The `bookkeeperTLS...` keys.
+    pub bookie_tls: BookieTls,
 }
 
 impl StoreSettings {
@@ -86,6 +94,30 @@ pub const SETTERS: &[(&str, Setter)] = &[
     }),
     ("bookkeeperMetadataServiceUri", |_, s, v| {
         s.set_bookkeeper_uri(text(v)?)
+    }),
+    ("metadataStoreConfigPath", |_, s, v| {
+        set(&mut s.metadata_file, file(v))
+    }),
+    ("configurationStoreConfigPath", |_, s, v| {
+        set(&mut s.configuration_file, file(v))
+    }),
+    ("bookkeeperTLSClientAuthentication", |_, s, v| {
+        set(&mut s.bookie_tls.is_enabled, boolean(v))
+    }),
+    ("bookkeeperTLSTrustCertsFilePath", |_, s, v| {
+        set(&mut s.bookie_tls.client.trust_certificates, file(v))
+    }),
+    ("bookkeeperTLSCertificateFilePath", |_, s, v| {
+        set(&mut s.bookie_tls.client.certificate, file(v))
+    }),
+    ("bookkeeperTLSKeyFilePath", |_, s, v| {
+        set(&mut s.bookie_tls.client.key, file(v))
+    }),
+    ("bookkeeperTlsCertFilesRefreshDurationSeconds", |_, s, v| {
+        set(&mut s.bookie_tls.client.refresh_interval, seconds(v))
+    }),
+    ("bookkeeper_tlsHostnameVerificationEnabled", |_, s, v| {
+        set(&mut s.bookie_tls.verify_hostname, boolean(v))
     }),
     ("managedLedgerDefaultEnsembleSize", |_, s, v| {
         set(&mut s.bookkeeper.default_quorum.ensemble, number(v))

@@ -1,4 +1,4 @@
-//! The TLS keys of the listeners and of connections to other brokers.
+//! The TLS keys. Those that only a cluster has are set in `cluster.rs`.
 
 use super::error::ConfigError;
 use super::kind::TypedValue;
@@ -7,7 +7,27 @@ use super::secrets::printable;
 use super::setters::{Setter, boolean, number, seconds, set, text};
 use super::table::Deployment;
 use hulse_broker::BrokerSettings;
+use hulse_tls::ClientSettings;
 use std::path::PathBuf;
+
+/// The TLS settings for bookies.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct BookieTls {
+    pub(super) is_enabled: bool,
+    pub(super) verify_hostname: bool,
+    pub(super) client: ClientSettings,
+}
+
+impl BookieTls {
+    /// `None` if TLS is off.
+    pub fn settings(&self) -> Option<ClientSettings> {
+        self.is_enabled.then(|| ClientSettings {
+            // Anyone can get a certificate from a public authority, for a name of their own.
+            verify_hostname: self.verify_hostname || self.client.trust_certificates.is_none(),
+            ..self.client.clone()
+        })
+    }
+}
 
 #[rustfmt::skip]
 pub const SETTERS: &[(&str, Setter)] = &[

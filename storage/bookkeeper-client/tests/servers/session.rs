@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hulse_bookkeeper_client::{Settings, start};
+use hulse_bookkeeper_client::{Settings, start_with_tls};
 use hulse_bookkeeper_wire::metadata;
 use hulse_ledger_store::{
     LedgerClient, LedgerError, LedgerReply, LedgerRequest, LedgerStore, ReplicationStats,
@@ -108,9 +108,17 @@ fn open(store: &dyn LedgerStore) -> (Box<dyn LedgerClient>, Receiver<LedgerReply
 
 impl Session {
     pub fn new(metadata: &Metadata, settings: Settings) -> Session {
+        Session::with_tls(metadata, settings, None)
+    }
+
+    pub fn with_tls(
+        metadata: &Metadata,
+        settings: Settings,
+        tls: Option<&hulse_tls::ClientSettings>,
+    ) -> Session {
         let metadata = connect_metadata(metadata);
         let store = RUNTIME
-            .block_on(start(Arc::clone(&metadata), settings))
+            .block_on(start_with_tls(Arc::clone(&metadata), settings, tls))
             .unwrap();
         let (client, replies) = open(&*store);
         Session {

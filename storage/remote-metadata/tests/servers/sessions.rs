@@ -12,6 +12,7 @@ fn client_at(url: &str, session_seconds: u64) -> Client {
     let options = Options {
         session_timeout: Duration::from_secs(session_seconds),
         operation_timeout: WAIT * 2,
+        ..Options::default()
     };
     Client::connect(url, "", &options)
 }
