@@ -27,6 +27,9 @@ pub async fn authenticate(
         _ => false,
     };
     let Some(authenticator) = broker.authenticator().filter(|_| !is_public) else {
+        if broker.authenticator().is_none() {
+            connection.mark_authenticated();
+        }
         return Ok(next.run(request).await);
     };
     let (mut head, body) = request.into_parts();
