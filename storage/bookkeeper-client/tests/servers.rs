@@ -241,8 +241,8 @@ fn a_ledger_survives_dying_bookies_and_is_repaired_by_auto_recovery() {
 }
 
 #[test]
-#[ignore = "needs etcd and bookies"]
-fn a_bookie_that_requires_tls_serves_only_a_verified_connection() {
+#[ignore = "needs ZooKeeper, etcd and bookies"]
+fn tls_is_used_only_if_both_sides_verify_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let new_ca = |name| hulse_tls::test_certificates::TestCa::new(&directory.path().join(name));
     let (ca, other) = (new_ca("ca"), new_ca("other"));
@@ -258,8 +258,13 @@ fn a_bookie_that_requires_tls_serves_only_a_verified_connection() {
     assert!(session.read_all(ledger.id) == bodies);
 
     tls.trust_certificates = Some(other.certificate_path());
-    for tls in [None, Some(&ca.client_settings(None)), Some(&tls)] {
-        let mut session = Session::with_tls(&metadata, settings(1, 1, 1), tls);
+    for (metadata, tls) in [
+        (&metadata, tls),
+        (&metadata, ca.client_settings(None)),
+        // These bookies have no TLS, and the client must not fall back to a plain connection.
+        (&SHARED.metadata, ca.client_settings(Some("broker"))),
+    ] {
+        let mut session = Session::with_tls(metadata, settings(1, 1, 1), Some(&tls));
         let mut ledger = session.create().unwrap();
         session.send(&mut ledger, vec![body(0, 1)]);
         wait_until("a failed add", || session.stats().add_errors > 0);

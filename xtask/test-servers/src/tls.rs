@@ -72,14 +72,13 @@ impl Metadata {
         ))
     }
 
-    /// Like [`Metadata::start_bookies`], for bookies that serve only clients with a certificate.
+    /// Like [`Metadata::start_bookies`], for bookies that offer TLS and then require a client certificate.
     pub fn start_tls_bookies(&self, count: usize, ca: &TestCa) -> Result<Vec<Server>> {
         let files = ca.issue("bookie", &["127.0.0.1"]);
         let settings = [
             "tlsProviderFactoryClass=org.apache.bookkeeper.tls.TLSContextFactory",
             "tlsProvider=JDK",
             "tlsClientAuthentication=true",
-            "onlySecureClientsAllowed=true",
             "tlsKeyStoreType=PEM",
             "tlsTrustStoreType=PEM",
             &format!("tlsKeyStore={}", files.key.display()),
