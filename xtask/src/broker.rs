@@ -53,6 +53,13 @@ impl Broker {
         Ok(broker)
     }
 
+    /// Like [`Broker::start_command`], and writes the broker's log to a file.
+    pub fn start_logged(command: &mut Command, log: &Path) -> Result<Broker> {
+        let file = std::fs::File::create(log).with_context(|| log.display().to_string())?;
+        Broker::spawn(command.stderr(file))
+            .with_context(|| std::fs::read_to_string(log).unwrap_or_default())
+    }
+
     /// Starts a broker with a prepared command.
     pub fn start_command(command: &mut Command) -> Result<Broker> {
         Broker::spawn(command.stderr(Stdio::null()))
@@ -79,7 +86,7 @@ impl Broker {
                 .find(|word| word.starts_with(scheme))
                 .map(|word| word.trim_end_matches([',', '/']).to_owned())
         };
-        match (url("pulsar://"), url("http://")) {
+        match (url("pulsar"), url("http")) {
             (Some(pulsar), Some(http)) => Ok(Broker {
                 pid: child.id(),
                 child,

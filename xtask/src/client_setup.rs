@@ -89,7 +89,8 @@ pub fn java(workspace: &Workspace) -> Result<String> {
     }
 }
 
-fn build_java(workspace: &Workspace) -> Result<String> {
+/// Fetches the Java client and returns the directory of its jars.
+pub fn java_jars(workspace: &Workspace) -> Result<PathBuf> {
     for program in ["java", "javac", "mvn"] {
         ensure!(
             is_installed(program),
@@ -117,7 +118,12 @@ fn build_java(workspace: &Workspace) -> Result<String> {
         .context("the Java client could not be fetched with Maven")?;
         Ok(())
     })?;
-    let classes = home.join("classes");
+    Ok(jars)
+}
+
+fn build_java(workspace: &Workspace) -> Result<String> {
+    let jars = java_jars(workspace)?;
+    let classes = jars.with_file_name("classes");
     let mut compile = Command::new("javac");
     compile
         .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
@@ -165,6 +171,16 @@ fn go(workspace: &Workspace) -> Result<PathBuf> {
 /// Builds the Rust client's scenarios. They have their own workspace and target directory, so that
 /// the client's dependencies cannot affect the broker.
 fn rust(workspace: &Workspace) -> Result<PathBuf> {
+    build_rust(workspace, &[]).map(|programs| programs.join("guest"))
+}
+
+/// Builds a program in `guests/rust/examples`.
+pub fn rust_example(workspace: &Workspace, name: &str) -> Result<PathBuf> {
+    let programs = build_rust(workspace, &["--example", name])?;
+    Ok(programs.join("examples").join(name))
+}
+
+fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> {
     let target = workspace.client_cache().join("rust");
     let build = |package: &str, protoc: Option<&Path>| {
         let mut build = Command::new(cargo());
@@ -173,13 +189,13 @@ fn rust(workspace: &Workspace) -> Result<PathBuf> {
             .env("CARGO_TARGET_DIR", &target)
             .current_dir(workspace.root.join("guests/rust"));
         if let Some(protoc) = protoc {
-            build.env("PROTOC", protoc);
+            build.env("PROTOC", protoc).args(arguments);
         }
         run_checked(&mut build, LONG_TIMEOUT).context("the Rust client could not be built")
     };
     build("protoc", None)?;
     build("guest", Some(&target.join("debug/protoc")))?;
-    Ok(target.join("debug/guest"))
+    Ok(target.join("debug"))
 }
 
 /// Installs the Node client and copies the scenario scripts next to it.

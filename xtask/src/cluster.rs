@@ -11,6 +11,8 @@ pub mod tests;
 
 pub use faults::EACH_FAULT_ONCE;
 
+pub use java::FAST_START;
+
 use crate::prepare;
 use crate::run::{LONG_TIMEOUT, is_installed, run_checked};
 use crate::workspace::Workspace;

@@ -22,6 +22,7 @@ mod readme;
 mod recordings;
 mod report;
 mod run;
+mod security;
 mod simulator;
 mod status;
 mod strace;
@@ -92,6 +93,8 @@ enum Task {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
+    /// Runs real clients over TLS with each authentication method, standalone and in a cluster.
+    SecurityTest(security::Options),
     /// Runs a local cluster of brokers, bookies and a metadata store until Ctrl-C.
     Cluster(cluster::Options),
     /// Tests a cluster on real ZooKeeper, etcd and bookies: clients, moves and faults under load.
@@ -183,6 +186,7 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
         Task::Oracle(options) => pulsar_compare::run(&workspace, options, report)?,
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
+        Task::SecurityTest(options) => security::run(&workspace, &options, report)?,
         Task::Cluster(options) => cluster::run(&workspace, &options)?,
         Task::ClusterTest(options) => cluster::tests::run(&workspace, &options, report)?,
         Task::ClusterBench(options) => cluster::bench::measure(&workspace, &options, report)?,

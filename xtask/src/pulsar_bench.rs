@@ -13,8 +13,10 @@ use crate::broker::Broker;
 use crate::pulsar::{self, Pulsar};
 use crate::report::Report;
 use crate::run::run_checked;
+use crate::security::Secrets;
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, ensure};
+use hulse_test_servers::free_port;
 use monitor::Monitor;
 use results::Results;
 use std::path::PathBuf;
@@ -62,23 +64,61 @@ pub struct Options {
     /// Messages that `pulsar-perf` publishes and consumes per round.
     #[arg(long, default_value_t = 2_000_000)]
     messages: u64,
+    /// Connect with TLS and a token, and enable authorization.
+    #[arg(long)]
+    secure: bool,
     /// Use this binary instead of a release build.
     #[arg(long)]
     hulse: Option<PathBuf>,
 }
 
 /// A broker under test.
-struct Target {
+struct Target<'a> {
     url: String,
+    /// `HOST:PORT` of the admin API, with TLS if there are secrets.
     web: String,
     pid: u32,
+    secrets: Option<&'a Secrets>,
+}
+
+impl<'a> Target<'a> {
+    fn secure(self, secrets: &'a Secrets, [binary, web]: [u16; 2]) -> Result<Target<'a>> {
+        let web = format!("localhost:{web}");
+        // Apache Pulsar answers 401 before it has created the namespace.
+        let deadline = std::time::Instant::now() + LONG_TIMEOUT;
+        while let Err(error) = secrets.grant(&format!("https://{web}")) {
+            ensure!(std::time::Instant::now() < deadline, error);
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        Ok(Target {
+            url: format!("pulsar+ssl://localhost:{binary}"),
+            web,
+            pid: self.pid,
+            secrets: Some(secrets),
+        })
+    }
+
+    fn put(&self, path: &str, body: &str) -> Result<()> {
+        if let Some(secrets) = self.secrets {
+            let url = format!("https://{}{path}", self.web);
+            return secrets.request("PUT", &url, body).map(drop);
+        }
+        let output = hulse_admin_compare::http::call(&self.web, "PUT", path, body)?;
+        ensure!(
+            output.status < 300,
+            "{path}: {}, {}",
+            output.status,
+            output.body
+        );
+        Ok(())
+    }
 }
 
 /// Keeps a broker process suspended until dropped.
 struct SuspendGuard(String);
 
 impl SuspendGuard {
-    fn suspend(other: &Target) -> Result<SuspendGuard> {
+    fn suspend(other: &Target<'_>) -> Result<SuspendGuard> {
         run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
         let pid = other.pid.to_string();
         run_checked(Command::new("kill").args(["-STOP", &pid]), LONG_TIMEOUT)?;
@@ -100,24 +140,46 @@ pub fn measure(workspace: &Workspace, options: &Options, report: &mut Report) ->
     }
     let tool = workspace.hulse(options.hulse.as_deref())?;
     report.step("Apache Pulsar and Hulse under the same clients", || {
-        let settings = [
+        let secrets = options
+            .secure
+            .then(|| Secrets::new(&workspace.scratch("beside-secrets")?));
+        let secrets = secrets.transpose()?;
+        let ports = [[free_port()?, free_port()?], [free_port()?, free_port()?]];
+        let security = ports.map(|ports| {
+            secrets
+                .as_ref()
+                .map(|secrets| secrets.broker_settings(ports))
+        });
+        let [mut settings, hulse_settings] = (security.each_ref())
+            .map(|all| all.iter().flatten().map(String::as_str).collect::<Vec<_>>());
+        settings.extend([
             "journalSyncData=true",
             "managedLedgerNewEntriesCheckDelayInMillis=0",
-        ];
+        ]);
         let pulsar = Pulsar::start(workspace, &settings)?;
-        let hulse = Broker::start(&tool, &workspace.scratch("beside-hulse")?)?;
-        let targets = [
+        let hulse =
+            Broker::start_with(&tool, &workspace.scratch("beside-hulse")?, &hulse_settings)?;
+        let mut targets = [
             Target {
                 url: pulsar.url.clone(),
                 web: pulsar.web.clone(),
                 pid: pulsar.pid()?,
+                secrets: None,
             },
             Target {
                 url: hulse.url.clone(),
                 web: hulse.http.trim_start_matches("http://").to_owned(),
                 pid: hulse.pid(),
+                secrets: None,
             },
         ];
+        if let Some(secrets) = &secrets {
+            let [first, second] = targets;
+            targets = [
+                first.secure(secrets, ports[0])?,
+                second.secure(secrets, ports[1])?,
+            ];
+        }
         let mut results = Results::default();
         for round in 0..=options.rounds {
             println!("round {round} of {}", options.rounds);
@@ -150,7 +212,7 @@ pub type Measurement = (String, f64, String);
 /// one alone cannot fill two cores.
 fn perf(
     pulsar: &Pulsar,
-    target: &Target,
+    target: &Target<'_>,
     round: usize,
     messages: u64,
     measurements: &mut Vec<Measurement>,
@@ -162,18 +224,7 @@ fn perf(
         (path.clone(), ""),
         (format!("{path}/subscription/s"), "\"earliest\""),
     ] {
-        let output = hulse_admin_compare::http::call(
-            &target.web,
-            "PUT",
-            &format!("/admin/v2/{path}"),
-            body,
-        )?;
-        ensure!(
-            output.status < 300,
-            "{path}: {}, {}",
-            output.status,
-            output.body
-        );
+        target.put(&format!("/admin/v2/{path}"), body)?;
     }
     let messages_text = messages.to_string();
     let both = ["-c", "4", "-ioThreads", "2", "-m", &messages_text, &topic];
@@ -185,8 +236,12 @@ fn perf(
     ];
     for (name, task) in [("publish", &produce[..]), ("consume + ack", &consume[..])] {
         let mut command = pulsar.perf(&target.url, &target.web);
+        let security = target
+            .secrets
+            .map(Secrets::perf_options)
+            .unwrap_or_default();
         let monitor = Monitor::start(target.pid);
-        let output = run_checked(command.args(task).args(both), LONG_TIMEOUT);
+        let output = run_checked(command.args(task).args(security).args(both), LONG_TIMEOUT);
         let usage = monitor.finish();
         output?;
         // Ignore the rate that pulsar-perf reports: it checks for completion only every ten seconds
@@ -212,13 +267,19 @@ fn perf(
 fn bench(
     workspace: &Workspace,
     tool: &PathBuf,
-    target: &Target,
+    target: &Target<'_>,
     measurements: &mut Vec<Measurement>,
 ) -> Result<()> {
     for (loads, names) in BENCH_MEASUREMENTS {
         run_checked(&mut Command::new("sync"), LONG_TIMEOUT)?;
         let mut command = Command::new(tool);
         command.args(["bench", "--json", "--seconds", "2", "--url", &target.url]);
+        command.args(
+            target
+                .secrets
+                .map(Secrets::hulse_options)
+                .unwrap_or_default(),
+        );
         command.arg("--pid").arg(target.pid.to_string());
         command.arg("--dir").arg(workspace.scratch("beside-probe")?);
         command.args(loads.iter().flat_map(|load| ["--only", load]));
