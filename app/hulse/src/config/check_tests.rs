@@ -140,9 +140,9 @@ fn retention_with_one_zero_limit_warns() {
 
 #[test]
 fn warnings_omit_values() {
-    let text = warnings(&["brokerClientAuthenticationParameters=secret"]).join("\n");
+    let text = warnings(&["bookkeeperClientAuthenticationParameters=secret"]).join("\n");
     assert!(
-        text.contains("brokerClientAuthenticationParameters"),
+        text.contains("bookkeeperClientAuthenticationParameters"),
         "{text}"
     );
     assert!(!text.contains("secret"), "{text}");

@@ -1,4 +1,4 @@
-use super::{Cluster, TOPICS, send};
+use super::{Cluster, send};
 use hulse_broker::BrokerSettings;
 use hulse_credentials::Secret;
 
@@ -21,14 +21,12 @@ fn calling_others_with(password: &str) -> BrokerSettings {
 async fn a_broker_forwards_with_its_own_credentials() {
     let cluster = Cluster::start_with(["secret", "wrong"].map(calling_others_with), BOB).await;
     let [valid, invalid] = &cluster.nodes;
-    valid
-        .ok("PUT", &format!("{TOPICS}/p/partitions"), "8")
-        .await;
-    let path = format!("{TOPICS}/p/subscription/s");
-    let anonymous = send("PUT", &format!("http://{}{path}", valid.id()), "", "").await;
+    // Each broker asks the other for its part of this list.
+    let path = "/admin/v2/non-persistent/public/default";
+    let anonymous = send("GET", &format!("http://{}{path}", valid.id()), "", "").await;
     assert_eq!(anonymous.status, 401);
-    valid.ok("PUT", &path, "").await;
-    let reply = invalid.send("DELETE", &path, "").await;
+    assert_eq!(valid.send("GET", path, "").await.status, 200);
+    let reply = invalid.send("GET", path, "").await;
     assert!(
         reply.status >= 500 && reply.body.to_string().contains("401"),
         "{reply:?}"
