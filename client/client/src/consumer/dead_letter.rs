@@ -206,6 +206,8 @@ impl DeadLetters {
             ("REAL_TOPIC", source.base().to_owned()),
             ("REAL_SUBSCRIPTION", self.subscription.clone()),
             ("ORIGIN_MESSAGE_ID", message.id().to_string()),
+            // The value of Java's `SYSTEM_PROPERTY_ORIGIN_MESSAGE_ID`, which applications read.
+            ("ORIGIN_MESSAGE_IDY_TIME", message.id().to_string()),
         ] {
             if !is_retry || message.property(key).is_none() {
                 set_property(&mut metadata.properties, key.to_owned(), value);
