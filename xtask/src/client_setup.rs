@@ -41,7 +41,7 @@ pub fn prepare(workspace: &Workspace, name: &'static str) -> Result<TestClient> 
             ];
             Ok(client("java".into(), leading_args))
         }
-        "go" => Ok(client(go(workspace)?, Vec::new())),
+        "go" => Ok(client(go(workspace, ".", "guest")?, Vec::new())),
         "rust" => Ok(client(rust(workspace)?, Vec::new())),
         "node" => Ok(client("node".into(), vec![node(workspace)?])),
         _ => {
@@ -147,18 +147,18 @@ fn sources(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The Go client with our scenarios, as one program.
-fn go(workspace: &Workspace) -> Result<PathBuf> {
+/// Builds a package in `guests/go` as the program `name`.
+pub fn go(workspace: &Workspace, package: &str, name: &str) -> Result<PathBuf> {
     ensure!(
         is_installed("go"),
         "go is needed for the Go client and is not on the PATH"
     );
-    let program = workspace.client_cache().join("go/guest");
+    let program = workspace.client_cache().join("go").join(name);
     let mut build = Command::new("go");
     build
         .args(["build", "-mod=readonly", "-o"])
         .arg(&program)
-        .arg(".");
+        .arg(package);
     // Use only the installed Go toolchain; another would be downloaded from outside the module
     // proxy.
     build
@@ -180,7 +180,8 @@ pub fn rust_example(workspace: &Workspace, name: &str) -> Result<PathBuf> {
     Ok(programs.join("examples").join(name))
 }
 
-fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> {
+/// Builds with further arguments for cargo, and returns the directory of the programs.
+pub fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> {
     let target = workspace.client_cache().join("rust");
     let build = |package: &str, protoc: Option<&Path>| {
         let mut build = Command::new(cargo());
@@ -195,7 +196,8 @@ fn build_rust(workspace: &Workspace, arguments: &[&str]) -> Result<PathBuf> {
     };
     build("protoc", None)?;
     build("guest", Some(&target.join("debug/protoc")))?;
-    Ok(target.join("debug"))
+    let is_optimized = arguments.contains(&"--release");
+    Ok(target.join(if is_optimized { "release" } else { "debug" }))
 }
 
 /// Installs the Node client and copies the scenario scripts next to it.

@@ -4,7 +4,7 @@
 pub mod admin;
 pub mod bench;
 mod faults;
-mod java;
+pub mod java;
 mod moves;
 pub mod offload;
 pub mod tests;

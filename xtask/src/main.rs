@@ -7,6 +7,7 @@ mod broker;
 mod check;
 mod client_compat;
 mod client_setup;
+mod client_test;
 mod clients;
 mod cluster;
 mod configuration;
@@ -69,6 +70,10 @@ enum Task {
         #[arg(long, conflicts_with = "only")]
         write: bool,
     },
+    /// Tests hulse-client: the boot storm, the Java client as its peer, and Apache Pulsar.
+    ClientTest(client_test::Options),
+    /// Compares the CPU time per message of hulse-client and the Java, Go and `pulsar` clients.
+    ClientBench(client_test::bench::Options),
     /// Records protocol transcripts of client scenarios into `conversations/recorded`.
     Record {
         /// The client, named as for `guests --only`.
@@ -178,12 +183,14 @@ fn run(arguments: Arguments, report: &mut Report) -> Result<()> {
             tests::all(&workspace, &tier, report)?;
         }
         Task::Guests { only, write } => client_compat::run(&workspace, &only, write, report)?,
+        Task::ClientTest(options) => client_test::run(&workspace, &options, report)?,
+        Task::ClientBench(options) => client_test::bench::measure(&workspace, &options)?,
         Task::Record {
             client,
             scenarios,
             hulse,
         } => recordings::record(&workspace, hulse, &client, &scenarios)?,
-        Task::Oracle(options) => pulsar_compare::run(&workspace, options, report)?,
+        Task::Oracle(options) => drop(pulsar_compare::run(&workspace, options, report)?),
         Task::Beside(options) => pulsar_bench::measure(&workspace, &options, report)?,
         Task::Kills { count, seed } => client_compat::kills(&workspace, count, seed, report)?,
         Task::SecurityTest(options) => security::run(&workspace, &options, report)?,

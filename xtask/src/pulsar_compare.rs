@@ -57,10 +57,11 @@ pub struct Options {
     schema_pairs: Option<usize>,
 }
 
-/// Compares the brokers, or records Pulsar's responses.
-pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Result<()> {
+/// Compares the brokers, or records Pulsar's responses. Returns the Pulsar that it started, for a
+/// later stage to use.
+pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Result<Option<Pulsar>> {
     if !pulsar::can_run("oracle", report) {
-        return Ok(());
+        return Ok(None);
     }
     let tool = workspace.hulse(options.hulse.as_deref())?;
     let mut started = None;
@@ -82,7 +83,7 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
             }
         };
         compare_schemas(&pulsar, pairs, report);
-        return Ok(());
+        return Ok(started);
     }
     report.step("Hulse's responses match Apache Pulsar's", || {
         let mut recordings = Recordings::read(workspace, &tool)?;
@@ -117,7 +118,7 @@ pub fn run(workspace: &Workspace, options: Options, report: &mut Report) -> Resu
         });
         compare_schemas(&pulsar, SCHEMA_PAIRS, report);
     }
-    Ok(())
+    Ok(started)
 }
 
 fn compare_schema_verdicts(

@@ -76,3 +76,7 @@ pub use schema::Schema;
 pub use security::{Credentials, OAuth2, Tls};
 pub use staging::{Coverage, CoverageState, Staging};
 pub use table_view::{TableView, TableViewBuilder};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -8,7 +8,7 @@ use crate::run::{LONG_TIMEOUT, run_checked};
 use crate::workspace::Workspace;
 use anyhow::{Context, Result, bail};
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 
 /// Makes a JVM cheaper to start and slower at its peak.
 pub const FAST_START: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
@@ -37,13 +37,17 @@ pub struct Program {
 impl Program {
     /// `arguments` are the JVM's options, the class name and the program's arguments.
     pub fn start(class_path: &str, arguments: &[&str]) -> Result<Program> {
-        let mut child = Command::new("java")
-            .args(["-cp", class_path])
-            .args(arguments)
+        let mut java = Command::new("java");
+        Program::spawn(java.args(["-cp", class_path]).args(arguments))
+    }
+
+    /// Starts any program that answers commands in this way.
+    pub fn spawn(command: &mut Command) -> Result<Program> {
+        let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
-            .context("java could not be started")?;
+            .with_context(|| format!("{} could not be started", command.get_program().display()))?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
         Ok(Program { child, output })
     }
@@ -51,14 +55,24 @@ impl Program {
     /// Sends a command and returns its result.
     pub fn request(&mut self, command: &str) -> Result<String> {
         let input = self.child.stdin.as_mut().context("no standard input")?;
-        writeln!(input, "{command}").context("the Java client has exited")?;
+        writeln!(input, "{command}").context("the client has exited")?;
         let mut line = String::new();
         self.output.read_line(&mut line)?;
         match line.trim_end_matches('\n').split_once(' ') {
             Some(("ok", result)) => Ok(result.to_owned()),
             Some(("FAILED", reason)) => bail!("{command}: {reason}"),
-            _ => bail!("{command}: the Java client answered {line:?}"),
+            _ => bail!("{command}: the client answered {line:?}"),
         }
+    }
+
+    /// Its process id.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Ends its input and waits for it to exit.
+    pub fn finish(mut self) -> Result<ExitStatus> {
+        Ok(self.child.wait()?)
     }
 }
 

@@ -1,0 +1,224 @@
+import com.google.protobuf.Duration;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+import java.util.stream.Collectors;
+import org.apache.pulsar.client.api.BatcherBuilder;
+import org.apache.pulsar.client.api.CompressionType;
+import org.apache.pulsar.client.api.Consumer;
+import org.apache.pulsar.client.api.DeadLetterPolicy;
+import org.apache.pulsar.client.api.HashingScheme;
+import org.apache.pulsar.client.api.Message;
+import org.apache.pulsar.client.api.MessageId;
+import org.apache.pulsar.client.api.MessageIdAdv;
+import org.apache.pulsar.client.api.Producer;
+import org.apache.pulsar.client.api.ProducerBuilder;
+import org.apache.pulsar.client.api.PulsarClient;
+import org.apache.pulsar.client.api.Schema;
+import org.apache.pulsar.client.api.SubscriptionInitialPosition;
+import org.apache.pulsar.client.api.SubscriptionType;
+
+/**
+ * The Java client as the peer of hulse-client: {@code Peer SERVICE_URL}. It takes the commands of
+ * xtask/client-driver, and finds the key pair in the working directory.
+ */
+public final class Peer {
+    private static final int RECEIVE_SECONDS = 30;
+
+    /** The value of JSON and Avro messages. */
+    public static final class Order {
+        public long id;
+        public String name;
+    }
+
+    /** A schema, with a way to make a value from a number and a size, and to describe one. */
+    private record Values<T>(Schema<T> schema, BiFunction<Integer, Integer, T> make, Function<T, String> describe) {}
+
+    private final PulsarClient client;
+
+    private Peer(PulsarClient client) {
+        this.client = client;
+    }
+
+    public static void main(String[] arguments) throws Exception {
+        Commands.serve(new Peer(PulsarClient.builder().serviceUrl(arguments[0]).build())::run);
+    }
+
+    private String run(String[] words) throws Exception {
+        String topic = words[1];
+        return switch (words[0]) {
+            case "produce" -> produce(topic, Long.parseLong(words[2]), Integer.parseInt(words[3]),
+                    words[4].equals("batched"));
+            case "consume" -> consume(topic, Long.parseLong(words[2]));
+            case "send" -> send(values(words[4]), topic, Integer.parseInt(words[2]), Integer.parseInt(words[3]),
+                    Arrays.copyOfRange(words, 4, words.length));
+            case "read" -> read(values(words[3]), topic, Integer.parseInt(words[2]));
+            case "reject" -> reject(topic, words[2], words[3].equals("retry"));
+            default -> throw new IllegalArgumentException("unknown command " + words[0]);
+        };
+    }
+
+    private String produce(String topic, long millis, int size, boolean batched) throws Exception {
+        byte[] payload = new byte[size];
+        Arrays.fill(payload, (byte) 'x');
+        long count = 0;
+        try (Producer<byte[]> producer = client.newProducer().topic(topic).enableBatching(batched)
+                .maxPendingMessages(10_000).blockIfQueueFull(true).create()) {
+            long end = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(millis);
+            for (; System.nanoTime() < end; count += 100) {
+                for (int i = 0; i < 100; i++) {
+                    producer.sendAsync(payload);
+                }
+            }
+            producer.flush();
+        }
+        return Long.toString(count);
+    }
+
+    private String consume(String topic, long count) throws Exception {
+        try (Consumer<byte[]> consumer = client.newConsumer().topic(topic).subscriptionName("load")
+                .subscriptionType(SubscriptionType.Shared).subscribe()) {
+            for (long i = 0; i < count; i++) {
+                consumer.acknowledgeAsync(consumer.receive());
+            }
+        }
+        return Long.toString(count);
+    }
+
+    private static Values<?> values(String option) {
+        Function<Order, String> describe = order -> order.id + "/" + order.name;
+        return switch (option) {
+            case "string" -> new Values<>(Schema.STRING, (number, size) -> text(number), Peer::describeText);
+            case "json" -> new Values<>(Schema.JSON(Order.class), (number, size) -> order(number), describe);
+            case "avro" -> new Values<>(Schema.AVRO(Order.class), (number, size) -> order(number), describe);
+            case "protobuf" -> new Values<>(Schema.PROTOBUF_NATIVE(Duration.class),
+                    (number, size) -> Duration.newBuilder().setSeconds(number).setNanos(7).build(),
+                    duration -> duration.getSeconds() + "/" + duration.getNanos());
+            default -> new Values<>(Schema.BYTES, Peer::bytes, Peer::describeBytes);
+        };
+    }
+
+    private static byte[] bytes(int number, int size) {
+        byte[] bytes = new byte[size];
+        int state = number;
+        for (int i = 0; i < size; i++) {
+            state = state * 1_664_525 + 1_013_904_223;
+            bytes[i] = (byte) (state >>> (size < 1 << 20 ? 30 : 24));
+        }
+        return bytes;
+    }
+
+    private static String text(int number) {
+        return "caf\u00e9 \ud83d\ude00 " + number;
+    }
+
+    private static Order order(int number) {
+        Order order = new Order();
+        order.id = number;
+        order.name = number % 2 == 0 ? "order-" + number : null;
+        return order;
+    }
+
+    private static String describeBytes(byte[] bytes) {
+        return bytes.length + "#" + Arrays.hashCode(bytes);
+    }
+
+    private static String describeText(String text) {
+        return describeBytes(text.getBytes(StandardCharsets.UTF_8));
+    }
+
+    private static String keyFile(String name) {
+        return "file:" + Path.of(name).toAbsolutePath();
+    }
+
+    private <T> String send(Values<T> values, String topic, int count, int size, String[] options) throws Exception {
+        ProducerBuilder<T> builder = client.newProducer(values.schema()).topic(topic).enableBatching(false)
+                .batchingMaxPublishDelay(20, TimeUnit.SECONDS);
+        for (String option : options) {
+            switch (option) {
+                case "batch" -> builder.enableBatching(true);
+                case "batch-by-key" -> builder.enableBatching(true).batcherBuilder(BatcherBuilder.KEY_BASED);
+                case "lz4" -> builder.compressionType(CompressionType.LZ4);
+                case "zlib" -> builder.compressionType(CompressionType.ZLIB);
+                case "zstd" -> builder.compressionType(CompressionType.ZSTD);
+                case "snappy" -> builder.compressionType(CompressionType.SNAPPY);
+                case "chunks" -> builder.enableChunking(true);
+                case "encrypted" -> builder.addEncryptionKey("key").defaultCryptoKeyReader(keyFile("public.pem"));
+                case "murmur3" -> builder.hashingScheme(HashingScheme.Murmur3_32Hash);
+                case "plain", "string", "json", "avro", "protobuf" -> { }
+                default -> throw new IllegalArgumentException("unknown option " + option);
+            }
+        }
+        try (Producer<T> producer = builder.create()) {
+            List<CompletableFuture<MessageId>> receipts = new ArrayList<>();
+            for (int number = 0; number < count; number++) {
+                receipts.add(producer.newMessage().value(values.make().apply(number, size)).key(text(number / 2))
+                        .orderingKey(("order-" + number / 2).getBytes(StandardCharsets.UTF_8))
+                        .property("number", Integer.toString(number)).eventTime(1000L + number).sendAsync());
+            }
+            producer.flush();
+            receipts.forEach(CompletableFuture::join);
+        }
+        return Integer.toString(count);
+    }
+
+    private <T> String read(Values<T> values, String topic, int count) throws Exception {
+        List<String> descriptions = new ArrayList<>();
+        try (Consumer<T> consumer = client.newConsumer(values.schema()).topic(topic).subscriptionName("read-by-java")
+                .subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)
+                .defaultCryptoKeyReader(keyFile("private.pem")).subscribe()) {
+            for (int i = 0; i < count; i++) {
+                descriptions.add(describe(values, receive(consumer)));
+            }
+        }
+        Collections.sort(descriptions);
+        return String.join(" | ", descriptions);
+    }
+
+    private String reject(String topic, String subscription, boolean retries) throws Exception {
+        try (Consumer<byte[]> deadLetters = client.newConsumer().topic(topic + "-" + subscription + "-DLQ")
+                        .subscriptionName("waiting").subscribe();
+                Consumer<byte[]> consumer = client.newConsumer().topic(topic).subscriptionName(subscription)
+                        .consumerName("rejecting").subscriptionType(SubscriptionType.Shared)
+                        .subscriptionInitialPosition(SubscriptionInitialPosition.Earliest)
+                        .negativeAckRedeliveryDelay(10, TimeUnit.MILLISECONDS).enableRetry(retries)
+                        .deadLetterPolicy(DeadLetterPolicy.builder().maxRedeliverCount(1).build()).subscribe()) {
+            for (int i = 0; i < 2; i++) {
+                if (retries) {
+                    consumer.reconsumeLater(receive(consumer), 10, TimeUnit.MILLISECONDS);
+                } else {
+                    consumer.negativeAcknowledge(receive(consumer));
+                }
+            }
+            receive(deadLetters);
+        }
+        return "rejected";
+    }
+
+    private static <T> Message<T> receive(Consumer<T> consumer) throws Exception {
+        Message<T> message = consumer.receive(RECEIVE_SECONDS, TimeUnit.SECONDS);
+        if (message == null) {
+            throw new AssertionError("no message in " + RECEIVE_SECONDS + " s");
+        }
+        return message;
+    }
+
+    private static <T> String describe(Values<T> values, Message<T> message) {
+        String properties = message.getProperties().entrySet().stream()
+                .map(property -> property.getKey() + "=" + property.getValue()).sorted()
+                .collect(Collectors.joining(","));
+        byte[] orderingKey = message.hasOrderingKey() ? message.getOrderingKey() : new byte[0];
+        MessageIdAdv id = (MessageIdAdv) message.getMessageId();
+        return properties + " value=" + values.describe().apply(message.getValue())
+                + " key=" + describeText(message.hasKey() ? message.getKey() : "")
+                + " ordering=" + new String(orderingKey, StandardCharsets.UTF_8) + " event=" + message.getEventTime()
+                + " partition=" + id.getPartitionIndex() + " batch=" + id.getBatchIndex();
+    }
+}

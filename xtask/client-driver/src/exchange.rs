@@ -1,0 +1,269 @@
+//! Sends and describes the same messages as `guests/java-peer`.
+
+use anyhow::{Result, bail};
+use bytes::Bytes;
+use hulse_client::schema::{Avro, Json, Protobuf, Raw, Utf8};
+use hulse_client::{
+    Batching, Client, Compression, Consumer, DeadLetter, InitialPosition, KeyHash, Keys, Message,
+    Schema, SubscriptionType,
+};
+use prost::Message as _;
+use prost_types::field_descriptor_proto::{Label, Type};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use std::time::{Duration, UNIX_EPOCH};
+
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Differs from Java's class in the order of its fields and by `note`, so that each side must
+/// resolve the other's schema.
+const ORDER: &str = r#"{"type": "record", "name": "Order", "namespace": "Peer", "fields": [
+    {"name": "name", "type": ["null", "string"], "default": null},
+    {"name": "note", "type": "string", "default": ""},
+    {"name": "id", "type": "long"}]}"#;
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Order {
+    name: Option<String>,
+    #[serde(default)]
+    note: String,
+    id: i64,
+}
+
+/// A value that both sides can make from a number and describe.
+trait Sample: Send + Sync {
+    fn make(number: u32, size: usize) -> Self;
+    fn describe(&self) -> String;
+}
+
+impl Sample for Bytes {
+    /// Small payloads are compressible. Large ones are not, so that they need chunks.
+    fn make(number: u32, size: usize) -> Bytes {
+        let (mut state, shift) = (number, if size < 1 << 20 { 30 } else { 24 });
+        let mut next = || {
+            state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            (state >> shift) as u8
+        };
+        (0..size).map(|_| next()).collect()
+    }
+
+    fn describe(&self) -> String {
+        let step = |hash: i32, byte: &u8| hash.wrapping_mul(31).wrapping_add((*byte as i8).into());
+        format!("{}#{}", self.len(), self.iter().fold(1, step))
+    }
+}
+
+impl Sample for String {
+    fn make(number: u32, _: usize) -> String {
+        format!("caf\u{e9} \u{1f600} {number}")
+    }
+
+    fn describe(&self) -> String {
+        Bytes::from(self.clone()).describe()
+    }
+}
+
+impl Sample for Order {
+    fn make(number: u32, _: usize) -> Order {
+        Order {
+            name: number.is_multiple_of(2).then(|| format!("order-{number}")),
+            note: "unknown to Java".to_owned(),
+            id: number.into(),
+        }
+    }
+
+    fn describe(&self) -> String {
+        format!("{}/{}", self.id, self.name.as_deref().unwrap_or("null"))
+    }
+}
+
+impl Sample for prost_types::Duration {
+    fn make(number: u32, _: usize) -> prost_types::Duration {
+        let (seconds, nanos) = (number.into(), 7);
+        prost_types::Duration { seconds, nanos }
+    }
+
+    fn describe(&self) -> String {
+        format!("{}/{}", self.seconds, self.nanos)
+    }
+}
+
+fn duration_schema() -> Result<Protobuf<prost_types::Duration>> {
+    let field = |name: &str, number, kind: Type| FieldDescriptorProto {
+        name: Some(name.into()),
+        number: Some(number),
+        label: Some(Label::Optional.into()),
+        r#type: Some(kind.into()),
+        ..Default::default()
+    };
+    let file = vec![FileDescriptorProto {
+        name: Some("google/protobuf/duration.proto".into()),
+        package: Some("google.protobuf".into()),
+        syntax: Some("proto3".into()),
+        message_type: vec![DescriptorProto {
+            name: Some("Duration".into()),
+            field: vec![
+                field("seconds", 1, Type::Int64),
+                field("nanos", 2, Type::Int32),
+            ],
+            ..Default::default()
+        }],
+        ..Default::default()
+    }];
+    let set = FileDescriptorSet { file }.encode_to_vec();
+    Ok(Protobuf::new(&set, "google.protobuf.Duration")?)
+}
+
+/// Calls `$function(schema, $arguments)` with the schema that the options name.
+macro_rules! with_schema {
+    ($options:expr, $function:ident($($argument:expr),*)) => {
+        match $options.first().copied() {
+            Some("string") => $function(Utf8, $($argument),*).await,
+            Some("json") => $function(Json::<Order>::new(ORDER)?, $($argument),*).await,
+            Some("avro") => $function(Avro::<Order>::new(ORDER)?, $($argument),*).await,
+            Some("protobuf") => $function(duration_schema()?, $($argument),*).await,
+            _ => $function(Raw, $($argument),*).await,
+        }
+    };
+}
+
+/// The working directory holds the key pair.
+fn keys() -> Result<Keys> {
+    let keys = Keys::new().public("key", std::fs::read("public.pem")?);
+    Ok(keys.private("key", std::fs::read("private.pem")?))
+}
+
+pub async fn send(
+    client: &Client,
+    topic: &str,
+    count: u32,
+    size: usize,
+    options: &[&str],
+) -> Result<String> {
+    with_schema!(options, send_values(client, topic, count, size, options))
+}
+
+async fn send_values<S: Schema<Value: Sample>>(
+    schema: S,
+    client: &Client,
+    topic: &str,
+    count: u32,
+    size: usize,
+    options: &[&str],
+) -> Result<String> {
+    let mut producer = client.producer(topic).schema(schema).batching(None);
+    // Only the flush ends a batch, so that both sides form the same ones.
+    let batching = || Batching::new().max_delay(Duration::from_secs(20));
+    for option in options {
+        producer = match *option {
+            "batch" => producer.batching(Some(batching())),
+            "batch-by-key" => producer.batching(Some(batching().by_key(true))),
+            "lz4" => producer.compression(Compression::Lz4),
+            "zlib" => producer.compression(Compression::Zlib),
+            "zstd" => producer.compression(Compression::Zstd),
+            "snappy" => producer.compression(Compression::Snappy),
+            "chunks" => producer.chunking(true),
+            "encrypted" => producer.encryption(keys()?, ["key"]),
+            "murmur3" => producer.key_hash(KeyHash::Murmur3),
+            "plain" | "string" | "json" | "avro" | "protobuf" => producer,
+            _ => bail!("unknown option {option}"),
+        };
+    }
+    let producer = producer.create().await?;
+    for number in 0..count {
+        let message = producer
+            .message(S::Value::make(number, size))
+            .key(String::make(number / 2, 0))
+            .ordering_key(format!("order-{}", number / 2).into_bytes())
+            .property("number", number.to_string())
+            .event_time(UNIX_EPOCH + Duration::from_millis(1000 + u64::from(number)));
+        drop(message.enqueue().await?);
+    }
+    producer.flush().await?;
+    producer.close().await?;
+    Ok(count.to_string())
+}
+
+/// Describes the first messages of a topic, sorted.
+pub async fn read(client: &Client, topic: &str, count: u32, options: &[&str]) -> Result<String> {
+    with_schema!(options, read_values(client, topic, count))
+}
+
+async fn read_values<S: Schema<Value: Sample>>(
+    schema: S,
+    client: &Client,
+    topic: &str,
+    count: u32,
+) -> Result<String> {
+    let consumer = client.consumer("read-by-rust").schema(schema).topic(topic);
+    let consumer = consumer.initial_position(InitialPosition::Earliest);
+    let consumer = consumer.decryption(keys()?).subscribe().await?;
+    let mut descriptions = Vec::new();
+    for _ in 0..count {
+        descriptions.push(describe(&receive(&consumer).await?)?);
+    }
+    consumer.close().await?;
+    descriptions.sort();
+    Ok(descriptions.join(" | "))
+}
+
+/// Rejects a topic's first message until it is in `TOPIC-SUBSCRIPTION-DLQ`.
+pub async fn reject(
+    client: &Client,
+    topic: &str,
+    subscription: &str,
+    retries: bool,
+) -> Result<String> {
+    let dead_letters = client.consumer("waiting");
+    let dead_letters = dead_letters.topic(format!("{topic}-{subscription}-DLQ"));
+    let dead_letters = dead_letters.subscribe().await?;
+    let (delay, policy) = (Duration::from_millis(10), DeadLetter::after(1));
+    let consumer = client
+        .consumer(subscription)
+        .topic(topic)
+        .name("rejecting")
+        .subscription_type(SubscriptionType::Shared)
+        .initial_position(InitialPosition::Earliest)
+        .nack_backoff(delay, delay)
+        .dead_letter(match retries {
+            true => policy.with_retry_topic(),
+            false => policy,
+        })
+        .subscribe()
+        .await?;
+    for _ in 0..2 {
+        let message = receive(&consumer).await?;
+        match retries {
+            true => consumer.retry_later(&message, delay).await?,
+            false => consumer.nack(&message),
+        }
+    }
+    // The dead letter may be written only while the consumer is polled.
+    tokio::select! {
+        dead = receive(&dead_letters) => drop(dead?),
+        third = consumer.receive() => bail!("a third delivery: {:?}", third.map(|m| m.id())),
+    }
+    consumer.close().await?;
+    dead_letters.close().await?;
+    Ok("rejected".to_owned())
+}
+
+async fn receive<S: Schema>(consumer: &Consumer<S>) -> Result<Message<S>> {
+    Ok(tokio::time::timeout(RECEIVE_TIMEOUT, consumer.receive()).await??)
+}
+
+fn describe<S: Schema<Value: Sample>>(message: &Message<S>) -> Result<String> {
+    let properties = message.properties();
+    let mut properties: Vec<String> = properties.map(|(k, v)| format!("{k}={v}")).collect();
+    properties.sort();
+    let event_time = message.event_time().unwrap_or(UNIX_EPOCH);
+    Ok(format!(
+        "{} value={} key={} ordering={} event={} partition={} batch={}",
+        properties.join(","),
+        message.value()?.describe(),
+        message.key().unwrap_or_default().to_owned().describe(),
+        String::from_utf8_lossy(message.ordering_key().unwrap_or_default()),
+        event_time.duration_since(UNIX_EPOCH)?.as_millis(),
+        message.id().partition().map_or(-1, i64::from),
+        message.id().batch_index().map_or(-1, i64::from),
+    ))
+}

@@ -1,0 +1,81 @@
+//! Runs `hulse-client` as a separate process: `hulse-client-driver SERVICE_URL`.
+//!
+//! It reads one command per line and answers `ok RESULT` or `FAILED REASON`. The programs for the
+//! other clients (`guests/java-peer`, `guests/go/load`, `guests/rust/examples/load.rs`) take the
+//! same commands.
+
+mod exchange;
+mod load;
+
+use anyhow::{Context, Result, bail};
+use hulse_client::Client;
+use std::time::Duration;
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
+
+fn main() -> Result<()> {
+    let url = std::env::args().nth(1).context("no service URL")?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    let client = runtime.block_on(Client::connect(&url))?;
+    for line in std::io::stdin().lines() {
+        let (line, client) = (line?, client.clone());
+        let command =
+            async move { tokio::time::timeout(COMMAND_TIMEOUT, run(client, line)).await? };
+        match runtime.block_on(runtime.spawn(command))? {
+            Ok(result) => println!("ok {result}"),
+            Err(error) => println!("FAILED {}", format!("{error:#}").replace('\n', " ")),
+        }
+    }
+    Ok(())
+}
+
+async fn run(client: Client, line: String) -> Result<String> {
+    let words: Vec<&str> = line.split(' ').collect();
+    match words[..] {
+        ["produce", topic, millis, size, batching] => {
+            let time = Duration::from_millis(millis.parse()?);
+            load::produce(&client, topic, time, size.parse()?, batching == "batched").await
+        }
+        ["consume", topic, count] => load::consume(&client, topic, count.parse()?).await,
+        ["fill", topic, first, count, size] => {
+            load::fill(
+                &client,
+                topic,
+                first.parse()?,
+                count.parse()?,
+                size.parse()?,
+            )
+            .await
+        }
+        [
+            "storm",
+            subscription,
+            topics,
+            count,
+            ballast,
+            slow_millis,
+            ref interval @ ..,
+        ] => {
+            let interval = interval.first().map(|millis| millis.parse()).transpose()?;
+            let storm = load::Storm {
+                subscription,
+                topics,
+                count: count.parse()?,
+                ballast: ballast.parse()?,
+                slow_start: Duration::from_millis(slow_millis.parse()?),
+                staging_interval: interval.map(Duration::from_millis),
+            };
+            storm.run(&client).await
+        }
+        ["send", topic, count, size, ref options @ ..] => {
+            exchange::send(&client, topic, count.parse()?, size.parse()?, options).await
+        }
+        ["read", topic, count, ref options @ ..] => {
+            exchange::read(&client, topic, count.parse()?, options).await
+        }
+        ["reject", topic, subscription, how] => {
+            exchange::reject(&client, topic, subscription, how == "retry").await
+        }
+        _ => bail!("unknown command"),
+    }
+}
