@@ -46,6 +46,13 @@ pub fn pulsar_crate(workspace: &Workspace, is_optimized: bool) -> Result<Command
 /// The Go client.
 pub fn go(workspace: &Workspace) -> Result<CommandLine> {
     let program = client_setup::go(workspace, "./load", "load")?;
+    let mut vet = Command::new("go");
+    vet.args(["vet", "-mod=readonly", "./load"]);
+    vet.envs([("GOTOOLCHAIN", "local"), ("GOWORK", "off")]);
+    run_checked(
+        vet.current_dir(workspace.root.join("guests/go")),
+        LONG_TIMEOUT,
+    )?;
     Ok(CommandLine(vec![program.into()]))
 }
 
