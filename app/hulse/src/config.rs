@@ -12,6 +12,7 @@
 
 mod addresses;
 mod authentication;
+mod authorization;
 mod check;
 mod cluster;
 mod error;

@@ -2,6 +2,7 @@
 
 use super::addresses;
 use super::authentication;
+use super::authorization;
 use super::cluster::{self, StoreSettings};
 use super::error::{ConfigError, ConfigErrors};
 use super::layers::{RawConfig, Value};
@@ -76,6 +77,7 @@ pub fn check(config: &RawConfig) -> Result<ValidConfig, ConfigErrors> {
     }
     if validator.errors.is_empty() {
         check_consistency(&validator.settings)?;
+        authorization::check(&validator.settings)?;
         let mut warnings = authentication::check(config, &validator.settings)?;
         warnings.extend(validator.warnings());
         tls::check(config, &validator.settings)?;

@@ -187,13 +187,9 @@ fn durability_cannot_be_weakened_by_pulsars_keys() {
 #[test]
 fn all_errors_are_reported_together() {
     assert_eq!(
-        error(&[
-            "maxMessageSize=big",
-            "authorizationEnabled=true",
-            "hulse.shards=0"
-        ])
-        .lines()
-        .count(),
+        error(&["maxMessageSize=big", "maxTenants=1", "hulse.shards=0"])
+            .lines()
+            .count(),
         3
     );
 }

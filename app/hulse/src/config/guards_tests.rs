@@ -24,7 +24,6 @@ const REJECTED_VALUES: &[(&str, &[&str])] = &[
         "openIDFallbackDiscoveryMode",
         &["KUBERNETES_DISCOVER_PUBLIC_KEYS"],
     ),
-    ("authorizationEnabled", &["true"]),
     ("maxTenants", &["1"]),
     ("maxNamespacesPerTenant", &["1"]),
     ("maxSameAddressProducersPerTopic", &["1"]),

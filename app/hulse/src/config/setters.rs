@@ -21,6 +21,7 @@ pub fn all() -> impl Iterator<Item = &'static (&'static str, Setter)> {
         // One table per feature.
         SETTERS,
         super::authentication::SETTERS,
+        super::authorization::SETTERS,
         super::offload::SETTERS,
         super::tls::SETTERS,
     ];

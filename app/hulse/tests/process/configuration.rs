@@ -110,16 +110,13 @@ fn guarded_settings_exit_with_2_before_startup() {
     }
     assert!(!data.exists());
     let mut command = hulse(&["config"]);
-    let output = run(command.env("PULSAR_PREFIX_authorizationEnabled", "true"));
+    let output = run(command.env("PULSAR_PREFIX_maxTenants", "1"));
     let shown = String::from_utf8(output.stdout.clone()).unwrap();
-    assert_eq!(
-        line(&shown, "authorizationEnabled").last(),
-        Some(&"refused")
-    );
+    assert_eq!(line(&shown, "maxTenants").last(), Some(&"refused"));
     let (code, output) = failure(output);
     assert_eq!(code, Some(2));
     assert!(
-        output.contains("(environment variable PULSAR_PREFIX_authorizationEnabled)"),
+        output.contains("(environment variable PULSAR_PREFIX_maxTenants)"),
         "{output}"
     );
 }
