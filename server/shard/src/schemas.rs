@@ -10,8 +10,9 @@ use hulse_model::metadata::MetadataReply;
 use hulse_model::{Now, RequestId, SessionId, TopicName};
 use hulse_schema_registry::Effect;
 
-/// The session id of the shard's own requests.
-const INTERNAL_SESSION: SessionId = SessionId(u64::MAX);
+/// The session id of the shard's own requests. Those of connections count up from 1, and those of
+/// dead-letter producers down from `u64::MAX`.
+const INTERNAL_SESSION: SessionId = SessionId(u64::MAX / 2);
 
 /// Above any real log's number ([`hulse_topic_log::LOG_NUMBER_MAX`]).
 pub(crate) const REGISTRY_LOG_NUMBER: u64 = 0x7FFF_FFFF;
@@ -150,5 +151,13 @@ impl Shard {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn replies_to_a_dead_letter_producer_are_not_taken_for_the_shards_own() {
+        assert_eq!(hulse_dead_letter::shard_of(super::INTERNAL_SESSION), None);
     }
 }
