@@ -61,6 +61,7 @@ pub fn in_background<T>(workspace: &Workspace, work: impl FnOnce() -> T) -> T {
             pulsar::fetch(workspace).ok();
             hulse_test_servers::fetch().ok();
             etcd().ok();
+            crate::offload::minio_binary().ok();
         });
         work()
     })

@@ -4,8 +4,8 @@ use crate::report::Report;
 use crate::run::run_cargo;
 use crate::workspace::Workspace;
 use crate::{
-    check, client_compat, cluster, dist, mutants, prepare, pulsar_compare, readme, simulator,
-    strace,
+    check, client_compat, cluster, dist, mutants, offload, prepare, pulsar_compare, readme,
+    simulator, strace,
 };
 use anyhow::{Result, anyhow};
 use std::time::Instant;
@@ -114,6 +114,7 @@ fn with_real_processes(workspace: &Workspace, tier: &Tier, report: &mut Report) 
     pulsar_compare::run(workspace, pulsar_compare::Options::default(), report)?;
     client_compat::kills(workspace, tier.kills, 1, report)?;
     readme::tour(workspace, report)?;
+    offload::tests::run(workspace, &offload::tests::Options::default(), report)?;
     let options =
         cluster::tests::Options::of_tier(tier.cluster_faults, tier.all_clients_on_cluster);
     cluster::tests::run(workspace, &options, report)

@@ -76,7 +76,7 @@ fn filter(arguments: &LogArguments) -> EnvFilter {
         .or_else(|| variable(EnvFilter::DEFAULT_ENV))
         .or_else(|| variable("PULSAR_LOG_LEVEL").filter(is_level))
         .and_then(|directives| EnvFilter::try_new(directives).ok())
-        .unwrap_or_else(|| EnvFilter::new("info,zookeeper_client=warn"))
+        .unwrap_or_else(|| EnvFilter::new("info,zookeeper_client=warn,object_store=warn"))
 }
 
 /// Prints a line to stderr at any log level, after the queued log lines.

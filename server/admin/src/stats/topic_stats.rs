@@ -1,4 +1,4 @@
-//! Topic and subscription stats. The fields of features that Hulse lacks (transactions, offloading,
+//! Topic and subscription stats. The fields of features that Hulse lacks (transactions,
 //! compaction, system topics, a broker-wide dispatch rate) are 0, as in a Pulsar that does not use
 //! them.
 
