@@ -157,7 +157,7 @@ impl ClientBuilder {
         self
     }
 
-    /// The options of `pulsar+ssl://` connections.
+    /// The options of `pulsar+ssl://` connections. With a plain URL they are an error.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = tls;
         self
@@ -200,6 +200,9 @@ impl ClientBuilder {
         if self.operation_timeout.is_zero() || self.discovery_interval.is_zero() {
             let text = "operation_timeout and discovery_interval must be above zero";
             return Err(Error::invalid(text));
+        }
+        if !url.is_tls && self.tls != Tls::default() {
+            return Err(Error::invalid("TLS options need a pulsar+ssl:// URL"));
         }
         let tls = url.is_tls.then(|| self.tls.connector(&self.credentials));
         let (driver, connected) = driver::start(driver::Settings {

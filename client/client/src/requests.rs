@@ -12,6 +12,7 @@ use hulse_pulsar_wire::proto::{
     self, CommandConsumerStats, CommandGetLastMessageId, CommandGetSchema,
     CommandGetTopicsOfNamespace, CommandPartitionedTopicMetadata, CommandUnsubscribe,
 };
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -60,6 +61,7 @@ impl Client {
         if topic.partition().is_some() {
             return Ok(0);
         }
+        let has_warned = AtomicBool::new(false);
         self.retry(|| async {
             let name = Some(topic.to_string());
             let request = |request_id| {
@@ -71,7 +73,11 @@ impl Client {
             };
             match self.call(None, request).await? {
                 Cmd::PartitionMetadataResponse(it) if it.response() == LookupType::Failed => {
-                    Err(Error::from_broker(it.error, it.message()))
+                    let error = Error::from_broker(it.error, it.message());
+                    if error.is_retryable() && !has_warned.swap(true, Relaxed) {
+                        tracing::warn!("cannot look up {topic} now: {error}; trying again");
+                    }
+                    Err(error)
                 }
                 Cmd::PartitionMetadataResponse(it) if it.partitions() > PARTITIONS_MAX => Err(
                     Error::invalid(format!("{topic} has over {PARTITIONS_MAX} partitions")),

@@ -99,7 +99,7 @@ impl OAuth2 {
 
 /// The options of `pulsar+ssl://` connections. By default the broker's certificate must chain to
 /// one of the system's and name the host.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Tls(hulse_tls::ClientSettings);
 

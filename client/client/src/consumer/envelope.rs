@@ -54,6 +54,10 @@ impl Delivery {
     }
 
     pub fn nack(&self) {
+        // A non-persistent topic has nothing to redeliver.
+        if !self.partition.is_persistent {
+            return;
+        }
         let positions = self.chunks.iter().copied().chain([self.position]);
         let delay = self.partition.options.nack_delay(self.redelivery_count);
         (self.partition).nack(self.generation, positions.collect(), delay);

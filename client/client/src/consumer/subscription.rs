@@ -58,7 +58,8 @@ impl Subscription {
                 SubscriptionType::KeyShared => SubType::KeyShared,
             },
             initial_position: match start {
-                Position::Earliest => InitialPosition::Earliest,
+                // For a reader, the broker applies this when its start is beyond the last entry.
+                Position::Earliest if !options.is_reader => InitialPosition::Earliest,
                 _ => InitialPosition::Latest,
             },
             name: self.consumer_name.clone(),

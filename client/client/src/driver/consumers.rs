@@ -416,7 +416,7 @@ impl Consumers {
             return;
         };
         let Some(credit) = &slot.credit else { return };
-        let skip = slot.skip.filter(|(start, _)| *start == position);
+        let skip = slot.skip.take_if(|(start, _)| *start == position);
         let entry = Entry::new(credit, position, received, skip.map_or(0, |(_, it)| it));
         slot.window
             .record(entry.lease.permits(), entry.lease.bytes());

@@ -116,7 +116,14 @@ impl Batcher {
         if self.is_closed {
             return Err(Error::closed("producer"));
         }
-        let (at, is_turn) = self.route(&draft)?;
+        let (mut at, is_turn) = self.route(&draft)?;
+        let current = &mut self.partitions[at];
+        if is_turn && current.messages > 0 && current.bytes + size > current.max_batch_bytes {
+            // The message starts the next partition's batch, rather than one of its own here.
+            current.flush(&mut self.sink);
+            self.turn = self.turn.wrapping_add(1);
+            at = self.turn % self.partitions.len();
+        }
         let (partition, sink) = (&mut self.partitions[at], &mut self.sink);
         let next = partition.next_sequence_id;
         let sequence_id = *draft.metadata.sequence_id.get_or_insert(next);

@@ -15,7 +15,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 const CACHED_WRITERS_MAX: usize = 256;
 
 /// Values in Avro's binary encoding. A message written with another version of the schema is
-/// converted by Avro's resolution rules.
+/// converted by Avro's resolution rules. A struct must have its record's name, if necessary by
+/// `#[serde(rename)]`.
 ///
 /// ```
 /// use hulse_client::schema::{Avro, Schema};
