@@ -44,6 +44,17 @@ pub struct ConnectionOptions {
     tls_no_hostname_verification: bool,
 }
 
+/// The way to authenticate that the options select.
+pub enum AuthMethod {
+    None,
+    Token(String),
+    TokenFile(PathBuf),
+    /// A certificate and its key.
+    Tls(PathBuf, PathBuf),
+    /// A plugin's name and parameters.
+    Plugin(String, String),
+}
+
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -53,15 +64,24 @@ fn file(option: &Option<PathBuf>, name: &str) -> Option<PathBuf> {
 }
 
 impl ConnectionOptions {
-    /// The credentials. Any option takes precedence over all variables.
+    /// The credentials of `auth_method`.
     pub fn credentials(&self) -> Result<Credentials, String> {
-        let plugin = |name: &str| {
-            let parameters = self
-                .auth_params
-                .clone()
-                .or_else(|| variable("HULSE_AUTH_PARAMS"));
-            Credentials::from_plugin(name, &parameters.unwrap_or_default())
-                .map_err(|error| error.to_string())
+        Ok(match self.auth_method()? {
+            AuthMethod::None => Credentials::none(),
+            AuthMethod::Token(token) => Credentials::token(token),
+            AuthMethod::TokenFile(path) => Credentials::token_file(path),
+            AuthMethod::Tls(certificate, key) => Credentials::tls(certificate, key),
+            AuthMethod::Plugin(name, parameters) => {
+                Credentials::from_plugin(&name, &parameters).map_err(|error| error.to_string())?
+            }
+        })
+    }
+
+    /// How to authenticate. Any option takes precedence over all variables.
+    pub fn auth_method(&self) -> Result<AuthMethod, String> {
+        let parameters = || {
+            let parameters = self.auth_params.clone();
+            parameters.or_else(|| variable("HULSE_AUTH_PARAMS"))
         };
         let options = (
             self.token.clone(),
@@ -77,12 +97,14 @@ impl ConnectionOptions {
             options => options,
         };
         match chosen {
-            (Some(token), None, None) => Ok(Credentials::token(token)),
-            (None, Some(path), None) => Ok(Credentials::token_file(path)),
-            (None, None, Some(name)) => plugin(&name),
+            (Some(token), None, None) => Ok(AuthMethod::Token(token)),
+            (None, Some(path), None) => Ok(AuthMethod::TokenFile(path)),
+            (None, None, Some(name)) => {
+                Ok(AuthMethod::Plugin(name, parameters().unwrap_or_default()))
+            }
             (None, None, None) => Ok(match self.certificate() {
-                (Some(certificate), Some(key)) => Credentials::tls(certificate, key),
-                _ => Credentials::none(),
+                (Some(certificate), Some(key)) => AuthMethod::Tls(certificate, key),
+                _ => AuthMethod::None,
             }),
             _ => Err(
                 "set only one of HULSE_TOKEN, HULSE_TOKEN_FILE and HULSE_AUTH_PLUGIN".to_owned(),

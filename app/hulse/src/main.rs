@@ -16,6 +16,7 @@ mod standalone;
 mod stores;
 mod wipe;
 
+mod client;
 mod connection_options;
 mod consume;
 mod http_client;
@@ -183,6 +184,9 @@ pub struct ConsumeArguments {
     /// Print the message id, key and properties before each message
     #[arg(short, long)]
     long: bool,
+    /// Take partitions in steps and shed them to keep the process below this size, such as 256MiB
+    #[arg(long, value_name = "SIZE", value_parser = consume::parse_size)]
+    memory_limit: Option<u64>,
     /// The broker's service URL
     #[arg(long, value_name = "URL", default_value = DEFAULT_URL)]
     url: String,
