@@ -1,0 +1,19 @@
+//! The features of `hulse-client` against a real broker.
+//!
+//! Each test starts `hulse standalone`. With `HULSE_TEST_SERVICE_URL` and `HULSE_TEST_ADMIN_URL`
+//! they use that broker instead, such as Apache Pulsar, each in a namespace of its own. Those in
+//! `security` always start their own.
+
+#[path = "../process/support.rs"]
+#[allow(dead_code, reason = "the process tests use the rest")]
+mod process;
+
+mod connections;
+mod consumers;
+mod failures;
+mod producers;
+mod readers;
+mod relay;
+mod security;
+mod staging;
+mod support;

@@ -1,0 +1,68 @@
+//! A consumer carries out the decisions of staging.
+
+use crate::process::{self, hulse, text};
+use crate::support::*;
+use hulse_client::{ErrorKind, Memory, MemoryUsage, Staging, SubscriptionType};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+#[test]
+fn partitions_are_added_shed_and_added_again_without_losing_a_message() {
+    const MIB: u64 = 1024 * 1024;
+    run(async |it| {
+        it.partition("t", 4);
+        let used = Arc::new(AtomicU64::new(999 * MIB));
+        let sample = used.clone();
+        let memory = Memory::custom(move || MemoryUsage {
+            used: sample.load(SeqCst),
+            limit: 1000 * MIB,
+        });
+        let staging = Staging::new(memory).batch(2).interval(SOON).cooldown(SOON);
+        let consumer = it.client.consumer("s").topic(it.topic("t"));
+        let consumer = consumer.subscription_type(SubscriptionType::Shared);
+        let consumer = consumer.staging(staging.lag_aware(true));
+        let consumer = consumer.subscribe().await.unwrap();
+        let attached = || {
+            let stats = (0..4).map(|index| it.subscription(&format!("t-partition-{index}")));
+            stats.filter(|it| it["consumers"][0].is_object()).count()
+        };
+        // The subscription starts at the latest message, also on the partitions not yet taken.
+        assert!(attached() <= 1);
+        it.publish("t", 0..400, 1).await;
+        used.store(10 * MIB, SeqCst);
+        eventually(|| attached() == 4).await;
+        let mut numbers = BTreeSet::from_iter(consume(&consumer, 100).await);
+
+        used.store(999 * MIB, SeqCst);
+        eventually(|| attached() < 4).await;
+        assert!(consumer.coverage().unwrap().shed > 0);
+        used.store(10 * MIB, SeqCst);
+        while numbers.len() < 400 {
+            let message = consumer.receive().await.unwrap();
+            assert!(numbers.insert(number(&message)), "a duplicate");
+            if let Err(error) = consumer.ack(&message) {
+                assert_eq!(error.kind(), ErrorKind::Revoked);
+                numbers.remove(&number(&message));
+            }
+        }
+    });
+}
+
+#[test]
+fn consume_with_a_memory_limit_takes_only_the_partitions_that_fit() {
+    run(async |it| {
+        it.partition("t", 4);
+        it.publish("t", 0..40, 1).await;
+        let consume = |subscription, limit, count| {
+            let mut command = hulse(&["consume", &it.topic("t"), "--url", &it.url]);
+            command.args(["-s", subscription, "-p", "earliest", "-n", count]);
+            let output = text(process::run(command.args(["--memory-limit", limit])));
+            sorted(output.lines().map(|line| line.parse().unwrap()).collect())
+        };
+        assert_eq!(consume("roomy", "4GiB", "40"), all(0..40));
+        // The process is above this limit, so it stays at one partition.
+        let numbers = consume("tight", "1MiB", "10");
+        assert!(numbers.iter().all(|it| it % 4 == numbers[0]), "{numbers:?}");
+    });
+}
