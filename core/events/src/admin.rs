@@ -72,6 +72,8 @@ pub enum AdminOp {
     Unload,
     /// Terminates the topic. Result: the last entry's `Position`, once durable.
     Terminate,
+    /// Starts a compaction. Result: `Done` at once, or `NotDone` if one is running.
+    Compact,
     /// Explains why a message is not delivered: `message` (position and batch index), or else the
     /// first unacknowledged one. Without `subscription`, covers all subscriptions and blocked
     /// producers. Result: `Explanations`.

@@ -8,6 +8,7 @@
 //! has the namespace and topic policies.
 
 pub mod admin;
+pub mod compaction;
 pub mod dead_letter;
 mod defaults;
 pub mod error;

@@ -4,6 +4,7 @@
 //! or cursor record reported as stored survives a power loss.
 
 use crate::offload::OffloadEvent;
+use crate::compaction::{CompactedLedger, CompactionRequest};
 use bytes::Bytes;
 use hulse_model::{Instant, Position};
 use serde::{Deserialize, Serialize};
@@ -71,7 +72,8 @@ pub enum LogRequest {
     },
     /// Atomically stores one or more blocks as a bucket. Reply: `BucketWritten`, once durable.
     WriteBucket { op_id: OpId, blocks: Vec<Bytes> },
-    /// Reads a block of a bucket by its zero-based index. Reply: `BlockRead`.
+    /// Reads a block of a bucket or of the compacted ledger by its zero-based index. Reply:
+    /// `BlockRead`.
     ReadBlock {
         op_id: OpId,
         bucket: BucketId,
@@ -79,6 +81,8 @@ pub enum LogRequest {
     },
     /// Deletes buckets. No reply.
     DeleteBuckets { buckets: Vec<BucketId> },
+    /// Writes or deletes the compacted ledger.
+    Compaction(CompactionRequest),
     /// Allows ledgers entirely at or before `up_to` to be deleted, subject to retention. A lower
     /// position than before (after a seek) protects the ledgers that still exist. Reply: `Trimmed`,
     /// only if something was deleted.
@@ -155,6 +159,8 @@ pub enum LogReply {
         sealed: Vec<(i64, u64)>,
         cursors: Vec<SavedCursor>,
         buckets: Vec<SavedBucket>,
+        #[serde(default)]
+        compacted: Option<Box<CompactedLedger>>,
         properties: Vec<(String, String)>,
         terminated: Option<Position>,
     },
@@ -198,6 +204,11 @@ pub enum LogReply {
     BlockRead {
         op_id: OpId,
         result: Result<Bytes, LogError>,
+    },
+    /// Reply to `Compaction`: the id of the ledger that is being written.
+    Compaction {
+        op_id: OpId,
+        result: Result<i64, LogError>,
     },
     /// Reply to `Delete` and `DeleteUnopened`. After an error, the next open either completes the
     /// deletion or finds the log intact.

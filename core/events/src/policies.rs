@@ -65,6 +65,8 @@ pub struct Policies {
     pub deduplication: Option<bool>,
     /// `deduplicationSnapshotIntervalSeconds`; zero disables time-based snapshots.
     pub deduplication_snapshot_interval: Option<Duration>,
+    /// `compaction_threshold`, in bytes; 0: the topic is compacted only on request.
+    pub compaction_threshold: Option<u64>,
     /// `backlog_quota_map`, `destination_storage`: the limit is in bytes.
     pub backlog_bytes: Option<BacklogQuota>,
     /// `backlog_quota_map`, `message_age`: the limit is in seconds.

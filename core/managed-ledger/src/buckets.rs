@@ -147,7 +147,10 @@ impl ManagedLedger {
         (bucket, block): (BucketId, u32),
         effects: &mut Vec<Effect>,
     ) {
-        let blocks = self.buckets.block_counts.get(&bucket).copied().unwrap_or(0);
+        let blocks = match self.compacted_ledger() {
+            Some(compacted) if compacted.ledger == bucket => compacted.summary.blocks,
+            _ => self.buckets.block_counts.get(&bucket).copied().unwrap_or(0),
+        };
         let result = match &self.phase {
             Phase::Open if block < blocks => {
                 self.buckets.pending_reads.insert(op_id);

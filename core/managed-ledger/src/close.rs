@@ -29,6 +29,7 @@ impl ManagedLedger {
         self.phase = Phase::Closing;
         self.stop_offloading(now, effects);
         self.fail_bucket_ops(&self.not_open_error(), effects);
+        self.fail_compaction(now, &self.not_open_error(), effects);
         let names: Vec<Arc<str>> = self.cursors.keys().cloned().collect();
         for name in names {
             let Some(writer) = self.cursors.get_mut(&name) else {

@@ -59,6 +59,8 @@ pub(crate) enum Caller {
     Cursor(Arc<str>),
     /// The bucket that is being written.
     Bucket,
+    /// The compacted ledger that is being written.
+    Compaction,
     /// The block read with this id.
     Block(hulse_events::log::OpId),
     /// The background deletion of a ledger that is no longer listed.

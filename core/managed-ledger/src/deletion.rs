@@ -8,6 +8,7 @@
 use crate::buckets::Buckets;
 use crate::context::{Caller, Context, Effect, TRIES_MAX};
 use crate::dropped_ledgers;
+use crate::formats::compacted;
 use crate::formats::cursor_node::CursorNode;
 use crate::formats::ledger_list::LedgerList;
 use crate::node_write::{NodeWrite, Progress};
@@ -119,6 +120,7 @@ impl ManagedLedger {
                 .iter()
                 .map(|one| one.ledger)
                 .chain(Buckets::from_list(&self.list).ledgers())
+                .chain(compacted::ledgers_in(&self.list))
                 .chain(dropped_ledgers::listed_in(&self.list))
                 .collect(),
         });

@@ -46,6 +46,7 @@ impl ManagedLedger {
         self.fail_queued_appends(&error, effects);
         self.fail_properties(&error, effects);
         self.fail_bucket_ops(&error, effects);
+        self.fail_compaction(now, &error, effects);
         self.fail_trims(&error, effects);
         self.reject_late_appends(effects);
         self.fail_termination(&error, effects);

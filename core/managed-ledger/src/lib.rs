@@ -13,6 +13,7 @@ pub mod state_machine;
 mod append;
 mod buckets;
 mod close;
+mod compaction;
 mod deletion;
 mod details;
 mod dropped_ledgers;

@@ -236,6 +236,7 @@ impl ManagedLedger {
         trimmed: bool,
         effects: &mut Vec<Effect>,
     ) {
+        self.record_compaction();
         self.dropped.record_in(&mut self.list);
         let (path, value) = (self.path.clone(), self.list.encode());
         let mut ctx = Context {
@@ -473,6 +474,7 @@ impl ManagedLedger {
         self.on_properties_stored(effects);
         self.on_termination_stored(effects);
         let highest_dropped = self.dropped.highest().max(self.list.highest_removed);
+        self.on_compaction_stored(effects);
         self.delete_dropped(now, effects);
         if trimmed {
             let after_dropped = highest_dropped.map_or(0, |ledger| ledger.saturating_add(1));

@@ -212,7 +212,13 @@ impl ManagedLedger {
                     (true, true) => self.resume_deletion(now, None, effects),
                     (true, false) => self.resume_deletion(now, Some(create), effects),
                     (false, true) => self.start_deletion(now, effects),
-                    (false, false) => self.recover_ledgers(now, effects),
+                    (false, false) => match self.restore_compaction() {
+                        Ok(()) => self.recover_ledgers(now, effects),
+                        Err(error) => {
+                            let error = LogError::Damaged(format!("{}: {error}", self.path));
+                            self.fail_to_open(error, effects)
+                        }
+                    },
                 }
             }
             Ok(None) if create => self.read_namespace(now, effects),
@@ -307,6 +313,7 @@ impl ManagedLedger {
         if let Phase::Opening(opening) = &mut self.phase {
             opening.is_new = true;
         }
+        self.compaction = None;
         self.claim(now, None, effects);
     }
 
@@ -418,6 +425,7 @@ impl ManagedLedger {
             sealed,
             cursors,
             buckets,
+            compacted: self.compacted_ledger().map(Box::new),
             properties,
             terminated: self.list.terminated,
         }));

@@ -4,6 +4,7 @@
 //! during a write go into the next one.
 
 use crate::context::Effect;
+use crate::formats::compacted;
 use crate::state_machine::{ManagedLedger, Phase};
 use crate::{buckets, deletion, dropped_ledgers};
 use hulse_events::log::OpId;
@@ -20,6 +21,8 @@ pub(crate) fn is_reserved(key: &str) -> bool {
     [
         deletion::PROPERTY,
         buckets::PROPERTY,
+        compacted::COMPACTED,
+        compacted::COMPACTING,
         dropped_ledgers::PROPERTY,
     ]
     .contains(&key)

@@ -5,6 +5,7 @@
 //! metadata node. Pulsar creates a ledger on open; clients cannot tell the difference.
 
 use crate::buckets::Buckets;
+use crate::compaction::Compaction;
 use crate::context::{Caller, Context, Effect, PendingCalls, TRIES_MAX};
 use crate::cursor_writer::{CursorOp, CursorWriter};
 use crate::deletion::Deletion;
@@ -74,6 +75,7 @@ pub struct ManagedLedger {
     /// Boxed, because a B-tree node allocates eleven slots and most logs have few cursors.
     pub(crate) cursors: SmallMap<Arc<str>, Box<CursorWriter>>,
     pub(crate) buckets: Buckets,
+    pub(crate) compaction: Option<Box<Compaction>>,
     pub(crate) counters: Counters,
     /// The log is being closed in order to be deleted.
     pub(crate) delete_requested: bool,
@@ -168,6 +170,7 @@ impl ManagedLedger {
             no_subscription: false,
             cursors: SmallMap::default(),
             buckets: Buckets::default(),
+            compaction: None,
             counters: Counters::default(),
             delete_requested: false,
             is_unopened: false,
@@ -285,6 +288,7 @@ impl ManagedLedger {
                 block,
             } => self.read_block(now, op_id, (bucket, block), effects),
             LogRequest::DeleteBuckets { buckets } => self.delete_buckets(now, &buckets, effects),
+            LogRequest::Compaction(request) => self.handle_compaction(now, request, effects),
             LogRequest::Trim {
                 up_to,
                 no_subscription,
@@ -365,6 +369,7 @@ impl ManagedLedger {
                 }
             }
             Some(Caller::Cursor(name)) => self.handle_cursor_reply(now, &name, reply, effects),
+            Some(Caller::Compaction) => self.handle_compaction_reply(now, reply, effects),
             Some(Caller::Bucket) => self.handle_bucket_reply(now, reply, effects),
             Some(Caller::Block(op_id)) => self.handle_block_reply(op_id, reply, effects),
         }

@@ -30,6 +30,14 @@ impl TopicConfig {
         self.name.domain() == Domain::NonPersistent
     }
 
+    /// Whether the topic is compacted automatically.
+    pub(crate) fn has_compaction_threshold(&self) -> bool {
+        let settings = &self.settings.compaction;
+        settings.threshold_bytes > 0
+            && !settings.check_interval.is_zero()
+            && !self.is_non_persistent()
+    }
+
     /// Whether a missing topic is created on use. A migrated topic is not.
     pub(crate) fn allows_auto_creation(&self) -> bool {
         self.settings.auto_create_topics && self.settings.migrated_to.is_none()

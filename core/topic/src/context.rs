@@ -2,6 +2,7 @@
 
 use crate::admission_queue::AdmissionQueue;
 use crate::backlog::age_search::AgeSearch;
+use crate::compaction::stats::CompactionStats;
 use crate::config::TopicConfig;
 use crate::properties::PropertyChanges;
 use crate::rate_limiter::RateLimiter;
@@ -74,6 +75,8 @@ pub(crate) struct SharedState {
     pub offload: Option<Box<hulse_events::offload::OffloadStats>>,
     /// Allocated by the first append or read.
     pub storage: Option<Box<PerMinute<StorageStats>>>,
+    /// Allocated once the topic is compacted.
+    pub compaction: Option<Box<CompactionStats>>,
     pub publish_limiter: RateLimiter,
     pub subscribe_limiter: SubscribeRateLimiter,
     /// The dispatch rate limiter of all subscriptions together.

@@ -18,6 +18,7 @@
 //! | `subscription/` | consumer admission, cursor persistence, seek, delayed message index |
 //! | `dispatch/` | one subscription's dispatcher: the four types, permits, acks, redelivery |
 //! | `backlog/` | backlog quota, message TTL, trimming, dead-letter retention |
+//! | `compaction/` | starts compactions and runs their rounds |
 //! | `ledgers/` | which entries exist, with their sizes, message counts and times |
 //! | `stats/` | read-only views: statistics, lag, `why` |
 //!
@@ -26,6 +27,7 @@
 
 mod admission_queue;
 mod backlog;
+mod compaction;
 mod config;
 mod context;
 mod dispatch;
@@ -41,7 +43,9 @@ mod stats;
 mod subscription;
 mod topic;
 
+pub use compaction::stats::{CompactionStats, CompactionStatus, CompactionWork};
 pub use dispatch::filtering::FilterTotals;
+pub use hulse_compaction::CompactionSettings;
 pub use properties::{is_broker_property, validate_topic_properties};
 pub use settings::{
     DeduplicationSettings, KeySharedSettings, ProducerNameGenerator, TopicSettings,

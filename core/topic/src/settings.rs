@@ -1,5 +1,6 @@
 //! Topic settings and the generator of producer names.
 
+use hulse_compaction::CompactionSettings;
 use hulse_entry_filter::Filter;
 use hulse_events::to_topic::UNWRITTEN_BYTES_MAX;
 use hulse_events::{
@@ -111,6 +112,8 @@ pub struct TopicSettings {
     pub backlog_scan_entries_max: u64,
     /// `brokerDeduplicationEnabled` and related settings.
     pub deduplication: DeduplicationSettings,
+    /// `brokerServiceCompactionThresholdInBytes` and related settings.
+    pub compaction: CompactionSettings,
     /// `backlogQuotaDefaultLimitGB` (or `...Bytes`), `backlogQuotaDefaultRetentionPolicy`: maximum
     /// backlog of the slowest durable subscription, in bytes.
     pub backlog_bytes: BacklogQuota,
@@ -296,6 +299,7 @@ impl Default for TopicSettings {
             system_schema_strategy: CompatibilityStrategy::AlwaysCompatible,
             backlog_scan_entries_max: 10_000,
             deduplication: DeduplicationSettings::default(),
+            compaction: CompactionSettings::default(),
             backlog_bytes: BacklogQuota::UNLIMITED,
             backlog_age: BacklogQuota::UNLIMITED,
             backlog_check_interval: Duration::from_secs(60),
@@ -404,6 +408,10 @@ impl TopicSettings {
         apply_override(
             &mut settings.deduplication.snapshot_interval,
             &policies.deduplication_snapshot_interval,
+        );
+        apply_override(
+            &mut settings.compaction.threshold_bytes,
+            &policies.compaction_threshold,
         );
         if let Some(retention) = policies.retention {
             settings.has_retention = retention.is_enabled();

@@ -2,6 +2,7 @@
 //! otherwise.
 
 mod cluster;
+mod compaction;
 pub(crate) mod gzip;
 mod lag;
 mod managed_ledgers;

@@ -7,6 +7,7 @@ mod bookies;
 mod broker_stats;
 mod brokers;
 mod clusters;
+mod compaction;
 mod failure_domains;
 mod forwarded;
 mod isolation_policies;
@@ -49,6 +50,7 @@ pub fn routes() -> Vec<Route> {
         broker_stats::declare,
         brokers::declare,
         clusters::declare,
+        compaction::declare,
         failure_domains::declare,
         forwarded::declare,
         isolation_policies::declare,

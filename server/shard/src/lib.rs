@@ -198,6 +198,8 @@ impl Shard {
     #[must_use]
     pub fn new(mut settings: ShardSettings) -> Shard {
         settings.log.managed_ledger.is_clustered = settings.requires_leases;
+        // Each shard compacts one topic at a time.
+        Arc::make_mut(&mut settings.topic).compaction.memory_bytes /= settings.shard_index.1;
         let schemas = Registry::new(schemas::REGISTRY_LOG_NUMBER << 32);
         Shard {
             manager: TopicManager::new(settings.topic, settings.names),
@@ -260,7 +262,8 @@ impl Shard {
                 ShardInput::BundleAcquired { bundle, lease } => {
                     self.acquire_bundle(now, bundle, lease, outputs)
                 }
-                ShardInput::SettingsChanged(settings) => {
+                ShardInput::SettingsChanged(mut settings) => {
+                    settings.compaction.memory_bytes /= self.shard_index.1;
                     let input = ManagerInput::SettingsChanged(settings);
                     self.work.push_back(Work::Manager(input));
                 }

@@ -13,6 +13,7 @@ pub(crate) struct RetentionTracker(BTreeMap<String, RetentionPolicies>);
 #[derive(Debug, Default, PartialEq)]
 struct RetentionPolicies {
     message_ttl: Option<Duration>,
+    compaction_threshold: Option<u64>,
     retention: Option<Retention>,
     backlog_bytes: Option<BacklogQuota>,
     backlog_age: Option<BacklogQuota>,
@@ -26,6 +27,7 @@ impl RetentionTracker {
     pub(crate) fn update(&mut self, scope: &str, policies: &Policies) -> bool {
         let current = RetentionPolicies {
             message_ttl: policies.message_ttl,
+            compaction_threshold: policies.compaction_threshold,
             retention: policies.retention,
             backlog_bytes: policies.backlog_bytes,
             backlog_age: policies.backlog_age,

@@ -23,6 +23,7 @@ const ENFORCED: &[&str] = &[
     "bundles",
     "clusterDispatchRate",
     "clusterSubscribeRate",
+    "compaction_threshold",
     "deduplicationEnabled",
     "deduplicationSnapshotIntervalSeconds",
     "delayed_delivery_policies",
@@ -182,6 +183,7 @@ fn read(stored: &Value, cluster: &str) -> Policies {
             .get("deduplicationSnapshotIntervalSeconds")
             .and_then(Value::as_i64)
             .map(|seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or(0))),
+        compaction_threshold: limit(stored, "compaction_threshold"),
         backlog_bytes: quota("destination_storage").and_then(|value| {
             // `limit` is the older name.
             let size = value.get("limitSize").or_else(|| value.get("limit"))?;

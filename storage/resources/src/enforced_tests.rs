@@ -152,7 +152,7 @@ fn only_namespaces_have_policies() {
     assert_eq!(namespace("/admin/policies/a/b").as_deref(), Some("a/b"));
     assert_eq!(namespace("/admin/policies/a"), None);
     assert_eq!(namespace("/admin/local-policies/a/b"), None);
-    assert!(is_enforced("retention_policies") && !is_enforced("compaction_threshold"));
+    assert!(is_enforced("retention_policies") && !is_enforced("resource_group_name"));
 }
 
 #[test]

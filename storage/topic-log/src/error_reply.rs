@@ -1,6 +1,7 @@
 //! Error replies for requests that cannot be executed.
 
 use hulse_events::offload::OffloadEvent;
+use hulse_events::compaction::CompactionRequest;
 use hulse_events::{LogError, LogReply, LogRequest};
 
 /// The reply to a failed request, or `None` if the request has no reply.
@@ -42,6 +43,17 @@ pub fn for_request(request: LogRequest, error: &LogError) -> Option<LogReply> {
             op_id,
             result: Err(error),
         },
+        LogRequest::Compaction(
+            CompactionRequest::Create { op_id }
+            | CompactionRequest::Append { op_id, .. }
+            | CompactionRequest::Commit { op_id, .. },
+        ) => LogReply::Compaction {
+            op_id,
+            result: Err(error),
+        },
+        LogRequest::Compaction(CompactionRequest::Abort | CompactionRequest::Delete) => {
+            return None;
+        }
         LogRequest::TrimNow { op_id, .. } => LogReply::TrimDone {
             op_id,
             result: Err(error),

@@ -5,6 +5,7 @@
 //! is reserved: its lower half identifies a `Find` and one of its three nodes.
 
 mod abandon;
+mod compactions;
 mod driver;
 mod existence;
 mod offload;
@@ -65,6 +66,7 @@ pub struct TopicLogs {
     deadlines: BTreeSet<(Instant, u32)>,
     finds: BTreeMap<u32, Find>,
     next_find: u32,
+    compactions: compactions::Compactions,
     cache: TailCache,
     /// Whether a timer for cache expiry is pending.
     cache_timer_set: bool,
@@ -104,6 +106,7 @@ impl TopicLogs {
             deadlines: BTreeSet::new(),
             finds: BTreeMap::new(),
             next_find: 0,
+            compactions: compactions::Compactions::default(),
             cache: TailCache::new(settings.cache_bytes),
             cache_timer_set: false,
             ledger_effects: Vec::new(),
@@ -223,6 +226,7 @@ impl TopicLogs {
 
     /// Runs the work scheduled by [`Effect::WakeAt`]. May be called at any time.
     pub fn handle_timeout(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.start_next_compaction(now, effects);
         let mut handled = 0;
         while handled < TIMEOUTS_PER_CALL
             && let Some((at, number)) = self.deadlines.first().copied()
@@ -402,6 +406,9 @@ impl TopicLogs {
                     Read::range(op_id, from, until, entries_max, bytes_max),
                     effects,
                 );
+            }
+            LogRequest::Compaction(request) => {
+                return self.handle_compaction(now, number, request, effects);
             }
             LogRequest::ReadAt { op_id, positions } => {
                 return self.read(number, Read::positions(op_id, positions), effects);

@@ -6,6 +6,7 @@
 //! order within a topic. [`MemoryLogs::crash`] simulates a power failure: unconfirmed writes may or
 //! may not survive. All choices come from the given RNG, so a seed reproduces a run.
 
+mod compaction;
 mod faults;
 mod requests;
 mod stored_log;
@@ -224,6 +225,7 @@ impl MemoryLogs {
             sealed: Vec::new(),
             cursors,
             buckets: log.buckets(),
+            compacted: log.compaction.open().map(Box::new),
             properties: log.properties.clone().into_iter().collect(),
             terminated: log.terminated,
         }

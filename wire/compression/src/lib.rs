@@ -1,5 +1,9 @@
-//! Decompression of message payloads; see [`decompress`]. The size declared by a message is checked
-//! before use. This crate does not compress.
+//! The codecs of message payloads; see [`decompress`] and [`compress()`]. The size declared by a
+//! message is checked before use.
+
+mod compress;
+
+pub use compress::compress;
 
 use hulse_pulsar_wire::proto::CompressionType;
 use std::io::{ErrorKind, Read};

@@ -1,5 +1,6 @@
 //! The formats of metadata nodes, byte-compatible with Pulsar.
 
+pub(crate) mod compacted;
 pub mod compressed;
 pub mod cursor_node;
 pub mod ledger_list;

@@ -139,7 +139,7 @@ impl BacklogManager<'_> {
     /// Durable subscriptions whose mark-delete position can be advanced now.
     fn advanceable_subscriptions(&self) -> impl Iterator<Item = &Subscription> {
         self.subscriptions.iter().filter(|subscription| {
-            subscription.cursor().is_durable()
+            subscription.has_durable_backlog()
                 && subscription.is_ready()
                 && !subscription.is_halted()
         })

@@ -4,6 +4,7 @@
 
 use super::{Backlog, BacklogManager, BacklogView};
 use crate::context::Context;
+use crate::dispatch::resume_point::ResumePoint;
 use crate::properties::TopicProperties;
 use hulse_cursor::Cursor;
 use hulse_events::InitialPosition;
@@ -37,7 +38,7 @@ impl BacklogView<'_> {
             has_retention && self.state.is_dead_letter_topic && !self.config.is_non_persistent();
         let mut subscriptions = self.subscriptions.iter();
         let is_unsubscribed =
-            applies && !subscriptions.any(|subscription| subscription.cursor().is_durable());
+            applies && !subscriptions.any(|subscription| subscription.has_durable_backlog());
         is_unsubscribed.then(|| {
             self.state
                 .dead_letters_released_to
@@ -58,14 +59,19 @@ impl BacklogView<'_> {
 
     /// The cursor of a new durable subscription.
     pub(crate) fn cursor_at(&self, position: InitialPosition) -> Cursor {
-        Cursor::at(match position {
+        let mut cursor = Cursor::at(match position {
             // A dead-letter topic retains messages for its first subscription. Few clients set an
             // initial position, and the default, Latest, would discard them all unseen.
             InitialPosition::Latest => self
                 .dead_letters_retained_after()
                 .unwrap_or_else(|| self.ledgers.entry_ranges().end()),
             InitialPosition::Earliest => self.ledgers.entry_ranges().start(),
-        })
+        });
+        if position == InitialPosition::Earliest {
+            let (ranges, compacted) = (self.ledgers.entry_ranges(), self.ledgers.compacted());
+            ResumePoint::after(Position::EARLIEST).place(&mut cursor, ranges, compacted);
+        }
+        cursor
     }
 }
 

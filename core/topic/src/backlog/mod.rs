@@ -111,7 +111,7 @@ impl BacklogView<'_> {
     pub(crate) fn slowest_subscription(&self) -> Option<(&Arc<str>, Position)> {
         self.subscriptions
             .iter()
-            .filter(|subscription| subscription.cursor().is_durable() && subscription.is_ready())
+            .filter(|subscription| subscription.has_durable_backlog() && subscription.is_ready())
             .map(|subscription| (subscription.name(), subscription.cursor().mark_delete()))
             .min_by_key(|(_, mark_delete)| *mark_delete)
     }

@@ -21,7 +21,23 @@ impl BacklogView<'_> {
             .deduplication()
             .sequence_snapshot_position()
             .unwrap_or(Position::LATEST);
-        slowest.unwrap_or(Position::LATEST).min(snapshot)
+        let slowest = slowest.unwrap_or(Position::LATEST);
+        slowest.min(snapshot).min(self.compacted_to())
+    }
+
+    /// Later entries are still needed by compaction.
+    fn compacted_to(&self) -> Position {
+        let subscription = self.subscriptions.compaction_subscription();
+        match subscription {
+            Some(found) => found.persisted_mark_delete(),
+            // The subscription could not be created.
+            None if self.ledgers.compacted().is_some()
+                || self.config.has_compaction_threshold() =>
+            {
+                self.ledgers.horizon()
+            }
+            None => Position::LATEST,
+        }
     }
 
     fn has_durable_subscription(&self) -> bool {
@@ -30,7 +46,7 @@ impl BacklogView<'_> {
 
     fn persisted_mark_deletes(&self) -> impl Iterator<Item = Position> {
         let all = self.subscriptions.iter();
-        let durable = all.filter(|subscription| subscription.cursor().is_durable());
+        let durable = all.filter(|subscription| subscription.has_durable_backlog());
         durable.map(|subscription| subscription.persisted_mark_delete())
     }
 
@@ -80,7 +96,7 @@ impl BacklogManager<'_> {
         ctx: &mut Context<'_>,
     ) {
         let up_to = match self.view().dead_letters_retained_after() {
-            Some(_) if ignore_retention => Position::LATEST,
+            Some(_) if ignore_retention => self.view().compacted_to(),
             _ => self.view().trim_position(self.publisher),
         };
         let op_id = ctx.next_op_id();

@@ -1,6 +1,7 @@
 //! Acknowledgement handling. An acknowledged entry is removed from the pending acks of the consumer
 //! that holds it, even if another consumer sent the ack.
 
+use super::resume_point::ResumePoint;
 use super::{Dispatcher, TopicView};
 use crate::TopicSettings;
 use crate::context::{ClientKey, Context, broker_error};
@@ -86,7 +87,7 @@ impl Dispatcher {
                 first_error = first_error.or(exists.then_some(error));
             }
         }
-
+        self.pass_compacted_out(kind, ids, view);
         if self.cursor.mark_delete() > mark_delete {
             self.totals.mark_delete_advanced_at = now;
             if kind == AckKind::Cumulative {
@@ -208,6 +209,9 @@ impl Dispatcher {
                 view.topic, self.name
             )),
         }
+        if let Some(reader) = &mut self.compacted {
+            reader.ack(position, None);
+        }
         self.untrack(position);
     }
 
@@ -269,6 +273,7 @@ impl Dispatcher {
         }
         self.cursor
             .ack_cumulative(view.entry_ranges, up_to, None, None)?;
+        ResumePoint::store(None, &mut self.cursor);
         self.release_to_mark_delete(view.settings);
         Ok(())
     }

@@ -19,6 +19,8 @@ pub(crate) struct Consumer {
     pub(super) epoch: Option<u64>,
     /// The consumer does not constrain the topic's schema.
     pub accepts_any_schema: bool,
+    /// The consumer receives compacted entries where they exist.
+    pub read_compacted: bool,
     /// Distance from the topic on the hash ring that selects the active Failover consumer.
     pub(super) ring_distance: u32,
     /// REACHED_END_OF_TOPIC has been sent.
@@ -109,6 +111,7 @@ impl Consumer {
             hash_ranges: add.keys.hash_ranges,
             epoch: add.epoch,
             accepts_any_schema: add.uses_auto_consume,
+            read_compacted: add.read_compacted,
             ring_distance: 0,
             end_of_topic_sent: false,
             active_state_sent: false,

@@ -151,7 +151,8 @@ impl Dispatcher {
     /// When the backlog is empty, sends REACHED_END_OF_TOPIC once to each consumer that has sent
     /// FLOW. A backward seek re-arms the notification.
     pub fn notify_end_of_topic(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
-        let is_done = self.cursor.backlog(view.entry_ranges) == 0;
+        let is_done =
+            self.cursor.backlog(view.entry_ranges) == 0 && !self.has_trimmed_backlog(view);
         for consumer in self.consumers.iter_mut() {
             let should_notify =
                 is_done && !consumer.end_of_topic_sent && consumer.totals.granted > 0;

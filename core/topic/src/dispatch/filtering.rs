@@ -139,15 +139,16 @@ impl Dispatcher {
         let Some(entry) = queue.front().cloned() else {
             return FilterOutcome::Accepted;
         };
+        let is_acked = self.is_acked(entry.position, view);
         let filtering = self.filtering.get_or_insert_default();
-        if filtering.evaluated == Some(entry.position) || self.cursor.is_acked(entry.position) {
+        if filtering.evaluated == Some(entry.position) || is_acked {
             return FilterOutcome::Accepted;
         }
         if filtering.should_yield(ctx.now.instant) {
             return FilterOutcome::Deferred;
         }
         filtering.evaluated = Some(entry.position);
-        let left = self.cursor.remaining(entry.position).cloned();
+        let left = self.remaining(entry.position);
         let choice = self.evaluate_filters(&entry.body, left.as_ref(), view, ctx);
         if let Some(after) = &choice.remaining {
             self.record_rejected(entry.position, left, after);
@@ -213,6 +214,9 @@ impl Dispatcher {
         if left.is_empty() {
             self.ack_by_broker(entry.position, view, ctx);
             return FilterOutcome::Rejected;
+        }
+        if let Some(reader) = &mut self.compacted {
+            reader.ack(entry.position, Some(&left));
         }
         let acked = self
             .cursor

@@ -7,6 +7,7 @@
 
 mod acks;
 mod chunks;
+mod compacted;
 pub(crate) mod consumer;
 mod consumer_list;
 mod consumers;
@@ -23,6 +24,7 @@ pub(crate) mod permits;
 mod reader;
 mod redelivery;
 mod replay;
+pub(crate) mod resume_point;
 pub(crate) mod retries;
 mod shared;
 mod single_active;
@@ -37,11 +39,13 @@ use crate::rate_limiter::RateLimiter;
 use crate::subscription::delayed_index::DelayedIndex;
 use chunks::ChunkOwners;
 use chunks::messages::ChunkedMessages;
+use compacted::CompactedReader;
 use consumer::{Consumer, PendingAck};
 use consumer_list::ConsumerList;
 use delayed::DelayedTracker;
 use filtering::{FilterOutcome, Filtering};
 use hulse_cursor::{Cursor, EntryRanges};
+use hulse_events::compaction::CompactedLedger;
 use hulse_events::{Delivery, SessionEvent, StoredEntry, SubscriptionType};
 use hulse_model::{Instant, Now, Position, TopicName};
 use key_shared::KeyShared;
@@ -60,6 +64,7 @@ pub(crate) struct TopicView<'a> {
     pub topic: &'a TopicName,
     pub settings: &'a TopicSettings,
     pub entry_ranges: &'a EntryRanges,
+    pub compacted: Option<&'a CompactedLedger>,
     pub delayed_index: Option<&'a DelayedIndex>,
     /// No entry after this one may be read (open transactions will move it).
     pub max_read_position: Position,
@@ -78,6 +83,8 @@ pub(crate) struct Dispatcher {
     /// Sorted by priority level; Failover also by name.
     consumers: ConsumerList,
     reader: Reader,
+    /// Set while the active consumer has `readCompacted`.
+    compacted: Option<Box<CompactedReader>>,
     replay: ReplayQueue,
     /// Backoff and dead-letter state. Usually there is no policy.
     retries: Option<Box<Retries>>,
@@ -240,11 +247,11 @@ impl Dispatcher {
             .delayed_index
             .filter(|_| source == Source::New && self.is_individual_ack_mode());
         let is_indexed = index.is_some_and(|index| index.positions().contains(position));
-        if self.cursor.is_acked(position) || is_indexed {
+        if self.is_acked(position, view) || is_indexed {
             self.take_head(source);
             return true;
         }
-        let remaining = self.cursor.remaining(position).cloned();
+        let remaining = self.remaining(position);
         let hasher = self.key_hasher();
         match compute_cost(&entry.body, remaining, hasher) {
             Disposition::Marker | Disposition::FullyAcked => {

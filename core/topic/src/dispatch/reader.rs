@@ -48,6 +48,8 @@ pub(crate) struct PendingRead {
 pub(crate) enum ReadType {
     /// New entries, up to `until`.
     New { until: Position },
+    /// A block of the compacted ledger.
+    Compacted,
     /// Entries to replay. `hashes` has the hash of each if they are waiting by key.
     Replay {
         positions: Vec<Position>,
@@ -96,6 +98,9 @@ impl Dispatcher {
     /// Reads new entries, if there are any and no read is in flight.
     pub(crate) fn read_new(&mut self, view: &TopicView<'_>, ctx: &mut Context<'_>) {
         if self.reader.in_flight.is_some() || self.reader.retry_at.is_some() {
+            return;
+        }
+        if self.read_compacted(view, ctx) {
             return;
         }
         let Some((from, until)) = self.next_to_read(view) else {
@@ -164,7 +169,7 @@ impl Dispatcher {
         ctx.send_log_request(LogRequest::ReadAt { op_id, positions });
     }
 
-    fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
+    pub(super) fn begin_read(&mut self, read_type: ReadType, ctx: &mut Context<'_>) -> u64 {
         let op_id = ctx.next_op_id();
         ctx.in_flight.reads.insert(op_id, self.name.clone());
         self.reader.in_flight = Some(PendingRead {
@@ -206,7 +211,10 @@ impl Dispatcher {
         let Some(read) = self.reader.in_flight.take_if(|read| read.op_id == op_id) else {
             return;
         };
-        if read.stale {
+        // A compaction has passed the read, and the log may have trimmed entries from it.
+        let is_passed =
+            matches!(read.read_type, ReadType::New { .. }) && self.is_before_horizon(view);
+        if read.stale || is_passed {
             return;
         }
         match result {
@@ -214,6 +222,7 @@ impl Dispatcher {
                 self.reader.failures = 0;
                 self.reader.error = None;
                 self.reader.damaged_seen += damaged.len() as u64;
+                self.track_read(&entries);
                 self.buffer_entries(read.read_type, entries, &damaged);
                 match view.settings.skip_unreadable_entries {
                     true => self.skip_damaged(damaged, view, ctx),
@@ -240,6 +249,7 @@ impl Dispatcher {
         damaged: &[Position],
     ) {
         match read_type {
+            ReadType::Compacted => {}
             ReadType::New { until } => {
                 let last = entries
                     .last()

@@ -28,6 +28,7 @@ impl Dispatcher {
             retries: Retries::from_cursor(&cursor),
             cursor,
             kind: None,
+            compacted: None,
             consumers: ConsumerList::default(),
             replay: ReplayQueue::default(),
             round_robin: RoundRobin::default(),
@@ -104,6 +105,7 @@ impl Dispatcher {
         let before = self.cursor.mark_delete();
         self.cursor.clamp(entry_ranges);
         if self.cursor.mark_delete() != before {
+            self.resume_from(before);
             self.release_to_mark_delete(settings);
         }
     }
@@ -139,6 +141,7 @@ impl Dispatcher {
     /// only without consumers, so no pending ack is delivered twice.
     pub fn rewind(&mut self) {
         self.reader.rewind(self.cursor.mark_delete());
+        self.rewind_compacted();
         self.replay.clear_positions();
         if let Some(retries) = &mut self.retries {
             retries.rewind();

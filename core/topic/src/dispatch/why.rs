@@ -48,7 +48,8 @@ impl Dispatcher {
             // The position is in the gap between two ledgers.
             return Some(Reason::NotStored { last });
         }
-        None
+        self.is_compacted_out(position, view)
+            .then_some(Reason::Compacted)
     }
 
     fn why_already_delivered(&self, position: Position) -> Option<Reason> {

@@ -6,6 +6,7 @@ pub(crate) mod time_search;
 
 use hulse_cursor::EntryRanges;
 use hulse_events::StoredEntry;
+use hulse_events::compaction::CompactedLedger;
 use hulse_model::{Position, WallTime};
 use message_counts::MessageCounts;
 use sizes::LedgerSizes;
@@ -20,6 +21,7 @@ pub(crate) struct Ledgers {
     entry_ranges: EntryRanges,
     sizes: LedgerSizes,
     message_counts: MessageCounts,
+    compacted: Option<Box<CompactedLedger>>,
     /// The seal time (Unix milliseconds) of each ledger that existed when the log was opened.
     sealed: Vec<(i64, u64)>,
     /// The last entry when the log was opened. Later entries were written since loading.
@@ -40,6 +42,7 @@ impl Ledgers {
             sealed_to: entry_ranges.last(),
             entry_ranges,
             sizes: LedgerSizes::new(bytes),
+            compacted: None,
             message_counts,
             sealed,
         }
@@ -55,6 +58,26 @@ impl Ledgers {
 
     pub fn message_counts(&self) -> &MessageCounts {
         &self.message_counts
+    }
+
+    pub fn compacted(&self) -> Option<&CompactedLedger> {
+        self.compacted.as_deref()
+    }
+
+    /// The compacted ledger stands for the entries up to here.
+    pub fn horizon(&self) -> Position {
+        let compacted = self.compacted();
+        compacted.map_or(Position::EARLIEST, |compacted| compacted.summary.horizon)
+    }
+
+    pub fn set_compacted(&mut self, compacted: Option<CompactedLedger>) {
+        self.compacted = compacted.map(Box::new);
+        let horizon = self.horizon();
+        // If all entries were trimmed before the log was opened, only the horizon shows where it ends.
+        if self.entry_ranges.is_empty() && self.entry_ranges.end() < horizon {
+            self.entry_ranges.on_stored(horizon);
+            self.entry_ranges.on_trimmed(Position::LATEST);
+        }
     }
 
     /// Whether an entry was stored since the log was opened.

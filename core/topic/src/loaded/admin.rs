@@ -82,6 +82,7 @@ impl LoadedTopic {
             AdminOp::Offload { before } => crate::offload::start(caller, before, ctx),
             AdminOp::Unload => self.unload(caller, ctx),
             AdminOp::Terminate => self.termination.terminate(caller, ctx),
+            AdminOp::Compact => self.admin_compact(caller, ctx),
             AdminOp::Trim { ignore_retention } => {
                 self.backlog_manager(ctx.config)
                     .admin_trim(caller, ignore_retention, ctx)

@@ -295,7 +295,8 @@ impl LoadedTopic {
         let Some(removed) = self.subscriptions.remove_subscription(name, ctx) else {
             return;
         };
-        if removed.cursor().is_durable() {
+        self.on_subscription_deleted(name, ctx);
+        if removed.has_durable_backlog() {
             let mark_delete = removed.cursor().mark_delete();
             self.backlog
                 .manager(

@@ -7,6 +7,7 @@
 mod admin;
 mod admission;
 mod backlog;
+mod compaction;
 mod consumers;
 mod producers;
 pub(crate) mod restore;
@@ -14,6 +15,7 @@ mod routing;
 mod unloading;
 
 use crate::backlog::{Backlog, BacklogManager, BacklogView};
+use crate::compaction::Compaction;
 use crate::config::TopicConfig;
 use crate::context::{Caller, ClientKey, Context};
 use crate::ledgers::Ledgers;
@@ -34,6 +36,7 @@ pub(crate) struct LoadedTopic {
     publisher: Publisher,
     subscriptions: Subscriptions,
     backlog: Backlog,
+    compaction: Compaction,
     properties: TopicProperties,
     termination: Termination,
     last_message_lookup: LastMessageLookup,
@@ -60,6 +63,7 @@ impl LoadedTopic {
             publisher: Publisher::default(),
             subscriptions: Subscriptions::default(),
             backlog: Backlog::new(topic),
+            compaction: Compaction::default(),
             properties: TopicProperties::default(),
             termination: Termination::default(),
             last_message_lookup: LastMessageLookup::default(),
@@ -81,7 +85,10 @@ impl LoadedTopic {
     pub(crate) fn is_inactive(&self, config: &TopicConfig) -> bool {
         let matches_mode = match config.settings.inactive_topics.mode {
             InactiveTopicMode::NoSubscriptions => self.subscriptions.is_empty(),
-            InactiveTopicMode::SubscriptionsCaughtUp => true,
+            InactiveTopicMode::SubscriptionsCaughtUp => {
+                (self.subscriptions.compaction_subscription())
+                    .is_none_or(|found| found.is_caught_up(self.ledgers.entry_ranges()))
+            }
         };
         matches_mode
             && !self.has_clients()
@@ -155,6 +162,7 @@ impl LoadedTopic {
         if self.is_open() {
             self.subscriptions
                 .maintain_delayed_index(&self.ledgers, ctx);
+            self.compaction.check_threshold(&self.ledgers, ctx);
         }
         self.redirect_caught_up_consumers(ctx);
     }
@@ -169,6 +177,7 @@ impl LoadedTopic {
             // Nothing can expire or be written while the log is closing, so these timers would fire
             // endlessly.
             self.backlog.expiry_deadline().filter(|_| self.is_open()),
+            self.compaction.next_deadline().filter(|_| self.is_open()),
             self.subscriptions
                 .bucket_retry_deadline()
                 .filter(|_| self.is_open()),
@@ -180,6 +189,7 @@ impl LoadedTopic {
     /// Applies changed settings.
     pub(crate) fn apply_settings(&mut self, ctx: &mut Context<'_>) {
         self.subscriptions.apply_settings(&ctx.config.settings);
+        self.prepare_compaction(ctx);
         self.backlog_manager(ctx.config).restart_backlog_check(ctx);
         self.release_throttled(ctx);
         self.redirect_producers(ctx);

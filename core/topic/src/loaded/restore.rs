@@ -57,6 +57,10 @@ impl LoadedTopic {
             return self.abort_open(&text, ctx);
         }
         retained.restore_subscription_stats(&mut self.subscriptions, &mut ctx.shared.totals);
+        self.publish_compacted(ctx);
+        if self.needs_compaction_subscription(ctx) {
+            self.subscriptions.follow_horizon(&self.ledgers, ctx);
+        }
         if ctx.config.is_shutting_down {
             self.phase = Phase::Draining;
         }

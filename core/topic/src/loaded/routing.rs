@@ -136,6 +136,7 @@ impl LoadedTopic {
     pub(crate) fn handle_log_reply(&mut self, reply: LogReply, ctx: &mut Context<'_>) {
         let is_open = self.is_open();
         match reply {
+            reply if self.compaction.awaits(&reply) => self.on_compaction_reply(reply, ctx),
             LogReply::Stored { op_id, position } => self.on_append_complete(op_id, position, ctx),
             LogReply::NotStored { op_id, error } => self.on_append_failed(op_id, &error, ctx),
             LogReply::Read {
@@ -170,6 +171,12 @@ impl LoadedTopic {
             LogReply::BucketWritten { op_id, result } => self
                 .subscriptions
                 .on_bucket_written(op_id, result, is_open, ctx),
+            // The compaction was aborted.
+            LogReply::Compaction { .. } => {}
+            LogReply::BlockRead { op_id, result } if ctx.in_flight.reads.get(&op_id).is_some() => {
+                self.subscriptions
+                    .on_compacted_block(&self.ledgers, op_id, result, ctx)
+            }
             LogReply::BlockRead { op_id, result } => {
                 self.subscriptions
                     .on_block_read(&self.ledgers, op_id, result, ctx)
@@ -310,6 +317,10 @@ impl LoadedTopic {
         }
         if self.is_open() {
             self.backlog_manager(ctx.config).expire_if_due(ctx);
+            if self.compaction.next_deadline().is_some_and(|at| at <= now) {
+                self.prepare_compaction(ctx);
+                self.compaction.handle_timeout(&self.ledgers, ctx);
+            }
         }
     }
 

@@ -29,6 +29,7 @@ impl LoadedTopic {
     pub(crate) fn is_idle(&self, ctx: &Context<'_>) -> bool {
         self.is_ready()
             && !self.has_clients()
+            && !self.compaction.is_active()
             && ctx.admissions.is_empty()
             && ctx.in_flight.pending_ops.is_empty()
             && ctx.in_flight.dead_letters.is_empty()
@@ -139,6 +140,7 @@ impl LoadedTopic {
     ) {
         self.subscriptions.fail_requests(reason, ctx);
         self.last_message_lookup.fail_all(reason, ctx);
+        self.compaction.stop(reason, ctx);
         std::mem::take(ctx.in_flight).fail_all(reason, ctx);
         for caller in &self.unloading {
             caller.respond(Ok(AdminResult::Done), ctx);

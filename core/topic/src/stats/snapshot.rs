@@ -5,6 +5,7 @@ use super::lag::Lag;
 use super::storage::StorageStats;
 use super::unloaded::RetainedStats;
 use crate::admission_queue::AdmissionQueue;
+use crate::compaction::stats::CompactionStats;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
 use hulse_events::offload::OffloadStats;
@@ -47,6 +48,8 @@ pub struct TopicStats {
     pub storage: StorageStats,
     /// The backlog and its quota.
     pub backlog: BacklogStats,
+    /// Set once the topic is compacted.
+    pub compaction: Option<Box<CompactionStats>>,
     /// Memory used by the delayed message index that all subscriptions share.
     pub delayed_index_bytes: u64,
     /// `deduplicationStatus`: `Enabled`, `Disabled`, `Recovering` or `Failed`.
@@ -307,6 +310,7 @@ impl Inspector<'_> {
                 .map(|(storage, now)| storage.last_complete(now.instant))
                 .unwrap_or_default(),
             backlog: self.backlog_stats(shared, retained),
+            compaction: shared.compaction.clone(),
             delayed_index_bytes: self
                 .subscriptions
                 .delayed_index()

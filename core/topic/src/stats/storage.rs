@@ -100,7 +100,7 @@ impl StorageStats {
     }
 }
 
-fn count_in_bucket(buckets: &mut [u32], bounds: &[u64], value: u64) {
+pub(crate) fn count_in_bucket(buckets: &mut [u32], bounds: &[u64], value: u64) {
     let index = bounds.iter().take_while(|bound| value > **bound).count();
     if let Some(bucket) = buckets.get_mut(index) {
         *bucket = bucket.saturating_add(1);

@@ -6,6 +6,7 @@ use super::Inspector;
 use super::lag::Lag;
 use super::snapshot::{BacklogStats, SubscriptionStats, TopicStats};
 use crate::TopicSettings;
+use crate::compaction::stats::CompactionStats;
 use crate::config::TopicConfig;
 use crate::context::SharedState;
 use crate::dispatch::filtering::FilterTotals;
@@ -23,6 +24,7 @@ pub struct UnloadedStats {
     totals: TopicTotals,
     evictions: (u64, u64),
     offload: Option<Box<OffloadStats>>,
+    compaction: Option<Box<CompactionStats>>,
     bytes_stored: u64,
     inactive_since: Option<Instant>,
     subscriptions: Option<Box<UnloadedSubscriptions>>,
@@ -114,6 +116,7 @@ impl RetainedStats {
             totals: shared.totals,
             evictions: shared.evictions,
             offload: shared.offload.clone(),
+            compaction: shared.compaction.clone(),
             bytes_stored: self.bytes_stored,
             inactive_since: self.inactive_since,
             subscriptions: self.subscriptions.take(),
@@ -121,6 +124,7 @@ impl RetainedStats {
         let has_data = unloaded_stats.totals != TopicTotals::default()
             || unloaded_stats.evictions != (0, 0)
             || unloaded_stats.offload.is_some()
+            || unloaded_stats.compaction.is_some()
             || unloaded_stats.bytes_stored > 0
             || unloaded_stats.inactive_since.is_some()
             || unloaded_stats
@@ -142,6 +146,7 @@ impl RetainedStats {
         shared.totals = unloaded_stats.totals;
         shared.evictions = unloaded_stats.evictions;
         shared.offload = unloaded_stats.offload;
+        shared.compaction = unloaded_stats.compaction;
         self.bytes_stored = unloaded_stats.bytes_stored;
         self.inactive_since = unloaded_stats.inactive_since;
         self.subscriptions = unloaded_stats.subscriptions;
@@ -194,6 +199,7 @@ impl RetainedStats {
         shared.totals = TopicTotals::default();
         shared.evictions = (0, 0);
         shared.offload = None;
+        shared.compaction = None;
         shared.storage = None;
     }
 }
@@ -232,6 +238,7 @@ impl UnloadedStats {
             publishes_throttled: totals.publishes_throttled,
             bytes_stored: self.bytes_stored,
             offload: self.offload.clone(),
+            compaction: self.compaction.clone(),
             backlog: BacklogStats {
                 bytes: self
                     .subscriptions

@@ -8,6 +8,7 @@ use super::state::Subscription;
 use crate::admission_queue::{AdmissionRequest, WaitsFor, enqueue_admission};
 use crate::context::{Caller, Context, PendingOp, broker_error, persistence_error};
 use crate::dispatch::TopicView;
+use crate::dispatch::resume_point::ResumePoint;
 use crate::dispatch::retries::policy::check_properties;
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
@@ -64,6 +65,8 @@ impl Subscriptions {
             SeekTarget::Id(Position::LATEST, None) => {}
             SeekTarget::Id(position, remaining) => {
                 cursor.seek(ledgers.entry_ranges(), *position, remaining.as_ref())?;
+                let point = ResumePoint::after(position.before());
+                point.place(&mut cursor, ledgers.entry_ranges(), ledgers.compacted());
             }
             // No caller creates a subscription by time, which would require a search.
             SeekTarget::Time(_) => {}
@@ -120,6 +123,8 @@ impl Subscriptions {
         };
         let now = ctx.now.wall;
         match until {
+            // Only an explicit skip discards entries that are not compacted yet.
+            _ if found.is_for_compaction() => caller.respond(Ok(AdminResult::Done), ctx),
             Expiry::OlderThanSeconds(_) if found.cursor().backlog(ledgers.entry_ranges()) == 0 => {
                 caller.respond(Ok(AdminResult::NotDone), ctx);
             }
@@ -264,16 +269,15 @@ impl Subscriptions {
         entries: Option<u64>,
         ctx: &mut Context<'_>,
     ) {
-        self.update_subscription(
-            ledgers,
-            caller,
-            name,
-            ctx,
-            |subscription, view| match subscription.nth_unacked(entries, view) {
+        self.update_subscription(ledgers, caller, name, ctx, |subscription, view| {
+            if entries.is_none() {
+                ResumePoint::store(None, subscription.dispatcher.cursor_mut());
+            }
+            match subscription.nth_unacked(entries, view) {
                 Some(last) => subscription.dispatcher.ack_to(last, view),
                 None => Ok(()),
-            },
-        );
+            }
+        });
     }
 
     pub(crate) fn get_subscription_properties(

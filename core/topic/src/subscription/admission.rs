@@ -204,7 +204,6 @@ pub(crate) fn validate_consumer(
         let text = "Subscription with reserved subscription name attempted";
         return Err(broker_error(ErrorCode::ProducerBusy, text));
     }
-    // Topics are never compacted, so the compacted view is the whole topic. Table views request it.
     let is_single_active = matches!(
         add.subscription_type,
         SubscriptionType::Exclusive | SubscriptionType::Failover

@@ -10,13 +10,15 @@ use crate::ledgers::Ledgers;
 use hulse_collections::SmallMap;
 use hulse_cursor::{Cursor, CursorError};
 use hulse_entry_filter::PROPERTY;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
 use hulse_events::{ErrorCode, LogError, LogRequest, SavedCursor};
 use std::sync::Arc;
 
 impl Subscriptions {
     pub(super) fn has_too_many_subscriptions(&self, config: &TopicConfig) -> bool {
         let max = config.settings.subscriptions_max;
-        max > 0 && self.by_name.len() >= max
+        let exempt = usize::from(self.compaction_subscription().is_some());
+        max > 0 && self.by_name.len() - exempt >= max
     }
 
     /// Starts creating a subscription from `cursor`. Returns false if the subscription limit is
@@ -27,7 +29,7 @@ impl Subscriptions {
         cursor: Cursor,
         ctx: &mut Context<'_>,
     ) -> bool {
-        if self.has_too_many_subscriptions(ctx.config) {
+        if name != COMPACTION_SUBSCRIPTION && self.has_too_many_subscriptions(ctx.config) {
             return false;
         }
         let mark_delete = cursor.mark_delete();

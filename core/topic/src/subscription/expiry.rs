@@ -36,7 +36,7 @@ impl Subscription {
     fn may_expire(&self, settings: &TopicSettings) -> bool {
         !grace_period(settings).is_zero()
             && self.consumers().is_empty()
-            && self.cursor().is_durable()
+            && self.has_durable_backlog()
             && !is_replicated(self.cursor())
     }
 

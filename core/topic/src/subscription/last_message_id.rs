@@ -4,6 +4,7 @@
 use super::Subscriptions;
 use crate::config::TopicConfig;
 use crate::context::{Caller, Context, NO_CONSUMER, PendingOp};
+use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
 use hulse_events::{ErrorCode, LogError, LogRequest, SessionEvent, StoredEntry};
 use hulse_model::Position;
@@ -16,7 +17,7 @@ const READ_ENTRIES_MAX: usize = 100;
 /// Pending requests and the cached result.
 #[derive(Debug, Default)]
 pub(crate) struct LastMessageLookup {
-    cached: Option<CachedResult>,
+    cached: Option<Box<CachedResult>>,
     search: Option<Box<Search>>,
     /// Each caller with the last entry at the time of its request.
     waiting: Vec<(Caller, Position)>,
@@ -61,7 +62,9 @@ impl LastMessageLookup {
         caller: Caller,
         ctx: &mut Context<'_>,
     ) {
-        match self.last_readable(ledgers, ctx.config) {
+        let last = self.last_readable(ledgers, ctx.config);
+        let reads_compacted = subscriptions.reads_compacted(caller.client_key);
+        match last.filter(|last| !reads_compacted || *last > ledgers.horizon()) {
             Some(last) => {
                 self.waiting.push((caller, last));
                 self.continue_last_message_lookup(ledgers, subscriptions, ctx);
@@ -87,7 +90,7 @@ impl LastMessageLookup {
         if self.search.is_some() {
             return;
         }
-        if let Some(cached) = self.cached {
+        if let Some(cached) = self.cached.as_deref().copied() {
             let waiting = std::mem::take(&mut self.waiting);
             for (caller, last) in waiting {
                 match last <= cached.up_to {
@@ -152,7 +155,7 @@ impl LastMessageLookup {
                 return;
             }
         };
-        let before = self.cached;
+        let before = self.cached.as_deref().copied();
         let mut message = entries.iter().rev().find_map(last_message);
         if message.is_none() {
             let cached_to = before.map_or(Position::EARLIEST, |cached| cached.up_to);
@@ -162,10 +165,10 @@ impl LastMessageLookup {
             }
             message = before.and_then(|cached| cached.message);
         }
-        self.cached = Some(CachedResult {
+        self.cached = Some(Box::new(CachedResult {
             up_to: search.up_to,
             message,
-        });
+        }));
         self.continue_last_message_lookup(ledgers, subscriptions, ctx);
     }
 
@@ -205,7 +208,23 @@ impl LastMessageLookup {
             None => return caller.reject_unknown_consumer(ctx),
         };
         // The cached message may have been trimmed, along with everything before it.
-        let message = message.filter(|found| ledgers.entry_ranges().contains(found.position));
+        let mut message = message.filter(|found| ledgers.entry_ranges().contains(found.position));
+        // Report at least the start of the log: a mark-delete position of (-1, -1) would not be sent.
+        let mut mark_delete = mark_delete.max(ledgers.entry_ranges().start());
+        if let Some(compacted) = ledgers.compacted()
+            && subscriptions.reads_compacted(caller.client_key)
+        {
+            let last = compacted.summary.last.map(|last| LastMessage {
+                position: last.position,
+                batch_index: last.batch_index,
+            });
+            message = message
+                .filter(|found| found.position > compacted.summary.horizon)
+                .or(last);
+            if let Some(point) = subscription.and_then(|found| ResumePoint::of(found.cursor())) {
+                mark_delete = point.after.max(Position::new(0, -1));
+            }
+        }
         ctx.send_event(
             session,
             SessionEvent::LastMessageId {
@@ -213,9 +232,7 @@ impl LastMessageLookup {
                 consumer_id,
                 position: message.map_or(Position::EARLIEST, |found| found.position),
                 batch_index: message.and_then(|found| found.batch_index),
-                // Report at least the start of the log: a mark-delete position of (-1, -1) would
-                // not be sent.
-                mark_delete: mark_delete.max(ledgers.entry_ranges().start()),
+                mark_delete,
             },
         );
     }

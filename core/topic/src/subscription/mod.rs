@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod admission;
 pub(crate) mod analysis;
+mod compaction;
 pub(crate) mod consumer_stats;
 pub(crate) mod consumers;
 mod creation;
@@ -101,6 +102,7 @@ impl Subscriptions {
             topic: &config.name,
             settings: &config.settings,
             entry_ranges: ledgers.entry_ranges(),
+            compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
             max_read_position: config.max_read_position,
             is_terminated: self.is_terminated,
@@ -120,6 +122,7 @@ impl Subscriptions {
             topic: &ctx.config.name,
             settings: &ctx.config.settings,
             entry_ranges: ledgers.entry_ranges(),
+            compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
             max_read_position: ctx.config.max_read_position,
             is_terminated: self.is_terminated,
@@ -138,6 +141,7 @@ impl Subscriptions {
             topic: &ctx.config.name,
             settings: &ctx.config.settings,
             entry_ranges: ledgers.entry_ranges(),
+            compacted: ledgers.compacted(),
             delayed_index: self.delayed_index.as_deref(),
             max_read_position: ctx.config.max_read_position,
             is_terminated: self.is_terminated,

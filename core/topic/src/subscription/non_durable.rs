@@ -5,6 +5,7 @@ use super::Subscriptions;
 use super::cursor_persistence::CursorPersistence;
 use super::state::Subscription;
 use crate::context::Context;
+use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
 use hulse_cursor::{Cursor, EntryRanges};
 use hulse_events::{AddConsumer, InitialPosition};
@@ -28,7 +29,12 @@ impl Subscriptions {
             add.initial_position,
             ledgers.entry_ranges(),
         ));
+        let point = ResumePoint::after(match (start, add.initial_position) {
+            (None, InitialPosition::Earliest) => Position::EARLIEST,
+            _ => cursor.mark_delete(),
+        });
         cursor.clamp(ledgers.entry_ranges());
+        point.place(&mut cursor, ledgers.entry_ranges(), ledgers.compacted());
         let cursor = cursor.with_string_properties(&add.properties);
         let name: Arc<str> = add.subscription.as_str().into();
         let mut subscription = Subscription::new(

@@ -7,6 +7,7 @@ use super::cursor_persistence::PendingSave;
 use super::state::Subscription;
 use crate::context::{Caller, Context, PendingOp};
 use crate::dispatch::TopicView;
+use crate::dispatch::resume_point::ResumePoint;
 use crate::ledgers::Ledgers;
 use crate::ledgers::time_search::{Step, TimeSearch};
 use hulse_cursor::{Cursor, EntryRanges};
@@ -18,8 +19,8 @@ use hulse_model::{AckSet, Instant, Position};
 pub(crate) struct Seek {
     /// `None` for a SUBSCRIBE with a start rollback, which proceeds whatever the result.
     caller: Option<Caller>,
-    /// Selects Pulsar's error text.
-    by_time: bool,
+    /// The target of a seek by time, in Unix milliseconds.
+    time_ms: Option<u64>,
     stage: Stage,
 }
 
@@ -39,7 +40,11 @@ impl Seek {
     /// Responds to the caller with an error.
     pub fn reject(self, reason: &str, ctx: &mut Context<'_>) {
         if let Some(caller) = self.caller {
-            caller.reject(ErrorCode::UnknownError, text(self.by_time, reason), ctx);
+            caller.reject(
+                ErrorCode::UnknownError,
+                text(self.time_ms.is_some(), reason),
+                ctx,
+            );
         }
     }
 
@@ -145,10 +150,13 @@ impl Subscription {
         view: &TopicView<'_>,
         ctx: &mut Context<'_>,
     ) {
-        let by_time = matches!(target, SeekTarget::Time(_));
+        let time_ms = match target {
+            SeekTarget::Time(time_ms) => Some(time_ms),
+            SeekTarget::Id(..) => None,
+        };
         if self.is_fenced() {
             if let Some(caller) = caller {
-                let text = text(by_time, "Failed to fence subscription");
+                let text = text(time_ms.is_some(), "Failed to fence subscription");
                 caller.reject(ErrorCode::UnknownError, text, ctx);
             }
             return;
@@ -161,7 +169,7 @@ impl Subscription {
         };
         self.seek = Some(Seek {
             caller,
-            by_time,
+            time_ms,
             stage,
         });
         self.continue_search(view, ctx);
@@ -235,6 +243,19 @@ impl Subscription {
         {
             return self.end_seek(Err(error.to_string()), view, ctx);
         }
+        let point = match seek.time_ms {
+            // No entry of the log is older, so the target may be among the trimmed ones.
+            Some(_) if target.before() <= view.entry_ranges.start() => ResumePoint {
+                after: Position::EARLIEST,
+                since_ms: seek.time_ms,
+            },
+            _ => ResumePoint::after(target.before()),
+        };
+        point.place(
+            self.dispatcher.cursor_mut(),
+            view.entry_ranges,
+            view.compacted,
+        );
         let Some(record) = self.dispatcher.cursor_mut().take_record(view.entry_ranges) else {
             // A non-durable cursor has nothing to save.
             return self.end_seek(Ok(()), view, ctx);

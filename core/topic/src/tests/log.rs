@@ -197,6 +197,7 @@ impl MemoryLog {
                 let result = outcome(fails).and_then(|()| found.ok_or_else(missing));
                 LogReply::BlockRead { op_id, result }
             }
+            LogRequest::Compaction(_) => panic!("compaction is tested in the shard, on real logs"),
             LogRequest::DeleteBuckets { buckets } => {
                 self.buckets.retain(|bucket, _| !buckets.contains(bucket));
                 return None;
@@ -287,6 +288,7 @@ impl MemoryLog {
             sealed: self.sealed.clone(),
             cursors: self.cursors.values().cloned().collect(),
             buckets: self.saved_buckets(),
+            compacted: None,
             properties: self.properties.clone().into_iter().collect(),
             terminated: self.terminated,
         }

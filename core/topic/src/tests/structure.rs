@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-const COMPONENTS: [&str; 6] = [
+const COMPONENTS: [&str; 7] = [
     "backlog",
+    "compaction",
     "dispatch",
     "ledgers",
     "publish",

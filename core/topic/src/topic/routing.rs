@@ -136,10 +136,12 @@ fn route_log_reply(lifecycle: &mut Lifecycle, reply: LogReply, ctx: &mut Context
             sealed,
             cursors,
             buckets,
+            compacted,
             properties,
             terminated,
         } => {
-            let ledgers = Ledgers::new(entry_ranges, bytes, &messages, sealed);
+            let mut ledgers = Ledgers::new(entry_ranges, bytes, &messages, sealed);
+            ledgers.set_compacted(compacted.as_deref().copied());
             let log = OpenedLog {
                 ledgers,
                 delayed,

@@ -83,6 +83,9 @@ impl ShardScrape<'_> {
         add_topic_samples(stats, samples);
         add_backlog_samples(snapshot, now, samples);
         storage::add_samples(stats, samples);
+        if let Some(stats) = &stats.compaction {
+            super::compaction::add_samples(stats, samples);
+        }
         let totals = [
             stats.messages_in,
             stats.bytes_in,

@@ -1,4 +1,4 @@
-//! Unloads, terminates, trims, truncates and compacts topics.
+//! Unloads, terminates, trims and truncates topics.
 
 use super::messages::MessageId;
 use super::prelude::*;
@@ -14,16 +14,7 @@ pub fn declare(routes: &mut Routes) {
         .route(POST, "/terminate", OnTopic(TopicOp::Terminate), TopicOwner, terminate)
         .route(POST, "/terminate/partitions", OnTopic(TopicOp::Terminate), ServingCluster, terminate_partitions)
         .route(POST, "/trim", OnTopic(TopicOp::TrimTopic), TopicOwner, trim)
-        .route(DELETE, "/truncate", TenantAdmin, TopicOwner, truncate)
-        .route(GET, "/compaction", OnTopic(TopicOp::Compact), TopicOwner, compaction_status)
-        .route(PUT, "/compaction", OnTopic(TopicOp::Compact), TopicOwner, compact);
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct LongRunningProcessStatus {
-    last_error: &'static str,
-    status: &'static str,
+        .route(DELETE, "/truncate", TenantAdmin, TopicOwner, truncate);
 }
 
 async fn unload(broker: BrokerFacade, Topic(topic): Topic) -> ApiResult<Empty> {
@@ -116,27 +107,4 @@ async fn truncate_one(broker: &BrokerFacade, topic: &TopicName) -> ApiResult<Adm
         ignore_retention: true,
     };
     broker.execute(topic, op).await
-}
-
-/// Compaction never runs.
-async fn compaction_status(
-    broker: BrokerFacade,
-    PersistentTopic(topic): PersistentTopic,
-) -> ApiResult<Json<LongRunningProcessStatus>> {
-    if broker.partition_count(&topic, false).await? > 0 {
-        return Err(ApiError::topic_not_found(&topic));
-    }
-    Ok(Json(LongRunningProcessStatus {
-        last_error: "",
-        status: "NOT_RUN",
-    }))
-}
-
-async fn compact(
-    broker: BrokerFacade,
-    PersistentTopic(topic): PersistentTopic,
-) -> ApiResult<Empty> {
-    broker.partition_count(&topic, false).await?;
-    let text = format!("Compaction is not served by this broker yet: {topic} keeps every message");
-    Err(ApiError::new(501, text))
 }

@@ -1,5 +1,6 @@
 //! Ledger and cursor stats in Pulsar's format: `/admin/v2/persistent/…/internalStats`.
 
+use hulse_events::compaction::{COMPACTION_SUBSCRIPTION, CompactedLedger};
 use hulse_managed_ledger::{LedgerDetails, LogDetails};
 use hulse_model::{Domain, Position};
 use hulse_shard::DetailedTopicStats;
@@ -134,7 +135,12 @@ impl InternalStatsJson {
                 state,
                 ledgers: ledgers.chain(pending).collect(),
                 schema_ledgers: Vec::new(),
-                compacted_ledger: LedgerInfoJson::new(-1, -1, -1),
+                compacted_ledger: match compacted_ledger(stats) {
+                    Some(CompactedLedger { ledger, summary }) => {
+                        LedgerInfoJson::new(ledger, summary.entries as i64, summary.bytes as i64)
+                    }
+                    None => LedgerInfoJson::new(-1, -1, -1),
+                },
             }),
         }
     }
@@ -150,6 +156,10 @@ impl LedgerInfoJson {
             under_replicated: false,
         }
     }
+}
+
+fn compacted_ledger(stats: &TopicStats) -> Option<CompactedLedger> {
+    stats.compaction.as_ref()?.ledger
 }
 
 fn last_ledger_start(log: &LogDetails) -> Position {
@@ -190,6 +200,8 @@ fn cursor_json(
     let replicated = details
         .is_replicated
         .then_some(("pulsar.replicated.subscription", 1));
+    let compacted = compacted_ledger(topic).filter(|_| stats.name == COMPACTION_SUBSCRIPTION);
+    let compacted = compacted.map(|compacted| ("CompactedTopicLedger", compacted.ledger));
     CursorStatsJson {
         waiting_read_op: is_waiting,
         pending_read_ops: u8::from(details.is_reading),
@@ -210,7 +222,7 @@ fn cursor_json(
             read_position: details.read_position.to_string(),
             individually_deleted_messages: format!("[{}]", runs.join(",")),
             state: cursor_ledger.map_or("NoLedger", |_| "Open"),
-            properties: replicated.into_iter().collect(),
+            properties: replicated.into_iter().chain(compacted).collect(),
         }),
     }
 }

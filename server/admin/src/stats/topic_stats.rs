@@ -7,7 +7,9 @@ use super::{average, bytes_after, bytes_stored, kind_name, per_second, sum_of};
 use hulse_managed_ledger::LogDetails;
 use hulse_model::{Domain, WallTime};
 use hulse_shard::DetailedTopicStats;
-use hulse_topic::{ConsumerStats, SubscriptionDetails, SubscriptionStats, TopicStats};
+use hulse_topic::{
+    CompactionStats, ConsumerStats, SubscriptionDetails, SubscriptionStats, TopicStats,
+};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -66,6 +68,17 @@ struct CompactionStatsJson {
     last_compaction_succeed_timestamp: u64,
     last_compaction_failed_timestamp: u64,
     last_compaction_duration_time_in_mills: u64,
+}
+
+impl CompactionStatsJson {
+    fn new(stats: &CompactionStats) -> CompactionStatsJson {
+        CompactionStatsJson {
+            last_compaction_removed_event_count: stats.last.removed,
+            last_compaction_succeed_timestamp: stats.succeeded_at.0,
+            last_compaction_failed_timestamp: stats.failed_at.0,
+            last_compaction_duration_time_in_mills: stats.last.millis,
+        }
+    }
 }
 
 impl TopicStatsJson {
@@ -157,7 +170,9 @@ impl TopicStatsJson {
                 .sum(),
             delayed_message_index_size_in_bytes: stats.delayed_index_bytes
                 + delayed_index_bytes.sum::<u64>(),
-            compaction: CompactionStatsJson::default(),
+            compaction: (stats.compaction.as_deref())
+                .map(CompactionStatsJson::new)
+                .unwrap_or_default(),
             owner_broker: broker_id.to_owned(),
             publishers,
             subscriptions,

@@ -1,5 +1,6 @@
 //! Two brokers, each with one shard, on shared in-memory stores.
 
+mod compaction;
 mod fencing;
 mod moves;
 mod outages;
@@ -68,6 +69,8 @@ struct Cluster {
     corrupt: Option<Position>,
     /// The quorum and `component` or `pulsar/cursor` property of each created ledger.
     created: Vec<(Option<Quorum>, String)>,
+    /// The compacted ledgers that were ever created.
+    compacted_ids: Vec<i64>,
 }
 
 fn bundle() -> Bundle {
@@ -121,6 +124,7 @@ impl Cluster {
             lacks_bookies: false,
             corrupt: None,
             created: Vec::new(),
+            compacted_ids: Vec::new(),
         };
         cluster.write(NAMESPACE_NODE, "{}");
         cluster.acquire(A);
@@ -296,7 +300,13 @@ impl Cluster {
             _ => {}
         }
         self.ledgers.submit(vec![request]);
-        self.ledgers.step(&mut SimRng::new(1)).pop().unwrap()
+        let reply = self.ledgers.step(&mut SimRng::new(1)).pop().unwrap();
+        if let LedgerReply::Created { result: Ok(id), .. } = reply
+            && self.created.last().unwrap().1 == "compacted-ledger"
+        {
+            self.compacted_ids.push(id);
+        }
+        reply
     }
 
     /// Tries to connect producer 1, named `p`.

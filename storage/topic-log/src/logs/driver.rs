@@ -42,13 +42,17 @@ impl TopicLogs {
                         LogReply::NotStored { .. } => drop(log.bodies.pop_front()),
                         LogReply::Closed { .. }
                         | LogReply::Deleted { .. }
-                        | LogReply::Lost { .. } => fail_reads(log, &reply, effects),
+                        | LogReply::Lost { .. } => {
+                            self.compactions.fail_waiting(number, log, effects);
+                            fail_reads(log, &reply, effects)
+                        }
                         _ => {}
                     }
                     effects.push(Effect::Reply(log.topic.clone(), reply));
                 }
             }
         }
+        self.compactions.on_input(number, log, effects);
         match log.machine.is_closed() {
             true => self.unregister(number),
             false => log.update_deadline(number, &mut self.deadlines, effects),

@@ -24,6 +24,7 @@ impl MemoryLogs {
             R::SetProperties { .. }
             | R::WriteBucket { .. }
             | R::ReadBlock { .. }
+            | R::Compaction(_)
             | R::DeleteBuckets { .. } => self.serve_properties_and_buckets(topic, request, rng),
             R::Trim { .. } | R::TrimNow { .. } | R::Terminate | R::Delete | R::Close => {
                 self.serve_lifecycle(topic, request)
@@ -234,6 +235,11 @@ impl MemoryLogs {
             } => {
                 let result = log.block(bucket, block);
                 self.push_reply(topic, LogReply::BlockRead { op_id, result });
+            }
+            LogRequest::Compaction(request) => {
+                if let Some(reply) = log.compaction.serve(request, &mut self.last_ledger) {
+                    self.push_reply(topic, reply);
+                }
             }
             LogRequest::DeleteBuckets { buckets } => {
                 log.buckets.retain(|bucket, _| !buckets.contains(bucket));

@@ -1,5 +1,6 @@
 //! The durable state of an in-memory log.
 
+use super::compaction::StoredCompaction;
 use bytes::Bytes;
 use hulse_events::log::{BucketId, CursorRecord, SavedBucket, SavedCursor};
 use hulse_events::{LogError, StoredEntry};
@@ -15,6 +16,7 @@ pub(super) struct StoredLog {
     pub(super) cursors: BTreeMap<String, SavedCursor>,
     pub(super) properties: BTreeMap<String, String>,
     pub(super) buckets: BTreeMap<BucketId, Vec<Bytes>>,
+    pub(super) compaction: StoredCompaction,
     pub(super) terminated: Option<Position>,
     /// Cursors that lost a record.
     pub(super) needs_snapshot: BTreeSet<String>,
@@ -124,6 +126,7 @@ impl StoredLog {
 
     pub(super) fn block(&self, bucket: BucketId, block: u32) -> Result<Bytes, LogError> {
         let blocks = self.buckets.get(&bucket);
+        let blocks = blocks.or_else(|| self.compaction.blocks_of(bucket));
         let found = blocks.and_then(|blocks| blocks.get(block as usize));
         let missing = || LogError::Damaged(format!("bucket {bucket} has no block {block}"));
         found.cloned().ok_or_else(missing)

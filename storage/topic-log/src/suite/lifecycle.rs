@@ -30,6 +30,7 @@ pub(super) fn creation_requires_the_flag_and_the_namespace(fixture: &mut Fixture
         sealed: Vec::new(),
         cursors: vec![],
         buckets: vec![],
+        compacted: None,
         properties: vec![],
         terminated: None,
     };
@@ -252,6 +253,7 @@ pub(super) fn deletion_removes_all_contents(fixture: &mut Fixture<'_>) {
         sealed: Vec::new(),
         cursors: vec![],
         buckets: vec![],
+        compacted: None,
         properties: vec![],
         terminated: None,
     };

@@ -16,6 +16,8 @@ pub(crate) enum Reason {
         first: Position,
     },
     Acknowledged,
+    /// Compaction removed it, and the consumer has `readCompacted`.
+    Compacted,
     /// An entry filter rejected it.
     Filtered,
     /// Filtering has yielded to other work.
@@ -136,6 +138,7 @@ impl Reason {
         matches!(
             self,
             Reason::Delivered { .. }
+                | Reason::Compacted
                 | Reason::Delayed { .. }
                 | Reason::Backoff { .. }
                 | Reason::DeadLettering { .. }
@@ -152,6 +155,7 @@ impl Reason {
             Reason::NotStored { .. } => "not-stored",
             Reason::Trimmed { .. } => "trimmed",
             Reason::Acknowledged => "acknowledged",
+            Reason::Compacted => "compacted",
             Reason::Filtered => "filtered",
             Reason::FilterPending => "filtering",
             Reason::Delivered { .. } => "delivered",
@@ -228,6 +232,10 @@ impl Display for Reason {
                  the first one is {first}"
             ),
             Reason::Acknowledged => write!(out, "it is acknowledged"),
+            Reason::Compacted => write!(
+                out,
+                "compaction removed it, and the consumer reads the compacted topic"
+            ),
             Reason::Filtered => write!(
                 out,
                 "an entry filter rejected it, so it counts as acknowledged"

@@ -1,0 +1,204 @@
+//! Decides which messages a round keeps.
+//!
+//! Both passes number the new messages that have a key. A new message is kept if its number is the
+//! one recorded for its key, and one from the previous compacted ledger if its key has no number.
+
+use crate::block::Record;
+use crate::entry::{Batch, Content, Entry, Message};
+use crate::key_table::{KeyTable, Name};
+use crate::settings::CompactionSettings;
+use hulse_events::compaction::LastCompacted;
+use hulse_model::AckSet;
+
+/// The cost of a message besides its size, in bytes that take as long.
+const MESSAGE_WORK: usize = 128;
+
+/// Leaves room for the messages of one more entry.
+const NUMBER_MAX: u32 = u32::MAX / 2;
+
+/// Recompression can enlarge a batch. A large one must still fit into the frames of bookies and
+/// clients, whose limits have 10 KiB to spare.
+const LARGE_ENTRY_BYTES: usize = 1024 * 1024;
+const GROWTH_BYTES_MAX: usize = 4096;
+
+#[derive(Debug)]
+pub(crate) struct Selection {
+    table: KeyTable,
+    table_bytes_max: usize,
+    retain_null_keys: bool,
+    scanned: Pass,
+    copied: Pass,
+    /// An entry with unknown keys was kept. It may hold a value that a later tombstone deletes, so
+    /// consumers need that tombstone.
+    has_opaque: bool,
+    /// The number of messages that were not kept.
+    pub removed: u64,
+    /// The last message that was kept.
+    pub last: Option<LastCompacted>,
+    /// Grows with the time that the entries took.
+    pub work: usize,
+}
+
+/// The new entries that a pass has seen.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Pass {
+    entries: u64,
+    /// The number of the last message.
+    number: u32,
+}
+
+impl Selection {
+    pub(crate) fn new(settings: &CompactionSettings, seed: u64) -> Selection {
+        Selection {
+            table: KeyTable::new(seed),
+            table_bytes_max: settings.memory_bytes / 4 * 3,
+            retain_null_keys: settings.retain_null_keys,
+            scanned: Pass::default(),
+            copied: Pass::default(),
+            has_opaque: false,
+            removed: 0,
+            last: None,
+            work: 0,
+        }
+    }
+
+    /// Whether the first pass must end.
+    pub(crate) fn is_full(&self) -> bool {
+        self.table.bytes() >= self.table_bytes_max || self.scanned.number >= NUMBER_MAX
+    }
+
+    /// Whether both passes saw the same entries. Otherwise their numbers disagree.
+    pub(crate) fn is_consistent(&self) -> bool {
+        self.scanned == self.copied
+    }
+
+    /// The first pass over a new entry.
+    pub(crate) fn scan(&mut self, body: &[u8]) {
+        self.scanned.entries += 1;
+        match self.read(body).content {
+            Content::Single(message) => self.record(message.key, None),
+            Content::Chunk { key, uuid, is_last } if is_last => self.record(key, Some(uuid)),
+            Content::Batch(batch) => {
+                for message in batch.messages().flatten() {
+                    self.record(message.key, None);
+                }
+            }
+            Content::Chunk { .. } | Content::Marker | Content::Opaque => {}
+        }
+    }
+
+    fn record(&mut self, key: Option<&[u8]>, uuid: Option<&[u8]>) {
+        self.scanned.number += u32::from(key.is_some());
+        let names = [key.map(Name::Key), uuid.map(Name::ChunkedMessage)];
+        for name in names.into_iter().flatten() {
+            self.table.insert(name, self.scanned.number);
+        }
+    }
+
+    fn read<'a>(&mut self, body: &'a [u8]) -> Entry<'a> {
+        let entry = Entry::read(body);
+        self.work += match &entry.content {
+            Content::Batch(batch) => {
+                batch.bytes() + entry.batch_size.unwrap_or(1) as usize * MESSAGE_WORK
+            }
+            _ => body.len() + MESSAGE_WORK,
+        };
+        entry
+    }
+
+    /// The second pass: what remains of a record. `is_new`: the first pass has seen it.
+    pub(crate) fn copy(&mut self, record: &Record, is_new: bool) -> Option<Record> {
+        self.copied.entries += u64::from(is_new);
+        let entry = self.read(&record.body);
+        let copy = match entry.content {
+            Content::Marker => {
+                self.removed += 1;
+                None
+            }
+            Content::Opaque => {
+                self.has_opaque = true;
+                Some(record.clone())
+            }
+            Content::Single(message) => self.keeps(message, is_new).then(|| record.clone()),
+            Content::Chunk { key, uuid, is_last } => {
+                self.copied.number += u32::from(is_new && is_last && key.is_some());
+                let copy = self.copy_chunk(record, key, uuid, is_new);
+                self.removed += u64::from(is_last && copy.is_none());
+                if !is_last {
+                    return copy;
+                }
+                copy
+            }
+            Content::Batch(batch) => self.copy_batch(record, &batch, entry.batch_size?, is_new),
+        }?;
+        let length = copy.kept.as_ref().map(|kept| kept.length() as u32);
+        self.last = Some(LastCompacted {
+            position: record.position,
+            batch_index: length.or(entry.batch_size).map(|length| length - 1),
+            publish_time_ms: entry.publish_time_ms,
+        });
+        Some(copy)
+    }
+
+    fn keeps(&mut self, message: Message<'_>, is_new: bool) -> bool {
+        let is_kept = match message.key {
+            None => self.retain_null_keys,
+            Some(key) => {
+                self.copied.number += u32::from(is_new);
+                let own = is_new.then_some(self.copied.number);
+                self.table.get(Name::Key(key)) == own && (!message.is_tombstone || self.has_opaque)
+            }
+        };
+        self.removed += u64::from(!is_kept);
+        is_kept
+    }
+
+    /// A message's chunks are kept or removed together, and it counts from its last chunk on. Until
+    /// then they are kept, because the rest may follow the horizon.
+    fn copy_chunk(
+        &self,
+        record: &Record,
+        key: Option<&[u8]>,
+        uuid: &[u8],
+        is_new: bool,
+    ) -> Option<Record> {
+        let own = self.table.get(Name::ChunkedMessage(uuid));
+        let is_incomplete = own.is_none() && (is_new || record.is_incomplete);
+        let is_latest = |key| self.table.get(Name::Key(key)) == own;
+        (is_incomplete || key.map_or(self.retain_null_keys, is_latest)).then(|| Record {
+            is_incomplete,
+            ..record.clone()
+        })
+    }
+
+    fn copy_batch(
+        &mut self,
+        record: &Record,
+        batch: &Batch<'_>,
+        size: u32,
+        is_new: bool,
+    ) -> Option<Record> {
+        let before = record.kept.clone().unwrap_or_else(|| AckSet::full(size));
+        let mut kept = before.clone();
+        for (index, message) in (0..).zip(batch.messages()) {
+            let message = message.filter(|_| before.contains(index));
+            if !message.is_some_and(|message| self.keeps(message, is_new)) {
+                kept.clear(index);
+            }
+        }
+        if kept.is_empty() {
+            return None;
+        }
+        if kept == before {
+            return Some(record.clone());
+        }
+        // If the original bytes stay, consumers skip the removed messages by the ack set alone.
+        let bytes_max = record.body.len().max(LARGE_ENTRY_BYTES) + GROWTH_BYTES_MAX;
+        let body = batch.rewrite(&kept).filter(|body| body.len() <= bytes_max);
+        Some(Record {
+            body: body.unwrap_or_else(|| record.body.clone()),
+            kept: Some(kept),
+            ..*record
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! The two properties of a ledger list that name compacted ledgers. Numbers are decimal.
+//!
+//! ```text
+//! hulse.compacting   ledger          being written; the next open deletes it
+//! hulse.compacted    ledger:version:blocks:entries:bytes:horizon ledger:horizon entry
+//!                    and, if it has a message, :ledger:entry:batch index or -1:publish time
+//! ```
+
+use super::FormatError;
+use super::ledger_list::LedgerList;
+use hulse_events::compaction::{CompactedLedger, CompactedSummary, LastCompacted};
+use hulse_model::Position;
+
+pub(crate) const COMPACTED: &str = "hulse.compacted";
+pub(crate) const COMPACTING: &str = "hulse.compacting";
+
+const VERSION: &str = "1";
+
+pub(crate) fn encode(CompactedLedger { ledger, summary }: &CompactedLedger) -> String {
+    let CompactedSummary {
+        horizon,
+        blocks,
+        entries,
+        bytes,
+        last,
+    } = summary;
+    let last = last.map_or_else(String::new, |last| {
+        let index = last.batch_index.map_or(-1, i64::from);
+        format!(":{}:{index}:{}", last.position, last.publish_time_ms)
+    });
+    format!("{ledger}:{VERSION}:{blocks}:{entries}:{bytes}:{horizon}{last}")
+}
+
+/// The compacted ledger of a list, if it has one.
+pub(crate) fn decode(list: &LedgerList) -> Result<Option<CompactedLedger>, FormatError> {
+    let invalid = |value| FormatError::Invalid(format!("unknown format of {COMPACTED}: {value}"));
+    let value = value_of(list, COMPACTED);
+    value
+        .map(|value| parse(value).ok_or_else(|| invalid(value)))
+        .transpose()
+}
+
+fn parse(value: &str) -> Option<CompactedLedger> {
+    let position =
+        |ledger: &str, entry: &str| Some(Position::new(ledger.parse().ok()?, entry.parse().ok()?));
+    let fields: Vec<&str> = value.split(':').collect();
+    let [
+        id,
+        VERSION,
+        blocks,
+        entries,
+        bytes,
+        ledger,
+        entry,
+        last @ ..,
+    ] = &fields[..]
+    else {
+        return None;
+    };
+    let last = match last {
+        [] => None,
+        [ledger, entry, index, time] => Some(LastCompacted {
+            position: position(ledger, entry)?,
+            batch_index: index.parse::<i64>().ok()?.try_into().ok(),
+            publish_time_ms: time.parse().ok()?,
+        }),
+        _ => return None,
+    };
+    Some(CompactedLedger {
+        ledger: id.parse().ok()?,
+        summary: CompactedSummary {
+            horizon: position(ledger, entry)?,
+            blocks: blocks.parse().ok()?,
+            entries: entries.parse().ok()?,
+            bytes: bytes.parse().ok()?,
+            last,
+        },
+    })
+}
+
+/// The ledger that one of the two properties names, in any version.
+pub(crate) fn ledger_in(list: &LedgerList, property: &str) -> Option<i64> {
+    value_of(list, property)?.split(':').next()?.parse().ok()
+}
+
+/// The ledgers that the two properties name.
+pub(crate) fn ledgers_in(list: &LedgerList) -> impl Iterator<Item = i64> {
+    let named = [COMPACTED, COMPACTING].map(|property| ledger_in(list, property));
+    named.into_iter().flatten()
+}
+
+pub(crate) fn set(list: &mut LedgerList, property: &str, value: Option<String>) {
+    list.properties.retain(|(key, _)| key != property);
+    let pair = value.map(|value| (property.to_owned(), value));
+    list.properties.extend(pair);
+}
+
+fn value_of<'a>(list: &'a LedgerList, property: &str) -> Option<&'a str> {
+    let found = list.properties.iter().find(|(key, _)| key == property);
+    found.map(|(_, value)| value.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{encode, parse};
+
+    #[test]
+    fn stored_values_round_trip_and_other_versions_are_refused() {
+        for value in ["9:1:1:0:1:7:41", "9:1:2:5:300:7:41:3:8:-1:1700000000000"] {
+            assert_eq!(encode(&parse(value).unwrap()), value);
+        }
+        let summary = parse("9:1:2:5:300:7:41:3:8:6:17").unwrap().summary;
+        assert_eq!(summary.horizon.to_string(), "7:41");
+        assert_eq!(summary.last.unwrap().batch_index, Some(6));
+        for value in ["9:2:1:0:1:7:41", "9:1:1:0:1:7", "9:1:1:0:1:7:41:3", ""] {
+            assert_eq!(parse(value), None, "{value}");
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! A cursor's position among trimmed entries, which still exist in the compacted ledger.
+//!
+//! The mark-delete position cannot be before the log's first entry. A cursor that is has the real
+//! position in its properties, where only consumers with `readCompacted` look for it.
+
+use hulse_cursor::{Cursor, EntryRanges};
+use hulse_events::compaction::CompactedLedger;
+use hulse_model::Position;
+
+const LEDGER: &str = "hulse.compacted.ledger";
+const ENTRY: &str = "hulse.compacted.entry";
+const SINCE: &str = "hulse.compacted.since";
+
+/// Where a consumer resumes in the compacted ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ResumePoint {
+    /// Entries up to here are acknowledged.
+    pub after: Position,
+    /// After a seek by time, so are trimmed entries that were published earlier.
+    pub since_ms: Option<u64>,
+}
+
+impl ResumePoint {
+    pub fn after(after: Position) -> ResumePoint {
+        let since_ms = None;
+        ResumePoint { after, since_ms }
+    }
+
+    pub fn of(cursor: &Cursor) -> Option<ResumePoint> {
+        let get = |name| cursor.properties().get(name).copied();
+        Some(ResumePoint {
+            after: Position::new(get(LEDGER)?, get(ENTRY)?),
+            since_ms: get(SINCE).map(i64::cast_unsigned),
+        })
+    }
+
+    pub fn store(point: Option<ResumePoint>, cursor: &mut Cursor) {
+        cursor.set_property(LEDGER, point.map(|point| point.after.ledger));
+        cursor.set_property(ENTRY, point.map(|point| point.after.entry));
+        let since_ms = point.and_then(|point| point.since_ms);
+        cursor.set_property(SINCE, since_ms.map(u64::cast_signed));
+    }
+
+    /// Records where a cursor was created or moved to, if compacted messages follow that the log no
+    /// longer has.
+    pub fn place(
+        self,
+        cursor: &mut Cursor,
+        entry_ranges: &EntryRanges,
+        compacted: Option<&CompactedLedger>,
+    ) {
+        let last = compacted.and_then(|compacted| compacted.summary.last);
+        let is_needed = last.is_some_and(|last| {
+            self.after < last.position.min(entry_ranges.start())
+                && self.since_ms <= Some(last.publish_time_ms)
+        });
+        ResumePoint::store(is_needed.then_some(self), cursor);
+    }
+}

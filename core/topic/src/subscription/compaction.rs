@@ -1,0 +1,67 @@
+//! The subscription `__compaction`, and reads of the compacted ledger.
+
+use super::Subscriptions;
+use super::state::Subscription;
+use crate::context::{ClientKey, Context};
+use crate::ledgers::Ledgers;
+use bytes::Bytes;
+use hulse_cursor::Cursor;
+use hulse_events::LogError;
+use hulse_events::compaction::COMPACTION_SUBSCRIPTION;
+
+impl Subscription {
+    /// Whether this is `__compaction`. It prevents trimming, but is no consumer's backlog: the TTL,
+    /// quotas and expiry ignore it.
+    pub fn is_for_compaction(&self) -> bool {
+        &**self.name() == COMPACTION_SUBSCRIPTION
+    }
+
+    /// Whether this is a durable subscription for consumers.
+    pub fn has_durable_backlog(&self) -> bool {
+        self.cursor().is_durable() && !self.is_for_compaction()
+    }
+}
+
+impl Subscriptions {
+    pub(crate) fn compaction_subscription(&self) -> Option<&Subscription> {
+        self.get(COMPACTION_SUBSCRIPTION)
+    }
+
+    /// Whether a connected consumer has asked for `readCompacted`.
+    pub(super) fn reads_compacted(&self, client_key: ClientKey) -> bool {
+        self.subscription_of(client_key).is_some_and(|found| {
+            let at = found.dispatcher.index_of(client_key);
+            at.is_some_and(|at| found.consumers()[at].read_compacted)
+        })
+    }
+
+    /// Moves `__compaction` to the horizon. Returns true if it had to be created.
+    pub(crate) fn follow_horizon(&mut self, ledgers: &Ledgers, ctx: &mut Context<'_>) -> bool {
+        let horizon = ledgers.horizon();
+        let Some(found) = self.compaction_subscription() else {
+            let cursor = Cursor::at(horizon.max(ledgers.entry_ranges().start()));
+            return self.create_subscription_at(COMPACTION_SUBSCRIPTION, cursor, ctx);
+        };
+        if !found.is_halted()
+            && let Some(Err(error)) = self.ack_up_to(ledgers, COMPACTION_SUBSCRIPTION, horizon, ctx)
+        {
+            ctx.report(format!("{}: compaction: {error}", ctx.config.name));
+        }
+        false
+    }
+
+    /// Handles the block that a dispatcher has read.
+    pub(crate) fn on_compacted_block(
+        &mut self,
+        ledgers: &Ledgers,
+        op_id: u64,
+        result: Result<Bytes, LogError>,
+        ctx: &mut Context<'_>,
+    ) {
+        if let Some(name) = ctx.in_flight.reads.remove(&op_id) {
+            self.with_subscription(ledgers, &name, ctx, |subscription, view, ctx| {
+                (subscription.dispatcher).on_compacted_block(op_id, result, view, ctx)
+            });
+        }
+    }
+}
